@@ -12,7 +12,7 @@ from pyspark.sql import SparkSession
 
 from pipeline import coverage_report as coverage
 from pipeline import findings as finding_rows
-from pipeline import lifecycle
+from pipeline import lifecycle, workers
 from pipeline.detect import DETECTORS
 from pipeline.errors import UsageError
 from pipeline.gate.policy import suppress
@@ -56,7 +56,7 @@ def run(spark: SparkSession, config: Config, progress: Progress = _ignore_progre
     Raises:
         UsageError: Input that cannot be used, or an output root of another cluster.
     """
-    with commits.remember_listings():
+    with commits.remember_listings(), workers.use_spark(spark.sparkContext):
         return _run(spark, config, progress)
 
 

@@ -59,16 +59,14 @@ def read(root, config=None):
         tables.put(bronze.ENTRY, (batch for task in tasks for batch in read_task(task)))
         return tables.parse("scan"), tables.parse("unreadable")
 
-    def read_pieces(table, output, run_id, columns, only=None):
-        return tables.read(table, columns, only or {})
-
     with (
         mock.patch.object(ingest, "_decode", decode),
-        mock.patch.object(stored, "read_pieces", read_pieces),
+        mock.patch.object(stored, "read_pieces", tables.read),
+        mock.patch.object(stored, "aggregate", tables.aggregate),
     ):
         ingested = ingest.ingest(None, planned, "", "")
         tables.run = build.prepare_run(None, planned, ingested, config or Config(), "")
-    return Audit(**vars(tables.run.to_facts()) | {"reader": tables.read})
+        return Audit(**vars(tables.run.to_facts()))
 
 
 class Tables(dict):
@@ -90,11 +88,20 @@ class Tables(dict):
     def put_rows(self, table, rows):
         self[table.name] = pa.Table.from_pylist(list(rows), build_arrow_schema(table))
 
-    def read(self, table, columns, only):
+    def read(self, table, output="", run_id="", columns=(), only=None, where=None):
+        only = only or {}
         rows = self[table.name].select(list(dict.fromkeys([*columns, *only])))
         for name, values in only.items():
             rows = rows.filter(pc.is_in(rows[name], pa.array(list(values), rows[name].type)))
+        rows = rows if where is None else rows.filter(where)
         return [rows.select(list(columns))] if len(rows) else []
+
+    def aggregate(self, function, *arguments, **keywords):
+        """Two shares out of order and an empty one, so that every test also tests how partial results are merged."""
+        for rows in self.read(*arguments, **keywords):
+            middle = len(rows) // 2
+            for share in (rows[middle:], rows[:0], rows[:middle]):
+                yield function(iter([share] if len(share) else []))
 
     def parse(self, kind):
         rows = self[kind].select(["segment_id", "replica_id", "detail"]).to_pylist()
@@ -109,7 +116,7 @@ class Tables(dict):
         packs = [
             arrow_shuffle._pack(source.kind, source.route(piece))
             for table, source in sources.items()
-            for piece in self.read(table, source.columns, {})
+            for piece in self.read(table, columns=source.columns)
         ]
         return _sort(packs, "place", "kind", "first")
 

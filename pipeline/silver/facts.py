@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain
@@ -23,12 +23,13 @@ from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import collect_columns
+from pipeline.workers import Result
 from schemas import silver
 from schemas.table import Table
 
 Row = dict[str, Any]
-Reader = Callable[[Table, Sequence[str], Mapping[str, Collection[Any]]], Iterable[pa.Table]]
-"""Takes a table, columns, and the wanted values of some columns; gives the matching rows in pieces."""
+Reader = Callable[..., Iterator[Any]]
+"""A function of `pipeline.storage.stored` whose output and run are filled in."""
 _PLAIN_ALIGNMENTS = ("none", "aligned", "context", "in_flight", "not_copied", "unreadable")
 
 
@@ -45,7 +46,8 @@ class Facts:
         keep_from: Segment id -> first offset that counts, where it overlaps the segment before it.
         coverage: How far each log was read.
         newest: Replica of `__transaction_state` -> leader epoch -> how long that coordinator lived.
-        reader: Reads the other tables.
+        reader: Reads the other tables, like `stored.read_pieces`.
+        aggregator: Aggregates them, like `stored.aggregate`.
     """
 
     plan: Plan
@@ -57,6 +59,7 @@ class Facts:
     coverage: Coverage
     newest: dict[int, dict[int, CoordinatorActivity]]
     reader: Reader
+    aggregator: Reader
 
     def read_pieces(
         self,
@@ -74,10 +77,22 @@ class Facts:
             **only: The wanted values of any columns. If a collection is empty, nothing is read.
         """
         if all(only.values()):
-            for piece in self.reader(table, columns or table.names, only):
-                matching = piece if where is None else piece.filter(where)
-                if matching.num_rows:
-                    yield matching
+            yield from self.reader(table, columns=columns or table.names, only=only, where=where)
+
+    def aggregate(
+        self,
+        function: Callable[[Iterator[pa.Table]], Result],
+        table: Table,
+        columns: Sequence[str],
+        where: pc.Expression | None = None,
+        **only: Collection[Any],
+    ) -> Iterator[Result]:
+        """Applies a function to each share of the matching rows, and yields the partial results to be merged.
+
+        For a large table the function runs in Spark tasks, so it must not refer to these facts.
+        """
+        if all(only.values()):
+            yield from self.aggregator(function, table, columns=columns, only=only, where=where)
 
     def read_rows(
         self,
@@ -105,15 +120,13 @@ class Facts:
 
     def read_details(self, table: Table, column: str, value: str) -> Iterator[Row]:
         """Reads the rows with a certain text in one column, of a bronze table that is stored as JSON."""
-        for piece in self.read_pieces(table, ("replica_id", "detail")):
-            # Parsing is slow, so rows without the text are dropped first. Other texts may be stored with escapes.
-            is_candidate = pc.match_substring(
-                piece["detail"], json.dumps(value) if value.isascii() else ""
-            )
-            for row in piece.filter(is_candidate).to_pylist():
-                detail = json.loads(row["detail"])
-                if detail[column] == value:
-                    yield {**detail, "replica_id": row["replica_id"]}
+        # Parsing is slow, so rows without the text are dropped first. Other texts may be stored with escapes.
+        text = json.dumps(value) if value.isascii() else ""
+        is_candidate = pc.match_substring(field("detail"), text)
+        for row in self.read_rows(table, ("replica_id", "detail"), is_candidate):
+            detail = json.loads(row["detail"])
+            if detail[column] == value:
+                yield {**detail, "replica_id": row["replica_id"]}
 
     @cached_property
     def unusual_transactions(self) -> list[Row]:

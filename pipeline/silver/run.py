@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
@@ -59,9 +60,8 @@ class Run(NamedTuple):
             keep_from=self.ingested.keep_from,
             coverage=self.coverage,
             newest=self.newest,
-            reader=lambda table, columns, only: stored.read_pieces(
-                table, self.output, self.run_id, columns, only
-            ),
+            reader=partial(stored.read_pieces, output=self.output, run_id=self.run_id),
+            aggregator=partial(stored.aggregate, output=self.output, run_id=self.run_id),
         )
 
 

@@ -45,11 +45,13 @@ class DataFile(NamedTuple):
         address: Where it is.
         partition: The values of `run_id` and, in a table with parts, of `kind`.
         live_rows: For each row, whether it still counts; None if the file has no deletion vector.
+        row_count: Its rows according to the log; 0 if the log does not say.
     """
 
     address: str
     partition: dict[str, str]
     live_rows: pa.BooleanArray | None
+    row_count: int
 
 
 _lock = threading.RLock()
@@ -130,6 +132,7 @@ def _read_files(folder: str) -> list[DataFile]:
             store.join(folder, unquote(action["path"])),
             action["partition"],
             live_rows.get(os.path.basename(action["path"])),
+            action.get("num_records") or 0,
         )
         for action in actions.to_pylist()
     ]

@@ -7,22 +7,29 @@ A table that an output lacks is empty, and a column that a file lacks is null. S
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
+from pipeline import workers
 from pipeline.errors import StorageError
 from pipeline.storage import commits, parquet, store
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN
+from pipeline.workers import Result
 from schemas import bronze, gold, silver
 from schemas.table import Table
 
 PIECE_ROWS = 65_536
+SHARE_ROWS = 2_500_000
+"""Rows that one task searches or aggregates. A smaller table costs no Spark job."""
+_ROWS_WORTH_A_FILE = 10_000
+_MAX_SENT_BYTES = 2 << 20
 _PHYSICAL: dict[Table, Table] = {
     silver.COORDINATOR_STEP: silver.COORDINATOR,
     silver.TRANSACTION: silver.COORDINATOR,
@@ -161,26 +168,99 @@ def read_pieces(
     run_id: str,
     columns: Sequence[str],
     only: Mapping[str, Collection[Any]] | None = None,
+    where: pc.Expression | None = None,
 ) -> Iterator[pa.Table]:
-    """Rows of a logical table of one run, a piece at a time.
+    """Reads the matching rows of one run in pieces, none of them empty.
+
+    During an audit, tasks search a large table and send only what matches. Where much matches, this process reads the
+    files itself, so that it never holds more than a piece. Use `aggregate` for anything that needs most rows.
 
     Args:
         table: A logical or physical table.
         output: Output root.
         run_id: The run.
-        columns: Columns wanted.
-        only: Column -> values wanted.
+        columns: The wanted columns.
+        only: The wanted values of any columns.
+        where: A condition on the wanted columns. As in SQL, a comparison with null drops the row.
     """
+    shares = _divide(list_files(table, output, run_id))
+    read = partial(_read_matching, *_build_search(table, columns, only, where), columns)
+    matches: Iterable[list[pa.Table] | None] = [None] * len(shares)
+    if (only or where is not None) and workers.is_distributed(shares):
+        matches = workers.run_tasks(lambda files: _collect_if_small(read(files)), shares)
+    for files, pieces in zip(shares, matches, strict=True):
+        yield from read(files) if pieces is None else pieces
+
+
+def aggregate(
+    function: Callable[[Iterator[pa.Table]], Result],
+    table: Table,
+    output: str,
+    run_id: str,
+    columns: Sequence[str],
+    only: Mapping[str, Collection[Any]] | None = None,
+    where: pc.Expression | None = None,
+) -> Iterator[Result]:
+    """Yields one partial result for each share of a table's files, for the caller to merge.
+
+    The function gets the pieces of a share, possibly none, as `read_pieces` would give them. For a large table it runs
+    in Spark tasks (`workers.run_tasks`). Rows with the same key may lie in different shares.
+    """
+    read = partial(_read_matching, *_build_search(table, columns, only, where), columns)
+    shares = _divide(list_files(table, output, run_id))
+    return workers.run_tasks(lambda files: function(read(files)), shares)
+
+
+def _divide(files: Sequence[DataFile]) -> list[list[DataFile]]:
+    shares: list[list[DataFile]] = []
+    rows = SHARE_ROWS
+    for file in files:
+        if rows >= SHARE_ROWS:
+            shares.append([])
+            rows = 0
+        shares[-1].append(file)
+        rows += file.row_count + _ROWS_WORTH_A_FILE
+    return shares
+
+
+def _build_search(
+    table: Table,
+    columns: Sequence[str],
+    only: Mapping[str, Collection[Any]] | None,
+    where: pc.Expression | None,
+) -> tuple[pa.Schema, dict[str, pa.Array], pc.Expression | None]:
     only = only or {}
     declared = build_arrow_schema(parquet.with_run(get_physical_table(table)))
     schema = pa.schema([declared.field(name) for name in dict.fromkeys([*columns, *only])])
     accepted = {name: pa.array(list(only[name]), schema.field(name).type) for name in only}
-    for file in list_files(table, output, run_id):
+    return schema, accepted, where
+
+
+def _read_matching(
+    schema: pa.Schema,
+    accepted: dict[str, pa.Array],
+    where: pc.Expression | None,
+    columns: Sequence[str],
+    files: Sequence[DataFile],
+) -> Iterator[pa.Table]:
+    for file in files:
         for piece in read_file(file, schema):
             for name, values in accepted.items():
                 piece = piece.filter(pc.is_in(piece[name], value_set=values))
+            if where is not None:
+                piece = piece.filter(where)
             if piece.num_rows:
                 yield piece.select(list(columns))
+
+
+def _collect_if_small(pieces: Iterator[pa.Table]) -> list[pa.Table] | None:
+    collected, size_bytes = [], 0
+    for piece in pieces:
+        size_bytes += piece.nbytes
+        if size_bytes > _MAX_SENT_BYTES:
+            return None
+        collected.append(piece)
+    return collected
 
 
 def read_file(file: DataFile, schema: pa.Schema) -> Iterator[pa.Table]:

@@ -62,7 +62,7 @@ def test_the_same_is_told_without_names(
     assert accused(other) == accused(plain)
     ids = {step["transactional_id"] for step in plain.steps}
     ids |= {row["group_id"] for row in plain.offsets}
-    tables = [rows.to_pylist() for rows in other.reader.__self__.values()]
+    tables = [rows.to_pylist() for rows in other.reader.func.__self__.values()]
     all_text = str([tables, other.replicas, other.segments, other.unreadable, other.findings])
     assert len(ids) > 4
     assert [

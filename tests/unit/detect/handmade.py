@@ -41,11 +41,9 @@ def make_facts(config=None, **rows):
             [{"replica_id": replica_id, "detail": json.dumps(row)} for row in details]
         )
 
-    def read(table, columns, only):
+    def read(table, **search):
         return [
-            piece.slice(at, 1)
-            for piece in tables.read(table, columns, only)
-            for at in range(len(piece))
+            piece.slice(at, 1) for piece in tables.read(table, **search) for at in range(len(piece))
         ]
 
-    return replace(cluster, config=config or Config(), reader=read)
+    return replace(cluster, config=config or Config(), reader=read, aggregator=tables.aggregate)
