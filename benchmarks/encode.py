@@ -226,3 +226,26 @@ def _build_coordinator_rows(
     for column in range(len(parts)):
         out[f"partition{column}"] = txns.partitions[rows, column]
     return out
+
+
+def encode_offsets_log(
+    txns: plan.Transactions, owners: NDArray[np.int64]
+) -> tuple[bytes, NDArray[np.int64], NDArray[np.int64]]:
+    """Return a `__consumer_offsets` segment, the batches' positions and times. Groups are named like their ids."""
+    rows = np.flatnonzero(np.isin(txns.owner, owners))
+    rows = rows[np.argsort(txns.complete_ms[rows], kind="stable")]
+    group = plan.format_transactional_id(0)
+    value = builders.offset_value(0)
+    template = builders.batch(0, [builders.Rec(builders.offset_key(group, "input", 0), value)])
+    value_at = template.rindex(value)
+    fields = {
+        "group": (template.index(group.encode()), f"S{len(group)}"),
+        "offset": (value_at + 2, ">i8"),
+        "commit_ms": (value_at + len(value) - 8, ">i8"),
+    }
+    commits = repeat_batch(template, len(rows), fields)
+    commits["group"] = [plan.format_transactional_id(owner) for owner in txns.owner[rows].tolist()]
+    commits["offset"] = txns.number[rows] + 1
+    times = txns.complete_ms[rows]
+    commits["commit_ms"] = commits["base_timestamp"] = commits["max_timestamp"] = times
+    return *merge([commits], np.zeros(len(rows), np.int64)), times

@@ -9,32 +9,60 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
+import shutil
 import time
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 
 from benchmarks import encode, plan, plant
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import log_layout
 
-COORDINATOR_TOPIC = "__transaction_state"
+
+class Log(NamedTuple):
+    """A partition as one segment. Batch n has offset n, begins at `positions[n]` and was created at `times_ms[n]`."""
+
+    topic: str
+    partition: int
+    segment: bytes
+    positions: plan.Ints
+    times_ms: plan.Ints
+    snapshot: bytes = log_layout.snapshot([])
+    aborted_index: bytes = b""
 
 
-def write_cluster(root: Path, size: plan.Size, *, seed: int, faults: int = 0) -> dict[str, object]:
-    """Write the broker's log directory under `root`.
+def write_cluster(root: Path, size: plan.Size, *, seed: int = 1, faults: int = 0) -> dict[str, int]:
+    """Write the brokers' log directories into an empty folder, and count what they hold.
 
-    Args:
-        root: a folder that does not hold a cluster yet.
-        size: how large.
-        seed: the same seed gives the same bytes.
-        faults: how many faults to plant; what they are goes to `planted.json` beside the broker.
-
-    Returns:
-        Counts of what was written.
+    The same seed gives the same bytes. The planted faults are listed in `planted.json` beside the brokers.
     """
-    rng = np.random.default_rng(seed)
+    brokers = [log_layout.LogDir(root, number + 1, "benchmark") for number in range(size.brokers)]
+    counts = {"replicas": 0, "batches": 0, "bytes": 0}
+    for number, log in enumerate(_encode_logs(root, size, np.random.default_rng(seed), faults)):
+        holders = [brokers[(number + step) % size.brokers] for step in range(size.replicas)]
+        folder = _write_replica(holders[0], log)
+        for follower in holders[1:]:
+            shutil.copytree(folder, follower.path / folder.name, copy_function=os.link)
+        for broker in holders:
+            broker.log_ends[log.topic, log.partition] = len(log.positions)
+            counts["replicas"] += 1
+            counts["batches"] += len(log.positions)
+            counts["bytes"] += len(log.segment)
+    for broker in brokers:
+        broker.finish()
+    return counts
+
+
+def _encode_logs(
+    root: Path, size: plan.Size, rng: np.random.Generator, faults: int
+) -> Iterator[Log]:
     txns = plan.plan_transactions(size, rng)
-    log_dir = log_layout.LogDir(root, 1, "benchmark")
     events = {
         (topic, partition): plan.plan_partition(txns, column, partition, size, rng)
         for column, topic in enumerate(plan.TOPICS)
@@ -43,88 +71,60 @@ def write_cluster(root: Path, size: plan.Size, *, seed: int, faults: int = 0) ->
     if faults:
         planted = plant.plant(events, txns, faults, rng)
         (root / "planted.json").write_text(json.dumps(planted, indent=1))
-    counts = {"data_partition_batches": 0, "coordinator_batches": 0, "bytes": 0}
     for (topic, partition), rows in events.items():
-        log, positions = encode.encode_data_log(rows, size.value_bytes, rng)
-        files = {
-            "snapshot": encode.encode_producer_snapshot(rows),
-            "txnindex": encode.encode_aborted_index(rows),
-        }
-        write_partition(log_dir, topic, partition, log, positions, rows.time_ms, files)
-        counts["data_partition_batches"] += len(positions)
-        counts["bytes"] += len(log)
-    owners = np.arange(size.ids)
-    home = np.array(
-        [plan.compute_coordinator_partition(plan.format_transactional_id(owner), size.coordinator_partitions)
-         for owner in owners.tolist()]
-    )  # fmt: skip
-    for partition in range(size.coordinator_partitions):
-        log, positions, times = encode.encode_coordinator_log(txns, owners[home == partition], size)
-        files = {"snapshot": log_layout.snapshot([])}
-        write_partition(log_dir, COORDINATOR_TOPIC, partition, log, positions, times, files)
-        counts["coordinator_batches"] += len(positions)
-        counts["bytes"] += len(log)
-    log_dir.finish()
-    return {**counts, "seed": seed, "size": vars(size), "faults": faults}
+        yield Log(
+            topic,
+            partition,
+            *encode.encode_data_log(rows, size.value_bytes, rng),
+            times_ms=rows.time_ms,
+            snapshot=encode.encode_producer_snapshot(rows),
+            aborted_index=encode.encode_aborted_index(rows),
+        )
+    names = [plan.format_transactional_id(owner) for owner in range(size.ids)]
+    for topic, count, encode_log in (
+        (TXN_TOPIC, size.coordinator_partitions, partial(encode.encode_coordinator_log, size=size)),
+        (OFFSETS_TOPIC, size.offsets_partitions, encode.encode_offsets_log),
+    ):
+        homes = np.array([plan.compute_coordinator_partition(name, count or 1) for name in names])
+        for partition in range(count):
+            yield Log(topic, partition, *encode_log(txns, np.flatnonzero(homes == partition)))
 
 
-def write_partition(
-    log_dir: log_layout.LogDir,
-    topic: str,
-    partition: int,
-    log: bytes,
-    positions: encode.NDArray[np.int64],
-    times: encode.NDArray[np.int64],
-    files: dict[str, bytes],
-) -> None:
-    """Write one partition as one segment from offset 0 with its sidecars.
-
-    Args:
-        positions: of each batch in `log`; batch n has offset n.
-        times: CreateTime of each batch, ms.
-        files: suffix -> bytes; the snapshot is the one of the log end.
-    """
-    path = log_dir.partition(topic, partition)
-    (path / log_layout.segment_name(0)).write_bytes(log)
-    index, time_index = encode.encode_indexes(positions, times)
-    log_dir.sidecar(topic, partition, 0, "index", index)
-    log_dir.sidecar(topic, partition, 0, "timeindex", time_index)
-    for suffix, data in files.items():
-        if suffix == "snapshot":
-            log_dir.sidecar(topic, partition, len(positions), suffix, data)
-        elif data:
-            log_dir.sidecar(topic, partition, 0, suffix, data)
-    (path / "leader-epoch-checkpoint").write_bytes(
-        log_layout.leader_epoch_checkpoint([(0, 0)] if len(positions) else [])
-    )
-    log_dir.log_ends[topic, partition] = len(positions)
+def _write_replica(broker: log_layout.LogDir, log: Log) -> Path:
+    write = partial(broker.sidecar, log.topic, log.partition)
+    index, time_index = encode.encode_indexes(log.positions, log.times_ms)
+    folder = write(0, "log", log.segment).parent
+    write(0, "index", index)
+    write(0, "timeindex", time_index)
+    write(len(log.positions), "snapshot", log.snapshot)
+    if log.aborted_index:
+        write(0, "txnindex", log.aborted_index)
+    epochs = log_layout.leader_epoch_checkpoint([(0, 0)] if log.segment else [])
+    (folder / "leader-epoch-checkpoint").write_bytes(epochs)
+    return folder
 
 
 def main() -> None:
-    """Run from the command line."""
-    default = plan.Size()
+    """Run from the command line; each field of `plan.Size` is an option."""
+    defaults = vars(plan.Size())
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("output", type=Path, help="an empty or missing folder")
     parser.add_argument("--scale", type=float, default=1.0, help="of the number of transactions")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--plant", type=int, default=0, help="how many faults")
-    parser.add_argument("--style", choices=["tv0", "tv2", "mixed"], default=default.style)
-    parser.add_argument("--ids", type=int, default=default.ids)
-    parser.add_argument("--data-partitions", type=int, default=default.data_partitions)
-    parser.add_argument("--coordinator-partitions", type=int,
-                        default=default.coordinator_partitions)  # fmt: skip
-    parser.add_argument("--batches-per-transaction", type=int,
-                        default=default.batches_per_transaction)  # fmt: skip
-    parser.add_argument("--value-bytes", type=int, default=default.value_bytes)
+    for name, default in defaults.items():
+        choices = ["tv0", "tv2", "mixed"] if name == "style" else None
+        option = f"--{name.replace('_', '-')}"
+        parser.add_argument(option, type=type(default), default=default, choices=choices)
     args = parser.parse_args()
     if args.output.exists() and any(args.output.iterdir()):
         parser.error(f"{args.output} is not empty")
-    size = plan.Size(
-        transactions=max(1, round(default.transactions * args.scale)), ids=args.ids,
-        batches_per_transaction=args.batches_per_transaction, style=args.style,
-        data_partitions=args.data_partitions, coordinator_partitions=args.coordinator_partitions,
-        value_bytes=args.value_bytes,
-    )  # fmt: skip
+    if args.replicas > args.brokers:
+        parser.error("each replica needs a broker of its own")
+    if args.hot_share and args.style == "tv2":
+        parser.error("the hot id would exhaust its epochs: use another --style")
+    size = plan.Size(**{name: getattr(args, name) for name in defaults})
+    size = replace(size, transactions=max(1, round(size.transactions * args.scale)))
     started = time.monotonic()
     counts = write_cluster(args.output, size, seed=args.seed, faults=args.plant)
     print(json.dumps({**counts, "seconds": round(time.monotonic() - started, 1)}))

@@ -16,6 +16,10 @@ TOPICS = ("orders", "events")
 START_MS = 1_795_000_000_000
 PERIOD_MS = 1_000
 FIRST_PRODUCER_ID = 1_000
+PARTITIONS_PER_ID = 16
+"""An id writes to at most so many partitions of each topic."""
+HOT_ID = 1
+"""In the style `mixed` it keeps its epoch, which would not suffice for all its transactions."""
 DATA, MARKER = 0, 1
 Ints = NDArray[np.int64]
 
@@ -33,6 +37,11 @@ class Size:
         style: `tv0`, `tv2` or `mixed` (a version-2 cluster where every second client is old).
         value_bytes: size of each record's value.
         abort_share: share of transactions that end with ABORT.
+        brokers: log directories.
+        replicas: of each partition; all but one are hard links.
+        offsets_partitions: partitions of `__consumer_offsets`. With any, each id has a group that commits one offset
+            after each of its transactions.
+        hot_share: share of the transactions that one id writes, all to the same two partitions.
     """
 
     transactions: int = 200_000
@@ -43,6 +52,10 @@ class Size:
     style: str = "mixed"
     value_bytes: int = 45
     abort_share: float = 0.1
+    brokers: int = 1
+    replicas: int = 1
+    offsets_partitions: int = 0
+    hot_share: float = 0.0
 
 
 @dataclass
@@ -84,9 +97,10 @@ class PartitionEvents:
 
 def plan_transactions(size: Size, rng: np.random.Generator) -> Transactions:
     """Decide owners, times, partitions and outcomes of all transactions."""
-    per_id = -(-size.transactions // size.ids)
-    owner = np.repeat(np.arange(size.ids), per_id)[: size.transactions]
-    number = np.tile(np.arange(per_id), size.ids)[: size.transactions]
+    hot_count = round(size.transactions * size.hot_share)
+    usual_owners = np.arange(size.transactions - hot_count) % size.ids
+    owner = np.sort(np.concatenate([usual_owners, np.full(hot_count, HOT_ID)]))
+    number = _count_earlier_rows(owner)
     count = len(owner)
     phase = np.sort(rng.integers(0, PERIOD_MS, size.ids))
     start = START_MS + 5_000 + phase[owner] + number * PERIOD_MS + rng.integers(0, 100, count)
@@ -96,11 +110,14 @@ def plan_transactions(size: Size, rng: np.random.Generator) -> Transactions:
     if size.style == "mixed":
         is_v2 = owner % 2 == 0
     epoch = np.where(is_v2, number, 0)
+    partitions = owner[:, None] + rng.integers(0, PARTITIONS_PER_ID, (count, len(TOPICS)))
+    if hot_count:
+        partitions[owner == HOT_ID] = 0
     return Transactions(
         owner=owner, number=number, is_v2=is_v2, epoch=epoch, end_epoch=epoch + is_v2,
         is_commit=rng.random(count) >= size.abort_share, start_ms=start, prepare_ms=prepare,
         complete_ms=marker.max(axis=1) + rng.integers(1, 5, count),
-        partitions=rng.integers(0, size.data_partitions // len(TOPICS), (count, len(TOPICS))),
+        partitions=partitions % (size.data_partitions // len(TOPICS)),
         marker_ms=marker,
     )  # fmt: skip
 

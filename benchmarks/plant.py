@@ -33,9 +33,9 @@ def plant(
     for number, owner in enumerate(owners[:count].tolist()):
         kind = KINDS[number % len(KINDS)]
         owned_txns = np.flatnonzero(txns.owner == owner)
-        transaction = (
-            int(owned_txns[-1]) if kind == "hang" else int(owned_txns[len(owned_txns) // 2])
-        )
+        # A duplicate in an aborted transaction reaches no consumer, and is rightly not reported.
+        committed = owned_txns[txns.is_commit[owned_txns]]
+        transaction = int(owned_txns[-1] if kind == "hang" else committed[len(committed) // 2])
         topic, key = _get_first_partition(txns, transaction)
         changed, code, name = _apply(kind, events[key], txns, transaction)
         events[key] = changed
