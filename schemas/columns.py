@@ -9,12 +9,3 @@ PARTITION = (
     Column("topic", "string", "Topic."),
     Column("partition", "int", "Partition."),
 )
-
-PLACE = (
-    Column(
-        "segment_id", "long", "Hash of the segment's identity and version; joins `bronze.segment`."
-    ),
-    Column("replica_id", "long", "Hash of copy, cluster, broker, topic, topic id and partition."),
-    Column("position", "long", "Byte position of the batch in its file."),
-)
-"""Where a row of bronze was read."""
