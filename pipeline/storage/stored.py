@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from functools import partial
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -21,11 +20,12 @@ from pipeline.storage import commits, parquet, store
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN
+from pipeline.storage.search import Search
+from pipeline.storage.search import read_file_pieces as read_file_pieces
 from pipeline.workers import Result
 from schemas import bronze, gold, silver
 from schemas.table import Table
 
-PIECE_ROWS = 65_536
 SHARE_ROWS = 2_500_000
 """Rows that one task searches or aggregates. A smaller table costs no Spark job."""
 _ROWS_WORTH_A_FILE = 10_000
@@ -74,8 +74,9 @@ def read_completed_runs(output: str) -> list[dict[str, Any]]:
     """Rows of `gold.run` of completed runs, oldest first."""
     runs = [
         row
-        for file in list_files(gold.RUN, output)
-        for piece in read_file(file, build_arrow_schema(gold.RUN))
+        for piece in Search(_build_schema(gold.RUN), gold.RUN.names).read(
+            list_files(gold.RUN, output)
+        )
         for row in piece.to_pylist()
         if row["is_completed"]
     ]
@@ -184,7 +185,7 @@ def read_pieces(
         where: A condition on the wanted columns. As in SQL, a comparison with null drops the row.
     """
     shares = _divide(list_files(table, output, run_id))
-    read = partial(_read_matching, *_build_search(table, columns, only, where), columns)
+    read = Search(_build_schema(table), columns, only, where).read
     matches: Iterable[list[pa.Table] | None] = [None] * len(shares)
     if (only or where is not None) and workers.is_distributed(shares):
         matches = workers.run_tasks(lambda files: _collect_if_small(read(files)), shares)
@@ -206,7 +207,7 @@ def aggregate(
     The function gets the pieces of a share, possibly none, as `read_pieces` would give them. For a large table it runs
     in Spark tasks (`workers.run_tasks`). Rows with the same key may lie in different shares.
     """
-    read = partial(_read_matching, *_build_search(table, columns, only, where), columns)
+    read = Search(_build_schema(table), columns, only, where).read
     shares = _divide(list_files(table, output, run_id))
     return workers.run_tasks(lambda files: function(read(files)), shares)
 
@@ -223,34 +224,8 @@ def _divide(files: Sequence[DataFile]) -> list[list[DataFile]]:
     return shares
 
 
-def _build_search(
-    table: Table,
-    columns: Sequence[str],
-    only: Mapping[str, Collection[Any]] | None,
-    where: pc.Expression | None,
-) -> tuple[pa.Schema, dict[str, pa.Array], pc.Expression | None]:
-    only = only or {}
-    declared = build_arrow_schema(parquet.with_run(get_physical_table(table)))
-    schema = pa.schema([declared.field(name) for name in dict.fromkeys([*columns, *only])])
-    accepted = {name: pa.array(list(only[name]), schema.field(name).type) for name in only}
-    return schema, accepted, where
-
-
-def _read_matching(
-    schema: pa.Schema,
-    accepted: dict[str, pa.Array],
-    where: pc.Expression | None,
-    columns: Sequence[str],
-    files: Sequence[DataFile],
-) -> Iterator[pa.Table]:
-    for file in files:
-        for piece in read_file(file, schema):
-            for name, values in accepted.items():
-                piece = piece.filter(pc.is_in(piece[name], value_set=values))
-            if where is not None:
-                piece = piece.filter(where)
-            if piece.num_rows:
-                yield piece.select(list(columns))
+def _build_schema(table: Table) -> pa.Schema:
+    return build_arrow_schema(parquet.with_run(get_physical_table(table)))
 
 
 def _collect_if_small(pieces: Iterator[pa.Table]) -> list[pa.Table] | None:
@@ -263,35 +238,6 @@ def _collect_if_small(pieces: Iterator[pa.Table]) -> list[pa.Table] | None:
     return collected
 
 
-def read_file(file: DataFile, schema: pa.Schema) -> Iterator[pa.Table]:
-    """Reads the rows of a file that were not deleted, in pieces that have the given columns."""
-    with store.reach(file.address), parquet.open_file(file.address) as source:
-        in_file = [name for name in source.schema_arrow.names if name in schema.names]
-        position = 0
-        for piece in read_file_pieces(source, in_file):
-            count = piece.num_rows
-            columns = [
-                piece[field.name]
-                if field.name in in_file
-                else pa.repeat(pa.scalar(file.partition.get(field.name), field.type), count)
-                for field in schema
-            ]
-            piece = pa.Table.from_arrays(columns, schema=schema)
-            yield (
-                piece
-                if file.live_rows is None
-                else piece.filter(file.live_rows.slice(position, count))
-            )
-            position += count
-
-
-def read_file_pieces(source: pq.ParquetFile, columns: Sequence[str]) -> Iterator[pa.Table]:
-    """Rows of a file, a piece at a time; Arrow's reader would keep something of each row group until the file's end."""
-    for group in range(source.num_row_groups):
-        for batch in source.iter_batches(PIECE_ROWS, row_groups=[group], columns=list(columns)):
-            yield pa.Table.from_batches([batch])
-
-
 def read_rows(
     table: Table,
     output: str,
@@ -299,7 +245,7 @@ def read_rows(
     columns: Sequence[str] | None = None,
     only: Mapping[str, Collection[Any]] | None = None,
 ) -> pa.Table:
-    """The same as one table, with the declared types when there are none."""
+    """Like `read_pieces`, as one table."""
     names = list(columns or (name for name in table.names if name != RUN))
     pieces = list(read_pieces(table, output, run_id, names, only))
     schema = pa.schema([build_arrow_schema(table).field(name) for name in names])

@@ -18,6 +18,7 @@ from pipeline.storage import commits, parquet, store, stored
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.parquet import KIND, File, Function
 from pipeline.storage.parquet import RUN as RUN
+from pipeline.storage.search import Search
 from schemas.table import Table
 
 
@@ -75,12 +76,12 @@ def read_runs(
         # Without the scheme, a Hadoop cluster would look in its default file system.
         source = spark.read.schema(declared.ddl()).option("basePath", _add_scheme(folder))
         return source.parquet(*(_escape_glob(_add_scheme(file.address)) for file in files))
-    schema = build_arrow_schema(declared)
+    search = Search(build_arrow_schema(declared), declared.names)
 
     def read_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for batch in batches:
             for number in batch.column(0).to_pylist():
-                for piece in stored.read_file(files[number], schema):
+                for piece in search.read([files[number]]):
                     yield from piece.to_batches()
 
     return spark.range(0, len(files), 1, len(files)).mapInArrow(read_files, declared.ddl())

@@ -93,7 +93,7 @@ def test_delta_spark_reads_the_same_rows(spark: SparkSession, tmp_path: Path) ->
 def test_deletion_vectors_of_spark(
     spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(stored, "PIECE_ROWS", 7)
+    monkeypatch.setattr("pipeline.storage.search.PIECE_ROWS", 7)
     output, table = unpack(tmp_path), bronze.ENTRY
     name = f"delta.`{stored.locate(table, output)}`"
     stored.replace_rows([], table, output, "monday")

@@ -12,7 +12,6 @@ import pytest
 
 from pipeline.silver import arrow_shuffle
 from pipeline.silver.arrow_shuffle import Pack, Routed, Source
-from pipeline.storage import stored as stored_rows
 
 
 def numbers(count: int) -> Iterator[pa.RecordBatch]:
@@ -46,7 +45,7 @@ def packed(sources: list[Source], files: int) -> list[pa.RecordBatch]:
 def test_every_row_arrives_once_at_its_share_and_place(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(stored_rows, "PIECE_ROWS", 7)
+    monkeypatch.setattr("pipeline.storage.search.PIECE_ROWS", 7)
     first = stored(tmp_path / "a", list(range(150)), [1] * 150)
     second = stored(tmp_path / "b", list(range(150, 230)), [2] * 80)
     batches = packed([Source("x", [first, second], ("segment_id", "base_offset"), by_parity)], 2)

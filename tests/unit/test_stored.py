@@ -6,14 +6,17 @@ from pathlib import Path
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.parquet as pq
+import pytest
 
-from pipeline.storage.stored import PIECE_ROWS, read_file_pieces
+from pipeline.storage.commits import DataFile
+from pipeline.storage.search import PIECE_ROWS, Search, read_file_pieces
 
 GROUP_ROWS = PIECE_ROWS + 1_000
 
 
-def written(path: Path, groups: int) -> pq.ParquetFile:
+def write_file(path: Path, groups: int) -> pq.ParquetFile:
     """A file of so many row groups whose numbers cannot be compressed."""
     rng = np.random.default_rng(1)
     with pq.ParquetWriter(path, pa.schema([("a", pa.int64())])) as sink:
@@ -23,7 +26,7 @@ def written(path: Path, groups: int) -> pq.ParquetFile:
 
 
 def test_every_row_comes_once_in_its_order(tmp_path: Path) -> None:
-    source = written(tmp_path / "a", 3)
+    source = write_file(tmp_path / "a", 3)
     pieces = list(read_file_pieces(source, ["a"]))
     assert max(map(len, pieces)) <= PIECE_ROWS
     assert pa.concat_tables(pieces).equals(source.read())
@@ -31,8 +34,30 @@ def test_every_row_comes_once_in_its_order(tmp_path: Path) -> None:
 
 def test_memory_does_not_grow_with_the_row_groups(tmp_path: Path) -> None:
     def peak(groups: int) -> int:
-        source = written(tmp_path / str(groups), groups)
+        source = write_file(tmp_path / str(groups), groups)
         before = pa.total_allocated_bytes()
         return max(pa.total_allocated_bytes() - before for _ in read_file_pieces(source, ["a"]))
 
     assert peak(20) < 1.2 * peak(2)
+
+
+@pytest.mark.parametrize(
+    ("only", "where", "offsets"),
+    [
+        ({"offset": [0, 14, 55, 56, 99]}, None, [0, 14, 56, 99]),
+        ({}, pc.field("offset") > 96, [97, 98, 99]),
+        ({"offset": [55, 71]}, pc.field("added_later").is_null(), [71]),
+        ({"run_id": ["another"]}, None, []),
+    ],
+)
+def test_search_skips_row_groups_and_deleted_rows(tmp_path, only, where, offsets):
+    rows = pa.table({"offset": range(100), "position": range(100, 200)})
+    pq.write_table(rows, tmp_path / "a", row_group_size=10)
+    is_live = pa.array([offset != 55 for offset in range(100)])
+    file = DataFile(str(tmp_path / "a"), {"run_id": "r"}, is_live, 100)
+    schema = pa.schema([*rows.schema, ("added_later", pa.int64()), ("run_id", pa.string())])
+    pieces = Search(schema, schema.names, only, where).read([file])
+    assert [row for piece in pieces for row in piece.to_pylist()] == [
+        {"offset": offset, "position": offset + 100, "added_later": None, "run_id": "r"}
+        for offset in offsets
+    ]

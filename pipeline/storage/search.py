@@ -1,0 +1,85 @@
+"""Reads the matching rows of a table's Parquet files, and decodes as little else as it can."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+
+from pipeline.storage import parquet, store
+from pipeline.storage.commits import DataFile
+
+PIECE_ROWS = 65_536
+
+
+class Search:
+    """Columns and rows to read from a table with the given schema; see `stored.read_pieces`.
+
+    Deleted rows are left out, and a column that a file lacks is null.
+    """
+
+    def __init__(
+        self,
+        schema: pa.Schema,
+        columns: Sequence[str],
+        only: Mapping[str, Collection[Any]] | None = None,
+        where: pc.Expression | None = None,
+    ) -> None:
+        self._schema, self._columns, self._where = schema, list(columns), where
+        self._only = {
+            name: pa.array(list(values), schema.field(name).type)
+            for name, values in (only or {}).items()
+        }
+        self._needed = list(dict.fromkeys([*columns, *self._only]))
+        # Arrow shows the columns of an expression only in its text. A column too many does no harm.
+        condition = "" if where is None else str(where)
+        self._tested = [name for name in self._needed if name in self._only or name in condition]
+
+    def read(self, files: Iterable[DataFile]) -> Iterator[pa.Table]:
+        """Yields the rows in pieces, none of them empty."""
+        can_probe = 0 < 2 * len(self._tested) <= len(self._needed)
+        for file in files:
+            with store.reach(file.address), parquet.open_file(file.address) as source:
+                # While nothing matches, only the tested columns of a row group are decoded.
+                is_probing = can_probe and source.num_row_groups > 1
+                for group in range(source.num_row_groups):
+                    if is_probing and not any(self._read_group(file, source, group, self._tested)):
+                        continue
+                    is_probing = can_probe
+                    for piece in self._read_group(file, source, group, self._needed):
+                        is_probing = False
+                        yield piece.select(self._columns)
+
+    def _read_group(
+        self, file: DataFile, source: pq.ParquetFile, group: int, names: list[str]
+    ) -> Iterator[pa.Table]:
+        schema = pa.schema(map(self._schema.field, names))
+        in_file = [name for name in source.schema_arrow.names if name in names]
+        position = sum(source.metadata.row_group(earlier).num_rows for earlier in range(group))
+        for batch in source.iter_batches(PIECE_ROWS, row_groups=[group], columns=in_file):
+            columns = [
+                batch[field.name]
+                if field.name in in_file
+                else pa.repeat(pa.scalar(file.partition.get(field.name), field.type), len(batch))
+                for field in schema
+            ]
+            piece = pa.Table.from_arrays(columns, schema=schema)
+            if file.live_rows is not None:
+                piece = piece.filter(file.live_rows.slice(position, len(batch)))
+            position += len(batch)
+            for name, values in self._only.items():
+                piece = piece.filter(pc.is_in(piece[name], value_set=values))
+            if piece.num_rows and self._where is not None:
+                piece = piece.filter(self._where)
+            if piece.num_rows:
+                yield piece
+
+
+def read_file_pieces(source: pq.ParquetFile, columns: Sequence[str]) -> Iterator[pa.Table]:
+    """Reads a file one row group at a time, because Arrow's reader keeps some memory of each until it ends."""
+    for group in range(source.num_row_groups):
+        for batch in source.iter_batches(PIECE_ROWS, row_groups=[group], columns=list(columns)):
+            yield pa.Table.from_batches([batch])
