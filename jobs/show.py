@@ -18,12 +18,10 @@ from pipeline.report.advice import format_show_command
 from pipeline.report.answers import questions
 from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.mentions import find_mentions, parse_place
-from pipeline.report.answers.transactions import join_some
 from pipeline.report.causes import Finding, find_effects
 from pipeline.report.examples import sort_findings
-from pipeline.report.figures.facts import ReportTables
-from pipeline.report.timeline.build import Timelines
-from pipeline.report.words import format_instant
+from pipeline.report.timeline.build import build_timelines
+from pipeline.report.words import format_instant, join_some
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store
 from pipeline.storage.stored import read_completed_runs
@@ -257,10 +255,9 @@ def _read_timeline(
 ) -> tuple[list[finding_text.Event], int]:
     """Returns the events around a subject, and how many more there are."""
     try:
-        timelines = Timelines(ReportTables(stored.root, stored.run_id), [subject], limit, LANES)
+        events, left_out = next(build_timelines(*stored, [subject], limit, LANES))
     except (AuditError, OSError) as error:
         return [("", f"the tables of run {stored.run_id} cannot be read: {error}", False)], 0
-    events, left_out = timelines.of(subject)
     return [
-        (format_instant(event.time_ms), event.words, event.is_subject) for event in events
+        (format_instant(event.time_ms), event.text, event.is_subject) for event in events
     ], left_out

@@ -17,7 +17,7 @@ from pipeline.report.examples import format_evidence, format_location, group_by_
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
 from pipeline.report.record_answers import list_record_answers
-from pipeline.report.timeline.build import Timelines
+from pipeline.report.timeline.build import Timeline, build_timelines
 from pipeline.report.timeline.plot import plot
 from pipeline.report.words import (
     OVER,
@@ -121,13 +121,13 @@ def render(
     """The page's text; without style and script it names the files beside it."""
     chosen = pick_examples(findings, config.max_examples)
     with_plot = [finding for finding in chosen.shown if finding["status"] in CURRENT][:PLOTS]
-    timelines = Timelines(facts, with_plot)
-    plotted = {finding["finding_id"] for finding in with_plot}
+    plotted = [finding["finding_id"] for finding in with_plot]
+    timelines = dict(zip(plotted, build_timelines(facts.output, summary["run_id"], with_plot)))
     shown = [
         _build_view(
             number,
             finding,
-            timelines if finding["finding_id"] in plotted else None,
+            timelines.get(finding["finding_id"], Timeline()),
             format_show_command(finding, facts.output, is_private="redaction" in summary),
         )
         for number, finding in enumerate(chosen.shown)
@@ -197,11 +197,11 @@ def _nest_consequences(shown: list[FindingView]) -> list[tuple[FindingView, list
 def _build_view(
     number: int,
     finding: Finding,
-    timelines: Timelines | None,
+    timeline: Timeline,
     command: str,
 ) -> FindingView:
     is_full = number < FULL
-    events, left_out = timelines.of(finding) if timelines is not None else ([], 0)
+    events, left_out = timeline
     times = [
         format_utc(finding[name])
         for name in ("first_timestamp_ms", "last_timestamp_ms")
@@ -214,8 +214,8 @@ def _build_view(
         command,
         split_advice(finding, with_commands=finding["status"] not in OVER),
         [format_evidence(evidence) for evidence in finding["evidence"]] if is_full else [],
-        plot(events, finding),
-        [(format_instant(event.time_ms), event.words, event.is_subject) for event in events],
+        plot(events, finding["code"]),
+        [(format_instant(event.time_ms), event.text, event.is_subject) for event in events],
         left_out,
         is_full,
         number,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
@@ -18,6 +18,8 @@ VERDICTS = {
 }
 SAID_ELSEWHERE = ("gate.findings", "gate.coverage")
 """Expectations whose evidence stands in the findings and in what could not be judged."""
+MAX_NAMED = 3
+"""How many places or findings a sentence names. It counts the others."""
 PLACES_NAMED = 3
 """Partitions that are named in one line."""
 SEVERITIES = {
@@ -204,6 +206,17 @@ def list_overview(summary: Mapping[str, Any]) -> list[tuple[str, str]]:
     """Returns the lines that follow the verdict, each with its label."""
     overview = summary.get("overview", {})
     return [(name.title(), overview[name]) for name in ("timeouts", "waiting") if name in overview]
+
+
+def join_some(names: Sequence[str]) -> str:
+    """Names the first few and counts the others."""
+    more = f" and {len(names) - MAX_NAMED:,} more" if len(names) > MAX_NAMED else ""
+    return ", ".join(names[:MAX_NAMED]) + more
+
+
+def name_partition(row: Mapping[str, Any]) -> str:
+    """Returns `topic-partition`, which is also the name of its directory."""
+    return f"{row['topic']}-{row['partition']}"
 
 
 def format_utc(timestamp_ms: int) -> str:

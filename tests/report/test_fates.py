@@ -29,6 +29,7 @@ def _write(root: Path, changes: dict[str, Row]) -> str:
         "marker": rows["entry"][1],
         "partition_txn": rows["partition_history"][0],
         "transaction": rows["coordinator"][3],
+        "owner": rows["coordinator"][4],
     }
     for name, values in changes.items():
         targets[name].update(values)
@@ -142,8 +143,9 @@ def test_no_copy_is_advised_of_what_was_answered() -> None:
 @pytest.mark.parametrize("text", ["[lines|task-1]", "ExactlyOnceWorkerSourceTask{id=lines-1}"])
 def test_a_connect_task_is_found_by_its_log_and_its_cluster(tmp_path: Path, text: str) -> None:
     changes = {"partition_txn": OPEN | {"transactional_id": "loaders-lines-1"}}
+    changes["owner"] = {"transactional_id": "connect-cluster-loaders"}
     copies = open_copies(_write(tmp_path, changes), summary(), [])
-    copies[0].transactional_ids |= {"connect-cluster-loaders", "loaders-lines-1", "other-lines-1"}
+    copies[0].transactional_ids |= {"loaders-lines-1", "other-lines-1"}
     assert list_questions(copies, find_mentions(text)) == ["loaders-lines-1"]
     assert answer(copies, "loaders")[0].label == "OPEN"
 

@@ -18,7 +18,6 @@ from pipeline.report.figures.pictures import draw_pictures
 from pipeline.report.figures.svg import TimeScale, choose_value_ticks, clip_name
 from pipeline.report.figures.transactions import choose_bucket_ms
 from pipeline.report.markdown import render_markdown
-from pipeline.report.timeline.build import Timelines
 from pipeline.report.words import format_duration, format_instant, format_utc
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Report
@@ -238,19 +237,6 @@ def test_a_zombie_is_a_second_instance(
 ) -> None:
     zombie = finding(code="zombie_write", **changed)
     assert health.check_health(_facts(tmp_path), [zombie], Config())[2].state == state
-
-
-def test_a_timeline_holds_data_markers_and_coordinator_records(tmp_path: Path) -> None:
-    subject = finding(first_offset=0)
-    events, left_out = Timelines(_facts(tmp_path), [subject]).of(subject)
-    assert [event.kind for event in events] == [
-        "data", "data", "state", "state", "commit", "commit", "state",
-    ]  # fmt: skip
-    assert [event.lane for event in events if event.kind == "commit"] == ["orders-0", "orders-1"]
-    assert [event.offset for event in events if event.is_subject] == [0]
-    assert left_out == 0
-    assert events[0].is_client_time
-    assert [event.time_ms for event in events] == sorted(event.time_ms for event in events)
 
 
 def test_examples_prefer_what_is_current() -> None:

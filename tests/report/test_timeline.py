@@ -2,48 +2,42 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pyarrow as pa
 import pytest
+from pyspark import cloudpickle
 
 from jobs import show
-from pipeline.report.figures.facts import ReportTables
-from pipeline.report.files import format_finding_lines
+from pipeline import workers
 from pipeline.report.page import PLOTS
-from pipeline.report.timeline.build import CONTEXT, EVENTS, LANES, Timeline, Timelines, _is_inside
+from pipeline.report.timeline import nearby_rows
+from pipeline.report.timeline.build import CONTEXT, MAX_EVENTS, MAX_LANES, Timeline, build_timelines
 from pipeline.report.timeline.plot import plot
-from pipeline.report.timeline.rows import Groups, RowSelection, find_nearest
 from pipeline.report.words import format_instant
 from schemas import bronze, silver
 from tests import stored_output
-from tests.stored_output import RUN_ID, START_MS, finding, row, summary
+from tests.stored_output import RUN_ID, START_MS, Row, Tables, finding, row, summary
 
+NO_PRODUCER = {"producer_id": None, "transactional_id": None}
 BEFORE, DURING, AFTER = 0, 40, 80
 """When the producer's transactions begin, in seconds; the finding is about the second one."""
 
 
-def _written(root: Path, partitions: int, batch_count: int) -> ReportTables:
-    """Three transactions of one producer, each with `batch_count` batches and a marker in all partitions.
+def _build_tables(partitions: int, batch_count: int) -> Tables:
+    """Returns three transactions of one producer, each with `batch_count` batches and a marker in all partitions.
 
     The clients' clocks are hours wrong: brokers' times and the coordinator's records have to order them.
     """
     rows = stored_output.tables()
+    replica = rows["replica"][0] | {"topic": "t"}
     for name in ("replica", "entry", "coordinator", "partition_history"):
         rows[name].clear()
-    wide = batch_count + 1
     for partition in range(partitions):
-        rows["replica"].append(
-            row(
-                silver.REPLICA,
-                replica_id=partition,
-                topic="t",
-                partition=partition,
-                is_replayed=True,
-            )
-        )
+        rows["replica"].append(replica | {"replica_id": partition, "partition": partition})
         for number, second in enumerate((BEFORE, DURING, AFTER)):
-            begin, end_ms = number * wide, START_MS + 1000 * second + 500
+            begin, end_ms = number * (batch_count + 1), START_MS + 1000 * second + 500
             for offset in range(begin, begin + batch_count):
                 batch = row(
                     bronze.ENTRY, kind="batch", replica_id=partition, producer_id=7, producer_epoch=0,
@@ -51,14 +45,14 @@ def _written(root: Path, partitions: int, batch_count: int) -> ReportTables:
                     max_timestamp_ms=START_MS - 9_000_000 - offset,
                 )  # fmt: skip
                 rows["entry"].append(batch)
-            run = row(
+            partition_txn = row(
                 silver.PARTITION_HISTORY, kind="partition_txn", replica_id=partition, topic="t",
                 partition=partition, producer_id=7, run_number=number, is_open=False,
                 first_offset=begin, last_offset=begin + batch_count - 1, marker_offset=begin + batch_count,
                 marker_type=1, marker_epoch=0, marker_ms=end_ms, transactional_id="payments-1",
-                coordinator_partition=0, transaction_offset=3 * number,
+                coordinator_partition=0, transaction_offset=3 * number, batch_count=batch_count,
             )  # fmt: skip
-            rows["partition_history"].append(run)
+            rows["partition_history"].append(partition_txn)
     for number, second in enumerate((BEFORE, DURING, AFTER)):
         for place, state in enumerate((1, 2, 4)):
             step = row(
@@ -67,97 +61,152 @@ def _written(root: Path, partitions: int, batch_count: int) -> ReportTables:
                 producer_epoch=0, append_ms=START_MS + 1000 * second + 250 * place, cause="x",
             )  # fmt: skip
             rows["coordinator"].append(step)
-    stored_output.write(root, rows, summary())
-    return ReportTables(str(root), RUN_ID)
+    return rows
 
 
-def _second(batch_count: int) -> dict[str, object]:
-    at = START_MS + 1000 * DURING
-    return finding(
-        topic="t", first_offset=batch_count + 1, first_timestamp_ms=at, last_timestamp_ms=at
-    )
+def _build_finding(offset: int | None) -> Row:
+    times = dict.fromkeys(("first_timestamp_ms", "last_timestamp_ms"), START_MS + 1000 * DURING)
+    return finding(topic="t", first_offset=offset, **times)
 
 
-def _of(root: Path, partitions: int, batch_count: int) -> Timeline:
-    subject = _second(batch_count)
-    return Timelines(_written(root, partitions, batch_count), [subject]).of(subject)
+def _build_timeline(root: Path, subject: Row, rows: Tables | None = None) -> Timeline:
+    output = stored_output.write(root, rows or stored_output.tables(), summary())
+    return next(build_timelines(output, RUN_ID, [subject]))
 
 
-def test_the_whole_transaction_is_told_whatever_the_clients_clocks(tmp_path: Path) -> None:
-    events, left_out = _of(tmp_path, partitions=4, batch_count=2)
-    expected_words = [
-        f"t-{number} offset{word}" for number in range(4) for word in ("s 3 to 3", "s 4 to 4", " 5")
-    ]
-    assert all(any(words in event.words for event in events) for words in expected_words)
+def test_a_timeline_holds_data_markers_and_coordinator_records(tmp_path: Path) -> None:
+    events, left_out = _build_timeline(tmp_path, finding())
+    assert [event.kind for event in events] == [
+        "data", "data", "state", "state", "commit", "commit", "state",
+    ]  # fmt: skip
+    assert [event.lane for event in events if event.kind == "commit"] == ["orders-0", "orders-1"]
+    assert [event.offset for event in events if event.is_subject] == [0]
+    assert left_out == 0
+    assert events[0].is_client_time
+    assert [event.time_ms for event in events] == sorted(event.time_ms for event in events)
+
+
+def test_the_whole_transaction_is_shown_whatever_the_clients_clocks(tmp_path: Path) -> None:
+    events, left_out = _build_timeline(tmp_path, _build_finding(3), _build_tables(4, 2))
+    for partition in range(4):
+        for offsets in ("offsets 3 to 3", "offsets 4 to 4", "offset 5"):
+            assert any(f"t-{partition} {offsets}" in event.text for event in events)
     assert [event.offset for event in events if event.kind == "state"] == list(range(9))
     assert [event.lane for event in events if event.is_subject] == ["t-0"]
     assert (len(events), left_out) == (4 * 9 + 9, 0)
 
 
-def test_a_busy_partition_takes_no_other_s_place_and_what_is_left_out_is_counted(
-    tmp_path: Path,
-) -> None:
-    batch_count = 40
-    events, left_out = _of(tmp_path, partitions=20, batch_count=batch_count)
-    assert len(events) == EVENTS
-    assert len({event.lane for event in events}) == LANES
-    assert len(events) + left_out == 20 * 3 * (batch_count + 1) + 9
-    in_transaction = [
-        batch_count + 1 <= (event.offset or 0) <= 2 * batch_count + 1
-        for event in events
-        if event.kind != "state"
-    ]
-    assert all(in_transaction)
+def test_a_large_transaction_is_cut_to_fit_the_page(tmp_path: Path) -> None:
+    events, left_out = _build_timeline(tmp_path, _build_finding(41), _build_tables(20, 40))
+    assert (len(events), len({event.lane for event in events})) == (MAX_EVENTS, MAX_LANES)
+    assert len(events) + left_out == 20 * 3 * 41 + 9
+    assert all(41 <= event.offset <= 81 for event in events if event.kind != "state")
+    events = [event._replace(text=event.text.replace("t-", "t" * 41)) for event in events]
+    text_bytes = sum(len(format_instant(event.time_ms)) + len(event.text) + 25 for event in events)
+    assert (len(plot(events, "lso_pinned") or "") + text_bytes) * PLOTS < 4_500_000
 
 
-def test_context_is_bounded_for_each_line(tmp_path: Path) -> None:
-    subject = _second(1) | {"first_offset": None, "transactional_id": None}
-    events, left_out = Timelines(_written(tmp_path, 1, 30), [subject]).of(subject)
+def test_context_is_limited_in_each_lane(tmp_path: Path) -> None:
+    subject = _build_finding(None) | {"transactional_id": None}
+    events, left_out = _build_timeline(tmp_path, subject, _build_tables(1, 30))
     assert [event.lane for event in events].count("t-0") == CONTEXT
     assert left_out == 3 * 31 - CONTEXT
+
+
+def test_a_transaction_of_one_record_at_offset_0_includes_no_later_batch(tmp_path: Path) -> None:
+    rows = _build_tables(1, 30)
+    rows["partition_history"][0]["last_offset"] = 0
+    events, _ = _build_timeline(tmp_path, _build_finding(0), rows)
+    assert [event.kind for event in events].count("data") == 1 + CONTEXT
+
+
+def test_tasks_send_only_the_nearest_rows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    subject, rows, row_counts = _build_finding(3000), _build_tables(1, 2000), []
+    expected = _build_timeline(tmp_path / "whole", subject, rows)
+
+    def run_tasks(function, shares):
+        for result in map(cloudpickle.loads(cloudpickle.dumps(function)), shares):
+            row_counts.extend(len(piece) for piece in result if isinstance(piece, pa.Table))
+            yield result
+
+    monkeypatch.setattr(workers, "run_tasks", run_tasks)
+    monkeypatch.setattr("pipeline.storage.search.PIECE_ROWS", 500)
+    monkeypatch.setattr(nearby_rows, "_MAX_PENDING_ROWS", 700)
+    rows["entry"].reverse()
+    assert _build_timeline(tmp_path / "pieces", subject, rows) == expected
+    assert 0 < max(row_counts) < 200
 
 
 def test_show_says_how_many_are_left_out(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    facts = _written(tmp_path, 60, 3)
-    assert facts.replicas
-    subject = _second(3)
+    output, subject = (
+        stored_output.write(tmp_path, _build_tables(60, 3), summary()),
+        _build_finding(4),
+    )
     directory = tmp_path / "runs" / RUN_ID
     directory.mkdir(parents=True)
-    (directory / "findings.jsonl").write_text(
-        "".join(format_finding_lines([subject | {"run_id": RUN_ID}]))
-    )
-    assert show.run(str(subject["finding_id"]), str(tmp_path)) == 0
+    (directory / "findings.jsonl").write_text(json.dumps(subject))
+    assert show.run(subject["finding_id"], output) == 0
     printed = " ".join(capsys.readouterr().out.split())
     assert f"... and {60 * 3 * 4 + 9 - 200} more events of the same producer" in printed
 
 
-def test_rows_near_a_point_are_kept_from_a_table_of_any_length() -> None:
-    pieces = (
-        pa.table({"who": ["a", "b"] * 50_000, "at": range(start, start + 100_000)})
-        for start in range(0, 300_000, 100_000)
-    )
-    groups = Groups({"who": ["a"]})
-    rows, (count,) = find_nearest(
-        pieces, [RowSelection(groups, "at", {groups.number("a"): [151_000]}, 2)]
-    )
-    assert [line["at"] for line in rows] == [150_996, 150_998, 151_000, 151_002]
-    assert count[groups.number("a")] == 150_000
-    assert groups.number("b") == -1
+@pytest.mark.parametrize(
+    "place", [{"first_offset": 1}, {"first_offset": None, "evidence": [{"offset": 1}]}]
+)
+def test_damage_is_shown_between_the_batches_around_it(tmp_path: Path, place: Row) -> None:
+    events, _ = _build_timeline(tmp_path, finding(**NO_PRODUCER) | place)
+    assert [(event.offset, event.is_subject) for event in events] == [(0, False), (1, True)]
+    assert "data orders-0 offsets 0 to 0, producer 7 epoch 0, leader epoch" in events[0].text
+    assert events[0].lane == "orders-0"
 
 
-def test_two_hundred_timelines_leave_the_page_below_its_limit(tmp_path: Path) -> None:
-    subject = _second(40)
-    events, _ = Timelines(_written(tmp_path, 20, 40), [subject]).of(subject)
-    longer = "a-topic-with-a-long-name-as-they-are-0123"
-    events = [event._replace(words=event.words.replace("t-", longer)) for event in events]
-    words = sum(len(format_instant(event.time_ms)) + len(event.words) + 25 for event in events)
-    assert (len(plot(events, subject) or "") + words) * PLOTS < 4_500_000
+def test_two_replicas_have_a_lane_each(tmp_path: Path) -> None:
+    rows = stored_output.tables()
+    rows["replica"][1].update(partition=0, broker_id=2, is_replayed=False)
+    events, _ = _build_timeline(tmp_path, finding(**NO_PRODUCER), rows)
+    assert {event.lane for event in events} == {"orders-0, broker 1", "orders-0, broker 2"}
+    assert sum(event.is_subject for event in events) == 2
 
 
-def test_a_run_of_one_record_at_offset_0_holds_nothing_behind_it() -> None:
-    run = {"topic": "t", "partition": 0, "first_offset": 0, "last_offset": 0}
-    assert _is_inside([run], "t", 0, 0)
-    assert not _is_inside([run], "t", 0, 5)
-    assert _is_inside([run | {"last_offset": None}], "t", 0, 5)
+def test_a_finding_about_the_whole_cluster_has_no_timeline(tmp_path: Path) -> None:
+    subject = finding(**NO_PRODUCER, topic=None, partition=None, first_offset=None)
+    assert _build_timeline(tmp_path, subject).events == []
+
+
+@pytest.fixture
+def commits() -> Tables:
+    """A group that rebalanced between two commits, and a commit of another group."""
+    rows = stored_output.tables()
+    commit = row(silver.COMMITTED_OFFSET, topic="t", outcome="materialised", producer_id=7)
+    for group, offset, committed in (("g", 4, 30), ("other", 5, 1), ("g", 8, 12)):
+        commit = commit | {"record_offset": offset, "append_ms": START_MS + offset}
+        rows["committed_offset"].append(commit | {"group_id": group, "committed_offset": committed})
+    entry = row(bronze.ENTRY, kind="group_metadata", replica_id=1, segment_id=10)
+    for offset, generation in ((2, 5), (6, 6)):
+        detail = {"group_id": "g", "generation_or_epoch": generation, "member_count": 2}
+        detail |= {"base_offset": offset, "max_timestamp_ms": START_MS + offset, "record_type": 2}
+        rows["entry"].append(entry | {"detail": json.dumps(detail)})
+    return rows
+
+
+def test_a_commit_is_shown_with_the_generation_in_force(tmp_path: Path, commits: Tables) -> None:
+    subject = finding(**NO_PRODUCER, group_id="g", topic="t", first_offset=8)
+    events, left_out = _build_timeline(tmp_path, subject, commits)
+    assert [(event.text, event.is_subject) for event in events] == [
+        ("g: generation 5, 2 members, record 2", False),
+        ("g commits t-0 at 30 (materialised), record 4, in generation 5", False),
+        ("g: generation 6, 2 members, record 6", False),
+        ("g commits t-0 at 12 (materialised), record 8, in generation 6", True),
+    ]
+    assert left_out == 0
+
+
+def test_the_commits_of_a_producer_are_in_its_timeline(tmp_path: Path, commits: Tables) -> None:
+    events, _ = _build_timeline(tmp_path, finding(), commits)
+    assert [(event.lane, event.text) for event in events if event.kind == "offset"] == [
+        ("__consumer_offsets-0", "g commits t-0 at 30 (materialised), record 4"),
+        ("__consumer_offsets-0", "other commits t-0 at 1 (materialised), record 5"),
+        ("__consumer_offsets-0", "g commits t-0 at 12 (materialised), record 8"),
+    ]

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Any
+
+import pyarrow.compute as pc
 
 from pipeline.report.answers.copy_tables import CopyTables, Row
 from pipeline.report.answers.overview import total_timeouts
 from pipeline.report.answers.partitions import MAX_PARTITIONS, find_data_ends, is_partly_read
 from pipeline.report.answers.transactions import (
-    MAX_NAMED,
     OUTCOMES,
     Line,
     describe_cause,
@@ -19,11 +19,10 @@ from pipeline.report.answers.transactions import (
     describe_timeout_effect,
     describe_unfinished,
     format_at,
-    join_some,
     name_offsets,
     name_owner,
-    name_partition,
 )
+from pipeline.report.words import MAX_NAMED, join_some, name_partition
 from pipeline.text import format_count
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
@@ -55,15 +54,15 @@ def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Line]:
     if next(copy.read(silver.OWNER, **only), None):
         yield from _describe_writer(copy, name, "producer_id", {producer_id})
         return
-    records: Counter[str] = Counter()
-    is_transactional = False
-    for row in copy.read(silver.PARTITION_TXN, **only):
-        records[name_partition(row)] += row["record_count"]
-        is_transactional |= row["is_transactional"] or row["marker_offset"] is not None
+    records = copy.total(
+        silver.PARTITION_TXN, ["topic", "partition"], ("record_count", "sum"), **only
+    )
     if not records:
         return
-    wrote = f"Producer {producer_id} has {format_count(records.total(), 'record')} in {join_some(sorted(records))}."
-    if not is_transactional:
+    partitions = join_some(sorted(f"{topic}-{partition}" for topic, partition in records))
+    wrote = f"Producer {producer_id} has {format_count(records.total(), 'record')} in {partitions}."
+    is_transactional = pc.field("is_transactional") | pc.field("marker_offset").is_valid()
+    if not any(copy.scan(silver.PARTITION_TXN, is_transactional, **only)):
         yield Line("WRITTEN", f"{wrote} It used no transactions there and blocks nobody.")
         return
     yield from _describe_open_records(copy, "producer_id", {producer_id})
@@ -115,7 +114,7 @@ def _describe_writer(
     yield Line(
         label, f"In this copy, the last ended transaction of {_describe_ended(copy, last[0])}"
     )
-    counts = copy.count_values(silver.TRANSACTION, "outcome", is_ended=[True], **only)
+    counts = copy.total(silver.TRANSACTION, ["outcome"], is_ended=[True], **only)
     yield Line(
         "In all",
         f"Transactions of {name}: {counts[ControlType.COMMIT]:,} committed, "
@@ -154,7 +153,8 @@ def _describe_ended(copy: CopyTables, transaction: Row) -> str:
 
 def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
     """Says whether a transaction holds a group up, and what its lag consists of in each partition."""
-    if group not in copy.groups:
+    outcomes = copy.total(silver.COMMITTED_OFFSET, ["outcome"], group_id=[group])
+    if not outcomes:
         return
     commits = _find_commits(copy, group)
     pending = list(copy.read(silver.COMMITTED_OFFSET, group_id=[group], outcome=["pending"]))
@@ -193,7 +193,6 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
         yield Line("Partition", _describe_lag(copy, commits[key], data_ends))
     if len(commits) > len(keys):
         yield Line("", f"... and {len(commits) - len(keys):,} more in silver.committed_offset.")
-    outcomes = copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[group])
     if outcomes["aborted"]:
         yield Line(
             "Aborted",
@@ -209,12 +208,15 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
 def _find_commits(copy: CopyTables, group: str) -> dict[tuple[str, int], Row]:
     """Returns the offset commit that is in force for each partition."""
     newest: dict[tuple[str, int], Row] = {}
-    for row in copy.read(
+    for piece in copy.scan(
         silver.COMMITTED_OFFSET, group_id=[group], outcome=["materialised", "deleted"]
     ):
-        key = row["topic"], row["partition"]
-        if key not in newest or row["record_offset"] > newest[key]["record_offset"]:
-            newest[key] = row
+        last = piece.group_by(["topic", "partition"]).aggregate([("record_offset", "max")])
+        is_last = pc.is_in(piece["record_offset"], last["record_offset_max"])
+        for row in piece.filter(is_last).to_pylist():
+            key = row["topic"], row["partition"]
+            if key not in newest or row["record_offset"] > newest[key]["record_offset"]:
+                newest[key] = row
     return {key: row for key, row in newest.items() if row["outcome"] == "materialised"}
 
 

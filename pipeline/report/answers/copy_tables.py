@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.replay.application import Application, find_connect_groups, identify_application
+from pipeline.report.totals import Measure, read_totals
 from pipeline.storage import stored
 from schemas import bronze, silver
 from schemas.table import Table
@@ -40,19 +41,13 @@ _COLUMNS = {
 
 
 class CopyTables:
-    """The rows of one copy. A query takes a condition, and the wanted values of columns as keywords.
-
-    Args:
-        output: Output root.
-        summary: The content of the run's `summary.json`.
-        findings: The findings of the run.
-        replicas: The copy's rows of `silver.replica`.
-    """
+    """The rows of one copy. A query takes a condition, and the wanted values of columns as keywords."""
 
     def __init__(
         self, output: str, summary: Row, findings: Sequence[Row], replicas: Sequence[Row]
     ) -> None:
-        self._output, self._summary = output, summary
+        self._run = output, summary["run_id"]
+        self._application_pattern = summary.get("application_pattern")
         self._copy = replicas[0]["copy"]
         self.findings = [row for row in findings if row["status"] not in ("resolved", "not_seen")]
         self.replicas = replicas
@@ -70,11 +65,10 @@ class CopyTables:
             return
         if "copy" in table.names:
             only["copy"] = [self._copy]
-        run_id = self._summary["run_id"]
-        for piece in stored.read_pieces(table, self._output, run_id, _COLUMNS[table], only):
-            if table is bronze.BATCH and self._superseded_segments:
-                piece = piece.filter(~pc.field("segment_id").isin(self._superseded_segments))
-            yield piece if where is None else piece.filter(where)
+        if table is bronze.BATCH and self._superseded_segments:
+            is_current = ~pc.field("segment_id").isin(self._superseded_segments)
+            where = is_current if where is None else where & is_current
+        yield from stored.read_pieces(table, *self._run, _COLUMNS[table], only, where)
 
     def read(
         self, table: Table, where: pc.Expression | None = None, **only: Collection[Any]
@@ -93,13 +87,16 @@ class CopyTables:
             last = [pa.concat_tables([*last, piece]).sort_by(keys).slice(0, limit)]
         return list(last[0].to_pylist()) if last else []
 
-    def count_values(self, table: Table, column: str, **only: Collection[Any]) -> Counter[Any]:
-        """Counts the matching rows by their value in a column."""
-        counts: Counter[Any] = Counter()
-        for piece in self.scan(table, **only):
-            for entry in pc.value_counts(piece[column]).to_pylist():
-                counts[entry["values"]] += entry["counts"]
-        return counts
+    def total(
+        self,
+        table: Table,
+        keys: Sequence[str],
+        measure: Measure = None,
+        /,
+        **only: Collection[Any],
+    ) -> Counter[Any]:
+        """Counts or sums the matching rows of a silver table, as `read_totals` does."""
+        return read_totals(table, *self._run, keys, measure, copy=[self._copy], **only)
 
     @cached_property
     def _superseded_segments(self) -> list[int]:
@@ -140,22 +137,24 @@ class CopyTables:
     @cached_property
     def transactional_ids(self) -> set[str]:
         """All ids that the copied coordinators know."""
-        return set(self.count_values(silver.OWNER, "transactional_id"))
+        return set(self.total(silver.OWNER, ["transactional_id"]))
 
     @cached_property
     def groups(self) -> set[str]:
         """All groups that committed offsets."""
-        return set(self.count_values(silver.COMMITTED_OFFSET, "group_id"))
+        return set(self.total(silver.COMMITTED_OFFSET, ["group_id"]))
 
     @cached_property
     def connect_groups(self) -> frozenset[str]:
         """The `group.id` of each Connect cluster."""
-        return find_connect_groups(self.transactional_ids)
+        workers = self.read(silver.OWNER, pc.starts_with(pc.field("transactional_id"), "connect-"))
+        return find_connect_groups(row["transactional_id"] for row in workers)
 
     def find_application(self, transactional_id: str) -> Application:
         """Recognises the application of an id, with the help of the copy's other ids."""
-        pattern = self._summary.get("application_pattern")
-        return identify_application(transactional_id, pattern, self.connect_groups)
+        return identify_application(
+            transactional_id, self._application_pattern, self.connect_groups
+        )
 
     def find_transaction(self, partition_txn: Row) -> Row | None:
         """Returns the coordinator's transaction that a marker was matched with."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import islice
 
 from pipeline.replay.application import FLINK, Application
 from pipeline.report.answers.copy_tables import CopyTables, Row, open_copies
@@ -13,15 +14,15 @@ from pipeline.report.answers.transactions import (
     describe_timeout_effect,
     index_hanging,
     is_flink,
-    join_some,
     name_offsets,
-    name_partition,
 )
+from pipeline.report.words import join_some, name_partition
 from pipeline.text import format_count
 from schemas import gold, silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType
 
 IsSelected = Callable[[Row], bool]
+_TIMEOUTS_AT_ONCE = 100_000
 _NO_FINDING = dict.fromkeys(gold.FINDING.names)
 
 
@@ -30,11 +31,7 @@ def build_overview(
 ) -> dict[str, str]:
     """Returns `overview` of `summary.json`: `waiting`, and `timeouts` where there were any.
 
-    Args:
-        output: Output root.
-        summary: The rest of the summary.
-        findings: All findings of the run.
-        is_selected: Whether the user's selection includes a row with the columns of a finding.
+    `is_selected` says whether the user's selection includes a row that has the columns of a finding.
     """
     copies = open_copies(output, summary, findings)
     if not copies:
@@ -76,34 +73,43 @@ def _describe_waiting(copy: CopyTables, summary: Row, is_selected: IsSelected) -
     return "No read_committed consumer waits at the end of this copy."
 
 
+def _read_timeouts(
+    copy: CopyTables, is_selected: IsSelected
+) -> Iterator[dict[tuple[str, int], bool]]:
+    """Yields the transactions that timed out, a limited number at a time, and whether each is selected."""
+    rows = copy.read(silver.TRANSACTION, cause=["timeout"])
+    while timed_out := {
+        (row["transactional_id"], row["first_step_offset"]): is_selected(
+            _NO_FINDING | row | {"topic": TXN_TOPIC, "last_timestamp_ms": row["prepare_ms"]}
+        )
+        for row in islice(rows, _TIMEOUTS_AT_ONCE)
+    }:
+        yield timed_out
+
+
 def _describe_timeouts(copy: CopyTables, is_selected: IsSelected) -> str:
     """Describes the application that is most at risk: a Flink job does not send aborted records again."""
-    timed_out, selected = set(), set()
-    for row in copy.read(silver.TRANSACTION, cause=["timeout"]):
-        key = row["transactional_id"], row["first_step_offset"]
-        timed_out.add(key)
-        if is_selected(
-            _NO_FINDING | row | {"topic": TXN_TOPIC, "last_timestamp_ms": row["prepare_ms"]}
-        ):
-            selected.add(key)
+    counts: Counter[Application] = Counter()
     records: Counter[Application] = Counter()
     places: dict[Application, dict[str, Row]] = defaultdict(dict)
-    for row in copy.read(
-        silver.PARTITION_TXN,
-        transaction_offset={offset for _, offset in timed_out},
-        marker_type=[ControlType.ABORT],
-        is_transactional=[True],
-    ):
-        key = row["transactional_id"], row["transaction_offset"]
-        is_data = key in timed_out and row["topic"] not in INTERNAL_TOPICS
-        if is_data and is_selected(_NO_FINDING | row | {"last_timestamp_ms": row["marker_ms"]}):
-            selected.add(key)
-            application = copy.find_application(row["transactional_id"])
-            records[application] += row["record_count"]
-            place = places[application].setdefault(name_partition(row), row)
-            place["first_offset"] = min(place["first_offset"], row["first_offset"])
-            place["last_offset"] = max(place["last_offset"], row["last_offset"])
-    counts = Counter(copy.find_application(transactional_id) for transactional_id, _ in selected)
+    for timed_out in _read_timeouts(copy, is_selected):
+        for row in copy.read(
+            silver.PARTITION_TXN,
+            marker_type=[ControlType.ABORT],
+            transaction_offset={offset for _, offset in timed_out},
+            transactional_id={id_ for id_, _ in timed_out},
+            is_transactional=[True],
+        ):
+            key = row["transactional_id"], row["transaction_offset"]
+            is_data = key in timed_out and row["topic"] not in INTERNAL_TOPICS
+            if is_data and is_selected(_NO_FINDING | row | {"last_timestamp_ms": row["marker_ms"]}):
+                timed_out[key] = True
+                application = copy.find_application(row["transactional_id"])
+                records[application] += row["record_count"]
+                place = places[application].setdefault(name_partition(row), row)
+                place["first_offset"] = min(place["first_offset"], row["first_offset"])
+                place["last_offset"] = max(place["last_offset"], row["last_offset"])
+        counts.update(copy.find_application(key[0]) for key in timed_out if timed_out[key])
     if not counts:
         return ""
     first, *others = sorted(

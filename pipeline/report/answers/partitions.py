@@ -9,15 +9,13 @@ import pyarrow.compute as pc
 
 from pipeline.report.answers.copy_tables import CopyTables, Row
 from pipeline.report.answers.transactions import (
-    MAX_NAMED,
     Line,
     describe_end,
     describe_open,
-    join_some,
     name_offsets,
     name_owner,
-    name_partition,
 )
+from pipeline.report.words import MAX_NAMED, join_some, name_partition
 from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
@@ -212,7 +210,7 @@ def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) 
 
 def _list_aborts(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Line]:
     only = {"replica_id": [row["replica_id"] for row in replicas], "is_transactional": [True]}
-    counts = copy.count_values(silver.PARTITION_TXN, "marker_type", is_open=[False], **only)
+    counts = copy.total(silver.PARTITION_TXN, ["marker_type"], is_open=[False], **only)
     text = f"{counts[ControlType.ABORT]:,} of {format_count(counts.total(), 'ended transaction')} with records"
     text += ", counted in each partition." if len(replicas) > 1 else "."
     if counts[None]:

@@ -21,8 +21,8 @@ from pipeline.report.answers.transactions import (
     describe_timeout_effect,
     name_offsets,
     name_owner,
-    name_partition,
 )
+from pipeline.report.words import name_partition
 from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, ControlType

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import NamedTuple
 
 from pipeline.replay.application import FLINK, Application
 from pipeline.report.answers.copy_tables import CopyTables, Row
-from pipeline.report.words import format_duration, format_utc
+from pipeline.report.words import format_duration, format_utc, name_partition
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
 
-MAX_NAMED = 3
-"""How many places or transactions an answer names; it counts the others."""
 OUTCOMES = {ControlType.ABORT: "aborted", ControlType.COMMIT: "committed"}
 _CAUSES = {
     "client_commit": "by the client",
@@ -37,17 +34,6 @@ class Line(NamedTuple):
 
 _LISTED = ("open", "past_deadline", "prepare_stuck")
 """With any other judgement, the producer's unfinished transaction may be a different one."""
-
-
-def join_some(names: Sequence[str]) -> str:
-    """Names the first few and counts the others."""
-    more = f" and {len(names) - MAX_NAMED:,} more" if len(names) > MAX_NAMED else ""
-    return ", ".join(names[:MAX_NAMED]) + more
-
-
-def name_partition(row: Row) -> str:
-    """Returns `topic-partition`, which is also the name of its directory."""
-    return f"{row['topic']}-{row['partition']}"
 
 
 def name_offsets(row: Row) -> str:
@@ -112,12 +98,14 @@ def describe_end(copy: CopyTables, partition_txn: Row) -> str:
     if marker_type == ControlType.COMMIT:
         return f"{ended}."
     if alignment == "ambiguous":
-        aborts = copy.read(
+        columns = ("cause", "txn_timeout_ms")
+        aborts = copy.total(
             silver.TRANSACTION,
+            columns,
             producer_id=[partition_txn["producer_id"]],
             outcome=[ControlType.ABORT],
         )
-        if len(causes := set(map(describe_cause, aborts))) == 1:
+        if len(causes := {describe_cause(dict(zip(columns, key))) for key in aborts}) == 1:
             return f"{ended}. Every abort of this producer in the coordinator's log was {causes.pop()}."
     why = _WHY_NO_CAUSE.get(alignment, "the marker could not be matched with one transaction")
     return f"{ended}. The reason is unknown, because {why}."

@@ -1,1 +1,1 @@
-"""The timeline of a finding: its rows, its events and its plot."""
+"""The timeline of a finding: the rows near it, its events and its plot."""

@@ -1,169 +1,128 @@
-"""Rows of the run's tables as events of a timeline."""
+"""Turns rows of the run's tables into the events of a timeline."""
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pipeline.report.causes import Finding
-from pipeline.report.figures.facts import Row
+from pipeline.report.timeline.nearby_rows import Row
+from pipeline.report.words import name_partition
 from pipeline.text import format_count
-from schemas.codes import OFFSETS_TOPIC, STATE_NAMES, TXN_TOPIC
+from schemas.codes import OFFSETS_TOPIC, STATE_NAMES, TXN_TOPIC, ControlType
 
-_MARKERS = {0: "abort", 1: "commit"}
-LOG_APPEND_TIME = 1
+_MARKERS = {ControlType.ABORT: "abort", ControlType.COMMIT: "commit"}
+_LOG_APPEND_TIME = 1
 
 
 class Event(NamedTuple):
-    """One thing on a timeline.
+    """A batch or record on a timeline.
 
     Attributes:
         kind: data, state, offset, or the type of a marker: commit, abort or unknown.
-        time_ms: When.
-        lane: Which line it is on.
-        words: What it is, in one line.
-        offset: Offset of the batch or record, where there is one.
-        is_client_time: The time is the client's.
-        state: Number of the coordinator's state.
-        is_subject: The finding is about this.
-        epoch: Producer epoch.
+        lane: The partition, transactional id or group in whose line it is drawn.
+        is_subject: Whether the finding is about this event.
+        state: The number of the coordinator's state.
     """
 
     kind: str
     time_ms: int
     lane: str
-    words: str
-    offset: int | None = None
+    text: str
+    offset: int
+    is_subject: bool = False
     is_client_time: bool = False
     state: int | None = None
-    is_subject: bool = False
-    epoch: int | None = None
+    producer_epoch: int | None = None
 
 
-def describe_batch(row: Row, finding: Finding) -> Event | None:
-    """A data batch; None of one without a time."""
-    if row["max_timestamp_ms"] is None:
-        return None
-    place = f"{row['topic']}-{row['partition']}"
-    is_client = row["timestamp_type"] != LOG_APPEND_TIME
-    clock = "client's clock" if is_client else "LogAppendTime"
-    words = (
-        f"data {place} offsets {row['base_offset']} to {row['last_offset']}, "
-        f"producer {row['producer_id']} epoch {row['producer_epoch']} ({clock})"
-    )
+def describe_batch(row: Row, lane: str, finding: Row) -> Event:
+    """Describes a data batch of the finding's producer."""
+    is_client_time = row["timestamp_type"] != _LOG_APPEND_TIME
+    clock = "client's clock" if is_client_time else "LogAppendTime"
     return Event(
         "data",
         row["max_timestamp_ms"],
-        place,
-        words,
+        lane,
+        f"data {lane} offsets {row['base_offset']} to {row['last_offset']}, {_name_producer(row)} ({clock})",
         row["base_offset"],
-        is_client,
-        None,
-        _is_subject(finding, place, row["base_offset"]),
-        row["producer_epoch"],
+        is_subject=_is_subject(finding, lane, row["base_offset"]),
+        is_client_time=is_client_time,
+        producer_epoch=row["producer_epoch"],
     )
 
 
-def describe_marker(row: Row, finding: Finding) -> Event | None:
-    """The marker of a partition transaction; None of an open one, and of a marker without a time."""
-    if row["marker_ms"] is None or row["marker_offset"] is None:
-        return None
+def describe_marker(row: Row, finding: Row) -> Event:
+    """Describes the marker of a partition transaction."""
     kind = _MARKERS.get(row["marker_type"], "unknown")
-    place = f"{row['topic']}-{row['partition']}"
-    words = (
-        f"{kind.upper()} marker {place} offset {row['marker_offset']}, producer {row['producer_id']} "
-        f"epoch {row['marker_epoch']}"
-    )
+    lane, offset = name_partition(row), row["marker_offset"]
     return Event(
         kind,
         row["marker_ms"],
-        place,
-        words,
-        row["marker_offset"],
-        False,
-        None,
-        _is_subject(finding, place, row["marker_offset"]),
-        row["marker_epoch"],
+        lane,
+        f"{kind.upper()} marker {lane} offset {offset}, producer {row['producer_id']} epoch {row['marker_epoch']}",
+        offset,
+        is_subject=_is_subject(finding, lane, offset),
+        producer_epoch=row["marker_epoch"],
     )
 
 
-def describe_step(row: Row, finding: Finding) -> Event | None:
-    """A record of a transaction coordinator; None of one without a time."""
-    if row["append_ms"] is None:
-        return None
-    state = row["state"]
+def describe_step(row: Row, finding: Row) -> Event:
+    """Describes a record of a transaction coordinator."""
+    state, lane = row["state"], row["transactional_id"]
     name = "tombstone" if state is None else STATE_NAMES.get(state, f"state {state}")
-    place = f"{TXN_TOPIC}-{row['coordinator_partition']}"
-    words = (
-        f"{row['transactional_id']}: {name} ({row['cause']}), producer {row['producer_id']} epoch "
-        f"{row['producer_epoch']}, {place} offset {row['offset']}"
-    )
+    partition = f"{TXN_TOPIC}-{row['coordinator_partition']}"
     return Event(
         "state",
         row["append_ms"],
-        row["transactional_id"],
-        words,
+        lane,
+        f"{lane}: {name} ({row['cause']}), {_name_producer(row)}, {partition} offset {row['offset']}",
         row["offset"],
-        False,
-        state,
-        _is_subject(finding, place, row["offset"]),
-        row["producer_epoch"],
+        is_subject=_is_subject(finding, partition, row["offset"]),
+        state=state,
+        producer_epoch=row["producer_epoch"],
     )
 
 
-def describe_commit(row: Row, finding: Finding, generations: Sequence[Row]) -> Event | None:
-    """An offset commit, with the generation that was the group's then: a value does not tell its own."""
-    if row["append_ms"] is None:
-        return None
-    words = (
-        f"{row['group_id']} commits {row['topic']}-{row['partition']} at {row['committed_offset']} "
-        f"({row['outcome']}), record {row['record_offset']}"
-    )
-    before = [record for record in generations if record["base_offset"] < row["record_offset"]]
-    if before:
-        words += f", in generation {before[-1]['generation_or_epoch']}"
-    place = f"{OFFSETS_TOPIC}-{row['offsets_partition']}"
-    is_subject = _is_subject(finding, place, row["record_offset"])
-    lane = place
-    if finding["group_id"] is not None:
-        lane = f"commits of {row['group_id']}"
-        is_here = (finding["topic"], finding["partition"]) == (row["topic"], row["partition"])
-        is_subject = is_here and row["record_offset"] == finding["first_offset"]
-    return Event(
-        "offset", row["append_ms"], lane, words, row["record_offset"], False, None, is_subject
-    )
+def describe_commit(row: Row, finding: Row, generations: Sequence[Row]) -> Event:
+    """Describes an offset commit. Its record holds no generation, so the group's generation at that time is named."""
+    offset, partition = row["record_offset"], name_partition(row)
+    text = f"{row['group_id']} commits {partition} at {row['committed_offset']} ({row['outcome']}), record {offset}"
+    if earlier := bisect_left(generations, offset, key=lambda record: record["base_offset"]):
+        text += f", in generation {generations[earlier - 1]['generation_or_epoch']}"
+    lane = f"commits of {row['group_id']}"
+    if finding["group_id"] is None:
+        lane = partition = f"{OFFSETS_TOPIC}-{row['offsets_partition']}"
+    is_subject = _is_subject(finding, partition, offset)
+    return Event("offset", row["append_ms"], lane, text, offset, is_subject=is_subject)
 
 
-def describe_generation(row: Row) -> Event | None:
-    """A generation of a group; None of one without a time."""
-    if row["max_timestamp_ms"] is None:
-        return None
-    members = (
-        "" if row["member_count"] is None else f", {format_count(row['member_count'], 'member')}"
-    )
-    words = f"{row['group_id']}: generation {row['generation_or_epoch']}{members}, record {row['base_offset']}"
-    lane = f"generations of {row['group_id']}"
-    return Event("offset", row["max_timestamp_ms"], lane, words, row["base_offset"])
+def describe_generation(row: Row) -> Event:
+    group, offset, count = row["group_id"], row["base_offset"], row["member_count"]
+    members = "" if count is None else f", {format_count(count, 'member')}"
+    text = f"{group}: generation {row['generation_or_epoch']}{members}, record {offset}"
+    return Event("offset", row["max_timestamp_ms"], f"generations of {group}", text, offset)
 
 
 def describe_neighbour(row: Row, lane: str, offset: int) -> Event:
-    """A batch of any producer, with its leader epoch."""
-    kind = _MARKERS.get(row["control_type"], "unknown") if row["is_control"] else "data"
-    is_client = kind == "data" and row["timestamp_type"] != LOG_APPEND_TIME
-    what = f"data {lane} offsets {row['base_offset']} to {row['last_offset']}"
-    if kind != "data":
-        what = f"{kind.upper()} marker {lane} offset {row['base_offset']}"
-    who = ""
+    """Describes a batch of any producer near an offset, with its leader epoch."""
+    first, last = row["base_offset"], row["last_offset"]
+    kind, text = "data", f"data {lane} offsets {first} to {last}"
+    if row["is_control"]:
+        kind = _MARKERS.get(row["control_type"], "unknown")
+        text = f"{kind.upper()} marker {lane} offset {first}"
     if row["producer_id"] is not None and row["producer_id"] >= 0:
-        who = f", producer {row['producer_id']} epoch {row['producer_epoch']}"
-    words = f"{what}{who}, leader epoch {row['partition_leader_epoch']}"
-    words += " (client's clock)" if is_client else ""
-    is_subject = row["base_offset"] <= offset <= row["last_offset"]
-    return Event(
-        kind, row["max_timestamp_ms"], lane, words, row["base_offset"], is_client, None, is_subject
-    )
+        text += f", {_name_producer(row)}"
+    text += f", leader epoch {row['partition_leader_epoch']}"
+    if is_client_time := kind == "data" and row["timestamp_type"] != _LOG_APPEND_TIME:
+        text += " (client's clock)"
+    event = Event(kind, row["max_timestamp_ms"], lane, text, first)
+    return event._replace(is_subject=first <= offset <= last, is_client_time=is_client_time)
 
 
-def _is_subject(finding: Finding, place: str, offset: int) -> bool:
-    is_here = place == f"{finding['topic']}-{finding['partition']}"
-    return bool(is_here and offset == finding["first_offset"])
+def _name_producer(row: Row) -> str:
+    return f"producer {row['producer_id']} epoch {row['producer_epoch']}"
+
+
+def _is_subject(finding: Row, partition: str, offset: int) -> bool:
+    return bool(offset == finding["first_offset"] and partition == name_partition(finding))

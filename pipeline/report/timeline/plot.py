@@ -1,4 +1,4 @@
-"""Draws a timeline: one lane a partition, transactional id or group, what the finding is about in a red ring."""
+"""Draws a timeline with a lane for each partition, transactional id or group. A red ring marks the subject."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from collections.abc import Sequence
 
 from markupsafe import Markup
 
-from pipeline.report.causes import Finding
 from pipeline.report.figures.svg import ALERT, INK, SOFT, Canvas, TimeScale, clip_name
 from pipeline.report.timeline.events import Event
 from pipeline.report.words import format_instant
@@ -14,28 +13,18 @@ from pipeline.text import format_count
 from schemas.codes import STATE_NAMES
 
 WIDTH, LEFT, RIGHT, LANE = 760.0, 150.0, 95.0, 38.0
-_COMMIT, _ABORT, _DATA = "#2f7d4f", "#b3541e", "#2563a8"
-_STATE_COLOURS = {
-    1: "#2563a8",
-    2: "#7a4fa3",
-    3: "#7a4fa3",
-    4: "#2f7d4f",
-    5: "#b3541e",
-    7: "#b42318",
-}
+_COMMIT, _ABORT, _DATA, _PREPARE = "#2f7d4f", "#b3541e", "#2563a8", "#7a4fa3"
+_STATE_COLOURS = {1: _DATA, 2: _PREPARE, 3: _PREPARE, 4: _COMMIT, 5: _ABORT, 7: "#b42318"}
 
 
-def plot(events: Sequence[Event], finding: Finding) -> Markup | None:
-    """The picture of a timeline; None when there is nothing with a time."""
+def plot(events: Sequence[Event], code: str) -> Markup | None:
+    """Returns the picture of a timeline, or None if it has no events."""
     if not events:
         return None
     lanes = list(dict.fromkeys(event.lane for event in sorted(events, key=_rank_lane)))
     height = 26 + LANE * len(lanes) + 26
-    canvas = Canvas(
-        WIDTH,
-        height,
-        f"Timeline of {finding['code']}, {format_count(len(events), 'event')}",
-    )
+    title = f"Timeline of {code}, {format_count(len(events), 'event')}"
+    canvas = Canvas(WIDTH, height, title)
     first, last = events[0].time_ms, events[-1].time_ms
     margin = max((last - first) * 0.03, 1)
     scale = TimeScale(first - margin, last + margin, LEFT, WIDTH - RIGHT)
@@ -43,25 +32,25 @@ def plot(events: Sequence[Event], finding: Finding) -> Markup | None:
         y = 22 + LANE * number + LANE / 2
         canvas.line(LEFT, y, WIDTH - RIGHT, y, class_="grid")
         canvas.text(LEFT - 10, y + 4, clip_name(lane, 23), fill=INK, anchor="end")
-    before = -1e9
-    for time_ms, words in scale.choose_ticks(5):
+    last_tick_x = -1e9
+    for time_ms, label in scale.choose_ticks(5):
         x = scale.at(time_ms)
         canvas.line(x, 18, x, height - 24, class_="grid", stroke_dasharray="2 4")
-        if x - before > 90:
-            canvas.text(x, height - 9, words, anchor="middle")
-            before = x
-    ends: dict[str, float] = {}
-    epochs = {event.epoch for event in events} - {None}
+        if x - last_tick_x > 90:
+            canvas.text(x, height - 9, label, anchor="middle")
+            last_tick_x = x
+    label_ends: dict[str, float] = {}
+    epochs = {event.producer_epoch for event in events} - {None}
     for event in events:
         y = 22 + LANE * lanes.index(event.lane) + LANE / 2
-        _draw(canvas, event, scale.at(event.time_ms), y, ends, len(epochs) > 1)
+        _draw(canvas, event, scale.at(event.time_ms), y, label_ends, len(epochs) > 1)
     return canvas.markup()
 
 
 def _draw(
-    canvas: Canvas, event: Event, x: float, y: float, ends: dict[str, float], with_epoch: bool
+    canvas: Canvas, event: Event, x: float, y: float, label_ends: dict[str, float], with_epoch: bool
 ) -> None:
-    hint = f"{format_instant(event.time_ms)}  {event.words}"
+    hint = f"{format_instant(event.time_ms)}  {event.text}"
     if event.is_subject:
         canvas.circle(x, y, 9, "none", stroke=ALERT, stroke_width="2", class_="alert")
     if event.kind == "data":
@@ -77,17 +66,17 @@ def _draw(
     else:
         canvas.polygon([(x, y - 5), (x + 5, y), (x, y + 5), (x - 5, y)], "#0f7c85", hint)
     label = _format_label(event) + (
-        f" e{event.epoch}" if with_epoch and event.epoch is not None else ""
+        f" e{event.producer_epoch}" if with_epoch and event.producer_epoch is not None else ""
     )
-    if label and x >= ends.get(event.lane, -1e9) and x + 6.2 * len(label) < canvas.width:
+    if label and x >= label_ends.get(event.lane, -1e9) and x + 6.2 * len(label) < canvas.width:
         canvas.text(x + (11 if event.is_subject else 6), y - 7, label, fill=SOFT, font_size="9.5")
-        ends[event.lane] = x + 5.6 * len(label) + 12
+        label_ends[event.lane] = x + 5.6 * len(label) + 12
 
 
 def _format_label(event: Event) -> str:
     if event.kind == "state":
         return STATE_NAMES.get(event.state, "Tombstone") if event.state is not None else "Tombstone"
-    return "" if event.offset is None else str(event.offset)
+    return str(event.offset)
 
 
 def _rank_lane(event: Event) -> tuple[int, str]:

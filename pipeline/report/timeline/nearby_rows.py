@@ -1,0 +1,112 @@
+"""Finds the rows that lie nearest to some offsets or times, in one pass over a table of any size."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from pipeline.storage import stored
+from schemas.table import Table
+
+Row = dict[str, Any]
+Key = tuple[Any, ...]
+_MAX_PENDING_ROWS = 500_000
+"""How many rows are collected before the distant ones are dropped."""
+
+
+class Axis(NamedTuple):
+    """Orders the rows with equal `key_columns` by `column`. A window takes `reach` rows on each side of its centre."""
+
+    key_columns: tuple[str, ...]
+    column: str
+    reach: int = 15
+
+
+class Window(NamedTuple):
+    """The rows of one key that are nearest to an offset or a time."""
+
+    axis: Axis
+    key: Key
+    centre: int
+
+
+class NearbyRows:
+    """Rows in Arrow. Only those of the requested windows become Python objects."""
+
+    def __init__(self, pieces: Sequence[pa.Table]) -> None:
+        self._table = pa.concat_tables(pieces).combine_chunks() if pieces else pa.table({})
+        self._indexes: dict[Axis, dict[Key, tuple[Any, Any]]] = {}
+
+    def list_rows(self, windows: Iterable[Window]) -> list[Row]:
+        """Returns the rows of the windows, each once."""
+        return list(self.select(windows).to_pylist()) if self._table.num_rows else []
+
+    def select(self, windows: Iterable[Window]) -> pa.Table:
+        """Returns the same rows as a table."""
+        is_selected = np.zeros(self._table.num_rows, bool)
+        for axis, key, centre in windows:
+            if axis not in self._indexes:
+                self._indexes[axis] = self._build_index(axis)
+            if key in self._indexes[axis]:
+                values, positions = self._indexes[axis][key]
+                middle = values.searchsorted(centre)
+                is_selected[positions[max(middle - axis.reach, 0) : middle + axis.reach]] = True
+        return self._table.filter(is_selected)
+
+    def _build_index(self, axis: Axis) -> dict[Key, tuple[Any, Any]]:
+        """Returns for each key its sorted values, and the positions of their rows."""
+        column = self._table[axis.column]
+        order = pc.sort_indices(column)[: len(column) - column.null_count]
+        ordered = self._table.select(axis.key_columns).take(order).append_column("row", order)
+        groups = ordered.group_by(axis.key_columns, use_threads=False).aggregate([("row", "list")])
+        lists = groups["row_list"].combine_chunks()
+        positions, values = lists.values.to_numpy(), column.take(lists.values).to_numpy()
+        keys = zip(*(groups[name].to_pylist() for name in axis.key_columns))
+        return {
+            key: (values[start:end], positions[start:end])
+            for key, (start, end) in zip(keys, pairwise(lists.offsets.to_pylist()))
+        }
+
+
+def read_nearby(
+    table: Table,
+    output: str,
+    run_id: str,
+    columns: Sequence[str],
+    windows: Iterable[Window],
+    where: pc.Expression | None = None,
+) -> NearbyRows:
+    """Reads the rows of the windows. Each task sends only the nearest rows of its share."""
+    distinct = set(windows)
+    if not distinct:
+        return NearbyRows([])
+    keep = partial(_keep_nearest, distinct)
+    shares = stored.aggregate(keep, table, output, run_id, columns, _build_filter(distinct), where)
+    return NearbyRows(keep(piece for share in shares for piece in share))
+
+
+def _build_filter(windows: Collection[Window]) -> dict[str, set[Any]]:
+    """Returns the wanted values of the key columns that all windows have."""
+    values = defaultdict(set)
+    for axis, key, _ in windows:
+        for name, value in zip(axis.key_columns, key):
+            values[name].add(value)
+    axes = {window.axis for window in windows}
+    return {name: values[name] for name in values if all(name in axis.key_columns for axis in axes)}
+
+
+def _keep_nearest(windows: Collection[Window], pieces: Iterator[pa.Table]) -> list[pa.Table]:
+    kept, pending_rows = [], 0
+    for piece in pieces:
+        kept.append(piece)
+        pending_rows += piece.num_rows
+        if pending_rows > _MAX_PENDING_ROWS:
+            kept, pending_rows = [NearbyRows(kept).select(windows)], 0
+    return [NearbyRows(kept).select(windows)] if kept else []

@@ -1,0 +1,319 @@
+"""Reads what the timelines of many findings need. Each step reads one table for all findings together.
+
+A finding lies in a partition transaction. That row names the coordinator's transaction, which leads to the other
+partitions and to their batches. The number of rows that a finding gets does not depend on the size of the logs.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import product
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from pipeline.report.timeline.nearby_rows import Axis, Row, Window, read_nearby
+from pipeline.report.totals import read_totals
+from pipeline.storage import stored
+from schemas import bronze, silver
+from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
+from schemas.table import Table
+
+NEIGHBOURS = 8
+"""How many batches of each replica a finding gets that names no producer, transactional id or group."""
+_MAX_PARTITION_TXNS = 64
+"""How many partition transactions a finding gets in other partitions than its own."""
+_NEWEST = 2**62
+_COMPLETE = (TransactionState.COMPLETE_COMMIT, TransactionState.COMPLETE_ABORT)
+_COLUMNS = {
+    silver.PARTITION_TXN: (
+        "replica_id", "topic", "partition", "producer_id", "is_open", "first_offset", "last_offset",
+        "marker_offset", "marker_type", "marker_ms", "marker_epoch", "before_ms", "after_ms",
+        "coordinator_partition", "transaction_offset",
+    ),
+    bronze.BATCH: (
+        "replica_id", "producer_id", "producer_epoch", "base_offset", "last_offset", "max_timestamp_ms",
+        "timestamp_type", "is_control", "control_type", "partition_leader_epoch",
+    ),
+    silver.COORDINATOR_STEP: (
+        "transactional_id", "producer_id", "producer_epoch", "coordinator_partition", "offset",
+        "append_ms", "state", "cause",
+    ),
+    silver.COMMITTED_OFFSET: (
+        "group_id", "topic", "partition", "offsets_partition", "record_offset", "committed_offset",
+        "append_ms", "outcome", "producer_id",
+    ),
+}  # fmt: skip
+_WRITER = ("replica_id", "producer_id")
+_GROUP_PARTITION = ("group_id", "topic", "partition")
+
+
+@dataclass
+class Subject:
+    """What a finding is about, and where the rows of its timeline are.
+
+    Attributes:
+        producer_ids: The finding's producer id, or else all those of its transactional id.
+        transactional_ids: Its transactional id, or else those that held its producer id.
+        replicas: The replicas of its partition.
+        partition_txn: The partition transaction that it lies in.
+        steps: The coordinator's records of that transaction.
+        nearby_txns: The partition transactions of that transaction, and the nearest others of the producers.
+    """
+
+    finding: Row
+    producer_ids: Collection[int]
+    transactional_ids: Collection[str]
+    replicas: list[Row]
+    partition_txn: Row | None = None
+    steps: list[Row] = field(default_factory=list)
+    nearby_txns: list[Row] = field(default_factory=list)
+
+    @property
+    def lone_offset(self) -> int | None:
+        """The offset of a finding that names only a partition. It is None for any other finding."""
+        finding = self.finding
+        names = {finding["producer_id"], finding["transactional_id"], finding["group_id"]}
+        if names != {None} or finding["topic"] is None:
+            return None
+        offsets = [finding["first_offset"], *(row["offset"] for row in finding["evidence"])]
+        return next((offset for offset in offsets if offset is not None), None)
+
+    @property
+    def group_partition(self) -> tuple[str | None, str | None, int | None]:
+        return self.finding["group_id"], self.finding["topic"], self.finding["partition"]
+
+    @property
+    def coordinator_place(self) -> tuple[int, int] | None:
+        """The partition and offset of a coordinator's record that belongs to the transaction."""
+        if self.finding["topic"] == TXN_TOPIC and self.finding["first_offset"] is not None:
+            return self.finding["partition"], self.finding["first_offset"]
+        if (row := self.partition_txn) and row["transaction_offset"] is not None:
+            return row["coordinator_partition"], row["transaction_offset"]
+        return None
+
+    def list_times(self) -> set[int]:
+        """Returns the finding's times, and the brokers' times around its partition transaction once that is known."""
+        times = [self.finding["first_timestamp_ms"], self.finding["last_timestamp_ms"]]
+        if row := self.partition_txn:
+            times += [row["marker_ms"], row["before_ms"], row["after_ms"]]
+        return set(times) - {None}
+
+    def includes(self, partition_txn: Row) -> bool:
+        """Whether a partition transaction belongs to the finding's transaction."""
+        offset, steps = partition_txn["transaction_offset"], self.steps
+        return partition_txn == self.partition_txn or bool(
+            steps
+            and offset is not None
+            and partition_txn["coordinator_partition"] == steps[0]["coordinator_partition"]
+            and steps[0]["offset"] <= offset <= steps[-1]["offset"]
+        )
+
+
+class TimelineRows:
+    """The subjects of some findings. Each `list_*` attribute returns the rows of one table for a subject."""
+
+    def __init__(self, output: str, run_id: str, findings: Sequence[Row]) -> None:
+        self._run = output, run_id
+        columns = ("replica_id", "topic", "partition", "broker_id", "is_replayed")
+        replicas = stored.read_rows(silver.REPLICA, *self._run, columns).to_pylist()
+        self.replicas = {row["replica_id"]: row for row in replicas}
+        self.subjects = list(self._read_subjects(findings))
+        list_txns = self._read(silver.PARTITION_TXN, _locate_partition_txns)
+        for subject in self.subjects:
+            subject.partition_txn = _find_partition_txn(subject.finding, list_txns(subject))
+        self.list_steps = self._read(silver.COORDINATOR_STEP, _locate_steps)
+        for subject in self.subjects:
+            subject.steps = _select_transaction_steps(subject, self.list_steps(subject))
+            subject.nearby_txns = _select_nearby_txns(subject, list_txns(subject))
+        is_data = pc.field("is_control").is_null() | ~pc.field("is_control")
+        self.list_batches = self._read(bronze.BATCH, _locate_batches, is_data)
+        self.list_neighbours = self._read(bronze.BATCH, _locate_neighbours)
+        self.list_producer_commits = self._read(silver.COMMITTED_OFFSET, _locate_producer_commits)
+        self.list_group_commits = self._read(silver.COMMITTED_OFFSET, _locate_group_commits)
+        self._groups = {finding["group_id"] for finding in findings} - {None}
+
+    def count_events(self) -> Iterator[int]:
+        """Yields for each subject how many events the tables hold of its producers, ids and group, near or far."""
+        producer_ids = {id_ for subject in self.subjects for id_ in subject.producer_ids}
+        ids = {id_ for subject in self.subjects for id_ in subject.transactional_ids}
+        total_txns = partial(
+            read_totals, silver.PARTITION_TXN, *self._run, ["producer_id"], producer_id=producer_ids
+        )
+        total_commits = partial(read_totals, silver.COMMITTED_OFFSET, *self._run)
+        data_topics = {row["topic"] for row in self.replicas.values()} - {OFFSETS_TOPIC}
+        by_producer = total_txns(("batch_count", "sum"), topic=data_topics)
+        by_producer += total_txns(("marker_ms", "count"))
+        by_producer += total_commits(["producer_id"], producer_id=producer_ids)
+        by_id = read_totals(
+            silver.COORDINATOR_STEP, *self._run, ["transactional_id"], transactional_id=ids
+        )
+        by_group = total_commits(_GROUP_PARTITION, group_id=self._groups)
+        by_both = total_commits(
+            ["producer_id", *_GROUP_PARTITION], group_id=self._groups, producer_id=producer_ids
+        )
+        for subject in self.subjects:
+            key = subject.group_partition
+            yield (
+                by_group[key]
+                + sum(by_producer[id_] - by_both[id_, *key] for id_ in subject.producer_ids)
+                + sum(by_id[id_] for id_ in subject.transactional_ids)
+            )
+
+    def read_generations(self) -> dict[str, list[Row]]:
+        """Returns the generations (in newer protocols, the epochs) of the findings' groups, in log order."""
+        records: dict[tuple[str, int], Row] = {}
+        if self._groups:
+            only = {"replica_id": [id_ for id_, row in self.replicas.items() if row["is_replayed"]]}
+            parse = partial(_parse_generations, self._groups)
+            for rows in stored.aggregate(
+                parse, bronze.GROUP_METADATA, *self._run, ["detail"], only
+            ):
+                records |= {(row["group_id"], row["base_offset"]): row for row in rows}
+        by_group = defaultdict(list)
+        for (group, _), row in sorted(records.items()):
+            by_group[group].append(row)
+        return by_group
+
+    def _read_subjects(self, findings: Sequence[Row]) -> Iterator[Subject]:
+        producer_ids, ids, replicas = defaultdict(set), defaultdict(set), defaultdict(list)
+        keys = ("producer_id", "transactional_id")
+        for column, other in (keys, keys[::-1]):
+            only = {column: {row[column] for row in findings if row[other] is None} - {None}}
+            for producer_id, id_ in read_totals(silver.OWNER, *self._run, keys, None, **only):
+                producer_ids[id_].add(producer_id)
+                ids[producer_id].add(id_)
+        for replica in self.replicas.values():
+            replicas[replica["topic"], replica["partition"]].append(replica)
+        for finding in findings:
+            producer_id, id_ = finding["producer_id"], finding["transactional_id"]
+            yield Subject(
+                finding,
+                (producer_ids[id_] if producer_id is None else {producer_id}) - {-1},
+                ids[producer_id] if id_ is None else {id_},
+                replicas[finding["topic"], finding["partition"]],
+            )
+
+    def _read(
+        self,
+        table: Table,
+        locate: Callable[[Subject], Iterable[Window]],
+        where: pc.Expression | None = None,
+    ) -> Callable[[Subject], list[Row]]:
+        windows = (window for subject in self.subjects for window in locate(subject))
+        rows = read_nearby(table, *self._run, _COLUMNS[table], windows, where)
+        return lambda subject: rows.list_rows(locate(subject))
+
+
+def _locate_offset(subject: Subject, column: str) -> Iterator[Window]:
+    """Yields the windows around the finding's offset, for its producers in its partition."""
+    if (offset := subject.finding["first_offset"]) is not None:
+        replica_ids = [row["replica_id"] for row in subject.replicas if row["is_replayed"]]
+        for writer in product(replica_ids, subject.producer_ids):
+            yield Window(Axis(_WRITER, column), writer, offset)
+
+
+def _locate_partition_txns(subject: Subject) -> Iterator[Window]:
+    yield from _locate_offset(subject, "first_offset")
+    yield from _locate_offset(subject, "marker_offset")
+    ended = Axis(("producer_id",), "marker_ms", _MAX_PARTITION_TXNS)
+    still_open = Axis(("producer_id", "is_open"), "first_offset", _MAX_PARTITION_TXNS)
+    for producer_id in subject.producer_ids:
+        yield Window(still_open, (producer_id, True), _NEWEST)
+        for name in ("first_timestamp_ms", "last_timestamp_ms"):
+            if subject.finding[name] is not None:
+                yield Window(ended, (producer_id,), subject.finding[name])
+
+
+def _locate_steps(subject: Subject) -> Iterator[Window]:
+    for id_ in subject.transactional_ids:
+        for time_ms in subject.list_times():
+            yield Window(Axis(("transactional_id",), "append_ms"), (id_,), time_ms)
+        if place := subject.coordinator_place:
+            yield Window(Axis(("transactional_id",), "offset"), (id_,), place[1])
+
+
+def _locate_batches(subject: Subject) -> Iterator[Window]:
+    """Leaves out `__consumer_offsets`, whose batches appear as offset commits."""
+    if subject.finding["topic"] != OFFSETS_TOPIC:
+        yield from _locate_offset(subject, "base_offset")
+    axis = Axis(_WRITER, "base_offset")
+    for row in subject.nearby_txns:
+        if row["topic"] != OFFSETS_TOPIC:
+            for offset in {row["first_offset"], row["last_offset"]} - {None}:
+                yield Window(axis, (row["replica_id"], row["producer_id"]), offset)
+
+
+def _locate_neighbours(subject: Subject) -> Iterator[Window]:
+    if (offset := subject.lone_offset) is not None:
+        axis = Axis(("replica_id",), "base_offset", NEIGHBOURS)
+        yield from (Window(axis, (row["replica_id"],), offset) for row in subject.replicas)
+
+
+def _locate_producer_commits(subject: Subject) -> Iterator[Window]:
+    for producer_id, time_ms in product(subject.producer_ids, subject.list_times()):
+        yield Window(Axis(("producer_id",), "append_ms"), (producer_id,), time_ms)
+
+
+def _locate_group_commits(subject: Subject) -> Iterator[Window]:
+    if subject.finding["group_id"] is not None:
+        offset = subject.finding["first_offset"] or 0
+        yield Window(Axis(_GROUP_PARTITION, "record_offset"), subject.group_partition, offset)
+
+
+def is_same_partition(row: Row, other: Row) -> bool:
+    return (row["topic"], row["partition"]) == (other["topic"], other["partition"])
+
+
+def _find_partition_txn(finding: Row, partition_txns: Iterable[Row]) -> Row | None:
+    if (offset := finding["first_offset"]) is None:
+        return None
+    for row in partition_txns:
+        bounds = {row["first_offset"], row["last_offset"], row["marker_offset"]} - {None}
+        if bounds and is_same_partition(row, finding) and min(bounds) <= offset <= max(bounds):
+            return row
+    return None
+
+
+def _select_transaction_steps(subject: Subject, steps: Iterable[Row]) -> list[Row]:
+    """Returns the records from the one after a CompleteCommit or CompleteAbort up to the next of these."""
+    if subject.coordinator_place is None:
+        return []
+    partition, offset = subject.coordinator_place
+    records: list[Row] = []
+    for record in sorted(steps, key=lambda row: row["offset"]):
+        if record["coordinator_partition"] != partition:
+            continue
+        records.append(record)
+        if record["state"] in _COMPLETE:
+            if record["offset"] >= offset:
+                break
+            records = []
+    return records if records and records[-1]["offset"] >= offset else []
+
+
+def _select_nearby_txns(subject: Subject, partition_txns: Sequence[Row]) -> list[Row]:
+    times = subject.list_times()
+
+    def rank(row: Row) -> tuple[bool, int, int]:
+        distances = (abs((row["marker_ms"] or time_ms) - time_ms) for time_ms in times)
+        return not subject.includes(row), min(distances, default=0), row["replica_id"]
+
+    here = [row for row in partition_txns if is_same_partition(row, subject.finding)]
+    elsewhere = [row for row in partition_txns if not is_same_partition(row, subject.finding)]
+    return here + sorted(elsewhere, key=rank)[:_MAX_PARTITION_TXNS]
+
+
+def _parse_generations(groups: Collection[str], pieces: Iterator[pa.Table]) -> list[Row]:
+    return [
+        row
+        for piece in pieces
+        for row in map(json.loads, piece["detail"].to_pylist())
+        if row["record_type"] in GROUP_RECORDS
+        and row.get("group_id") in groups
+        and row["generation_or_epoch"] is not None
+    ]
