@@ -291,14 +291,22 @@ def _with_spark(
         "with_delta": False,
         "input_bytes": _measure_inputs(config.inputs, session.FIRST_TIER_BYTES),
     }
+    is_users_session = session.find_running() is not None
     with ThreadPoolExecutor(1) as pool:
         imported = pool.submit(import_module, "pipeline.audit")
         pool.submit(import_module, "pipeline.gate.checkpoint")
         running = session.build(**how)
         imported.result()
         from pipeline import audit
+        from pipeline.spark import executors
 
         with _note_interrupt(pressed):
+            context = running.sparkContext
+            if not context.master.startswith("local"):
+                say("waiting for an executor")
+                if not is_users_session:
+                    executors.send_s3_variables(context, [*config.inputs, config.output])
+                executors.check_access(context, config.inputs, config.output)
             return audit.run(running, config, say)
 
 

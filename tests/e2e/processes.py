@@ -7,8 +7,8 @@ import re
 import shutil
 import subprocess
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pyspark
@@ -29,27 +29,44 @@ def copy_checkout(folder: Path) -> Path:
 
 
 def build_environment(**changes: str) -> dict[str, str]:
-    """The environment without anything that leads to this checkout or to the tests' own Spark."""
-    dropped = ("PYTHONPATH", "PYTHONSAFEPATH", "VIRTUAL_ENV", "AUDIT_JARS", "PYSPARK_", "SPARK_")
+    """Returns the environment without what leads to this checkout, the tests' Spark or an AWS account."""
+    dropped = (
+        "PYTHONPATH",
+        "PYTHONSAFEPATH",
+        "VIRTUAL_ENV",
+        "AUDIT_JARS",
+        "PYSPARK_",
+        "SPARK_",
+        "AWS_",
+    )
     kept = {name: value for name, value in os.environ.items() if not name.startswith(dropped)}
     return kept | changes
 
 
 def isolate_from_network() -> list[str]:
-    """The words before a command that leave it only a loopback interface, where the system allows that."""
-    prefix = [
-        "unshare",
-        "--net",
-        "--map-root-user",
-        "bash",
-        "-c",
-        'ip link set lo up && exec "$@"',
-        "bash",
-    ]
+    """Returns a command prefix that leaves only the loopback interface, where the system allows that."""
+    script = 'ip link set lo up && exec "$@"'
+    prefix = ["unshare", "--net", "--map-root-user", "bash", "-c", script, "bash"]
     if subprocess.run([*prefix, "true"], capture_output=True, check=False).returncode != 0:
-        print("network namespaces are not to be had here: the run keeps its network")
+        print("network namespaces are not available here: the run keeps its network")
         return []
     return prefix
+
+
+def run_command(
+    *command: str | Path, cwd: Path | None = None, **variables: str
+) -> subprocess.CompletedProcess[str]:
+    """Runs a command in `build_environment` and captures what it prints."""
+    environment = build_environment(**variables)
+    return subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True)
+
+
+def write_script(file: Path, script: str) -> Path:
+    """Writes an executable shell script that stands in for a program."""
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(f"#!/bin/sh\n{script}\n")
+    file.chmod(0o755)
+    return file
 
 
 def make_misleading_folder(folder: Path) -> Path:
@@ -61,15 +78,42 @@ def make_misleading_folder(folder: Path) -> Path:
 
 
 @contextmanager
-def run_daemon(folder: Path, ready: str, *command: str, **variables: str) -> Iterator[str]:
-    """Run a Java class on Spark's class path, and give the text of its log that matches `ready`."""
+def run_standalone_cluster(
+    folder: Path, workers: int = 1, cores: int = 2, prefix: Sequence[str] = (), **variables: str
+) -> Iterator[str]:
+    """Runs a cluster on loopback and yields its address. Worker N has its log and files in `folder/worker-N`.
+
+    The prefix is put before the command of each worker. Executors inherit the variables.
+    """
+    package = "org.apache.spark.deploy"
+    ports = ("--host", "127.0.0.1", "--port", "0", "--webui-port", "0")
+    variables = {"JDK_JAVA_OPTIONS": "", "SPARK_DAEMON_JAVA_OPTS": QUICK_JVM} | variables
+    with ExitStack() as stack:
+        master = run_daemon(folder, r"spark://127\.0\.0\.1:\d+", f"{package}.master.Master", *ports)
+        address = stack.enter_context(master)
+        for number in range(workers):
+            home = folder / f"worker-{number}"
+            size = ("--cores", str(cores), "--memory", "1g", "--work-dir", str(home.absolute()))
+            command = (f"{package}.worker.Worker", *ports, *size, address)
+            stack.enter_context(
+                run_daemon(home, "registered with master", *command, prefix=prefix, **variables)
+            )
+        yield address
+
+
+@contextmanager
+def run_daemon(
+    folder: Path, ready: str, *command: str, prefix: Sequence[str] = (), **variables: str
+) -> Iterator[str]:
+    """Runs a Java class on Spark's class path, and yields the text of its log that matches `ready`."""
+    folder.mkdir(parents=True, exist_ok=True)
     log = folder / f"{command[0].rpartition('.')[2]}.log"
     environment = build_environment(
         SPARK_HOME=str(SPARK_HOME), SPARK_LOCAL_IP="127.0.0.1", JDK_JAVA_OPTIONS=QUICK_JVM
     )
     with log.open("wb") as sink:
         process = subprocess.Popen(
-            [str(SPARK_HOME / "bin" / "spark-class"), *command],
+            [*prefix, str(SPARK_HOME / "bin" / "spark-class"), *command],
             cwd=folder,
             env=environment | variables,
             stdout=sink,

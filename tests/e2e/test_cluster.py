@@ -1,71 +1,115 @@
-"""A standalone cluster: one master, one worker, code and JARs sent to the executors."""
+"""A standalone cluster whose worker has neither the driver's code, nor its folders, nor its AWS variables."""
 
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-from collections.abc import Iterator
-from contextlib import ExitStack
+import shlex
+import shutil
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import pytest
 
+from pipeline.installation import ROOT, SAMPLE
 from pipeline.report.expectation import find_mismatches
-from tests.e2e.processes import run_daemon
-from tests.recordings import recording
+from pipeline.storage import store
+from tests.e2e.processes import QUICK_JVM, run_command, run_standalone_cluster
+from tests.storage import servers
 
-DEPLOY = "org.apache.spark.deploy"
-
-
-@pytest.fixture
-def master(tmp_path: Path) -> Iterator[str]:
-    """The address of a cluster on the loopback interface."""
-    with ExitStack() as stack:
-        ports = ("--host", "127.0.0.1", "--port", "0", "--webui-port", "0")
-        address = stack.enter_context(
-            run_daemon(tmp_path, r"spark://127\.0\.0\.1:\d+", f"{DEPLOY}.master.Master", *ports)
-        )
-        size = ("--cores", "2", "--memory", "1g", "--work-dir", str(tmp_path / "work"))
-        worker = run_daemon(
-            tmp_path, "registered with master", f"{DEPLOY}.worker.Worker", *ports, *size, address
-        )
-        stack.enter_context(worker)
-        yield address
+pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
+Audit = Callable[..., CompletedProcess[str]]
 
 
-@pytest.mark.full
-@pytest.mark.spark
-@pytest.mark.slow
-def test_audits_on_a_standalone_cluster(master: str, tmp_path: Path, launcher: Path) -> None:
-    sample = recording("06")
-    output = tmp_path / "out"
-    command = [
-        str(launcher),
-        "--input",
-        str(sample / "logs"),
-        "--output",
-        str(output),
-        "--format",
-        "json",
-        "--spark",
-        "--conf",
-        "spark.executor.memory=512m",
-        "--conf",
-        "spark.sql.shuffle.partitions=2",
-    ]
-    (tmp_path / "spark-defaults.conf").write_text(f"spark.master {master}\n")
-    environment = {**os.environ, "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_CONF_DIR": str(tmp_path)}
-    done = subprocess.run(
-        command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 1, done.stderr
-    summary = json.loads(done.stdout)
-    lines = (output / "runs" / summary["run_id"] / "findings.jsonl").read_text().splitlines()
-    expected = json.loads((sample / "expect.json").read_text())
-    assert find_mismatches((json.loads(line) for line in lines), expected) == []
-    ran = [path for path in (tmp_path / "work").glob("app-*/*/stderr") if path.stat().st_size]
-    assert ran, "no executor of the worker did anything"
-    assert list((tmp_path / "work").glob("app-*/*/audit-code.zip")), (
-        "the executors did not get the code"
-    )
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder that driver and worker share, except for its subfolder `driver`."""
+    folder = tmp_path_factory.mktemp("cluster")
+    (folder / "driver" / "events").mkdir(parents=True)
+    shutil.copytree(SAMPLE / "logs", folder / "logs")
+    return folder
+
+
+@pytest.fixture(scope="module")
+def audit(folder: Path, launcher: Path) -> Iterator[Audit]:
+    """A function that runs an audit on the cluster, which is named only in `spark-defaults.conf`."""
+    home = folder / "driver"
+    hidden = [home, *(ROOT / name for name in ("conf", "jobs", "pipeline", "schemas", "tests"))]
+    mounts = "".join(f"mount -t tmpfs none {shlex.quote(str(path))} && " for path in hidden)
+    prefix = ["unshare", "--mount", "--map-root-user", "bash", "-c", mounts + 'exec "$@"', "bash"]
+    if run_command(*prefix, "true").returncode != 0:
+        pytest.skip("mount namespaces are not available, so the driver's folders cannot be hidden")
+
+    def run_audit(logs: str, output: str, *options: str, **variables: str) -> CompletedProcess[str]:
+        variables |= {
+            "SPARK_LOCAL_IP": "127.0.0.1",
+            "SPARK_CONF_DIR": str(home),
+            "TMPDIR": str(home),
+        }
+        arguments = ("--input", logs, "--output", output, "--run-id", "night", *options)
+        return run_command(launcher, *arguments, cwd=home, JDK_JAVA_OPTIONS=QUICK_JVM, **variables)
+
+    # Without any variables, a failing test would ask Amazon. These lead to a port that refuses connections.
+    with servers.reserve_closed_port() as url:
+        variables = servers.build_aws_variables(url, "other-key", "other-secret")
+        variables["JDK_JAVA_OPTIONS"] = QUICK_JVM
+        with run_standalone_cluster(folder, prefix=prefix, **variables) as master:
+            (home / "spark-defaults.conf").write_text(
+                f"spark.master {master}\nspark.executor.memory 512m\nspark.sql.shuffle.partitions 2\n"
+                f"spark.eventLog.enabled true\nspark.eventLog.compress false\nspark.eventLog.dir {home}/events\n"
+            )
+            yield run_audit
+
+
+@pytest.fixture(scope="module")
+def aws_variables(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
+    """The variables for a SeaweedFS that holds the sample in `s3://audits/logs`."""
+    with (
+        servers.start_seaweedfs(tmp_path_factory.mktemp("seaweedfs")) as endpoint,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        servers.use_server(endpoint, patch)
+        for file in filter(Path.is_file, SAMPLE.glob("logs/**/*")):
+            store.write_bytes(f"s3://audits/{file.relative_to(SAMPLE)}", file.read_bytes())
+        yield servers.build_aws_variables(f"http://{endpoint}")
+
+
+def assert_findings_of_sample(process: CompletedProcess[str], output: str) -> None:
+    assert process.returncode == 1, process.stderr
+    findings = map(json.loads, store.read_lines(f"{output}/runs/night/findings.jsonl"))
+    assert find_mismatches(findings, json.loads((SAMPLE / "expect.json").read_text())) == []
+
+
+def test_input_and_output_in_shared_folders(audit: Audit, folder: Path) -> None:
+    assert_findings_of_sample(audit("../logs", "../output"), str(folder / "output"))
+    assert list(folder.glob("worker-0/app-*/*/audit-code.zip")), "no executor received the code"
+
+
+def test_input_and_output_on_s3(audit: Audit, folder: Path, aws_variables: dict[str, str]) -> None:
+    output = "s3://audits/output"
+    assert_findings_of_sample(audit("s3://audits/logs", output, **aws_variables), output)
+    assert servers.SECRET not in store.read_text(f"{output}/runs/night/spark.log")
+    for file in filter(Path.is_file, folder.rglob("*")):
+        assert servers.SECRET.encode() not in file.read_bytes(), file
+
+
+@pytest.mark.parametrize(
+    ("logs", "output", "message"),
+    [
+        ("../logs", "hidden", "does not see the driver's files in --output"),
+        (str(SAMPLE / "logs"), "../refused", "logs: it is missing or unreadable there"),
+        ("../logs", "s3://audits/refused", "--output s3://audits/refused: the storage does not"),
+        ("s3://audits/logs", "../refused", "--input s3://audits/logs: the storage refuses"),
+    ],
+    ids=["local output", "local input", "S3 output", "S3 input"],
+)
+def test_what_executors_cannot_reach_is_named(
+    audit: Audit, aws_variables: dict[str, str], logs: str, output: str, message: str
+) -> None:
+    """The user sets one variable for the executors, so those of the driver are not sent."""
+    setting = "spark.executorEnv.AWS_REGION=us-east-1"
+    process = audit(logs, output, "--spark", "--conf", setting, **aws_variables)
+    assert process.returncode == 4
+    (line,) = process.stderr.splitlines()
+    assert line.startswith("error: an executor ")
+    assert message in line

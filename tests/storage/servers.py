@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import select
 import shutil
 import socket
@@ -14,17 +15,75 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+import boto3
 import pytest
+from filelock import FileLock
+
+from tests.broker import artifacts
 
 KEY, SECRET = "audit-key", "audit-s3cr3t"
 HOST = "127.0.0.1"
+SEAWEEDFS_VERSION = "4.18"
+
+
+def build_aws_variables(url: str, key: str = KEY, secret: str = SECRET) -> dict[str, str]:
+    """Returns variables that lead to a test's server, and to none of the machine's own AWS settings."""
+    return {
+        "AWS_ENDPOINT_URL": url,
+        "AWS_REGION": "us-east-1",
+        "AWS_ACCESS_KEY_ID": key,
+        "AWS_SECRET_ACCESS_KEY": secret,
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "AWS_CONFIG_FILE": os.devnull,
+        "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
+        "no_proxy": HOST,
+    }
+
+
+def use_server(endpoint: str, patch: pytest.MonkeyPatch) -> None:
+    """Points this process at a test's server."""
+    for name in [name for name in os.environ if name.startswith("AWS_")]:
+        patch.delenv(name)
+    for name, value in build_aws_variables(f"http://{endpoint}").items():
+        patch.setenv(name, value)
+
+
+def make_bucket(endpoint: str) -> str:
+    """Creates the bucket `audits` and returns the endpoint."""
+    session = boto3.Session("admin", SECRET, region_name="us-east-1")
+    session.client("s3", endpoint_url=f"http://{endpoint}").create_bucket(Bucket="audits")
+    return endpoint
+
+
+def find_weed() -> str:
+    """Returns the `weed` of PATH, or installs it once into the tests' cache. Skips the test if neither works."""
+    if program := shutil.which("weed"):
+        return program
+    folder = artifacts.folder() / f"seaweedfs-{SEAWEEDFS_VERSION}"
+    with FileLock(f"{folder}.lock"):
+        # micromamba writes this record after the files of the package.
+        if not any(folder.glob("conda-meta/seaweedfs-*.json")):
+            if shutil.which("micromamba") is None:
+                pytest.skip(
+                    "SeaweedFS is needed: put `weed` on PATH, or `micromamba` to install it"
+                )
+            command = ["micromamba", "create", "--yes", "--prefix", str(folder)]
+            command += [
+                "--override-channels",
+                "-c",
+                "conda-forge",
+                f"seaweedfs={SEAWEEDFS_VERSION}",
+            ]
+            process = subprocess.run(command, capture_output=True, text=True)
+            if process.returncode != 0:
+                pytest.skip(f"micromamba could not install SeaweedFS: {process.stderr[-300:]}")
+    return str(folder / "bin" / "weed")
 
 
 @contextmanager
 def start_seaweedfs(folder: Path) -> Iterator[str]:
-    """Yields host and port of a server that accepts `KEY` and `SECRET` only."""
-    if shutil.which("weed") is None:
-        pytest.skip("no `weed` on PATH: install seaweedfs, for instance from conda-forge")
+    """Yields host and port of a server that has the bucket `audits` and accepts only `KEY` and `SECRET`."""
+    weed = find_weed()
     credentials = [{"accessKey": KEY, "secretKey": SECRET}]
     identities = [
         {"name": "audit", "credentials": credentials, "actions": ["Read", "Write", "List"]},
@@ -45,7 +104,7 @@ def start_seaweedfs(folder: Path) -> Iterator[str]:
             for port in ("port", "port.grpc")
         }
     command = [
-        "weed", "server", f"-dir={folder}", f"-ip={HOST}", f"-ip.bind={HOST}", "-s3", "-s3.config=s3.json",
+        weed, "server", f"-dir={folder}", f"-ip={HOST}", f"-ip.bind={HOST}", "-s3", "-s3.config=s3.json",
         "-s3.port.iceberg=0", "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=32",
         *(f"-{name}={port}" for name, port in ports.items()),
     ]  # fmt: skip
@@ -57,7 +116,7 @@ def start_seaweedfs(folder: Path) -> Iterator[str]:
             while not _is_listening(ports["s3.port"]):
                 assert server.poll() is None, (folder / "log").read_text()
                 time.sleep(0.2)
-            yield f"{HOST}:{ports['s3.port']}"
+            yield make_bucket(f"{HOST}:{ports['s3.port']}")
         finally:
             server.kill()
 
@@ -69,7 +128,7 @@ def _is_listening(port: int) -> bool:
 
 @contextmanager
 def start_proxy(endpoint: str, should_break: Callable[[bytes], bool]) -> Iterator[str]:
-    """Yields the URL of a proxy. It delivers every request, and hangs up in place of the answer where it is told to."""
+    """Yields the URL of a proxy. It delivers every request, but hangs up on those that `should_break` selects."""
 
     class Relay(socketserver.BaseRequestHandler):
         def handle(self) -> None:
@@ -93,3 +152,11 @@ def start_proxy(endpoint: str, should_break: Callable[[bytes], bool]) -> Iterato
             yield f"http://{HOST}:{proxy.server_address[1]}"
         finally:
             proxy.shutdown()
+
+
+@contextmanager
+def reserve_closed_port() -> Iterator[str]:
+    """Yields the URL of a port that belongs to this test and refuses connections."""
+    with socket.socket() as reserved:
+        reserved.bind((HOST, 0))
+        yield f"http://{HOST}:{reserved.getsockname()[1]}"

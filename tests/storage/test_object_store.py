@@ -29,7 +29,7 @@ from tests.recordings import recording
 from tests.reliability.kills import POINTS, ROOT
 from tests.spark import test_readings as readings
 from tests.storage import released
-from tests.storage.servers import KEY, SECRET, start_proxy, start_seaweedfs
+from tests.storage.servers import KEY, SECRET, make_bucket, start_proxy, start_seaweedfs, use_server
 
 pytestmark = pytest.mark.slow
 THING = Table("gold", "thing", "A thing.", (Column("name", "string", "Name."),), ("name",))
@@ -37,15 +37,6 @@ Capture = pytest.CaptureFixture[str]
 on_seaweedfs = pytest.mark.parametrize(
     "endpoint", [pytest.param("seaweedfs", marks=pytest.mark.full)], indirect=True
 )
-
-
-def make_bucket(endpoint: str) -> str:
-    client = s3_server.boto3.client(
-        "s3", endpoint_url=f"http://{endpoint}", aws_access_key_id="admin", aws_secret_access_key=SECRET,
-        region_name="us-east-1",
-    )  # fmt: skip
-    client.create_bucket(Bucket="audits")
-    return endpoint
 
 
 @pytest.fixture(scope="module")
@@ -57,7 +48,7 @@ def moto() -> Iterator[str]:
 @pytest.fixture(scope="module")
 def seaweedfs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     with start_seaweedfs(tmp_path_factory.mktemp("seaweedfs")) as endpoint:
-        yield make_bucket(endpoint)
+        yield endpoint
 
 
 @pytest.fixture(params=["moto", pytest.param("seaweedfs", marks=pytest.mark.full)])
@@ -67,20 +58,8 @@ def endpoint(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def output(endpoint: str, monkeypatch: pytest.MonkeyPatch) -> str:
-    """An empty output. The environment names the test's server and nothing of the machine's own AWS settings."""
-    for name in [name for name in os.environ if name.startswith("AWS_")]:
-        monkeypatch.delenv(name)
-    for name, value in {
-        "AWS_ENDPOINT_URL": f"http://{endpoint}",
-        "AWS_REGION": "us-east-1",
-        "AWS_ACCESS_KEY_ID": KEY,
-        "AWS_SECRET_ACCESS_KEY": SECRET,
-        "AWS_EC2_METADATA_DISABLED": "true",
-        "AWS_CONFIG_FILE": os.devnull,
-        "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
-        "no_proxy": "127.0.0.1",
-    }.items():
-        monkeypatch.setenv(name, value)
+    """An empty output on the test's server."""
+    use_server(endpoint, monkeypatch)
     return f"s3://audits/{uuid.uuid4().hex}"
 
 
@@ -98,15 +77,8 @@ def run_module(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def run_audit(output: str, *options: str, killed_at: str = "") -> subprocess.CompletedProcess[str]:
-    arguments = (
-        "--input",
-        str(recording("07") / "logs"),
-        "--output",
-        output,
-        "--run-id",
-        "thursday",
-    )
-    return run_module("tests.reliability.one_run", killed_at, *arguments, *options)
+    arguments = ("--input", str(recording("07") / "logs"), "--output", output, *options)
+    return run_module("tests.reliability.one_run", killed_at, "--run-id", "thursday", *arguments)
 
 
 def test_commands_work_on_a_stored_output(output: str, tmp_path: Path, capsys: Capture) -> None:
