@@ -47,7 +47,7 @@ def audit(folder: Path, launcher: Path) -> Iterator[Audit]:
             "TMPDIR": str(home),
         }
         arguments = ("--input", logs, "--output", output, "--run-id", "night", *options)
-        return run_command(launcher, *arguments, cwd=home, JDK_JAVA_OPTIONS=QUICK_JVM, **variables)
+        return run_command(launcher, *arguments, cwd=home, **variables)
 
     # Without any variables, a failing test would ask Amazon. These lead to a port that refuses connections.
     with servers.reserve_closed_port() as url:
@@ -55,6 +55,7 @@ def audit(folder: Path, launcher: Path) -> Iterator[Audit]:
         variables["JDK_JAVA_OPTIONS"] = QUICK_JVM
         with run_standalone_cluster(folder, prefix=prefix, **variables) as master:
             (home / "spark-defaults.conf").write_text(
+                f"spark.driver.extraJavaOptions {QUICK_JVM}\n"
                 f"spark.master {master}\nspark.executor.memory 512m\nspark.sql.shuffle.partitions 2\n"
                 f"spark.eventLog.enabled true\nspark.eventLog.compress false\nspark.eventLog.dir {home}/events\n"
             )
