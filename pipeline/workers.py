@@ -6,7 +6,7 @@ no JVM in `doctor`, `gate`, `report` and tests.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
@@ -61,3 +61,22 @@ def run_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> I
                 raise result
             yield result
         shares = shares[count:]
+
+
+def run_shuffle(
+    divide: Callable[[Share], Iterable[tuple[int, Any]]],
+    shares: Sequence[Share],
+    combine: Callable[[list[Any]], Iterable[Result]],
+    *,
+    in_spark: bool,
+) -> list[Result]:
+    """Divides each share into numbered parts, and combines all parts that have the same number."""
+    if in_spark:
+        grouped = _spark_context.parallelize(shares, len(shares)).flatMap(divide)
+        grouped = grouped.groupByKey(len(shares), partitionFunc=int)
+        return list(grouped.flatMap(lambda group: combine(list(group[1]))).collect())
+    parts: dict[int, list[Any]] = {}
+    for share in shares:
+        for number, part in divide(share):
+            parts.setdefault(number, []).append(part)
+    return [result for number in sorted(parts) for result in combine(parts[number])]

@@ -62,6 +62,7 @@ def read(root, config=None):
     with (
         mock.patch.object(ingest, "_decode", decode),
         mock.patch.object(stored, "read_pieces", tables.read),
+        mock.patch.object(stored, "list_share_readers", tables.divide),
         mock.patch.object(stored, "aggregate", tables.aggregate),
     ):
         ingested = ingest.ingest(None, planned, "", "")
@@ -96,12 +97,16 @@ class Tables(dict):
         rows = rows if where is None else rows.filter(where)
         return [rows.select(list(columns))] if len(rows) else []
 
-    def aggregate(self, function, *arguments, **keywords):
+    def divide(self, *arguments, **keywords):
         """Two shares out of order and an empty one, so that every test also tests how partial results are merged."""
-        for rows in self.read(*arguments, **keywords):
-            middle = len(rows) // 2
-            for share in (rows[middle:], rows[:0], rows[:middle]):
-                yield function(iter([share] if len(share) else []))
+        return [
+            ([share] if len(share) else []).__iter__
+            for rows in self.read(*arguments, **keywords)
+            for share in (rows[len(rows) // 2 :], rows[:0], rows[: len(rows) // 2])
+        ]
+
+    def aggregate(self, function, *arguments, **keywords):
+        return (function(read()) for read in self.divide(*arguments, **keywords))
 
     def parse(self, kind):
         rows = self[kind].select(["segment_id", "replica_id", "detail"]).to_pylist()

@@ -21,6 +21,7 @@ from pipeline.replay.columns import NONE, Columns, Longs
 from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
+from pipeline.silver.joins import ShareReader, Side, join_sides
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import collect_columns
 from pipeline.workers import Result
@@ -30,6 +31,7 @@ from schemas.table import Table
 Row = dict[str, Any]
 Reader = Callable[..., Iterator[Any]]
 """A function of `pipeline.storage.stored` whose output and run are filled in."""
+_DETAIL_COLUMNS = ("replica_id", "detail")
 _PLAIN_ALIGNMENTS = ("none", "aligned", "context", "in_flight", "not_copied", "unreadable")
 
 
@@ -48,6 +50,7 @@ class Facts:
         newest: Replica of `__transaction_state` -> leader epoch -> how long that coordinator lived.
         reader: Reads the other tables, like `stored.read_pieces`.
         aggregator: Aggregates them, like `stored.aggregate`.
+        divider: Divides them into shares, like `stored.list_share_readers`.
     """
 
     plan: Plan
@@ -60,6 +63,7 @@ class Facts:
     newest: dict[int, dict[int, CoordinatorActivity]]
     reader: Reader
     aggregator: Reader
+    divider: Callable[..., Sequence[ShareReader]]
 
     def read_pieces(
         self,
@@ -94,6 +98,50 @@ class Facts:
         if all(only.values()):
             yield from self.aggregator(function, table, columns=columns, only=only, where=where)
 
+    def summarise(self, side: Side, key: Sequence[str], *figures: tuple[str, str]) -> list[Row]:
+        """Groups rows like SQL's GROUP BY, for keys with few different values.
+
+        A figure is a column and one of min, max, sum and count. `("offset", "min")` gives the column `offset_min`.
+        """
+        key, prepare = list(key), side.prepare
+        names = [f"{column}_{function}" for column, function in figures]
+        merges = [
+            (name, "sum" if function == "count" else function)
+            for name, (_, function) in zip(names, figures)
+        ]
+
+        def merge(subtotals: list[pa.Table]) -> list[pa.Table]:
+            if len(subtotals) < 2:
+                return subtotals
+            totals = pa.concat_tables(subtotals).group_by(key).aggregate(merges)
+            return [totals.rename_columns([*key, *names])]
+
+        def summarise_share(pieces: Iterator[pa.Table]) -> list[pa.Table]:
+            return merge([prepare(rows).group_by(key).aggregate(list(figures)) for rows in pieces])
+
+        totals: list[pa.Table] = []
+        for subtotals in self.aggregate(
+            summarise_share, side.table, side.columns, side.where, **side.only
+        ):
+            totals = merge(totals + subtotals)
+        return [row for rows in totals for row in rows.to_pylist()]
+
+    def join(
+        self, function: Callable[..., Iterable[Result]], key: Sequence[str], *sides: Side
+    ) -> list[Result]:
+        """Calls a function once for each value of the key, and returns all that it yields.
+
+        The function gets a list of rows for each side, in no particular order; some lists may be empty. Key columns
+        must not be null. For large tables the function runs in Spark tasks, so it must not refer to these facts.
+        """
+
+        def divide(side: Side) -> Sequence[ShareReader]:
+            if not all(side.only.values()):
+                return []
+            return self.divider(side.table, columns=side.columns, only=side.only, where=side.where)
+
+        return join_sides(function, key, [(side, divide(side)) for side in sides])
+
     def read_rows(
         self,
         table: Table,
@@ -120,13 +168,8 @@ class Facts:
 
     def read_details(self, table: Table, column: str, value: str) -> Iterator[Row]:
         """Reads the rows with a certain text in one column, of a bronze table that is stored as JSON."""
-        # Parsing is slow, so rows without the text are dropped first. Other texts may be stored with escapes.
-        text = json.dumps(value) if value.isascii() else ""
-        is_candidate = pc.match_substring(field("detail"), text)
-        for row in self.read_rows(table, ("replica_id", "detail"), is_candidate):
-            detail = json.loads(row["detail"])
-            if detail[column] == value:
-                yield {**detail, "replica_id": row["replica_id"]}
+        for piece in self.read_pieces(table, _DETAIL_COLUMNS, _may_contain(value)):
+            yield from _parse_details(piece, column, value)
 
     @cached_property
     def unusual_transactions(self) -> list[Row]:
@@ -154,6 +197,38 @@ class Facts:
             for replica in self.replicas
             for leader_epoch, life in self.newest.get(replica.replica_id, {}).items()
         }
+
+
+def select_details(
+    table: Table,
+    columns: Sequence[str],
+    replica_ids: Collection[int],
+    is_wanted: Callable[[Row], bool] | None = None,
+    **text: str,
+) -> Side:
+    """Selects rows of a bronze table that is stored as JSON. One keyword names a column and the text that it holds."""
+    ((column, value),) = text.items()
+    schema = pa.schema([build_arrow_schema(table).field(name) for name in columns])
+
+    def parse(piece: pa.Table) -> pa.Table:
+        rows = filter(is_wanted, _parse_details(piece, column, value))
+        return pa.Table.from_pylist(
+            [{name: row.get(name) for name in columns} for row in rows], schema
+        )
+
+    return Side(table, _DETAIL_COLUMNS, _may_contain(value), {"replica_id": replica_ids}, parse)
+
+
+def _may_contain(value: str) -> pc.Expression:
+    """Parsing is slow, so rows without the text are dropped first. A text beyond ASCII may be stored with escapes."""
+    return pc.match_substring(field("detail"), json.dumps(value) if value.isascii() else "")
+
+
+def _parse_details(piece: pa.Table, column: str, value: str) -> Iterator[Row]:
+    for replica_id, detail in zip(piece["replica_id"].to_pylist(), piece["detail"].to_pylist()):
+        row = json.loads(detail)
+        if row[column] == value:
+            yield row | {"replica_id": replica_id}
 
 
 def to_arrays(rows: pa.Table) -> dict[str, Longs]:

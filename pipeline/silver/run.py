@@ -61,6 +61,7 @@ class Run(NamedTuple):
             coverage=self.coverage,
             newest=self.newest,
             reader=partial(stored.read_pieces, output=self.output, run_id=self.run_id),
+            divider=partial(stored.list_share_readers, output=self.output, run_id=self.run_id),
             aggregator=partial(stored.aggregate, output=self.output, run_id=self.run_id),
         )
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -210,6 +211,19 @@ def aggregate(
     read = Search(_build_schema(table), columns, only, where).read
     shares = _divide(list_files(table, output, run_id))
     return workers.run_tasks(lambda files: function(read(files)), shares)
+
+
+def list_share_readers(
+    table: Table,
+    output: str,
+    run_id: str,
+    columns: Sequence[str],
+    only: Mapping[str, Collection[Any]] | None = None,
+    where: pc.Expression | None = None,
+) -> list[Callable[[], Iterator[pa.Table]]]:
+    """Returns for each share of a table's files a function that reads its matching rows, in any process."""
+    read = Search(_build_schema(table), columns, only, where).read
+    return [partial(read, files) for files in _divide(list_files(table, output, run_id))]
 
 
 def _divide(files: Sequence[DataFile]) -> list[list[DataFile]]:

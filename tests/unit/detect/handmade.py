@@ -46,4 +46,10 @@ def make_facts(config=None, **rows):
             piece.slice(at, 1) for piece in tables.read(table, **search) for at in range(len(piece))
         ]
 
-    return replace(cluster, config=config or Config(), reader=read, aggregator=tables.aggregate)
+    return replace(
+        cluster,
+        config=config or Config(),
+        reader=read,
+        aggregator=tables.aggregate,
+        divider=tables.divide,
+    )
