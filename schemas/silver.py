@@ -145,7 +145,8 @@ REPLICA_COMPARISON = Table(
     "silver",
     "replica_comparison",
     "A batch of one replica, compared with the replica that is replayed: all batches that differ where both have "
-    "complete history, and a sample of those that are the same. In the internal topics a row is a record.",
+    "complete history, and a sample of those that are the same. A replica that is equal, or only lags, has no rows. "
+    "In the internal topics a row is a record.",
     (
         Column("replica_id", "long", "Replica that holds the batch."),
         Column("replayed_id", "long", "Replica that it was compared with."),

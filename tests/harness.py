@@ -5,13 +5,13 @@ It holds no rule. `tests/spark/test_audit_recordings.py` checks that it gives th
 
 import json
 from functools import cached_property
+from types import SimpleNamespace
 from unittest import mock
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline import coverage_report, findings
-from pipeline.coverage.read_ranges import list_coordinator_logs
 from pipeline.ingest import bronze as ingest
 from pipeline.ingest.plan_rows import WHOLE_LOG_DIR
 from pipeline.ingest.read_file import read_task
@@ -22,18 +22,12 @@ from pipeline.silver import (
     arrow_shuffle,
     build,
     content_repeats,
-    coordinator_rows,
-    offset_rows,
-    partition_packs,
-    producer_rows,
-    replica_comparison,
 )
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.record_reader import list_record_tasks
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from schemas import bronze, silver
-from schemas.codes import GROUP_RECORDS
+from schemas.codes import OFFSETS_TOPIC
 from tests.producer_history import find_events
 
 
@@ -59,14 +53,10 @@ def read(root, config=None):
         tables.put(bronze.ENTRY, (batch for task in tasks for batch in read_task(task)))
         return tables.parse("scan"), tables.parse("unreadable")
 
-    with (
-        mock.patch.object(ingest, "_decode", decode),
-        mock.patch.object(stored, "read_pieces", tables.read),
-        mock.patch.object(stored, "list_share_readers", tables.divide),
-        mock.patch.object(stored, "aggregate", tables.aggregate),
-    ):
-        ingested = ingest.ingest(None, planned, "", "")
-        tables.run = build.prepare_run(None, planned, ingested, config or Config(), "")
+    spark = SimpleNamespace(sparkContext=SimpleNamespace(defaultParallelism=1))
+    with mock.patch.object(ingest, "_decode", decode), tables.replace_storage():
+        ingested = ingest.ingest(spark, planned, "", "")
+        tables.run = build.prepare_run(spark, planned, ingested, config or Config(), "")
         return Audit(**vars(tables.run.to_facts()))
 
 
@@ -76,9 +66,26 @@ class Tables(dict):
     run = None
 
     def __missing__(self, name):
-        assert silver.TRANSACTION.name not in self, f"the harness does not make {name}"
-        _replay(self.run, self)
+        (table,) = (
+            stored.get_physical_table(table) for table in silver.TABLES if table.name == name
+        )
+        with self.replace_storage():
+            if table is silver.SEQUENCE_EVENT:
+                self.put_rows(table, _find_sequence_events(self.run, self))
+            elif table is silver.CONTENT_REPEAT:
+                self.put(table, _compare_contents(self.run, self))
+            else:
+                self.put(table, self.run_job(build.PLANNERS[table](self.run)))
         return self[name]
+
+    def replace_storage(self):
+        """Inside the block, the product reads these tables."""
+        return mock.patch.multiple(
+            stored,
+            read_pieces=self.read,
+            aggregate=self.aggregate,
+            list_share_readers=self.divide,
+        )
 
     def put(self, table, batches):
         rows = pa.Table.from_batches(batches, build_arrow_schema(table)).combine_chunks()
@@ -116,19 +123,16 @@ class Tables(dict):
             if row["replica_id"] != WHOLE_LOG_DIR
         ]
 
-    def shuffle(self, sources):
-        """What a single task would get from `arrow_shuffle.shuffle_packed`."""
-        packs = [
-            arrow_shuffle._pack(source.kind, source.route(piece))
-            for table, source in sources.items()
-            for piece in self.read(table, columns=source.columns)
-        ]
-        return _sort(packs, "place", "kind", "first")
-
-
-def _sort(batches, *columns):
-    order = [(name, "ascending") for name in columns]
-    return iter(pa.Table.from_batches(batches).sort_by(order).to_batches() if batches else ())
+    def run_job(self, job):
+        """Does in memory what `arrow_shuffle.shuffle` does in Spark."""
+        packs = [[] for _ in job.shares]
+        for source in job.sources if job.shares else ():
+            for piece in self.read(source.table, columns=source.columns, only=source.only):
+                for number, pack in arrow_shuffle.split_into_packs(source.route(piece)):
+                    packs[number].append(pack)
+        for share, share_packs in zip(job.shares, packs, strict=True):
+            share_packs.sort(key=lambda pack: (pack.place, pack.first_offset))
+            yield from job.function(share, iter(share_packs))
 
 
 def _rows_of(table):
@@ -158,97 +162,23 @@ class Audit(Facts):
         ]
 
 
-def _replay(run, tables):
-    """The steps of `pipeline.silver.build.build`."""
-    keep_from = run.ingested.keep_from
-    logs = list_coordinator_logs(run.facts, run.counts)
-    packs = tables.shuffle({bronze.TXN_STATE: coordinator_rows.make_source((), logs, keep_from, 1)})
-    tables.put(silver.COORDINATOR, coordinator_rows.make_packed_replayer(logs)(packs))
-
-    places = partition_packs.assign_places(run.facts, run.ingested.segments, 1)
-    owners = partition_packs.Owners(())
-    owners.rows = tables[silver.OWNER.name]
-    packs = tables.shuffle(
-        {
-            bronze.BATCH: producer_rows.make_source((), places, keep_from),
-            silver.TRANSACTION: partition_packs.make_source((), places, 1),
-        }
-    )
-    tables.put(
-        silver.PARTITION_HISTORY, partition_packs.make_aligner(places, owners, run.coverage)(packs)
-    )
-
-    pairs = replica_comparison.pair_replicas(run.facts)
-    packs = tables.shuffle(
-        {
-            table: replica_comparison.make_source(table, (), pairs, 1)
-            for table in replica_comparison.INPUTS
-            if pairs
-        }
-    )
-    tables.put(silver.REPLICA_COMPARISON, replica_comparison.make_comparer(pairs)(packs))
-
-    batches = arrow_shuffle.drop_overlaps(tables[bronze.BATCH.name], keep_from)
-    tables.put_rows(silver.SEQUENCE_EVENT, _find_sequence_events(tables, batches, places))
-    tables.put(silver.COMMITTED_OFFSET, _replay_offsets(tables, batches, places, keep_from))
-    tables.put(silver.CONTENT_REPEAT, _compare_contents(run, tables) if run.config.deep else ())
-
-
-def _find_sequence_events(tables, batches, places):
-    transactions = tables[silver.PARTITION_TXN.name]
-    irregular = group_rows(
-        transactions.filter(pc.greater(transactions["irregular_count"], 0)).to_pylist(),
-        "replica_id",
-    )
-    for place in places:
-        if producer_ids := [row["producer_id"] for row in irregular[place.replica_id]]:
-            rows = batches.filter(
-                (pc.field("replica_id") == place.replica_id)
-                & pc.field("producer_id").isin(producer_ids)
-            )
+def _find_sequence_events(run, tables):
+    batches = arrow_shuffle.drop_overlaps(tables[bronze.BATCH.name], run.ingested.keep_from)
+    irregular = tables[silver.PARTITION_TXN.name].filter(pc.field("irregular_count") > 0)
+    by_replica = group_rows(irregular.to_pylist(), "replica_id")
+    for replica in run.facts:
+        if producer_ids := [row["producer_id"] for row in by_replica[replica.replica_id]]:
+            rows = batches.filter(pc.field("replica_id") == replica.replica_id)
             for event in find_events(
-                rows.to_pylist(),
-                is_offsets=place.is_offsets,
-                history_start_offset=place.history_start_offset,
+                rows.filter(pc.field("producer_id").isin(producer_ids)).to_pylist(),
+                is_offsets=replica.topic == OFFSETS_TOPIC,
+                history_start_offset=replica.history_start_offset,
             ):
-                yield place._asdict() | event
-
-
-def _replay_offsets(tables, batches, places, keep_from):
-    partitions = {
-        place.replica_id: (place.copy, place.partition) for place in places if place.is_offsets
-    }
-    if not partitions:
-        return ()
-    group_records = [
-        row | {"committed_offset": None if row["value_version"] is None else 0}
-        for row in tables.parse("group_metadata")
-        if row["record_type"] in GROUP_RECORDS
-    ]
-    parts = [
-        pa.Table.from_pylist(group_records, build_arrow_schema(bronze.ENTRY)),
-        tables[bronze.OFFSET_COMMIT.name],
-        batches.filter(pc.field("is_control") & (pc.field("producer_id") >= 0)),
-    ]
-    rows = arrow_shuffle.drop_overlaps(
-        pa.concat_tables(parts, promote_options="default"), keep_from
-    )
-    rows = rows.select(offset_rows.INPUT).filter(pc.field("replica_id").isin(list(partitions)))
-    return offset_rows.make_materialiser(partitions)(
-        _sort(rows.to_batches(), "replica_id", "base_offset")
-    )
+                yield replica._asdict() | event
 
 
 def _compare_contents(run, tables):
-    tasks, starts = list_record_tasks(
-        run.plan, run.facts, run.ingested.keep_from, run.ingested.whole
-    )
-    commits = tables[silver.PARTITION_TXN.name].filter(pc.field("marker_type") == 1)
-    committed = content_repeats.index_committed(commits.select(content_repeats._RUN))
-    records = [
-        dict(zip(content_repeats.HASHED_COLUMNS, row, strict=True))
-        for task in tasks
-        for row in content_repeats.hash_file(starts, committed, task, b"of the tests")
-    ]
-    hashes = [pa.RecordBatch.from_pylist(records)] if records else []
-    return content_repeats._compare(_sort(hashes, "replica_id", "digest", "offset"))
+    if run.config.deep and (hashes := list(tables.run_job(content_repeats.plan_hashing(run)))):
+        order = [(name, "ascending") for name in content_repeats.ORDER]
+        rows = pa.Table.from_batches(hashes).sort_by(order)
+        yield from content_repeats.compare_hashes(rows.to_batches())

@@ -7,15 +7,13 @@ from functools import cache, cached_property
 import pyarrow as pa
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import history, producer_rows
+from pipeline.silver import history, partitions
 from pipeline.silver.arrow_shuffle import Pack
 from pipeline.storage.arrow import build_arrow_schema
 from schemas import bronze
 from tests.broker_entry import BrokerEntry, append
 
-PartitionTransaction = namedtuple(
-    "PartitionTransaction", producer_rows.NO_PARTITION_TXNS.column_names
-)
+PartitionTransaction = namedtuple("PartitionTransaction", partitions.NO_PARTITION_TXNS)
 _SCHEMA = pa.schema([build_arrow_schema(bronze.BATCH).field(name) for name in INPUT])
 _COLUMNS = (*history.REPLICA_COLUMNS, *history.BATCH_COLUMNS)
 
@@ -57,9 +55,7 @@ def find_events(batches, *, is_offsets=False, history_start_offset=0):
 def pack(batches):
     """Batches as they arrive in a task."""
     columns = {name: [getattr(batch, name) for batch in batches] for name in INPUT}
-    return Pack(
-        0, "batch", min(columns["base_offset"], default=0), pa.table(columns, schema=_SCHEMA)
-    )
+    return Pack(0, min(columns["base_offset"], default=0), pa.table(columns, schema=_SCHEMA))
 
 
 class History:
@@ -79,8 +75,8 @@ class History:
 
     @cached_property
     def runs(self):
-        rows = producer_rows.build_partition_txns([pack(self.batches)], **self.replica)
-        return [PartitionTransaction(**row) for row in rows.to_pylist()]
+        rows = partitions.build_partition_txns([pack(self.batches)], **self.replica)
+        return [PartitionTransaction(**row) for row in pa.table(rows).to_pylist()]
 
     @cached_property
     def events(self):

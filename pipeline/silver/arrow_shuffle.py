@@ -1,163 +1,256 @@
-"""A shuffle of whole Arrow tables: what Python reads and Python replays passes the JVM in a few large binaries.
+"""Shuffles rows from Parquet files to Python tasks as packs, each a serialised Arrow table.
 
-Rows that go from Parquet to a state machine need the JVM only to bring them together. As rows they would be decoded,
-hashed, sorted and encoded again there, one by one; packed by the task that reads a file, a million of them are some
-hundred rows of `PACKED`.
+The JVM only has to bring the rows together. It would decode, hash, sort and encode single rows one by one, whereas a
+million packed rows are a few hundred binaries.
 """
 
 from __future__ import annotations
 
+import heapq
 import zlib
-from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-from pyspark.sql import DataFrame, SparkSession
+from pyspark import cloudpickle
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 
-from pipeline.replay.columns import Longs
-from pipeline.storage.parquet import Function, open_file
-from pipeline.storage.stored import read_file_pieces
+from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.replay.columns import Longs, group_row_numbers
+from pipeline.silver.run import Run
+from pipeline.storage import stored
+from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.parquet import Function
+from pipeline.storage.search import Search
+from schemas.table import Table
 
-PACKED = "share int, place bigint, kind string, first bigint, packed binary"
-"""What is shuffled: task and place in it, what the rows are, their lowest offset, and an Arrow stream of them."""
-_PACKED_SCHEMA = pa.schema(
-    [
-        ("share", pa.int32()),
-        ("place", pa.int64()),
-        ("kind", pa.string()),
-        ("first", pa.int64()),
-        ("packed", pa.binary()),
-    ]
-)
+Item = TypeVar("Item")
+
 SHARE_ROWS = 200_000
-"""Rows that a task of the second half should get; some tens of megabytes."""
+"""Rows for a task that holds its whole share in memory; some tens of megabytes."""
+STEP_ROWS = 1 << 15
+"""Rows that a task replays together."""
+_ORDER = ("share", "place", "first_offset")
+_PACKED_DDL = "share int, place bigint, first_offset bigint, packed binary"
+_PACKED = pa.schema(
+    zip((*_ORDER, "packed"), (pa.int32(), pa.int64(), pa.int64(), pa.binary()), strict=True)
+)
 
 
 class Routed(NamedTuple):
-    """Rows of one piece of a file and where each goes.
+    """Rows and where they go. Each other field has one value for each row, or one for all.
 
     Attributes:
         rows: The rows.
-        share: Task of each.
-        place: Rows of one place and kind come one after the other.
-        first: Offset of each; packs of one place and kind come by their lowest.
-        apart: Rows with different numbers do not share a pack.
+        share: The number of the share.
+        place: The packs of a share arrive in the order of their places.
+        offset: The packs of a place arrive in the order of their lowest offsets.
+        segment_id: Rows of different segments are packed apart, so that packs rarely overlap.
     """
 
     rows: pa.Table
     share: Longs
-    place: Longs
-    first: Longs
-    apart: Longs
+    place: Longs | int = 0
+    offset: Longs | int = 0
+    segment_id: Longs | int = 0
 
 
 class Source(NamedTuple):
-    """Files of one kind of rows.
+    """Columns of a table, the function that routes each piece of them, and a filter as in `stored.read_pieces`."""
 
-    Attributes:
-        kind: Name of the kind.
-        files: Parquet files, as `stored.list_addresses` gives them.
-        columns: Columns to read.
-        route: Rows of a piece of a file -> where they go.
-    """
-
-    kind: str
-    files: Sequence[str]
+    table: Table
     columns: Sequence[str]
     route: Callable[[pa.Table], Routed]
+    only: Mapping[str, Collection[Any]] | None = None
 
 
 class Pack(NamedTuple):
-    """Rows that arrived together."""
+    """Rows that travel together."""
 
     place: int
-    kind: str
-    first: int
+    first_offset: int
     rows: pa.Table
 
 
-def count_shares(rows: int, at_least: int) -> int:
-    """Tasks for so many rows.
+class Job(NamedTuple):
+    """A shuffle and the work that follows it.
 
-    Args:
-        rows: Rows in all.
-        at_least: Tasks that keep all cores busy.
+    Attributes:
+        sources: What to read. They are broadcast with their routing tables.
+        shares: For each task, the data that only it needs. Each travels as a row. The first task starts first.
+        function: Makes the output of a share from its data and its packs. It is broadcast.
     """
-    return max(at_least, -(-rows // SHARE_ROWS))
+
+    sources: Sequence[Source]
+    shares: Sequence[Any]
+    function: Callable[[Any, Iterator[Pack]], Iterator[pa.RecordBatch]]
 
 
-def shuffle_packed(spark: SparkSession, sources: Sequence[Source], shares: int) -> DataFrame:
-    """Reads Parquet files, one task each, and brings the rows of each share to one task, by place, kind and first.
+def shuffle(run: Run, job: Job) -> tuple[DataFrame, Function]:
+    """Returns the shuffled packs of a job, and the function for `mapInArrow` that makes its output from them."""
+    context = run.spark.sparkContext
+    sources = context.broadcast(cloudpickle.dumps(job.sources))
+    function = context.broadcast(cloudpickle.dumps(job.function))
 
-    Args:
-        spark: The session.
-        sources: What to read.
-        shares: Number of shares, which are numbered from 0.
-    """
-    work = [(source, file) for source in sources for file in source.files]
-    count = max(len(work), 1)
-    # A range has one row a partition: each file is one task.
-    numbers = spark.range(0, count, 1, count)
-    unshuffled = numbers.mapInArrow(_make_packer(work), PACKED)
-    if hasattr(DataFrame, "repartitionById"):
-        shuffled = unshuffled.repartitionById(shares, "share")
-    else:
-        # Spark 4.0 can only hash. Each share stays whole, but a task may get several or none.
-        shuffled = unshuffled.repartition(shares, "share")
-    return shuffled.sortWithinPartitions("place", "kind", "first")
+    def pack_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        loaded = cloudpickle.loads(sources.value)
+        for *_, pickled in _iterate_rows(batches):
+            for number, file in cloudpickle.loads(pickled):
+                source = loaded[number]
+                schema = build_arrow_schema(stored.get_physical_table(source.table))
+                for piece in Search(schema, source.columns, source.only).read([file]):
+                    yield _serialise(split_into_packs(source.route(piece)))
 
+    def run_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        for _, rows in groupby(_iterate_rows(batches), itemgetter(0)):
+            yield from cloudpickle.loads(function.value)(*_deserialise(rows))
 
-def _make_packer(work: Sequence[tuple[Source, str]]) -> Function:
-    def run(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        for batch in batches:
-            for number in batch.column(0).to_pylist():
-                for source, file in work[number : number + 1]:
-                    for piece in read_file_pieces(open_file(file), source.columns):
-                        yield _pack(source.kind, source.route(piece))
-
-    return run
-
-
-def _pack(kind: str, routed: Routed) -> pa.RecordBatch:
-    order = np.lexsort((routed.apart, routed.place, routed.share))
-    keys = np.stack((routed.share, routed.place, routed.apart))[:, order]
-    changes = np.ones(len(order), np.bool_)
-    changes[1:] = (keys[:, 1:] != keys[:, :-1]).any(axis=0)
-    starts = np.flatnonzero(changes)
-    ends = [*starts[1:], len(order)]
-    rows = routed.rows.take(pa.array(order))
-    lowest = np.minimum.reduceat(routed.first[order], starts) if len(starts) else starts
-    packs = [
-        _serialise(rows.slice(start, end - start)) for start, end in zip(starts, ends, strict=False)
+    files = [
+        (number, file)
+        for number, source in enumerate(job.sources)
+        for file in stored.list_files(source.table, run.output, run.run_id)
     ]
-    columns = [keys[0, starts], keys[1, starts], [kind] * len(starts), lowest, packs]
-    arrays = [pa.array(*pair) for pair in zip(columns, _PACKED_SCHEMA.types, strict=True)]
-    return pa.RecordBatch.from_arrays(arrays, schema=_PACKED_SCHEMA)
+    row_counts = [file.row_count for _, file in files]
+    reader_count = max(context.defaultParallelism, sum(row_counts) // stored.SHARE_ROWS)
+    readers = _pickle_as_rows(run, balance(files, row_counts, reader_count))
+    if reader_count > context.defaultParallelism:
+        # Up to this number, Spark gives each local row a task without a shuffle.
+        readers = _repartition(readers, reader_count)
+    packs = readers.mapInArrow(pack_files, _PACKED_DDL).union(_pickle_as_rows(run, job.shares))
+    order = map(F.asc_nulls_first, _ORDER)
+    return _repartition(packs, len(job.shares)).sortWithinPartitions(*order), run_shares
 
 
-def _serialise(rows: pa.Table) -> bytes:
-    sink = pa.BufferOutputStream()
-    with pa.ipc.new_stream(sink, rows.schema) as writer:
-        writer.write_table(rows)
-    return bytes(sink.getvalue())
+def _pickle_as_rows(run: Run, shares: Sequence[Any]) -> DataFrame:
+    """Makes one row for each share. It has no place, so it arrives before the packs of that share."""
+    rows = [
+        {"share": number, "packed": cloudpickle.dumps(share)} for number, share in enumerate(shares)
+    ]
+    return run.spark.createDataFrame(pa.Table.from_pylist(rows, _PACKED), _PACKED_DDL)
 
 
-def read_packs(batches: Iterator[pa.RecordBatch]) -> Iterator[Pack]:
-    """The packs of a task, in order.
+def _repartition(rows: DataFrame, share_count: int) -> DataFrame:
+    if hasattr(DataFrame, "repartitionById"):
+        return rows.repartitionById(share_count, "share")
+    # Spark 4.0 can only hash. Each share stays whole, but a task may get several or none.
+    return rows.repartition(share_count, "share")
 
-    Args:
-        batches: `PACKED`.
-    """
+
+def split_into_packs(routed: Routed) -> Iterator[tuple[int, Pack]]:
+    """Yields the packs of routed rows, each with the number of its share."""
+    share, place, offset, segment_id = np.broadcast_arrays(*routed[1:])
+    for numbers, rows in split_rows(routed.rows, share, place, segment_id):
+        yield int(share[numbers[0]]), Pack(int(place[numbers[0]]), int(offset[numbers].min()), rows)
+
+
+def split_rows(rows: pa.Table, *keys: Longs) -> Iterator[tuple[Longs, pa.Table]]:
+    """Yields the row numbers and the rows of each distinct key."""
+    groups = group_row_numbers(*keys)
+    if len(groups) > 1:
+        rows = rows.take(np.concatenate(groups))
+    start = 0
+    for numbers in groups:
+        yield numbers, rows.slice(start, len(numbers))
+        start += len(numbers)
+
+
+def _serialise(packs: Iterable[tuple[int, Pack]]) -> pa.RecordBatch:
+    rows = []
+    for share, pack in packs:
+        sink = pa.BufferOutputStream()
+        with pa.ipc.new_stream(sink, pack.rows.schema) as writer:
+            writer.write_table(pack.rows)
+        rows.append(pack._asdict() | {"share": share, "packed": bytes(sink.getvalue())})
+    return pa.RecordBatch.from_pylist(rows, _PACKED)
+
+
+def _deserialise(rows: Iterator[tuple[Any, ...]]) -> tuple[Any, Iterator[Pack]]:
+    *_, pickled = next(rows)
+    return cloudpickle.loads(pickled), (
+        Pack(place, first_offset, pa.ipc.open_stream(packed).read_all())
+        for _, place, first_offset, packed in rows
+    )
+
+
+def _iterate_rows(batches: Iterator[pa.RecordBatch]) -> Iterator[tuple[Any, ...]]:
     for batch in batches:
-        names = ("place", "kind", "first")
-        about = zip(*(batch.column(name).to_pylist() for name in names), strict=True)
-        for (place, kind, first), payload in zip(about, batch.column("packed"), strict=True):
-            yield Pack(place, kind, first, pa.ipc.open_stream(payload.as_buffer()).read_all())
+        buffers = (packed.as_buffer() for packed in batch["packed"])
+        yield from zip(*(batch[name].to_pylist() for name in _ORDER), buffers, strict=True)
 
 
-def drop_overlaps(rows: pa.Table, keep_from: dict[int, int]) -> pa.Table:
+def merge_packs(packs: Iterable[Pack]) -> Iterator[pa.Table]:
+    """Yields the rows of one place in the order of `base_offset`, holding only a few packs at a time."""
+    pending: list[pa.Table] = []
+    new_row_count = 0
+    for pack in packs:
+        if new_row_count >= STEP_ROWS:
+            # A pack may hold two ranges of a log, with those of other packs between them.
+            rows = _sort_by_offset(pending)
+            end = int(np.searchsorted(rows["base_offset"].to_numpy(), pack.first_offset))
+            yield rows.slice(0, end)
+            pending, new_row_count = [rows.slice(end)], 0
+        pending.append(pack.rows)
+        new_row_count += len(pack.rows)
+    if pending:
+        yield _sort_by_offset(pending)
+
+
+def _sort_by_offset(pieces: Sequence[pa.Table]) -> pa.Table:
+    rows = pa.concat_tables(pieces)
+    is_sorted = (np.diff(rows["base_offset"].to_numpy()) > 0).all()
+    return rows if is_sorted else rows.sort_by("base_offset")
+
+
+def balance(items: Sequence[Item], costs: Sequence[int], share_count: int) -> list[list[Item]]:
+    """Divides items into at most so many shares of similar cost. A huge item is alone in one of the first shares."""
+    loads = [(0, number) for number in range(min(share_count, len(items)))]
+    shares: list[list[Item]] = [[] for _ in loads]
+    for cost, item in sorted(zip(costs, items, strict=True), key=itemgetter(0), reverse=True):
+        load, number = loads[0]
+        heapq.heapreplace(loads, (load + max(cost, 1), number))
+        shares[number].append(item)
+    return shares
+
+
+def route_by_replica(
+    table: Table,
+    columns: Sequence[str],
+    shares: Sequence[Sequence[ReplicaFacts]],
+    keep_from: Mapping[int, int],
+    prepare: Callable[[pa.Table], pa.Table],
+) -> Source:
+    """Makes a source of the bronze rows of some replicas. A row's place is the position of its replica in its share.
+
+    Overlaps are dropped by `keep_from`. Then `prepare` filters or converts the rows, keeping ids and `base_offset`.
+    """
+    routes = [
+        (replica.replica_id, number, place)
+        for number, share in enumerate(shares)
+        for place, replica in enumerate(share)
+    ]
+    replica_ids, share_numbers, places = np.array(sorted(routes), np.int64).reshape(-1, 3).T.copy()
+
+    def route(rows: pa.Table) -> Routed:
+        rows = prepare(drop_overlaps(rows, keep_from))
+        index = np.searchsorted(replica_ids, rows["replica_id"].to_numpy())
+        return Routed(
+            rows.drop_columns(["replica_id", "segment_id"]),
+            share_numbers[index],
+            places[index],
+            rows["base_offset"].to_numpy(),
+            rows["segment_id"].to_numpy(),
+        )
+
+    only = {"replica_id": replica_ids.tolist()}
+    return Source(table, ("segment_id", "replica_id", *columns), route, only)
+
+
+def drop_overlaps(rows: pa.Table, keep_from: Mapping[int, int]) -> pa.Table:
     """Drops offsets that a preceding segment of the replica holds already.
 
     Args:
@@ -166,26 +259,24 @@ def drop_overlaps(rows: pa.Table, keep_from: dict[int, int]) -> pa.Table:
     """
     if not keep_from:
         return rows
-    segments = pa.array(list(keep_from), pa.int64())
-    lowest = pa.array(list(keep_from.values()), pa.int64())
-    first = lowest.take(pc.index_in(rows["segment_id"].combine_chunks(), value_set=segments))
-    counts = pc.greater_equal(rows["base_offset"], first)
-    return rows.filter(pc.fill_null(counts, True))
+    index = pc.index_in(rows["segment_id"], pa.array(list(keep_from), pa.int64()))
+    first_offsets = pa.array(list(keep_from.values()), pa.int64()).take(index)
+    return rows.filter(pc.greater_equal(rows["base_offset"], first_offsets).fill_null(True))
 
 
-def hash_to_shares(keys: pa.ChunkedArray, shares: int) -> Longs:
-    """Share of each text: equal texts, equal shares, in every process.
+def count_shares(row_count: int, at_least: int) -> int:
+    """Returns the number of tasks for so many rows, if each task holds its whole share."""
+    return max(at_least, -(-row_count // SHARE_ROWS))
 
-    Args:
-        keys: Texts.
-        shares: Number of shares.
-    """
+
+def hash_to_shares(keys: pa.ChunkedArray, share_count: int) -> Longs:
+    """Returns a share for each text. Equal texts get the same share in every process."""
     texts, numbers = encode_keys(keys)
-    of_text = [zlib.crc32(text.encode()) % shares for text in texts]
-    return np.asarray(of_text, np.int64)[numbers]
+    shares = [zlib.crc32(text.encode()) % share_count for text in texts]
+    return np.asarray(shares, np.int64)[numbers]
 
 
 def encode_keys(keys: pa.ChunkedArray) -> tuple[list[str], Longs]:
-    """Different texts, and the number of each row's; null is an empty text."""
+    """Returns the distinct texts, and for each row the index of its text. Null counts as the empty text."""
     column = keys.combine_chunks().fill_null("").dictionary_encode()
     return column.dictionary.to_pylist(), column.indices.to_numpy().astype(np.int64)

@@ -1,4 +1,4 @@
-"""Silver: replay of producers, coordinators and committed offsets over the bronze of one run."""
+"""Builds silver: replays producers, coordinators and committed offsets from the bronze of one run."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F
+from pyspark.sql import SparkSession
 
 from pipeline.coverage import read_ranges as covered
 from pipeline.coverage.absent_coordinators import (
@@ -23,19 +22,24 @@ from pipeline.ingest import bronze
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.plan import Plan
 from pipeline.settings.config import Config
-from pipeline.silver import arrow_shuffle, coordinator_rows, offset_rows, partitions
+from pipeline.silver import (
+    arrow_shuffle,
+    coordinator_rows,
+    offset_rows,
+    partitions,
+    replica_comparison,
+)
 from pipeline.silver.broker_versions import set_abort_scan
 from pipeline.silver.content_repeats import write_repeats
-from pipeline.silver.replica_comparison import write_comparison
-from pipeline.silver.run import Run, count_tasks, drop_overlaps, select_replayed
-from pipeline.silver.stateful import sort_rows
+from pipeline.silver.run import Run, count_tasks, sum_by_replica
+from pipeline.silver.sequence_events import write_events
 from pipeline.storage import stored, tables
 from pipeline.text import sanitise
 from pipeline.wire.altered import ALTERED
 from pipeline.wire.batch import is_damage
-from schemas import bronze as declared
 from schemas import silver
-from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC, TXN_TOPIC
+from schemas.codes import TXN_TOPIC
+from schemas.table import Table
 
 
 def prepare_run(
@@ -47,16 +51,10 @@ def prepare_run(
     expired: tuple[str, ...] = (),
     earlier: Sequence[dict[str, Any]] = (),
 ) -> Run:
-    """Replica facts and coverage, from the segments and the times of the coordinators' records.
+    """Computes replica facts and coverage from the segments and the times of the coordinators' records.
 
-    Args:
-        spark: The session.
-        plan: The inventory of the input.
-        ingested: What was read.
-        config: The configuration.
-        run_id: The run.
-        expired: Runs whose rows every write of this run removes.
-        earlier: Rows of `gold.run` of completed runs that name topics as this one does, oldest first.
+    Every write of this run removes the rows of the `expired` runs. `earlier` holds the rows of `gold.run` of completed
+    runs that name topics as this one does, oldest first.
     """
     output = config.output
     plan = verify_clean_stops(plan, ingested.segments)
@@ -101,33 +99,37 @@ def prepare_run(
     return run._replace(coverage=set_abort_scan(run.to_facts()))
 
 
-def build(run: Run, stage: Callable[[str], None]) -> None:
-    """All silver tables of the run, and the segments: independent writes overlap.
-
-    Args:
-        run: The run.
-        stage: Called with the name of each stage.
-    """
+def build(run: Run, begin_stage: Callable[[str], None]) -> None:
+    """Writes all silver tables of the run, and its segments. Independent writes overlap."""
     with ThreadPoolExecutor(3) as pool:
-        beside = [
+        background = [
+            pool.submit(_write, run, silver.COMMITTED_OFFSET),
             pool.submit(
                 bronze.write_segments, run.spark, run.ingested, run.output, run.run_id, run.expired
             ),
             pool.submit(write_replicas, run),
-            pool.submit(write_offsets, run),
-            pool.submit(write_comparison, run),
+            pool.submit(_write, run, silver.REPLICA_COMPARISON),
         ]
-        write_coordinator(run)
-        stage("replaying producers and aligning markers")
-        partitions.write_partitions(run)
-        partitions.write_events(run)
+        _write(run, silver.COORDINATOR)
+        begin_stage("replaying producers and aligning markers")
+        _write(run, silver.PARTITION_HISTORY)
+        write_events(run)
         write_repeats(run)
-        for future in beside:
+        for future in background:
             future.result()
 
 
+def _write(run: Run, table: Table) -> None:
+    job = PLANNERS[table](run)
+    if job.shares:
+        packs, function = arrow_shuffle.shuffle(run, job)
+        tables.replace(packs, table, run.output, run.run_id, also=run.expired, function=function)
+    else:
+        stored.replace_rows([], table, run.output, run.run_id, also=run.expired)
+
+
 def write_replicas(run: Run) -> None:
-    """`silver.replica`; folders are keys of the facts as they are, and text of the table only here."""
+    """Writes `silver.replica`. Folder names are sanitised only here, because the facts use them as keys."""
     count = len(silver.REPLICA.columns)
     rows = [
         tuple(replica._replace(log_dir=sanitise(replica.log_dir)))[:count] for replica in run.facts
@@ -135,83 +137,21 @@ def write_replicas(run: Run) -> None:
     stored.replace_rows(rows, silver.REPLICA, run.output, run.run_id, also=run.expired)
 
 
-def write_coordinator(run: Run) -> None:
-    """`silver.coordinator_step`, `transaction` and `owner`: stateful replay per transactional id."""
+def _plan_coordinator_job(run: Run) -> arrow_shuffle.Job:
     logs = covered.list_coordinator_logs(run.facts, run.counts)
-    records = sum(
-        segment["record_count"]
-        for segment in run.ingested.segments
-        if segment["replica_id"] in logs
-    )
-    shares = arrow_shuffle.count_shares(records, count_tasks(run))
-    files = stored.list_addresses(declared.TXN_STATE, run.output, run.run_id)
-    source = coordinator_rows.make_source(files, logs.keys(), run.ingested.keep_from, shares)
-    tables.replace(
-        arrow_shuffle.shuffle_packed(run.spark, [source], shares),
-        silver.COORDINATOR,
-        run.output,
-        run.run_id,
-        also=run.expired,
-        function=coordinator_rows.make_packed_replayer(logs),
+    record_counts = sum_by_replica(run, "record_count")
+    record_count = sum(record_counts[replica_id] for replica_id in logs)
+    share_count = arrow_shuffle.count_shares(record_count, count_tasks(run))
+    source = coordinator_rows.make_source(logs.keys(), run.ingested.keep_from, share_count)
+    return arrow_shuffle.Job(
+        [source], [None] * share_count, coordinator_rows.make_packed_replayer(logs)
     )
 
 
-def write_offsets(run: Run) -> None:
-    """`silver.committed_offset`: stateful replay per partition of `__consumer_offsets`."""
-    places = {
-        replica.replica_id: (replica.copy, replica.partition)
-        for replica in run.facts
-        if replica.is_replayed and replica.topic == OFFSETS_TOPIC
-    }
-    if not places:
-        stored.replace_rows([], silver.COMMITTED_OFFSET, run.output, run.run_id, also=run.expired)
-        return
-    replica_ids = select_replayed(run, OFFSETS_TOPIC).select("replica_id")
-    commits = drop_overlaps(run, run.bronze(declared.OFFSET_COMMIT))
-    markers = drop_overlaps(run, run.bronze(declared.BATCH)).filter(
-        F.col("is_control") & (F.col("producer_id") >= 0)
-    )
-    shaped = (
-        commits.select(
-            *[
-                F.lit(False).alias(name)
-                if name == "is_control"
-                else F.lit(None).cast("int").alias(name)
-                if name == "control_type"
-                else F.col(name)
-                for name in offset_rows.INPUT
-            ]
-        )
-        .unionByName(
-            markers.select(
-                *[name for name in offset_rows.INPUT if name in markers.columns],
-            ),
-            allowMissingColumns=True,
-        )
-        .unionByName(_select_group_records(run), allowMissingColumns=True)
-    )
-    rows = shaped.join(replica_ids, "replica_id", how="left_semi").select(*offset_rows.INPUT)
-    tables.replace(
-        sort_rows(rows, keys=("replica_id",), order=("base_offset",)),
-        silver.COMMITTED_OFFSET,
-        run.output,
-        run.run_id,
-        also=run.expired,
-        function=offset_rows.make_materialiser(places),
-    )
-
-
-def _select_group_records(run: Run) -> DataFrame:
-    """Since when and until when groups exist, as `offset_rows.INPUT` has it."""
-    exists = F.when(F.col("value_version").isNotNull(), F.lit(0)).cast("bigint")
-    return (
-        drop_overlaps(run, run.bronze(declared.GROUP_METADATA))
-        .filter(F.col("record_type").isin(*GROUP_RECORDS))
-        .select(
-            "replica_id",
-            "base_offset",
-            F.lit(False).alias("is_control"),
-            "group_id",
-            exists.alias("committed_offset"),
-        )
-    )
+PLANNERS = {
+    silver.COORDINATOR: _plan_coordinator_job,
+    silver.PARTITION_HISTORY: partitions.plan_job,
+    silver.COMMITTED_OFFSET: offset_rows.plan_job,
+    silver.REPLICA_COMPARISON: replica_comparison.plan_job,
+}
+"""The tables that are made by one shuffle of packs."""

@@ -1,52 +1,51 @@
-"""Contents that stand twice in a partition, for `deep: true`: a second pass over the log files.
+"""Makes `silver.content_repeat` for `deep: true`: finds contents that occur twice in a partition.
 
-Only keyed hashes leave the reader, and they are in no table. Costs nothing where `deep` is off: nobody asks for it.
+This takes a second pass over the log files. Only keyed hashes leave the reader, and they are stored in no table.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import secrets
+from collections.abc import Iterator, Sequence
 from functools import partial
-from itertools import groupby
+from itertools import groupby, islice
 from operator import itemgetter
 from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from pyspark.sql.pandas.types import from_arrow_schema
 
-from pipeline.ingest.tasks import Task
+from pipeline.ingest.tasks import Task, balance_tasks
+from pipeline.replay.columns import NONE, group_row_numbers
 from pipeline.replay.producer import repeats
-from pipeline.replay.producer.repeats import Repeat, Written
-from pipeline.silver import stateful
-from pipeline.silver.facts import to_arrays
-from pipeline.silver.record_reader import hash_in_spark, list_record_tasks, read_chunks
-from pipeline.silver.run import Run, clear_table
-from pipeline.storage import stored, tables
-from pipeline.storage.arrow import build_arrow_schema
+from pipeline.replay.producer.repeats import Written
+from pipeline.silver import arrow_shuffle
+from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
+from pipeline.silver.record_reader import list_record_tasks, read_chunks
+from pipeline.silver.run import Run, clear_table, count_tasks
+from pipeline.storage import tables
+from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
+from pipeline.storage.arrow_arrays import to_longs
 from pipeline.wire.arrays import Array, Chunk
 from pipeline.wire.batch import CONTROL_COMMIT
 from pipeline.wire.content import hash_contents
 from pipeline.wire.errors import WireError
 from schemas import silver
 
-_RUN = ("replica_id", "producer_id", "marker_offset", "first_offset")
-_GROUP = ("replica_id", "digest")
-HASHED_COLUMNS = (*_GROUP, *Written._fields)
-_HASHED_DDL = "replica_id bigint, digest binary, " + ", ".join(
-    f"{name} bigint" for name in Written._fields
+ORDER = ("replica_id", "digest", "offset")
+"""The order in which `compare_hashes` needs its rows."""
+_HASHES = pa.schema(
+    {"replica_id": pa.int64(), "digest": pa.binary()} | dict.fromkeys(Written._fields, pa.int64())
 )
+_HASH_KEY_BYTES = 32
+_PYTHON_ROWS = 100_000
 _PAIRS = build_arrow_schema(silver.CONTENT_REPEAT)
 
 
 class CommittedTransactions(NamedTuple):
-    """The committed partition transactions of one replica, by producer and marker.
-
-    Attributes:
-        producer_id: Sorted.
-        marker_offset: Sorted within each producer.
-        first_offset: First offset of the run.
-    """
+    """The committed partition transactions of one replica, sorted by producer id and marker offset."""
 
     producer_id: Array
     marker_offset: Array
@@ -56,41 +55,72 @@ class CommittedTransactions(NamedTuple):
         """Whether a transactional batch at this offset was committed."""
         low, high = np.searchsorted(self.producer_id, [producer_id, producer_id + 1])
         at = low + int(np.searchsorted(self.marker_offset[low:high], offset))
-        # A marker that ended no records committed none: the record belongs to an earlier, aborted run.
+        # A marker that ended no records committed none: the record belongs to an earlier, aborted transaction.
         return bool(at < high and 0 <= self.first_offset[at] <= offset)
 
 
-def index_committed(rows: pa.Table) -> dict[int, CommittedTransactions]:
-    """Return the committed partition transactions of each replica.
+def write_repeats(run: Run) -> None:
+    """Writes the table."""
+    if not run.config.deep or not (job := plan_hashing(run)).shares:
+        clear_table(run, silver.CONTENT_REPEAT)
+        return
+    packs, hash_shares = arrow_shuffle.shuffle(run, job)
+    hashes = packs.mapInArrow(hash_shares, from_arrow_schema(_HASHES))
+    ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(*ORDER)
+    tables.replace(
+        ordered, silver.CONTENT_REPEAT, run.output, run.run_id, run.expired, compare_hashes
+    )
 
-    Args:
-        rows: replica_id, producer_id, marker_offset and first_offset of `silver.partition_txn`.
-    """
-    columns = to_arrays(rows)
-    order = np.lexsort((columns["marker_offset"], columns["producer_id"], columns["replica_id"]))
-    replicas, starts = np.unique(columns["replica_id"][order], return_index=True)
-    parts = np.split(order, starts[1:]) if len(replicas) else []
+
+def plan_hashing(run: Run) -> Job:
+    """Sends the committed transactions of each replica to the tasks that read its files."""
+    tasks, starts = list_record_tasks(
+        run.plan, run.facts, run.ingested.keep_from, run.ingested.whole
+    )
+    groups = balance_tasks(tasks, count_tasks(run))
+    routes = to_arrow(
+        list({(task.replica_id, number) for number, group in enumerate(groups) for task in group}),
+        parse_ddl("replica_id bigint, share bigint"),
+    )
+
+    def route(commits: pa.Table) -> Routed:
+        commits = commits.join(routes, "replica_id", join_type="inner")
+        return Routed(commits, commits["share"].to_numpy())
+
+    columns = ("replica_id", *CommittedTransactions._fields)
+    return Job(
+        [Source(silver.PARTITION_TXN, columns, route, {"marker_type": [CONTROL_COMMIT]})],
+        [[(task, starts[task.segment_id]) for task in group] for group in groups],
+        partial(_hash_share, secrets.token_bytes(_HASH_KEY_BYTES)),
+    )
+
+
+def index_committed(partition_txns: pa.Table) -> dict[int, CommittedTransactions]:
+    """Groups committed partition transactions by replica id."""
+    rows = partition_txns.sort_by([("producer_id", "ascending"), ("marker_offset", "ascending")])
+    replica_ids = rows["replica_id"].to_numpy()
+    columns = [to_longs(rows[name], NONE) for name in CommittedTransactions._fields]
     return {
-        int(replica): CommittedTransactions(
-            *(columns[name][part] for name in CommittedTransactions._fields)
-        )
-        for replica, part in zip(replicas, parts, strict=True)
+        int(replica_ids[group[0]]): CommittedTransactions(*(column[group] for column in columns))
+        for group in group_row_numbers(replica_ids)
     }
 
 
-def hash_records(
-    task: Task, start: int, key: bytes, committed: CommittedTransactions | None
-) -> Iterator[tuple[bytes, Written]]:
-    """Hashes of the records of one file that can be read; damage is reported by the first pass.
-
-    Args:
-        task: A log file or a part of one.
-        start: First offset that counts.
-        key: Key of the hash.
-        committed: Committed runs of its replica; None when there are none.
-    """
-    for chunk in read_chunks(task):
-        yield from _hash_chunk(chunk, start, key, committed)
+def _hash_share(
+    key: bytes, files: Sequence[tuple[Task, int]], packs: Iterator[Pack]
+) -> Iterator[pa.RecordBatch]:
+    """Hashes the committed records of some files, each from the first offset that counts."""
+    commits = [pack.rows for pack in packs]
+    committed = index_committed(pa.concat_tables(commits)) if commits else {}
+    for task, start in files:
+        records = repeats.add_step_records(
+            hashed
+            for chunk in read_chunks(task)
+            for hashed in _hash_chunk(chunk, start, key, committed.get(task.replica_id))
+        )
+        rows = ((task.replica_id, digest, *record) for digest, record in records)
+        while next_rows := list(islice(rows, _PYTHON_ROWS)):
+            yield from to_arrow(next_rows, _HASHES).to_batches()
 
 
 def _hash_chunk(
@@ -109,7 +139,7 @@ def _hash_chunk(
             committed is None or not committed.holds(producer_id, base)
         ):
             continue
-        about = (
+        producer = (
             producer_id,
             int(headers.producer_epoch[index]),
             int(headers.is_transactional[index]),
@@ -117,50 +147,29 @@ def _hash_chunk(
         sequence = int(headers.base_sequence[index])
         try:
             for record in hash_contents(chunk.batch_bytes(index), key):
-                follows = sequence if sequence < 0 else sequence + record.offset - base
-                yield record.digest, Written(base, record.offset, *about, record.create_ms, follows)
+                record_sequence = sequence if sequence < 0 else sequence + record.offset - base
+                yield (
+                    record.digest,
+                    Written(base, record.offset, *producer, record.create_ms, record_sequence),
+                )
         except WireError:
-            continue  # nothing to compare in it; whether it is damage is not asked here
+            continue  # The first pass reports damage.
 
 
-def hash_file(
-    starts: Mapping[int, int],
-    transactions: Mapping[int, CommittedTransactions],
-    task: Task,
-    hash_key: bytes,
-) -> Iterator[tuple[Any, ...]]:
-    """Rows of `HASHED_COLUMNS` for the committed records of one file."""
-    records = hash_records(
-        task, starts[task.segment_id], hash_key, transactions.get(task.replica_id)
+def compare_hashes(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    """Turns sorted hashes into rows of the table."""
+    hashes = (row for batch in batches for row in _find_candidates(batch))
+    rows = (
+        (replica_id, pair.label, pair.counts, pair.content, *pair.earlier, *pair.later)
+        for (replica_id, digest), equal in groupby(hashes, key=itemgetter(0, 1))
+        for pair in repeats.find_repeats(digest, (Written(*row[2:]) for row in equal))
     )
-    return (
-        (task.replica_id, digest, *record) for digest, record in repeats.add_step_records(records)
-    )
-
-
-def _compare(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-    """Hashes sorted by replica, digest and offset -> pairs."""
-    rows = (row for batch in batches for row in _find_candidates(batch))
-    for (replica_id, digest), same in groupby(rows, key=itemgetter(0, 1)):
-        pair_rows = [
-            build_pair_row(replica_id, pair)
-            for pair in repeats.find_repeats(digest, (Written(*row[2:]) for row in same))
-        ]
-        if pair_rows:
-            columns = [
-                pa.array(values, field.type)
-                for values, field in zip(zip(*pair_rows, strict=True), _PAIRS, strict=True)
-            ]
-            yield pa.RecordBatch.from_arrays(columns, schema=_PAIRS)
-
-
-def build_pair_row(replica_id: int, pair: Repeat) -> tuple[Any, ...]:
-    """A row of `silver.content_repeat`."""
-    return replica_id, pair.label, pair.counts, pair.content, *pair.earlier, *pair.later
+    while next_rows := list(islice(rows, _PYTHON_ROWS)):
+        yield from to_arrow(next_rows, _PAIRS).to_batches()
 
 
 def _find_candidates(batch: pa.RecordBatch) -> Iterator[tuple[Any, ...]]:
-    """Rows whose digest is that of a neighbour; the first and the last of a batch may have one in the next."""
+    """Returns rows with the digest of a neighbour, and the first and last row, whose neighbours are not known."""
     if not batch.num_rows:
         return iter(())
     digest = batch.column("digest")
@@ -171,25 +180,3 @@ def _find_candidates(batch: pa.RecordBatch) -> Iterator[tuple[Any, ...]]:
     keep = np.concatenate((edge, same)) | np.concatenate((same, edge))
     columns = batch.filter(pa.array(keep)).columns
     return zip(*(column.to_pylist() for column in columns), strict=True)
-
-
-def write_repeats(run: Run) -> None:
-    """Writes `silver.content_repeat`."""
-    if not run.config.deep:
-        clear_table(run, silver.CONTENT_REPEAT)
-        return
-    tasks, starts = list_record_tasks(
-        run.plan, run.facts, run.ingested.keep_from, run.ingested.whole
-    )
-    only = {"marker_type": [CONTROL_COMMIT]}
-    rows = stored.read_rows(silver.PARTITION_TXN, run.output, run.run_id, _RUN, only)
-    if not tasks:
-        clear_table(run, silver.CONTENT_REPEAT)
-        return
-    hashes = hash_in_spark(
-        run.spark, tasks, partial(hash_file, starts, index_committed(rows)), _HASHED_DDL
-    )
-    ordered = stateful.sort_rows(hashes, keys=_GROUP, order=("offset",))
-    tables.replace(
-        ordered, silver.CONTENT_REPEAT, run.output, run.run_id, also=run.expired, function=_compare
-    )

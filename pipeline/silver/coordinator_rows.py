@@ -16,6 +16,7 @@ from pipeline.replay.coverage import CoordinatorLog
 from pipeline.silver import arrow_shuffle
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch
+from schemas.bronze import TXN_STATE
 from schemas.silver import COORDINATOR
 
 INPUT = (
@@ -41,12 +42,11 @@ FLUSH_ROWS = 20_000
 
 
 def make_source(
-    files: Sequence[str], logs: Collection[int], keep_from: dict[int, int], shares: int
+    logs: Collection[int], keep_from: dict[int, int], shares: int
 ) -> arrow_shuffle.Source:
     """Records of the replayed replicas, all of an id in one share.
 
     Args:
-        files: Of `bronze.txn_state`.
         logs: Replicas that are replayed.
         keep_from: As `arrow_shuffle.drop_overlaps`.
         shares: Number of tasks.
@@ -56,17 +56,16 @@ def make_source(
     def route(rows: pa.Table) -> arrow_shuffle.Routed:
         rows = rows.filter(pc.is_in(rows["replica_id"], value_set=replica_ids))
         rows = arrow_shuffle.drop_overlaps(rows, keep_from)
-        zeros = np.zeros(len(rows), np.int64)
         share = arrow_shuffle.hash_to_shares(rows["transactional_id"], shares)
-        return arrow_shuffle.Routed(rows.select(INPUT), share, zeros, zeros, zeros)
+        return arrow_shuffle.Routed(rows.select(INPUT), share)
 
-    return arrow_shuffle.Source("record", files, ("segment_id", *INPUT), route)
+    return arrow_shuffle.Source(TXN_STATE, ("segment_id", *INPUT), route)
 
 
 def make_packed_replayer(
     logs: dict[int, CoordinatorLog],
-) -> Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]]:
-    """The same as `make_replayer` for rows of `arrow_shuffle.PACKED` in any order.
+) -> Callable[[None, Iterator[arrow_shuffle.Pack]], Iterator[pa.RecordBatch]]:
+    """The same as `make_replayer` for packs in any order.
 
     Args:
         logs: By replica id.
@@ -74,8 +73,8 @@ def make_packed_replayer(
     replay = make_replayer(logs)
     keys = [(name, "ascending") for name in ORDER]
 
-    def run(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        pack_tables = [pack.rows for pack in arrow_shuffle.read_packs(batches)]
+    def run(_share: None, packs: Iterator[arrow_shuffle.Pack]) -> Iterator[pa.RecordBatch]:
+        pack_tables = [pack.rows for pack in packs]
         if pack_tables:
             rows = pa.concat_tables(pack_tables)
             rows = rows.take(pc.sort_indices(rows, sort_keys=keys)).combine_chunks()

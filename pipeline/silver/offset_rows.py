@@ -1,20 +1,28 @@
-"""Arrow in, Arrow out: offset materialisation over sorted rows of `__consumer_offsets`."""
+"""Makes `silver.committed_offset`: replays each partition of `__consumer_offsets` in offset order."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import json
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import groupby
+from operator import attrgetter
 from typing import Any
 
 import pyarrow as pa
 
+from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay
-from pipeline.storage.arrow import build_arrow_schema
-from schemas.silver import COMMITTED_OFFSET
+from pipeline.silver import arrow_shuffle
+from pipeline.silver.arrow_shuffle import Job, Pack, Source
+from pipeline.silver.partitions import select_producers
+from pipeline.silver.run import Run, count_tasks, sum_by_replica
+from pipeline.storage.arrow import build_arrow_schema, to_arrow
+from schemas import bronze, silver
+from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
+from schemas.table import Table
 
-INPUT = (
-    "replica_id",
+_COMMIT = (
     "base_offset",
-    "is_control",
     "group_id",
     "topic",
     "partition",
@@ -25,87 +33,107 @@ INPUT = (
     "is_transactional",
     "producer_id",
     "producer_epoch",
-    "control_type",
 )
-"""Columns that the function reads, in this order, sorted by the first two.
-
-A row without a topic is a group's own record: a tombstone, or with `committed_offset` 0 one that says the group exists.
-"""
-FLUSH_ROWS = 20_000
-
-
-def make_materialiser(
-    places: dict[int, tuple[int, int]],
-) -> Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]]:
-    """The function for `mapInArrow`: rows of `INPUT` -> rows of `COMMITTED_OFFSET`.
-
-    Args:
-        places: Replica id -> (copy, partition of `__consumer_offsets`).
-    """
-
-    def run(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        replica: int | None = None
-        state = OffsetsReplay()
-        rows: list[tuple[Any, ...]] = []
-        for batch in batches:
-            columns = [batch.column(index).to_pylist() for index in range(len(INPUT))]
-            for row in zip(*columns, strict=True):
-                if row[0] != replica:
-                    if replica is not None:
-                        rows += [_build_row(places[replica], commit) for commit in state.end()]
-                    replica, state = row[0], OffsetsReplay()
-                rows += [_build_row(places[row[0]], commit) for commit in _apply_row(state, row)]
-            if len(rows) >= FLUSH_ROWS:
-                yield _flush(rows)
-                rows = []
-        if replica is not None:
-            rows += [_build_row(places[replica], commit) for commit in state.end()]
-        if rows:
-            yield _flush(rows)
-
-    return run
+"""The columns of a `CommitRecord`, in its order."""
+_MARKER = ("base_offset", "producer_id", "max_timestamp_ms", "partition_leader_epoch")
+_CONTROL = ("is_control", "control_type")
+_IDS = ("segment_id", "replica_id")
+_INPUT = pa.schema(map(build_arrow_schema(bronze.ENTRY).field, (*_IDS, *_CONTROL, *_COMMIT)))
+"""Commits, markers and group records all get these columns, so that they can be merged by offset."""
+_OUTPUT = build_arrow_schema(silver.COMMITTED_OFFSET)
+_PYTHON_ROWS = 20_000
 
 
-def _apply_row(state: OffsetsReplay, row: tuple[Any, ...]) -> list[CommitOutcome]:
-    offset, is_control, producer_id = row[1], row[2], row[11]
-    if is_control:
-        return state.marker(MarkerRecord(offset, producer_id, row[13], row[8], row[9]))
-    if row[4] is None:
-        return state.group(row[3], is_tombstone=row[6] is None)
-    record = CommitRecord(
-        offset, row[3], row[4], row[5], row[6], row[7], row[8], row[9], row[10], *row[11:13]
-    )
-    return state.commit(record)
+def plan_job(run: Run) -> Job:
+    """Divides the replayed replicas among tasks by their number of records."""
+    replicas = [
+        replica for replica in run.facts if replica.is_replayed and replica.topic == OFFSETS_TOPIC
+    ]
+    record_counts = sum_by_replica(run, "record_count")
+    costs = [record_counts[replica.replica_id] for replica in replicas]
+    shares = arrow_shuffle.balance(replicas, costs, count_tasks(run))
+
+    def make_source(
+        table: Table, columns: Sequence[str], select: Callable[[pa.Table], pa.Table]
+    ) -> Source:
+        def prepare(rows: pa.Table) -> pa.Table:
+            return pa.concat_tables([_INPUT.empty_table(), select(rows)], promote_options="default")
+
+        return arrow_shuffle.route_by_replica(
+            table, columns, shares, run.ingested.keep_from, prepare
+        )
+
+    sources = [
+        make_source(bronze.OFFSET_COMMIT, _COMMIT, lambda commits: commits),
+        make_source(bronze.BATCH, (*_CONTROL, *_MARKER), _select_markers),
+        make_source(bronze.GROUP_METADATA, ("base_offset", "detail"), _select_group_records),
+    ]
+    return Job(sources, shares, _replay_share)
 
 
-def _build_row(place: tuple[int, int], commit: CommitOutcome) -> tuple[Any, ...]:
-    record, previous = commit.record, commit.previous
-    is_known = previous is not None
+def _select_markers(batches: pa.Table) -> pa.Table:
+    return select_producers(batches.filter(batches["is_control"]))
+
+
+def _select_group_records(rows: pa.Table) -> pa.Table:
+    """Writes a group's own record like a commit without a topic. In both, a tombstone has no `committed_offset`."""
+    records = []
+    for row in rows.to_pylist():
+        detail = json.loads(row["detail"])
+        if detail["record_type"] in GROUP_RECORDS:
+            offset = None if detail["value_version"] is None else 0
+            records.append(row | {"group_id": detail["group_id"], "committed_offset": offset})
+    return pa.Table.from_pylist(records, _INPUT)
+
+
+def _replay_share(
+    replicas: Sequence[ReplicaFacts], packs: Iterator[Pack]
+) -> Iterator[pa.RecordBatch]:
+    for place, replica_packs in groupby(packs, attrgetter("place")):
+        for outcomes in _replay_partition(replica_packs):
+            rows = [_build_row(replicas[place], outcome) for outcome in outcomes]
+            yield from to_arrow(rows, _OUTPUT).to_batches()
+
+
+def _replay_partition(packs: Iterable[Pack]) -> Iterator[Iterable[CommitOutcome]]:
+    replay = OffsetsReplay()
+    for rows in arrow_shuffle.merge_packs(packs):
+        for start in range(0, len(rows), _PYTHON_ROWS):
+            yield _apply_rows(replay, rows.slice(start, _PYTHON_ROWS))
+    yield replay.end()
+
+
+def _apply_rows(replay: OffsetsReplay, rows: pa.Table) -> Iterator[CommitOutcome]:
+    records = map(CommitRecord, *(rows[name].to_pylist() for name in _COMMIT))
+    controls = (rows[name].to_pylist() for name in _CONTROL)
+    for record, is_control, control_type in zip(records, *controls, strict=True):
+        if is_control:
+            offset, producer_id = record.record_offset, record.producer_id
+            yield from replay.marker(
+                MarkerRecord(
+                    offset, producer_id, control_type, record.append_ms, record.leader_epoch
+                )
+            )
+        elif record.topic is None:
+            yield from replay.group(record.group_id, is_tombstone=record.committed_offset is None)
+        else:
+            yield from replay.commit(record)
+
+
+def _build_row(replica: ReplicaFacts, commit: CommitOutcome) -> tuple[Any, ...]:
+    *fields, producer_id, producer_epoch = commit.record
+    previous = commit.previous
     return (
-        *place,
-        record.record_offset,
-        record.group_id,
-        record.topic,
-        record.partition,
-        record.committed_offset,
-        record.commit_timestamp_ms,
-        record.append_ms,
-        record.leader_epoch,
-        record.is_transactional,
-        record.producer_id if record.is_transactional else None,
-        record.producer_epoch if record.is_transactional else None,
+        replica.copy,
+        replica.partition,
+        *fields,
+        producer_id if commit.record.is_transactional else None,
+        producer_epoch if commit.record.is_transactional else None,
         commit.outcome,
         commit.marker_offset,
-        previous.committed_offset if is_known and previous else None,
-        previous.is_transactional if is_known and previous else None,
-        previous.record_offset if is_known and previous else None,
+        previous.committed_offset if previous else None,
+        previous.is_transactional if previous else None,
+        previous.record_offset if previous else None,
         commit.race_ms,
         commit.is_before_marker,
     )
-
-
-def _flush(rows: list[tuple[Any, ...]]) -> pa.RecordBatch:
-    schema = build_arrow_schema(COMMITTED_OFFSET)
-    columns = zip(*rows, strict=True)
-    arrays = [pa.array(values, field.type) for values, field in zip(columns, schema, strict=True)]
-    return pa.RecordBatch.from_arrays(arrays, schema=schema)

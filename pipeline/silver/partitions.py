@@ -1,74 +1,226 @@
-"""`silver.partition_history` and `sequence_event`: producers of data partitions, aligned with the coordinators."""
+"""Makes `silver.partition_txn` and `transaction_partition`.
+
+The batches of each data partition and the transactions that list it meet in one task, which matches and judges them.
+"""
 
 from __future__ import annotations
 
+import zlib
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from itertools import groupby
+from operator import attrgetter
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
 import pyarrow.compute as pc
-from pyspark.sql import DataFrame
-from pyspark.sql import functions as F
 
-from pipeline.silver import arrow_shuffle, history, partition_packs, producer_rows
-from pipeline.silver.run import Run, count_tasks, drop_overlaps, select_replayed
-from pipeline.storage import stored, tables
+from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.replay.columns import Longs
+from pipeline.replay.combined import number_combinations
+from pipeline.replay.coverage import Coverage, PartitionCoverage
+from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
+from pipeline.silver import arrow_shuffle
+from pipeline.silver.alignment.partition_input import Key
+from pipeline.silver.alignment.partition_rows import judge_partition
+from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
+from pipeline.silver.joins import ShareReader
+from pipeline.silver.run import Run, count_tasks, sum_by_replica
+from pipeline.storage import stored
+from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.arrow_arrays import to_longs
 from schemas import bronze, silver
-from schemas.table import Table
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+
+_EXPECTED_PLACE = -1
+"""The expected markers of a whole share travel together, ahead of its batches. Packs by partition would be tiny."""
+_BATCHES_WORTH_A_PARTITION = 2_000
+_INHERITED = (
+    "copy",
+    "coordinator_partition",
+    "transactional_id",
+    "producer_id",
+    "producer_epoch",
+    "prepare_epoch",
+    "state",
+    "outcome",
+    "transaction_version",
+    "txn_timeout_ms",
+    "start_ms",
+    "prepare_offset",
+    "prepare_ms",
+    "complete_offset",
+    "complete_ms",
+    "prepare_leader_epoch",
+    "complete_leader_epoch",
+    "partition_count",
+)
+"""Columns of a transaction that its expected markers have too."""
+_TRANSACTION = ("first_step_offset", "ongoing_leader_epoch", "partitions", *_INHERITED)
+_OWNER = {
+    "is_current": "owner_is_current",
+    "append_ms": "owner_append_ms",
+    "transactional_id": "transactional_id",
+    "coordinator_partition": "coordinator_partition",
+    "state": "owner_state",
+    "producer_epoch": "owner_epoch",
+    "transaction_version": "owner_version",
+}
+"""Columns of an owner, in the order in which they rank the owners of one producer id, and their new names."""
+_OWNER_KEY = ("copy", "producer_id")
+_OWNER_COLUMNS = (*_OWNER_KEY, *_OWNER)
+_get_key = attrgetter("copy", "topic", "partition")
 
 
-def write_partitions(run: Run) -> None:
-    """Writes `silver.partition_txn` and `transaction_partition`: each data partition, matched with the coordinators."""
-    count = count_tasks(run)
-    places = partition_packs.assign_places(run.facts, run.ingested.segments, count)
+class _Share(NamedTuple):
+    replicas: list[ReplicaFacts]
+    coverage: dict[Key, PartitionCoverage]
 
-    def files(table: Table) -> list[str]:
-        return stored.list_addresses(table, run.output, run.run_id)
 
-    sources = [
-        producer_rows.make_source(files(bronze.BATCH), places, run.ingested.keep_from),
-        partition_packs.make_source(files(silver.TRANSACTION), places, count),
+def plan_job(run: Run) -> Job:
+    """Divides the replayed replicas among tasks by their number of batches."""
+    replayed = [replica for replica in run.facts if replica.is_replayed]
+    batch_counts = sum_by_replica(run, "batch_count")
+    costs = [
+        _BATCHES_WORTH_A_PARTITION
+        + (0 if replica.topic == TXN_TOPIC else batch_counts[replica.replica_id])
+        for replica in replayed
     ]
-    owners = partition_packs.Owners(files(silver.OWNER))
-    tables.replace(
-        arrow_shuffle.shuffle_packed(run.spark, sources, count),
-        silver.PARTITION_HISTORY,
-        run.output,
-        run.run_id,
-        also=run.expired,
-        function=partition_packs.make_aligner(places, owners, run.coverage),
+    share_count = count_tasks(run)
+    groups = arrow_shuffle.balance(replayed, costs, share_count)
+    # Partitions that were not copied need tasks too, for their expected markers.
+    groups += [[]] * (share_count - len(groups))
+    share_of = {
+        _get_key(replica): number for number, group in enumerate(groups) for replica in group
+    }
+
+    def find_share(key: Key) -> int:
+        return share_of[key] if key in share_of else zlib.crc32(repr(key).encode()) % share_count
+
+    def route_transactions(transactions: pa.Table) -> Routed:
+        expected = _list_expected_markers(transactions)
+        keys, numbers = _number_partitions(expected)
+        share_numbers = np.fromiter(map(find_share, keys), np.int64)
+        return Routed(expected, share_numbers[numbers], _EXPECTED_PLACE)
+
+    shares = [_Share(group, {}) for group in groups]
+    for key, coverage in run.coverage.partitions.items():
+        shares[find_share(key)].coverage[key] = coverage
+    sources = [
+        arrow_shuffle.route_by_replica(
+            bronze.BATCH, INPUT, groups, run.ingested.keep_from, select_producers
+        ),
+        Source(silver.TRANSACTION, _TRANSACTION, route_transactions),
+    ]
+    owner_readers = stored.list_share_readers(silver.OWNER, run.output, run.run_id, _OWNER_COLUMNS)
+    return Job(
+        sources, shares, partial(_judge_share, owner_readers, run.coverage._replace(partitions={}))
     )
 
 
-def write_events(run: Run) -> None:
-    """`silver.sequence_event`: details of irregular steps, only for producers that have any."""
-    counts = stored.read_pieces(silver.PARTITION_TXN, run.output, run.run_id, ("irregular_count",))
-    if not any(pc.any(pc.greater(rows["irregular_count"], 0)).as_py() for rows in counts):
-        if stored.exists(silver.SEQUENCE_EVENT, run.output):
-            stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id, also=run.expired)
-        return
-    irregular = (
-        run.silver(silver.PARTITION_TXN)
-        .filter(F.col("irregular_count") > 0)
-        .select("replica_id", "producer_id")
-        .distinct()
-    )
-    replicas = select_replayed(run)
-    batches = (
-        drop_overlaps(run, run.bronze(bronze.BATCH))
-        .join(F.broadcast(irregular), ["replica_id", "producer_id"], how="left_semi")
-        .join(replicas.select(*history.REPLICA_COLUMNS), "replica_id")
-    )
-    events = find_events(batches).join(
-        replicas.select("replica_id", "copy", "topic", "partition"), "replica_id"
-    )
-    rows = events.select(*silver.SEQUENCE_EVENT.names)
-    tables.replace(rows, silver.SEQUENCE_EVENT, run.output, run.run_id, also=run.expired)
+def select_producers(batches: pa.Table) -> pa.Table:
+    """Keeps the batches that have a producer id."""
+    return batches.filter(pc.greater_equal(batches["producer_id"], 0))
 
 
-def find_events(batches: DataFrame) -> DataFrame:
-    """Runs `history.SEQUENCE_EVENTS` and collects what each step repeats into one list."""
-    rows = batches.sparkSession.sql(
-        history.SEQUENCE_EVENTS,
-        batches=batches.select(*history.REPLICA_COLUMNS, *history.BATCH_COLUMNS),
+def _list_expected_markers(transactions: pa.Table) -> pa.Table:
+    """Makes one row for each partition that a transaction lists."""
+    lists = transactions["partitions"].combine_chunks()
+    repeated = transactions.drop_columns("partitions").take(pc.list_parent_indices(lists))
+    columns = {name: repeated[name] for name in _INHERITED}
+    columns |= {name: lists.flatten().field(name) for name in ("topic", "partition", "added_ms")}
+    columns["transaction_offset"] = repeated["first_step_offset"]
+    columns["leader_epoch"] = pc.coalesce(
+        repeated["prepare_leader_epoch"], repeated["ongoing_leader_epoch"]
     )
-    repeat = F.struct(*(F.col(column).alias(field) for field, column in history.REPEATED.items()))
-    repeats = F.collect_list(F.when(F.col("other_offset").isNotNull(), repeat))
-    step_columns = [name for name in rows.columns if name not in history.REPEATED.values()]
-    return rows.groupBy(*step_columns).agg(F.sort_array(repeats).alias("repeated"))
+    return pa.table(columns)
+
+
+def _number_partitions(expected: pa.Table) -> tuple[list[Key], Longs]:
+    """Returns the distinct partitions, and for each row the index of its partition."""
+    topics, topic_numbers = arrow_shuffle.encode_keys(expected["topic"])
+    columns = (expected["copy"].to_numpy(), topic_numbers, expected["partition"].to_numpy())
+    distinct = number_combinations(*columns)
+    keys = zip(*(column[distinct.first].tolist() for column in columns), strict=True)
+    return [(copy, topics[topic], partition) for copy, topic, partition in keys], distinct.number
+
+
+def _judge_share(
+    owner_readers: Sequence[ShareReader], coverage: Coverage, share: _Share, packs: Iterator[Pack]
+) -> Iterator[pa.RecordBatch]:
+    coverage = coverage._replace(partitions=share.coverage)
+    owners = _Owners(owner_readers)
+    expected: dict[Key, pa.Table] = {}
+
+    def judge(key: Key, replica_id: int, txns: dict[str, pa.Array]) -> Iterator[pa.RecordBatch]:
+        txns = txns | owners.look_up(key[0], txns["producer_id"].to_numpy())
+        for name, value in zip(_PLACE.names, (*key, replica_id), strict=True):
+            txns[name] = pa.repeat(pa.scalar(value, _PLACE.field(name).type), len(txns["is_open"]))
+        return judge_partition(key, pa.table(txns), expected.pop(key, _NONE_EXPECTED), coverage)
+
+    for place, place_packs in groupby(packs, attrgetter("place")):
+        if place == _EXPECTED_PLACE:
+            expected.update(_split_by_partition(place_packs))
+            continue
+        replica = share.replicas[place]
+        txns = build_partition_txns(
+            place_packs, replica.history_start_offset, replica.topic == OFFSETS_TOPIC
+        )
+        yield from judge(_get_key(replica), replica.replica_id, txns)
+    for key in sorted(expected):
+        yield from judge(key, 0, NO_PARTITION_TXNS)
+
+
+def _split_by_partition(packs: Iterable[Pack]) -> Iterator[tuple[Key, pa.Table]]:
+    expected = pa.concat_tables(pack.rows for pack in packs)
+    keys, numbers = _number_partitions(expected)
+    return zip(keys, (rows for _, rows in arrow_shuffle.split_rows(expected, numbers)), strict=True)
+
+
+def build_partition_txns(
+    packs: Iterable[Pack], history_start_offset: int, is_offsets: bool
+) -> dict[str, pa.Array]:
+    """Returns the columns of one replica's partition transactions, which are not judged yet."""
+    builder = PartitionTransactionBuilder(history_start_offset, is_offsets)
+    for batches in arrow_shuffle.merge_packs(packs):
+        builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
+    arrays = builder.finish()
+    txn_first, data_first = arrays.pop("txn_first_offset"), arrays.pop("data_first_offset")
+    arrays["first_offset"] = np.where(txn_first != HIGH, txn_first, data_first)
+    arrays["max_epoch_before"][arrays["max_epoch_before"] < 0] = LOW
+    is_transactional = arrays.pop("is_transactional") > 0
+    return {
+        "is_transactional": pa.array(is_transactional),
+        "is_open": pa.array(is_transactional & (arrays.pop("has_marker") == 0)),
+    } | {
+        name: pa.array(values, mask=(values == LOW) | (values == HIGH))
+        for name, values in arrays.items()
+    }
+
+
+class _Owners:
+    """The owner of each producer id: the transactional id that still holds it, or else the last one that did."""
+
+    def __init__(self, readers: Sequence[ShareReader]) -> None:
+        pieces = [build_arrow_schema(silver.OWNER).empty_table().select(_OWNER_COLUMNS)]
+        pieces += (piece for read in readers for piece in read())
+        order = [(name, "descending") for name in _OWNER_COLUMNS]
+        owners = pa.concat_tables(pieces).combine_chunks().sort_by(order)
+        self._index = number_combinations(*(to_longs(owners[name], LOW) for name in _OWNER_KEY))
+        self._best = owners.select(list(_OWNER)).take(self._index.first)
+
+    def look_up(self, copy: int, producer_ids: Longs) -> dict[str, pa.Array]:
+        """Returns the owners' columns, with nulls for a producer id that nobody held."""
+        index = self._index.find(np.full(len(producer_ids), copy), producer_ids)
+        owners = self._best.take(pa.array(index, mask=index < 0))
+        return dict(zip(_OWNER.values(), owners.columns, strict=True))
+
+
+NO_PARTITION_TXNS = build_partition_txns((), 0, False)
+_NONE_EXPECTED = _list_expected_markers(build_arrow_schema(silver.TRANSACTION).empty_table())
+_PLACE = pa.schema(
+    map(
+        build_arrow_schema(silver.PARTITION_TXN).field, ("copy", "topic", "partition", "replica_id")
+    )
+)

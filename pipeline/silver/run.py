@@ -1,12 +1,12 @@
-"""One run's handle on its tables and on what the driver knows, and the questions that every replay asks it."""
+"""The state of one run: its session, its tables, and what the driver knows."""
 
 from __future__ import annotations
 
+from collections import Counter
 from functools import partial
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F
 
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest import bronze
@@ -17,8 +17,7 @@ from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.silver.views import view
-from pipeline.storage import stored, tables
-from schemas.codes import OFFSETS_TOPIC
+from pipeline.storage import stored
 from schemas.table import Table
 
 _MANY_BATCHES = 100_000
@@ -27,7 +26,7 @@ _BATCHES_PER_TASK = 2_000_000
 
 
 class Run(NamedTuple):
-    """One run's handle on its tables and on what the driver knows."""
+    """One execution of the audit, after its input was read."""
 
     spark: SparkSession
     plan: Plan
@@ -42,15 +41,15 @@ class Run(NamedTuple):
     expired: tuple[str, ...]
 
     def bronze(self, table: Table) -> DataFrame:
-        """A logical bronze table of this run."""
+        """Returns a logical bronze table of this run."""
         return bronze.view(self.spark, table, self.output, self.run_id)
 
     def silver(self, table: Table) -> DataFrame:
-        """A silver table of this run, whatever its physical table."""
+        """Returns a silver table of this run, whatever its physical table."""
         return view(self.spark, table, self.output, self.run_id)
 
     def to_facts(self) -> Facts:
-        """The run as code without Spark reads it."""
+        """Returns the run as code without Spark reads it."""
         return Facts(
             plan=self.plan,
             config=self.config,
@@ -72,38 +71,16 @@ def clear_table(run: Run, table: Table) -> None:
         stored.replace_rows([], table, run.output, run.run_id, also=run.expired)
 
 
-def select_replayed(run: Run, topic: str | None = None) -> DataFrame:
-    """The replayed replicas, of one topic or of all."""
-    rows = [
-        (
-            replica.replica_id,
-            replica.copy,
-            replica.topic,
-            replica.partition,
-            replica.history_start_offset,
-            replica.topic == OFFSETS_TOPIC,
-        )
-        for replica in run.facts
-        if replica.is_replayed and (topic is None or replica.topic == topic)
-    ]
-    ddl = "replica_id bigint, copy int, topic string, partition int, history_start_offset bigint, is_offsets boolean"
-    return F.broadcast(tables.make_local_frame(run.spark, rows, ddl))
-
-
-def drop_overlaps(run: Run, rows: DataFrame) -> DataFrame:
-    """Drops offsets that a preceding segment of the replica holds already."""
-    if not run.ingested.keep_from:
-        return rows
-    keep = tables.make_local_frame(
-        run.spark, list(run.ingested.keep_from.items()), "segment_id bigint, keep_from bigint"
-    )
-    joined = rows.join(F.broadcast(keep), "segment_id", how="left")
-    counts = F.col("keep_from").isNull() | (F.col("base_offset") >= F.col("keep_from"))
-    return joined.filter(counts).drop("keep_from")
+def sum_by_replica(run: Run, column: str) -> Counter[int]:
+    """Sums a column of `bronze.segment` by replica id."""
+    sums: Counter[int] = Counter()
+    for segment in run.ingested.segments:
+        sums[segment["replica_id"]] += segment[column]
+    return sums
 
 
 def count_tasks(run: Run) -> int:
-    """Tasks for few keys of much work each: more than cores, so that two keys rarely wait for each other."""
+    """Returns the number of tasks for a replay: more than cores, so that two large keys rarely share a task."""
     cores = run.spark.sparkContext.defaultParallelism
     batches = sum(segment["batch_count"] for segment in run.ingested.segments)
     if batches < _MANY_BATCHES:

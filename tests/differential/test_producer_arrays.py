@@ -4,7 +4,7 @@ import pyarrow as pa
 import pytest
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import history, partitions, producer_rows
+from pipeline.silver import arrow_shuffle, history, partitions, sequence_events
 from pipeline.silver.arrow_shuffle import Pack
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.batch import MAX_SEQUENCE
@@ -22,14 +22,14 @@ def generate(count):
 
 @pytest.mark.parametrize("size", [1, 7])
 def test_steps_and_overlapping_packs_change_nothing(size, monkeypatch):
-    monkeypatch.setattr(producer_rows, "STEP_ROWS", size)
+    monkeypatch.setattr(arrow_shuffle, "STEP_ROWS", size)
     for log in generate(40):
         batches = log.batches if size == 1 else log.batches[::2] + log.batches[1::2][::-1]
         packs = [pack(batches[at : at + size]) for at in range(0, len(batches), size)]
-        rows = producer_rows.build_partition_txns(
-            sorted(packs, key=lambda packed: packed.first), **log.replica
+        rows = partitions.build_partition_txns(
+            sorted(packs, key=lambda packed: packed.first_offset), **log.replica
         )
-        assert rows.to_pylist() == [run._asdict() for run in log.runs]
+        assert pa.table(rows).to_pylist() == [run._asdict() for run in log.runs]
 
 
 def test_every_irregular_step_is_counted():
@@ -52,7 +52,9 @@ def test_spark_finds_the_same_steps(spark):
         for batch in log.batches
     ]
     batches = spark.createDataFrame(pa.Table.from_pylist(rows, pa.schema(fields)))
-    events = partitions.find_events(batches).orderBy("replica_id", "offset").toArrow().to_pylist()
+    events = (
+        sequence_events.find_events(batches).orderBy("replica_id", "offset").toArrow().to_pylist()
+    )
     assert events == [
         {"replica_id": number, **row} for number, log in enumerate(logs) for row in log.events
     ]
@@ -68,7 +70,7 @@ def test_what_a_text_does_not_say_is_null() -> None:
     }  # fmt: skip
     marker = batch | {"base_offset": 9, "is_control": True, "records_count": 1}
     rows = pa.Table.from_pylist([batch, batch | {"base_offset": 7}, marker], schema=schema)
-    (run,) = producer_rows.build_partition_txns([Pack(0, "batch", 5, rows)], 0, False).to_pylist()
+    (run,) = pa.table(partitions.build_partition_txns([Pack(0, 5, rows)], 0, False)).to_pylist()
     assert run == {
         "producer_id": 1, "run_number": 0, "is_transactional": True, "is_open": False,
         "first_offset": 5, "last_offset": None, "batch_count": 2, "record_count": 4,

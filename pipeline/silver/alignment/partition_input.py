@@ -56,6 +56,9 @@ def build_history_rows(table: pa.Table, computed: dict[str, pa.Array]) -> Iterat
         rows = table.slice(start, OUTPUT_ROWS)
         columns = dict(zip(rows.schema.names, rows.columns, strict=True))
         columns |= {name: values.slice(start, OUTPUT_ROWS) for name, values in computed.items()}
+        columns["kind"] = pa.repeat(
+            EXPECTED_MARKER if "status" in computed else PARTITION_TXN, len(rows)
+        )
         yield build_batch(_SCHEMA, columns, rows.num_rows)
 
 
