@@ -9,14 +9,7 @@ from typing import Any, NamedTuple
 
 
 class FindingClass(NamedTuple):
-    """One class of a detector.
-
-    Attributes:
-        name: as in the column `class`.
-        severity: what a finding of it gets; several when the circumstances decide.
-        certainty: likewise.
-        meaning: one line.
-    """
+    """One class of a detector. It names several severities if the circumstances decide."""
 
     name: str
     severity: str
@@ -40,7 +33,7 @@ def _read_declarations() -> Iterator[dict[str, Any]]:
 
 
 def _format_fixes(versions: str | dict[str, str]) -> str:
-    """Versions in words: of the whole detector, or of each class, a line each."""
+    """Formats the versions that have a fix, for the whole detector or in one line for each class."""
     if isinstance(versions, str):
         return versions
     classes: dict[str, list[str]] = {}

@@ -7,8 +7,10 @@ import json
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator
 from functools import reduce
-from operator import attrgetter
+from operator import attrgetter, methodcaller
 from typing import Any
+
+import pyarrow as pa
 
 from pipeline.coverage import certainty_limits
 from pipeline.detect import BY_CODE, DETECTORS
@@ -19,10 +21,20 @@ from pipeline.settings.sections import Selection
 from pipeline.silver import broker_versions
 from pipeline.silver.broker_versions import Proven
 from pipeline.silver.facts import Facts
+from pipeline.silver.joins import Side
 from pipeline.text import sanitise
 from schemas import bronze, gold
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 Finding = dict[str, Any]
+Positions = dict[tuple[int, str, int, int], set[tuple[int | None, str | None, int | None]]]
+"""(copy, topic, partition, offset) -> the broker, file and byte position in each replica that holds it."""
+_EVIDENCE = ("broker", "file", "position", "offset", "what")
+_EVIDENCE_TABLES = (
+    (bronze.BATCH, None),
+    (bronze.TXN_STATE, TXN_TOPIC),
+    (bronze.OFFSET_COMMIT, OFFSETS_TOPIC),
+)
 _ID_FIELDS = (
     "code",
     "class",
@@ -37,7 +49,7 @@ _TEXTS = tuple(column.name for column in gold.FINDING.columns if column.type == 
 
 
 def compute_finding_id(finding: Finding) -> str:
-    """SHA-256 of what the fault is: never of broker, segment, certainty or end."""
+    """Hashes what the fault is. The id does not depend on broker, segment, certainty or last offset."""
     left_out = BY_CODE[finding["code"]].not_in_id if finding["code"] in BY_CODE else ()
     fields = [name for name in _ID_FIELDS if name not in left_out]
     text = json.dumps([finding[name] for name in fields], separators=(",", ":"))
@@ -45,24 +57,19 @@ def compute_finding_id(finding: Finding) -> str:
 
 
 def detect(facts: Facts, attempted: dict[str, str | None]) -> list[Finding]:
-    """Runs the detectors. Their findings get ids and evidence, but no status yet.
-
-    Args:
-        facts: Of the run, its silver written.
-        attempted: Detector code -> None, or why it is not attempted.
-    """
+    """Runs each detector for which `attempted` holds no reason against it. The findings have no status yet."""
     rows = [
         row
         for detector in DETECTORS
         if attempted.get(detector.code) is None
         for row in run_detector(detector, facts)
     ]
-    places = _locate_evidence(facts, rows)
+    positions = _locate_evidence(facts, rows)
     ceilings = certainty_limits.max_certainty_by_copy(facts.plan)
     advised = _add_known_causes(rows, lambda: broker_versions.find_proven(facts))
     by_id: dict[str, list[Finding]] = defaultdict(list)
     for row in _sort_newest_first(facts, advised):
-        finding = _finish(row, places)
+        finding = _finish(row, positions)
         finding["certainty"] = certainty_limits.cap_certainty(
             finding["certainty"], ceilings.get(row["copy"])
         )
@@ -73,6 +80,11 @@ def detect(facts: Facts, attempted: dict[str, str | None]) -> list[Finding]:
 def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
     """Yields the findings of one detector as rows of `gold.finding`, with their `copy` and `places`."""
     nulls = dict.fromkeys(gold.FINDING.names)
+    ratings = {
+        label: {"severity": severity, "certainty": certainty}
+        for (severity, certainty), labels in detector.classes.items()
+        for label in labels
+    }
     for finding in detector.find(facts):
         yield {
             **nulls,
@@ -80,6 +92,7 @@ def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
             "class": finding.label,
             "advice": detector.advice.get(finding.label),
             "refuted_by": detector.refuted_by,
+            **ratings.get(finding.label, {}),
             **finding.columns,
             "copy": finding.copy,
             "places": finding.places,
@@ -87,18 +100,18 @@ def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
 
 
 def _sort_newest_first(facts: Facts, rows: list[Finding]) -> list[Finding]:
-    """Rows of the copy that was read furthest first: where copies tell one fault, its words are the latest.
+    """Puts the findings of the newest copy first, so that a fault in several copies is described as last seen.
 
-    Stored rows have no order; within one copy, their texts decide.
+    Stored rows have no order, so the texts decide within one copy.
     """
     until: dict[int, int] = defaultdict(int)
     for replica in facts.replicas:
         until[replica.copy] = max(until[replica.copy], replica.read_until_ms or 0)
 
-    def order_of(row: Finding) -> tuple[Any, ...]:
+    def rank(row: Finding) -> tuple[Any, ...]:
         return -until[row["copy"]], -row["copy"], row["title"], row["explanation"]
 
-    return sorted(rows, key=order_of)
+    return sorted(rows, key=rank)
 
 
 def _add_known_causes(rows: list[Finding], proven: Callable[[], Proven]) -> list[Finding]:
@@ -117,7 +130,7 @@ def _add_known_causes(rows: list[Finding], proven: Callable[[], Proven]) -> list
 
 
 def _join_advice(advice: str, causes: str) -> str:
-    """A command at the end of an advice ends there, for whoever copies it."""
+    """If the advice ends with a command, a semicolon shows where the command ends."""
     return (
         f"{advice} {causes}"
         if advice.endswith(".")
@@ -125,49 +138,46 @@ def _join_advice(advice: str, causes: str) -> str:
     )
 
 
-def _locate_evidence(
-    facts: Facts, rows: list[Finding]
-) -> dict[tuple[int, str, int, int], list[Finding]]:
-    """(copy, topic, partition, offset) -> the file and byte position in each replica that holds it."""
-    wanted = {(row["copy"], *place[:3]) for row in rows for place in row["places"]}
-    partitions, offsets = {key[:3] for key in wanted}, {key[3] for key in wanted}
+def _locate_evidence(facts: Facts, rows: list[Finding]) -> Positions:
+    offsets = defaultdict(set)
+    for row in rows:
+        for place in row["places"]:
+            offsets[row["copy"], place.topic, place.partition].add(place.offset)
     get_partition = attrgetter("copy", "topic", "partition")
-    replica_ids = [
-        replica.replica_id for replica in facts.replicas if get_partition(replica) in partitions
-    ]
-    files = {segment["segment_id"]: segment["file"] for segment in facts.segments}
-    columns = ("replica_id", "base_offset", "position", "segment_id")
-    places: dict[tuple[int, str, int, int], list[Finding]] = defaultdict(list)
-    for table in (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT):
-        for row in facts.read_rows(table, columns, replica_id=replica_ids, base_offset=offsets):
+    files = {segment["segment_id"]: sanitise(segment["file"]) for segment in facts.segments}
+    positions: Positions = defaultdict(set)
+    key = ["replica_id", "base_offset"]
+    for table, topic in _EVIDENCE_TABLES:
+        wanted = [
+            {"replica_id": replica.replica_id, "base_offset": offset}
+            for replica in facts.replicas
+            if topic in (None, replica.topic)
+            for offset in offsets.get(get_partition(replica), ())
+        ]
+        batches = Side(
+            table,
+            (*key, "position", "segment_id"),
+            only={name: {row[name] for row in wanted} for name in key},
+            prepare=methodcaller("join", pa.Table.from_pylist(wanted), key, join_type="left semi"),
+        )
+        for row in facts.collect(batches):
             replica = facts.replica_by_id[row["replica_id"]]
-            key = (replica.copy, replica.topic, replica.partition, row["base_offset"])
-            holder = {
-                "broker": replica.broker_id,
-                "file": files.get(row["segment_id"]),
-                "position": row["position"],
-            }
-            if key in wanted and holder not in places[key]:
-                places[key].append(holder)
-    return places
+            position = replica.broker_id, files.get(row["segment_id"]), row["position"]
+            positions[*get_partition(replica), row["base_offset"]].add(position)
+    return positions
 
 
-def _finish(row: Finding, places: dict[tuple[int, str, int, int], list[Finding]]) -> Finding:
+def _finish(row: Finding, positions: Positions) -> Finding:
     finding: Finding = {name: row.get(name) for name in gold.FINDING.names}
     finding["finding_id"] = compute_finding_id(row)
-    evidence: list[Finding] = []
-    for place in row["places"]:
-        key = (row["copy"], place.topic, place.partition, place.offset)
-        holders: list[Finding] = places.get(key) or [
-            {"broker": None, "file": None, "position": None}
-        ]
-        for holder in sorted(
-            holders,
-            key=lambda item: (item["broker"] or 0, item["file"] or "", item["position"] or 0),
-        ):
-            file = None if holder["file"] is None else sanitise(holder["file"])
-            evidence.append({**holder, "file": file, "offset": place.offset, "what": place.what})
-    finding["evidence"] = evidence
+    finding["evidence"] = [
+        dict(zip(_EVIDENCE, (*position, place.offset, place.what)))
+        for place in row["places"]
+        for position in sorted(
+            positions.get((row["copy"], *place[:3]), {(None, None, None)}),
+            key=lambda position: (position[0] or 0, position[1] or "", position[2] or 0),
+        )
+    ]
     for name in _TEXTS:
         if finding[name] is not None:
             finding[name] = sanitise(finding[name])
@@ -175,7 +185,7 @@ def _finish(row: Finding, places: dict[tuple[int, str, int, int], list[Finding]]
 
 
 def _merge(row: Finding, other: Finding) -> Finding:
-    """The same fault seen twice: the more severe row, of equals `row`; all evidence."""
+    """Merges two findings of the same fault: keeps the more severe one, or else the first, with all evidence."""
     first, second = sorted((row, other), key=_rank)
     more = [item for item in second["evidence"] if item not in first["evidence"]]
     return {**first, "evidence": first["evidence"] + more}
@@ -195,7 +205,7 @@ def _rank(finding: Finding) -> tuple[Any, ...]:
 
 
 def sort_by_severity(findings: list[Finding]) -> list[Finding]:
-    """Most severe first; the same input gives the same order."""
+    """Sorts the most severe findings first. The same input gives the same order."""
     return sorted(findings, key=_rank)
 
 
@@ -204,10 +214,10 @@ def assign_statuses(
     previous: list[Finding],
     find_resolved: Callable[[list[Finding]], Collection[str]],
 ) -> list[Finding]:
-    """Sets each status against the previous completed run and adds what that run had and this one has not.
+    """Marks each finding as new or open, and adds the findings that only the previous completed run had.
 
     Args:
-        findings: Of this run.
+        findings: The findings of this run.
         previous: Findings of the previous completed run that were new, open or not seen.
         find_resolved: Given those that this run does not report, gives the ids of the resolved ones.
     """
@@ -227,16 +237,9 @@ def assign_statuses(
 
 
 def to_stored_rows(findings: list[Finding], run_id: str) -> list[tuple[Any, ...]]:
-    """Rows of `gold.finding`: values in column order, evidence as tuples."""
+    """Returns the rows of `gold.finding`, with their values in the order of its columns."""
     names = [name for name in gold.FINDING.names if name != "run_id"]
-    return [(run_id, *(_to_stored_value(row, name) for name in names)) for row in findings]
-
-
-def _to_stored_value(finding: Finding, name: str) -> Any:
-    if name != "evidence":
-        return finding[name]
-    fields = ("broker", "file", "position", "offset", "what")
-    return [tuple(row[field] for field in fields) for row in finding["evidence"]]
+    return [(run_id, *(finding[name] for name in names)) for finding in findings]
 
 
 def is_ongoing(finding: Finding) -> bool:

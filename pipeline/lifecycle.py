@@ -1,9 +1,8 @@
-"""When a finding of an earlier run is over: only where this run shows the end of it.
+"""Decides whether a finding of an earlier run is resolved. It is only if this run shows its end.
 
-Most faults are facts of the log and never end: a duplicate stays a duplicate. One that this run
-does not report was not seen (its history was cut, or what proved it was not copied). Only states end:
-a transaction that hung, a marker that had not come, an offset that was pending, a coordinator that
-was stuck.
+Most faults stay in the log: a duplicate remains a duplicate. If this run does not report one, it is "not seen", because
+its history was removed or its evidence was not copied. Only states can end: a hanging transaction, a missing marker, a
+pending offset or a stuck coordinator.
 """
 
 from __future__ import annotations
@@ -18,13 +17,7 @@ from pipeline.silver.facts import Facts, Row, group_rows
 def find_resolved(
     facts: Facts, attempts: Mapping[str, str | None], previous: list[Row]
 ) -> set[str]:
-    """Finds the ids of the earlier findings whose end this run shows, by the `Ending` of their detector.
-
-    Args:
-        facts: Of this run.
-        attempts: Detector code -> None, or why it was not attempted.
-        previous: Findings of the run before that this run does not report.
-    """
+    """Finds the ids of the earlier findings whose end this run shows, by the `Ending` of their detector."""
     resolved: set[str] = set()
     for code, findings in group_rows(previous, "code").items():
         ending = BY_CODE[code].ending if attempts.get(code, "unknown detector") is None else None

@@ -1,49 +1,30 @@
-"""Detectors: facts in, findings out. One file a detector, in a fixed order."""
+"""Detectors: facts in, findings out. Each detector is one module, which declares its `DETECTOR`."""
 
-from __future__ import annotations
+from importlib import import_module
 
-from pipeline.detect import (
-    committed_offset,
-    content_duplicate,
-    coordinator_state,
-    damaged_log,
-    duplicate_batch,
-    fencing_storm,
-    hanging_transaction,
-    id_hygiene,
-    lso_pinned,
-    manual_abort,
-    marker_audit,
-    offset_race,
-    replica_divergence,
-    sequence_gap,
-    slow_transaction,
-    version_inferred,
-    visibility,
-    write_outside_transaction,
-    zombie_write,
+from pipeline.detect.common.detector import Detector
+
+_MODULES = (
+    "hanging_transaction",
+    "duplicate_batch",
+    "zombie_write",
+    "write_outside_transaction",
+    "marker_audit",
+    "coordinator_state",
+    "committed_offset",
+    "offset_race",
+    "sequence_gap",
+    "visibility",
+    "lso_pinned",
+    "slow_transaction",
+    "fencing_storm",
+    "content_duplicate",
+    "replica_divergence",
+    "damaged_log",
+    "id_hygiene",
+    "manual_abort",
+    "version_inferred",
 )
-
-DETECTORS = (
-    hanging_transaction.DETECTOR,
-    duplicate_batch.DETECTOR,
-    zombie_write.DETECTOR,
-    write_outside_transaction.DETECTOR,
-    marker_audit.DETECTOR,
-    coordinator_state.DETECTOR,
-    committed_offset.DETECTOR,
-    offset_race.DETECTOR,
-    sequence_gap.DETECTOR,
-    visibility.DETECTOR,
-    lso_pinned.DETECTOR,
-    slow_transaction.DETECTOR,
-    fencing_storm.DETECTOR,
-    content_duplicate.DETECTOR,
-    replica_divergence.DETECTOR,
-    damaged_log.DETECTOR,
-    id_hygiene.DETECTOR,
-    manual_abort.DETECTOR,
-    version_inferred.DETECTOR,
-)
-"""In the order of the documentation."""
+"""The report lists the detectors in this order."""
+DETECTORS: list[Detector] = [import_module(f"{__name__}.{name}").DETECTOR for name in _MODULES]
 BY_CODE = {detector.code: detector for detector in DETECTORS}

@@ -21,17 +21,24 @@ from __future__ import annotations
 
 from bisect import bisect
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
+from functools import partial
 from operator import itemgetter
-from typing import Any
 
+import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
-from pipeline.detect.common.detector import Detector, Ending, Need
+from pipeline.detect.common.detector import Cause, Detector, Ending, Need
 from pipeline.detect.common.finding import Finding, describe, in_offsets, on_commit, pick
-from pipeline.detect.common.open_transactions import HANGING, add_deadlines, rate_open_transaction
-from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.detect.common.open_transactions import (
+    HANGING,
+    add_deadlines,
+    contains_offset,
+    rate_open_transaction,
+)
+from pipeline.silver.facts import Facts, Row, select_details
+from pipeline.silver.joins import Side
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
@@ -63,6 +70,7 @@ _LEGAL = (
     "(transaction.timeout.ms); audit a later copy."
 )
 _KEY = ["copy", "group_id", "topic", "partition"]
+_GENERATION = ("base_offset", "member_count", "generation_or_epoch", "max_timestamp_ms")
 _RETENTION_MS = 86_400_000
 """The shortest default that `offsets.retention.minutes` ever had."""
 _REBALANCE_MS = 300_000
@@ -101,8 +109,6 @@ def _describe_no_group(row: Row) -> Finding:
     return describe(
         row,
         label="no_group",
-        severity="major",
-        certainty="consistent_with",
         title="{group_id} has no committed offset for {topic}-{partition}: the group was deleted too early",
         explanation="Producer {producer_id} committed offset {committed_offset} for group {group_id}. The group was "
         "deleted before the marker came, and nothing shows that it exists again. The new group coordinator then says "
@@ -125,7 +131,6 @@ def _describe_regressed(row: Row) -> Finding:
         row,
         label="regressed",
         severity="minor" if row["is_transactional"] else "info",
-        certainty="proven",
         title="{group_id} went back on {topic}-{partition}: {previous_committed_offset} -> {committed_offset}",
         explanation="Group {group_id} had committed {previous_committed_offset} for {topic}-{partition}; the "
         "record at offset {record_offset} of __consumer_offsets-{offsets_partition} committed "
@@ -164,7 +169,7 @@ def _describe_blocked(row: Row, transaction: Row) -> Finding:
 
 def _find_deleted_at_join(facts: Facts) -> Iterator[Finding]:
     """While the first member joined, `GroupMetadata.removeExpiredOffsets` took all topics for unsubscribed."""
-    tombstones = list(_read_tombstones_at_join(facts))
+    tombstones = _read_tombstones_at_join(facts)
     place = ("copy", "offsets_partition", "record_offset")
     commits = facts.read_rows(
         silver.COMMITTED_OFFSET,
@@ -180,8 +185,6 @@ def _find_deleted_at_join(facts: Facts) -> Iterator[Finding]:
             yield describe(
                 row,
                 label="deleted_at_join",
-                severity="info",
-                certainty="consistent_with",
                 title="the offset of {group_id} for {topic}-{partition} was deleted just before a member joined",
                 explanation="Group {group_id} had committed {previous_committed_offset} more than a day earlier. That "
                 "offset was deleted although the group had been empty for less than a day, and the group had members "
@@ -198,14 +201,33 @@ def _find_deleted_at_join(facts: Facts) -> Iterator[Finding]:
             )
 
 
-def _read_tombstones_at_join(facts: Facts) -> Iterator[Row]:
-    """Reads the tombstones of offsets between a group's empty generation and its next one."""
-    generations = None
+def _read_tombstones_at_join(facts: Facts) -> list[Row]:
+    """Reads the tombstones of offsets between an empty generation of a classic group and its next one."""
+    table = silver.COMMITTED_OFFSET
     deletes_commit = field("previous_record_offset").is_valid() & field("append_ms").is_valid()
-    for row in facts.read_rows(silver.COMMITTED_OFFSET, where=deletes_commit, outcome=["deleted"]):
-        if generations is None:
-            generations = _read_generations(facts)
-        history = generations.get((row["copy"], row["offsets_partition"], row["group_id"]), [])
+    tombstones = Side(table, table.names, deletes_commit, {"outcome": ["deleted"]})
+    group_ids = {row["group_id"] for row in facts.summarise(tombstones, ["group_id"])}
+    if not group_ids:
+        return []
+    partitions = facts.offsets_partitions
+    generations = select_details(
+        bronze.GROUP_METADATA,
+        ("replica_id", "group_id", *_GENERATION),
+        partitions,
+        lambda row: row["group_id"] in group_ids and None not in itemgetter(*_GENERATION)(row),
+        protocol_type="consumer",
+    )
+    return facts.join(partial(_keep_at_join, partitions), ["group_id"], tombstones, generations)
+
+
+def _keep_at_join(
+    partitions: dict[int, tuple[int, int]], tombstones: list[Row], generations: list[Row]
+) -> Iterator[Row]:
+    histories = defaultdict(list)
+    for generation in sorted(generations, key=itemgetter("base_offset")):
+        histories[partitions[generation["replica_id"]]].append(generation)
+    for row in tombstones:
+        history = histories[row["copy"], row["offsets_partition"]]
         index = bisect(history, row["record_offset"], key=itemgetter("base_offset"))
         if 0 < index < len(history):
             before, after = history[index - 1 : index + 1]
@@ -219,40 +241,21 @@ def _read_tombstones_at_join(facts: Facts) -> Iterator[Row]:
                 yield row
 
 
-def _read_generations(facts: Facts) -> dict[tuple[int, int, str], list[Row]]:
-    """Reads the records of classic consumer groups in log order, by copy, partition and group."""
-    generations = defaultdict(list)
-    needed = ("base_offset", "member_count", "generation_or_epoch", "max_timestamp_ms")
-    for record in facts.read_details(bronze.GROUP_METADATA, "protocol_type", "consumer"):
-        replica, generation = facts.replica_by_id.get(record["replica_id"]), pick(record, *needed)
-        if replica is not None and replica.is_replayed and None not in generation.values():
-            generations[replica.copy, replica.partition, record["group_id"]].append(generation)
-    return {key: sorted(rows, key=itemgetter("base_offset")) for key, rows in generations.items()}
-
-
 def _find_mixed(facts: Facts) -> Iterator[Finding]:
     kinds = ("is_transactional", "previous_is_transactional")
     columns = (*_KEY, *kinds, "record_offset", "offsets_partition")
     is_turn = field(kinds[0]) != field(kinds[1])
     figures = [("record_offset", "count"), ("record_offset", "min"), ("offsets_partition", "min")]
-    subtotals = []
-    for piece in facts.read_pieces(
-        silver.COMMITTED_OFFSET, columns, is_turn, outcome=["materialised"]
-    ):
-        subtotals += piece.group_by(_KEY).aggregate(figures).to_pylist()
-    for parts in group_rows(subtotals, *_KEY).values():
-        row = parts[0] | {
-            "turns": sum(part["record_offset_count"] for part in parts),
-            "record_offset": min(part["record_offset_min"] for part in parts),
-            "offsets_partition": min(part["offsets_partition_min"] for part in parts),
-        }
+    turns = Side(silver.COMMITTED_OFFSET, columns, is_turn, {"outcome": ["materialised"]})
+    for row in facts.summarise(turns, _KEY, *figures):
+        row |= pick(
+            row, record_offset="record_offset_min", offsets_partition="offsets_partition_min"
+        )
         yield describe(
             row,
             label="mixed",
-            severity="info",
-            certainty="proven",
             title="{group_id} commits {topic}-{partition} with and without transactions",
-            explanation="Plain and transactional commits took turns {turns:time|times}, first at offset "
+            explanation="Plain and transactional commits took turns {record_offset_count:time|times}, first at offset "
             "{record_offset}.",
             advice="Commit the offsets of a partition in one way only, inside transactions or without them: a plain "
             "commit overtakes a pending one.",
@@ -262,20 +265,20 @@ def _find_mixed(facts: Facts) -> Iterator[Finding]:
         )
 
 
-def _find_beyond_end(facts: Facts) -> Iterator[Finding]:
+def _find_beyond_end(facts: Facts) -> list[Finding]:
     log_ends: dict[tuple[int, str, int], int] = defaultdict(int)
     for replica in facts.replicas:
         if replica.is_one_instant:
             key = (replica.copy, replica.topic, replica.partition)
             log_ends[key] = max(log_ends[key], replica.log_end_offset)
-    for row in _read_last_commits(facts) if log_ends else ():
+
+    def judge_last_commit(commits: list[Row]) -> Iterator[Finding]:
+        row = max(commits, key=itemgetter("record_offset"))
         log_end = log_ends.get((row["copy"], row["topic"], row["partition"]))
         if log_end is not None and (row["committed_offset"] or 0) > log_end:
             yield describe(
                 row | {"log_end_offset": log_end},
                 label="beyond_end",
-                severity="minor",
-                certainty="proven",
                 title="{group_id} committed {committed_offset} on {topic}-{partition}, which ends at {log_end_offset}",
                 explanation="The committed offset {committed_offset} lies past the log end {log_end_offset} of every "
                 "replica: the log lost its tail or was made again.",
@@ -285,24 +288,31 @@ def _find_beyond_end(facts: Facts) -> Iterator[Finding]:
                 **pick(row, "topic", "partition", "group_id", first_offset="record_offset"),
             )
 
+    commits = Side(
+        silver.COMMITTED_OFFSET,
+        (*_KEY, "committed_offset", "record_offset", "offsets_partition"),
+        only={"outcome": ("materialised", "deleted", "no_group")},
+        prepare=_keep_last_commits,
+    )
+    return facts.join(judge_last_commit, _KEY, commits) if log_ends else []
 
-def _read_last_commits(facts: Facts) -> Iterable[Row]:
-    """Reads the last commit or tombstone of each group and partition."""
-    columns = (*_KEY, "committed_offset", "record_offset", "offsets_partition")
-    outcomes = ("materialised", "deleted", "no_group")
-    last: dict[tuple[Any, ...], Row] = {}
-    for piece in facts.read_pieces(silver.COMMITTED_OFFSET, columns, outcome=outcomes):
-        newest = piece.group_by(_KEY).aggregate([("record_offset", "max")])["record_offset_max"]
-        for row in piece.filter(pc.is_in(piece["record_offset"], value_set=newest)).to_pylist():
-            key = itemgetter(*_KEY)(row)
-            last[key] = max(row, last.get(key, row), key=itemgetter("record_offset"))
-    return last.values()
+
+def _keep_last_commits(piece: pa.Table) -> pa.Table:
+    newest = piece.group_by(_KEY).aggregate([("record_offset", "max")])["record_offset_max"]
+    return piece.filter(pc.is_in(piece["record_offset"], value_set=newest))
+
+
+def _is_blocking(hanging: Row, finding: Row) -> bool:
+    is_candidate = finding["class"] == "blocked" and hanging["topic"] == OFFSETS_TOPIC
+    return is_candidate and contains_offset(hanging, finding)
 
 
 DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
     find,
+    classes=CLASSES,
+    caused_by=Cause("hanging_transaction", _is_blocking),
     ending=Ending(
         silver.COMMITTED_OFFSET,
         field("outcome") != "pending",

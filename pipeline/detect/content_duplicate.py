@@ -140,6 +140,7 @@ DETECTOR = Detector(
     CODE,
     (Need.RECORDS, Need.DEEP),
     find,
+    classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the application's own account that it meant both records",
 )

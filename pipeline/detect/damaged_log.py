@@ -25,10 +25,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any
 
-import numpy as np
-import pyarrow as pa
-import pyarrow.compute as pc
-
 from pipeline.coverage.certainty_limits import find_altered_dirs
 from pipeline.coverage.gaps import find_segment_gaps
 from pipeline.detect.common.broker_files import (
@@ -41,15 +37,11 @@ from pipeline.detect.common.broker_files import (
 )
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, Place, describe, pick
+from pipeline.detect.common.snapshot_check import find_wrong_entries
 from pipeline.ingest.segment_stats import NOTHING
-from pipeline.replay.columns import NONE
 from pipeline.replay.index_check import IndexProblem
-from pipeline.replay.producer.last_batches import NEEDED, LastBatches, LastData, LastMarker
-from pipeline.silver.facts import Facts, Row, to_arrays
-from pipeline.text import format_count
+from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.wire.batch import is_damage
-from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
-from schemas import bronze, silver
 
 CODE = "damaged_log"
 CLASSES = {
@@ -77,11 +69,10 @@ TAILS = ("torn_tail", "zero_tail")
 _ADVICE = {
     "index_mismatch": f"Fetches may begin at the wrong place. {REBUILD_INDEXES}",
     "timeindex_mismatch": f"Look-ups by time and retention may be wrong. {REBUILD_INDEXES}",
-    "snapshot_mismatch": "A start from it may let duplicates in or refuse good batches. "
+    "snapshot_mismatch": "After a restart, the broker may accept duplicates or refuse good batches. "
     + REPLAY_PRODUCERS,
     "leader_epoch_mismatch": f"Followers may truncate at the wrong offset. {REBUILD_LEADER_EPOCHS}",
 }
-_TRANSACTION = ("replica_id", "producer_id", "first_offset", "marker_offset", "is_transactional")
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -89,7 +80,18 @@ def find(facts: Facts) -> Iterator[Finding]:
     yield from map(_describe_damage, list_damage(facts))
     places = find_log_places(facts)
     yield from _check_files(facts, places)
-    yield from _check_snapshots(facts, places)
+    wrong_entries = find_wrong_entries(facts, places)
+    for entries in group_rows(wrong_entries, "replica_id", "end_offset").values():
+        entry = min(entries, key=itemgetter("producer_id"))
+        yield _describe_mismatch(
+            places[entry["replica_id"]],
+            entry | {"offset": entry["end_offset"]},
+            label="snapshot_mismatch",
+            title="producer snapshot {offset} of {topic}-{partition} does not fit its log",
+            explanation="Producer {producer_id}: {difference}. A broker that starts from this snapshot refuses or "
+            "accepts the wrong batches.",
+            producer_id=entry["producer_id"],
+        )
 
 
 def list_damage(facts: Facts) -> Iterator[Row]:
@@ -107,7 +109,7 @@ def list_damage(facts: Facts) -> Iterator[Row]:
         return {"position": 0, "after_offset": None, "next_offset": None, **row, **place, **details}
 
     bases = {segment["segment_id"]: segment["base_offset"] for segment in facts.segments}
-    # Behind the end of a copy that was cut, by a full disk perhaps, are empty files.
+    # A copy that was cut short, perhaps by a full disk, ends with empty files.
     newest = {
         segment["replica_id"]: segment["base_offset"]
         for segment in sorted(facts.segments, key=itemgetter("base_offset"))
@@ -148,19 +150,19 @@ def list_damage(facts: Facts) -> Iterator[Row]:
         )
 
 
-def _explain_cause(row: dict[str, Any]) -> str:
-    """A known cause of an offset that stands twice."""
+def _explain_cause(row: Row) -> str:
+    """Names a known cause if the damage is an offset that occurs twice."""
     is_twice = row["explanation"] == f"base offset {row['after_offset']} out of order"
     return (
-        ": it stands there twice, as brokers before 2.2.1 leave it behind an ABORT marker when the transaction index "
+        ": the offset occurs twice. Brokers before 2.2.1 do this after an ABORT marker when the transaction index "
         "cannot be written (KAFKA-7866)"
         if row["reason"] == "offset_regression" and is_twice
         else ""
     )
 
 
-def _classify(row: dict[str, Any], is_active: bool) -> str:
-    """Class of the damage; a last batch that a crash left half-written may keep its length and fail its checksum."""
+def _classify(row: Row, is_active: bool) -> str:
+    """Returns the class. A last batch that a crash left half-written may keep its length and fail its checksum."""
     reason: str = row["reason"]
     if reason == "sidecar_torn_tail":
         return "torn_tail"  # A broker replaces such a snapshot (Kafka: `ProducerStateManager.loadFromSnapshot`).
@@ -172,20 +174,15 @@ def _classify(row: dict[str, Any], is_active: bool) -> str:
 
 
 def _describe_damage(row: Row) -> Finding:
-    is_normal = row["is_active"] and row["label"] in (
-        *TAILS,
-        "gap_between_segments",
-        "segment_overlap",
-    )
+    is_normal = row["is_active"] and row["label"] not in ("crc", "unreadable")
     return describe(
         row,
         label=row["label"],
         severity="info" if is_normal else "major",
-        certainty="proven",
         title="{label} in {file} at byte {position}",
         explanation="{size_bytes:byte|bytes} of {file} ({topic}-{partition}) from byte {position} on were not "
-        "used: {explanation}. Broker {broker_id}.",
-        advice="Nothing to do: normal for a copy taken while the broker ran."
+        "used: {explanation}. The file is from broker {broker_id}.",
+        advice="Nothing to do: this is normal in a copy of a running broker."
         if is_normal
         else "Copy the file again and compare. If the file on broker {broker_id} is damaged too: "
         + FETCH_AGAIN,
@@ -207,257 +204,81 @@ def _check_files(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator[Findi
                 place, segment["file"], map(IndexProblem._make, segment["index_problems"])
             )
     for replica in facts.plan.replicas:
-        place = places.get(replica.replica_id)
-        if place and (
-            finding := check_leader_epochs(place, replica.leader_epochs, starts[replica.replica_id])
-        ):
-            yield finding
-
-
-def _check_snapshots(facts: Facts, places: Mapping[int, LogPlace]) -> Iterable[Finding]:
-    """Reports the first entry of each producer snapshot that does not fit the log."""
-    entries = []
-    for row in facts.read_details(bronze.SIDECAR, "entry_kind", "producer_snapshot"):
-        if row["replica_id"] in places and facts.replica_by_id[row["replica_id"]].is_replayed:
-            if row["current_txn_first_offset"] is None:
-                row["current_txn_first_offset"] = NONE
-            key = (row["replica_id"], row["producer_id"], row["end_offset"])
-            entries.append((key, SnapshotEntry(**pick(row, *SnapshotEntry._fields))))
-    if not entries:
-        return []
-    keys = [key for key, _ in entries]
-    replica_ids, producer_ids, ends = (set(values) for values in zip(*keys, strict=True))
-    only = {"replica_id": replica_ids, "producer_id": producer_ids}
-    last = LastBatches(keys)
-    for piece in facts.read_pieces(bronze.BATCH, NEEDED, **only):
-        last.add(to_arrays(piece))
-    pieces = facts.read_pieces(silver.PARTITION_TXN, _TRANSACTION, **only)
-    open_from = find_open_at(keys, _keep_spanning(pieces, sorted(ends)))
-    findings: dict[tuple[int, int], Finding] = {}
-    for key, entry in sorted(entries):
-        replica_id, _, end_offset = key
-        if finding := check_snapshot(
-            places[replica_id],
-            end_offset,
-            entry,
-            data=last.data.get(key),
-            marker=last.markers.get(key),
-            open_from=open_from.get(key),
-        ):
-            findings.setdefault((replica_id, end_offset), finding)
-    return findings.values()
-
-
-def _keep_spanning(pieces: Iterable[pa.Table], ends: Sequence[int]) -> Iterator[Row]:
-    """The few partition transactions that span one of these offsets."""
-    at = np.array(ends, np.int64)
-    for piece in pieces:
-        first = pc.fill_null(piece["first_offset"], np.iinfo(np.int64).max).to_numpy()
-        marker = pc.fill_null(piece["marker_offset"], np.iinfo(np.int64).max).to_numpy()
-        is_cut = np.searchsorted(at, first, "right") < np.searchsorted(at, marker, "right")
-        yield from piece.filter(pa.array(is_cut)).to_pylist()
-
-
-def find_open_at(
-    keys: Iterable[tuple[int, int, int]], partition_txns: Iterable[Row]
-) -> dict[tuple[int, int, int], int]:
-    """Key (replica, producer, offset) -> first offset of the producer's transaction that was open there."""
-    ends: dict[tuple[int, int], list[int]] = defaultdict(list)
-    for replica_id, producer_id, end in keys:
-        ends[replica_id, producer_id].append(end)
-    first_offsets = {}
-    for txn in partition_txns:
-        first, marker = txn["first_offset"], txn["marker_offset"]
-        if first is None or not txn["is_transactional"]:
-            continue
-        for end in ends.get((txn["replica_id"], txn["producer_id"]), ()):
-            if first < end and (marker is None or marker >= end):
-                first_offsets[txn["replica_id"], txn["producer_id"], end] = first
-    return first_offsets
+        if place := places.get(replica.replica_id):
+            yield from check_leader_epochs(place, replica.leader_epochs, starts[replica.replica_id])
 
 
 def _describe_mismatch(
-    place: LogPlace, label: str, offset: int, title: str, explanation: str, *,
-    severity: str = "major", producer_id: int | None = None, proof: str | None = None,
-) -> Finding:  # fmt: skip
-    is_settled = place.is_settled(offset)
-    broker = "" if place.broker_id is None else f" Broker {place.broker_id}."
-    why = (
-        ""
-        if is_settled
-        else " Log and sidecar may be of different moments: the broker ran, or crashed."
-    )
-    return Finding(
-        copy=place.copy,
-        label=label,
-        severity=severity if is_settled else "info",
-        certainty="proven",
-        title=title,
-        explanation=f"{explanation}{broker}{why}",
-        topic=place.topic,
-        partition=place.partition,
-        producer_id=producer_id,
-        first_offset=offset,
-        places=(Place(place.topic, place.partition, offset, proof),) if proof else (),
-    )
+    place: LogPlace, row: Row, explanation: str, severity: str = "major", **columns: Any
+) -> Finding:
+    if place.broker_id is not None:
+        explanation += " The file is from broker {broker_id}."
+    if not place.is_settled(row["offset"]):
+        severity = "info"
+        explanation += " The file and its log may show different moments, because the broker was running or crashed."
+    row = row | place._asdict()
+    columns |= pick(row, "topic", "partition", first_offset="offset")
+    return describe(row, severity=severity, explanation=explanation, **columns)
 
 
-def check_indexes(place: LogPlace, file: str, problems: Iterable[IndexProblem]) -> list[Finding]:
-    """One finding for each index of a segment that has wrong entries.
-
-    Args:
-        place: The replica.
-        file: Name of the log, fit to be shown.
-        problems: Of all parts of the segment.
-    """
-    by_kind: dict[str, IndexProblem] = {}
-    for problem in problems:
-        earlier = by_kind.get(problem.kind)
-        by_kind[problem.kind] = (
-            problem
-            if earlier is None
-            else earlier._replace(entry_count=earlier.entry_count + problem.entry_count)
-        )
-    findings = []
-    for kind, problem in sorted(by_kind.items()):
-        what = (
-            f"position {problem.value}, where no batch begins that can hold it (the nearest one before "
-            f"begins at {problem.expected})"
-            if kind == "index"
-            else f"largest time {problem.value}, the batch that holds it says {problem.expected}"
-        )
-        label = "index_mismatch" if kind == "index" else "timeindex_mismatch"
-        findings.append(_describe_mismatch(
-            place, label, problem.offset, f".{kind} of {file} does not fit its log",
-            f"{format_count(problem.entry_count, 'entry does', 'entries do')} not fit. The first: "
-            f"offset {problem.offset} has {what}.",
+def check_indexes(
+    place: LogPlace, file: str, problems: Iterable[IndexProblem]
+) -> Iterator[Finding]:
+    """Yields one finding for each index with wrong entries, given the problems of all parts of a segment."""
+    for kind, parts in group_rows((problem._asdict() for problem in problems), "kind").items():
+        detail = "timestamp {value}, but the largest timestamp of its batch is {expected}."
+        if kind == "index":
+            detail = (
+                "position {value}, where no batch begins that can hold it. The batch at that position begins at byte "
+                "{expected}."
+            )
+        yield _describe_mismatch(
+            place,
+            parts[0] | {"file": file, "count": sum(part["entry_count"] for part in parts)},
+            label=f"{kind}_mismatch",
             severity="major" if kind == "index" else "minor",
-        ))  # fmt: skip
-    return findings
+            title=".{kind} of {file} does not fit its log",
+            explanation="{count:entry does|entries do} not fit. The first one gives offset {offset} the "
+            + detail,
+        )
 
 
 def check_leader_epochs(
-    place: LogPlace, listed: Sequence[tuple[int, int]], starts: Iterable[tuple[int, int]]
-) -> Finding | None:
-    """The first batch whose leader epoch the file `leader-epoch-checkpoint` does not explain.
+    place: LogPlace, in_checkpoint: Sequence[tuple[int, int]], in_log: Iterable[tuple[int, int]]
+) -> Iterator[Finding]:
+    """Reports the first leader epoch of the log that `leader-epoch-checkpoint` lacks or begins too late.
 
-    Only batches at or above the greater of the log start and the file's first start are judged: each of their change
-    points has to be listed with a start at or before it. A broker that runs writes newer epochs to the log first.
-
-    Args:
-        place: The replica.
-        listed: (epoch, start offset) of the file.
-        starts: (epoch, first offset) wherever the log changes its epoch.
+    Both lists hold pairs of leader epoch and first offset. Batches below the log start or below the file's first entry
+    are not judged. Neither are newer epochs of a running broker, which may reach the log before the file.
     """
-    if not listed:
-        return None
-    start_of = dict(listed)
-    from_offset = max(place.log_start_offset, min(start_of.values()))
-    for epoch, offset in sorted(starts, key=lambda start: start[1]):
-        is_newer = not place.is_stopped and epoch > max(start_of)
-        if offset < from_offset or is_newer or start_of.get(epoch, offset + 1) <= offset:
-            continue
-        says = f"starts it at {start_of[epoch]}" if epoch in start_of else "does not list it"
-        return _describe_mismatch(
-            place, "leader_epoch_mismatch", offset,
-            f"leader-epoch-checkpoint of {place.name} does not fit its log",
-            f"The batch at offset {offset} begins leader epoch {epoch}, and the file {says}. Followers "
-            "truncate by this file (KIP-101).",
-            proof="first batch of the leader epoch",
-        )  # fmt: skip
-    return None
-
-
-def check_snapshot(
-    place: LogPlace,
-    end_offset: int,
-    entry: SnapshotEntry,
-    data: LastData | None,
-    marker: LastMarker | None,
-    open_from: int | None,
-) -> Finding | None:
-    """What an entry of a producer snapshot says otherwise than the log.
-
-    Epoch, last sequence and start of the open transaction equal the replay. The last offset is the data's or the
-    marker's, the delta the batch's or 0, the time the data's, the marker's or none, the coordinator epoch the
-    replay's or none: brokers of different versions write them differently. What rests on batches that are no longer
-    in the log is context; a producer that is not in the file has expired.
-
-    Args:
-        place: The replica.
-        end_offset: The snapshot's offset: it holds what lies before it.
-        entry: The entry.
-        data: Last data batch in front of the snapshot's offset.
-        marker: Last marker in front of it.
-        open_from: First offset of the transaction that was open there, from the log; None when none was.
-    """
-    start = place.history_start_offset
-    if end_offset > place.log_end_offset or end_offset <= start:
-        return None
-    rests_on = [] if data is None else [data.base_offset]
-    rests_on += [entry.last_offset] if entry.last_offset != NONE else []
-    rests_on += [] if marker is None else [marker.offset]
-    if not rests_on or min(rests_on) < start:
-        return None
-    wrong = _find_difference(entry, data, marker)
-    is_known = entry.current_txn_first_offset == NONE or entry.current_txn_first_offset >= start
-    if wrong is None and is_known and (open_from is None or open_from >= start):
-        in_log = NONE if open_from is None else open_from
-        if in_log != entry.current_txn_first_offset:
-            wrong = f"open transaction from {_format(entry.current_txn_first_offset)}, the log {_format(in_log)}"
-    if wrong is None:
-        return None
-    return _describe_mismatch(
-        place, "snapshot_mismatch", end_offset,
-        f"producer snapshot {end_offset} of {place.name} does not fit its log",
-        f"Producer {entry.producer_id}: the snapshot says {wrong}. A broker that starts from it refuses or "
-        "accepts the wrong batches.",
-        producer_id=entry.producer_id,
-    )  # fmt: skip
-
-
-def _format(value: int) -> str:
-    return "none" if value == NONE else str(value)
-
-
-def _find_difference(
-    entry: SnapshotEntry, data: LastData | None, marker: LastMarker | None
-) -> str | None:
-    """The first field that no broker version explains."""
-    is_ended = marker is not None and (data is None or marker.offset > data.last_offset)
-    epoch = marker.producer_epoch if marker is not None and is_ended else NONE
-    if data is not None and not is_ended:
-        epoch = data.producer_epoch
-    if entry.producer_epoch != epoch:
-        return f"epoch {entry.producer_epoch}, the log {epoch}"
-    # A marker of a higher epoch empties what the broker keeps of the producer's batches.
-    kept = data if data is not None and data.producer_epoch == epoch else None
-    ends = {NONE if kept is None else kept.last_offset}
-    times = {NONE} | (set() if data is None else {data.timestamp_ms})
-    if marker is not None:
-        ends |= {marker.offset} if is_ended else set()
-        times |= {marker.timestamp_ms}
-        if entry.coordinator_epoch not in (NONE, marker.coordinator_epoch):
-            return (
-                f"coordinator epoch {entry.coordinator_epoch}, the log {marker.coordinator_epoch}"
+    starts = dict(in_checkpoint)
+    if not starts:
+        return
+    from_offset, newest_epoch = max(place.log_start_offset, min(starts.values())), max(starts)
+    for leader_epoch, offset in sorted(in_log, key=itemgetter(1)):
+        is_newer = not place.is_stopped and leader_epoch > newest_epoch
+        start = starts.get(leader_epoch)
+        if offset >= from_offset and not is_newer and (start is None or start > offset):
+            in_file = "does not list it" if start is None else f"starts it at {start}"
+            yield _describe_mismatch(
+                place,
+                {"offset": offset},
+                label="leader_epoch_mismatch",
+                title="leader-epoch-checkpoint of {topic}-{partition} does not fit its log",
+                explanation=f"The batch at offset {offset} begins leader epoch {leader_epoch}, but the file {in_file}. "
+                "Followers truncate their logs according to this file (KIP-101).",
+                places=[
+                    Place(place.topic, place.partition, offset, "first batch of the leader epoch")
+                ],
             )
-    sequence = NONE if kept is None else kept.last_sequence
-    delta = 0 if kept is None else kept.last_offset - kept.base_offset
-    for what, value, allowed in (
-        ("last offset", entry.last_offset, ends),
-        ("last sequence", entry.last_sequence, {sequence}),
-        ("delta", entry.offset_delta, {0, delta}),
-        ("time", entry.timestamp_ms, times),
-    ):
-        if value not in allowed:
-            return f"{what} {value}, the log {_format(max(allowed))}"
-    return None
+            return
 
 
 DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
     find,
+    classes=CLASSES,
     advice=_ADVICE,
     refuted_by="another copy of the same files in which they fit",
 )

@@ -24,9 +24,11 @@ from operator import itemgetter
 
 from pyarrow.compute import field
 
+from pipeline.detect.common.broker_files import PRODUCER_KEY
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, Place, describe, here, on_batch
-from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.silver.facts import Facts, Row
+from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas import silver
 
@@ -48,22 +50,25 @@ Ranges = list[tuple[int, int]]
 """First and last offsets, in order."""
 
 
-def find(facts: Facts) -> Iterator[Finding]:
-    """Yields one finding for each later batch. An aborted batch does not count: no consumer has to read it."""
-    events = list(facts.read_rows(silver.SEQUENCE_EVENT, kind=("exact", "overlap")))
-    aborted_rows = facts.read_rows(
+def find(facts: Facts) -> list[Finding]:
+    """Returns one finding for each later batch. An aborted batch does not count: no consumer has to read it."""
+    events = Side(
+        silver.SEQUENCE_EVENT, silver.SEQUENCE_EVENT.names, only={"kind": ("exact", "overlap")}
+    )
+    producers = facts.summarise(events._replace(where=field("is_transactional")), PRODUCER_KEY)
+    aborts = Side(
         silver.PARTITION_TXN,
-        ("replica_id", "producer_id", "first_offset", "marker_offset"),
-        field("first_offset").is_valid(),
-        marker_type=[CONTROL_ABORT],
-        producer_id={row["producer_id"] for row in events if row["is_transactional"]},
+        (*PRODUCER_KEY, "first_offset", "marker_offset", "marker_type"),
+        field("first_offset").is_valid() & (field("marker_type") == CONTROL_ABORT),
+        {name: {row[name] for row in producers} for name in PRODUCER_KEY},
     )
-    aborts = group_rows(
-        sorted(aborted_rows, key=itemgetter("first_offset")), "replica_id", "producer_id"
-    )
+    return facts.join(_judge_producer, PRODUCER_KEY, events, aborts)
+
+
+def _judge_producer(events: list[Row], aborted: list[Row]) -> Iterator[Finding]:
+    aborted.sort(key=itemgetter("first_offset"))
     for row in events:
         if row["is_transactional"]:
-            aborted = aborts[row["replica_id"], row["producer_id"]]
             row["repeated"] = [
                 part for part in row["repeated"] if not _is_within(part["other_offset"], aborted)
             ]
@@ -83,8 +88,6 @@ def _describe_exact(row: Row) -> Finding:
     return describe(
         row,
         label="exact",
-        severity="critical",
-        certainty="proven",
         title="sequences {first_sequence}..{last_sequence} stand twice in {topic}-{partition}",
         explanation="Producer {producer_id} epoch {producer_epoch} wrote sequences "
         "{first_sequence}..{last_sequence} at offsets {offset}..{last_offset}; they were written before, "
@@ -137,8 +140,6 @@ def _describe_overlap(row: Row) -> Finding:
     return describe(
         row | words,
         label="overlap",
-        severity="critical",
-        certainty="proven",
         title=title,
         explanation=explanation,
         advice=f"{advice}. {_KEEP}",
@@ -171,5 +172,6 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
+    classes=CLASSES,
     refuted_by="only a damaged header: both batches are in the log",
 )

@@ -30,8 +30,8 @@ from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, describe, fill, here, on_transaction, pick
 from pipeline.detect.common.open_transactions import (
     ENDS_WITH_MARKER,
-    HANGING,
     LATE,
+    SKIPPED_PARTITION,
     add_deadlines,
     rate_open_transaction,
 )
@@ -44,7 +44,8 @@ from pipeline.replay.markers.txn_judgement import (
     SUCCEEDED,
 )
 from pipeline.silver import broker_versions
-from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.silver.facts import Facts, Row, group_rows, select_details
+from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
@@ -137,10 +138,6 @@ _MAYBE_APPLIED = (
     "These offsets may have been committed: the copy does not show that every commit of {transactional_id} got its "
     "marker here. If they were, the group processes records twice after an abort. "
 )
-_SKIPPED = (
-    "From 4.3.0 on (open in 4.4.0) a coordinator skips a partition that has no leader at that moment (KAFKA-20734): "
-    "keep replicas in sync on several brokers."
-)
 _SHOW = (
     "These records were committed, and no marker will ever show them: {transactional_id} has another producer id now. "
     + _SAVE
@@ -214,7 +211,6 @@ def _describe_hanging(row: Row) -> Finding:
         row | {"why": _WHY[label]},
         label=label,
         severity=rate_open_transaction(row["judgement"])[0],
-        certainty="proven" if label in HANGING else "consistent_with",
         title="open transaction pins {topic}-{partition} at offset {first_offset}: {why}",
         explanation="Producer {producer_id} epoch {max_epoch} (transactional id {transactional_id}) wrote "
         "{batch_count:batch|batches}, {record_count:record|records}, from offset {first_offset} on, and no marker "
@@ -253,7 +249,7 @@ def _choose_advice(row: Row, label: str) -> str:
             "Do not stop or restart the application before it has committed a transaction with a record to "
             "{topic}-{partition}. "
         )
-        + _SKIPPED,
+        + SKIPPED_PARTITION,
         LOST_COMMIT + SUCCEEDED: ("{cost}" + _APPLY if is_offsets else _SHOW) + abort,
         LOST_ABORT: _LOST_ABORT + checked_abort,
         LOST_ABORT + SUCCEEDED: (
@@ -291,27 +287,33 @@ def _choose_advice(row: Row, label: str) -> str:
 def _find_snapshot_only(facts: Facts) -> list[Row]:
     """Finds transactions that the snapshot at the log end holds open below the log start, and that nobody owns."""
     segments, coverage = group_rows(facts.segments, "replica_id"), facts.coverage
-    entries = []
-    for entry in facts.read_details(bronze.SIDECAR, "entry_kind", "producer_snapshot"):
-        replica, first_offset = (
-            facts.replica_by_id.get(entry["replica_id"]),
-            entry["current_txn_first_offset"],
-        )
-        if replica is None or not replica.is_replayed or first_offset is None:
-            continue
+    log_ranges = {}
+    for replica in facts.replicas:
         starts = {segment["first_offset"] for segment in segments[replica.replica_id]} - {None}
         log_start = max(min(starts, default=replica.log_end_offset), replica.log_start_offset or 0)
-        if entry["end_offset"] == replica.log_end_offset and first_offset < log_start:
-            # A coordinator that was not read beyond the end of the replica may own the transaction.
-            is_judged = is_behind(
-                replica.read_until_ms,
-                coverage.partitions[replica.copy, replica.topic, replica.partition],
-                coverage.everything.get(replica.copy, NO_COORDINATOR),
-                coverage.tolerances,
-            )
-            entries.append(
-                entry | replica._asdict() | {"first_offset": first_offset, "is_judged": is_judged}
-            )
+        if replica.is_replayed and log_start > 0:
+            log_ranges[replica.replica_id] = log_start, replica.log_end_offset
+
+    def is_open_below_start(entry: Row) -> bool:
+        start, end = log_ranges[entry["replica_id"]]
+        first_offset = entry["current_txn_first_offset"]
+        return first_offset is not None and first_offset < start and entry["end_offset"] == end
+
+    columns = ("replica_id", "end_offset", *SnapshotEntry._fields)
+    candidates = select_details(
+        bronze.SIDECAR, columns, log_ranges, is_open_below_start, entry_kind="producer_snapshot"
+    )
+    entries = facts.collect(candidates)
+    for entry in entries:
+        replica = facts.replica_by_id[entry["replica_id"]]
+        entry |= replica._asdict() | pick(entry, first_offset="current_txn_first_offset")
+        # A coordinator that was not read beyond the end of the replica may own the transaction.
+        entry["is_judged"] = is_behind(
+            replica.read_until_ms,
+            coverage.partitions[replica.copy, replica.topic, replica.partition],
+            coverage.everything.get(replica.copy, NO_COORDINATOR),
+            coverage.tolerances,
+        )
     key = ("copy", "topic", "partition", "producer_id")
     producer_ids = {entry["producer_id"] for entry in entries}
     owned = facts.read_rows(
@@ -356,6 +358,7 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
+    classes=CLASSES,
     ending=ENDS_WITH_MARKER,
     not_in_id=("class", "transactional_id"),
     cause_rank=0,

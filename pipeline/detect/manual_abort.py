@@ -29,8 +29,6 @@ def find(facts: Facts) -> Iterator[Finding]:
             yield describe(
                 row,
                 label="manual_abort",
-                severity="info",
-                certainty="proven",
                 title="{topic}-{partition} offset {marker_offset}: aborted by hand",
                 explanation="The ABORT marker of producer {producer_id} epoch {marker_epoch} (coordinator epoch "
                 "{marker_coordinator_epoch}) has no record in __transaction_state: kafka-transactions abort "
@@ -42,4 +40,4 @@ def find(facts: Facts) -> Iterator[Finding]:
             )
 
 
-DETECTOR = Detector(CODE, (Need.BATCHES, Need.TRANSACTION_STATE), find)
+DETECTOR = Detector(CODE, (Need.BATCHES, Need.TRANSACTION_STATE), find, classes=CLASSES)

@@ -32,8 +32,9 @@ from typing import Any
 
 from pyarrow.compute import field
 
-from pipeline.detect.common.detector import Detector, Ending, Need
+from pipeline.detect.common.detector import Cause, Detector, Ending, Need
 from pipeline.detect.common.finding import Finding, describe, here, in_coordinator, on_marker, pick
+from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.replay.markers.torn import LATE_COPY, SKIPPED
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -89,10 +90,6 @@ _COMPARE = (
     "the marker (kafka-transactions abort, a delayed WriteTxnMarkers)."
 )
 _LATE = " Under transaction.version 2 brokers from 4.2.0 on refuse a marker that comes so late (KAFKA-19446)."
-_SKIPPED = (
-    " From 4.3.0 on (open in 4.4.0) a coordinator skips a partition that has no leader at that moment (KAFKA-20734): "
-    "keep replicas in sync on several brokers."
-)
 _CLOCKS = (
     "by their time they fit no transaction, nor do their neighbours: the clocks of this partition's leader and of the "
     "transaction coordinator differ by more than clock_skew_ms, or one of them jumped"
@@ -101,7 +98,6 @@ _TWO_FIT = (
     "each fits two transactions of its producer, one right behind the other, within what the clocks allow; "
     "its owner is unknown, so neither transaction is reported as missing its marker"
 )
-_SEVERITIES = {"torn": "critical", "wrong_outcome": "critical", "duplicate": "info"}
 _TRANSACTION = ("copy", "coordinator_partition", "transactional_id", "transaction_offset")
 
 
@@ -153,8 +149,6 @@ def _describe_missing(row: Row) -> Finding:
     return describe(
         row | {"decided": "COMMIT" if is_commit else "ABORT"},
         label="missing",
-        severity="major",
-        certainty="proven",
         title="no {decided} marker in {topic}-{partition}",
         explanation="Transactional id {transactional_id} decided {decided} at offset {prepare_offset} of "
         "__transaction_state-{coordinator_partition} and declared the transaction complete; "
@@ -180,8 +174,6 @@ def _describe_marker(row: Row, label: str) -> Finding:
     return describe(
         row | words,
         label=label,
-        severity=_SEVERITIES.get(label, "major"),
-        certainty="consistent_with" if label == "early_completion" else "proven",
         title="{what} ({topic}-{partition} offset {marker_offset})",
         explanation=(
             "{kind} marker of producer {producer_id} epoch {marker_epoch} at offset {marker_offset} of "
@@ -223,7 +215,11 @@ def _choose_foreign_advice(row: Row, label: str) -> str:
     if row["reason"] == LATE_COPY:
         return "The records at offsets {first_offset}..{last_offset}" + fate + action + _LATE
     return (
-        "The records of that transaction, from offset {first_offset} on," + fate + action + _SKIPPED
+        "The records of that transaction, from offset {first_offset} on,"
+        + fate
+        + action
+        + " "
+        + SKIPPED_PARTITION
     )
 
 
@@ -241,8 +237,6 @@ def _describe_unjudged(markers: list[Row], label: str) -> Finding:
     return describe(
         row | {"marker_count": len(markers), "why": _UNJUDGED[label], "detail": detail},
         label=label,
-        severity="info",
-        certainty="consistent_with",
         title="{marker_count:marker|markers} of {topic}-{partition} not judged: {why}",
         explanation="{marker_count:marker|markers} of {topic}-{partition}, offsets {first_offset}..{last_offset}: "
         "{detail}.",
@@ -261,10 +255,19 @@ def _get_cause_key(finding: Row) -> tuple[Any, ...] | None:
     return decision if finding["class"] == "missing" and None not in decision else None
 
 
+def _lacks_marker(hanging: Row, finding: Row) -> bool:
+    """Whether a missing marker would have ended the hanging transaction."""
+    if finding["class"] != "missing" or not is_same_partition(hanging, finding):
+        return False
+    ended_ms, began_ms = finding["last_timestamp_ms"], hanging["first_timestamp_ms"]
+    return ended_ms is None or began_ms is None or ended_ms >= began_ms
+
+
 DETECTOR = Detector(
     CODE,
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
+    classes=CLASSES,
     ending=Ending(
         silver.TRANSACTION_PARTITION,
         field("status") == "present",
@@ -273,5 +276,7 @@ DETECTOR = Detector(
         label="missing",
     ),
     cause_rank=3,
+    caused_by=Cause("hanging_transaction", _lacks_marker),
+    offset_elsewhere=("missing",),
     get_cause_key=_get_cause_key,
 )

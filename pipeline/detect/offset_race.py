@@ -22,8 +22,8 @@ Refuted by: brokers at 3.9.1, 4.0.0 or later (`--kafka-version`), or the new gro
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from operator import itemgetter
 
 import numpy as np
 import pyarrow as pa
@@ -45,7 +45,8 @@ from pipeline.replay.columns import group_row_numbers
 from pipeline.replay.coverage import NEVER
 from pipeline.replay.version_bounds import FIXES, is_fixed, parse_version
 from pipeline.silver import broker_versions
-from pipeline.silver.facts import Facts, Row, group_rows, to_arrays
+from pipeline.silver.facts import Facts, Row, group_rows, select_details, to_arrays
+from pipeline.silver.joins import Side
 from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
@@ -73,67 +74,54 @@ _ADVICE = (
 )
 _COMMIT = ("copy", "offsets_partition", "leader_epoch", "record_offset", "append_ms")
 _MARKER = ("copy", "partition", "marker_leader_epoch", "marker_offset", "marker_ms")
+_FIGURES = [
+    ("race_ms", "count"),
+    ("append_ms", "min"),
+    ("append_ms", "max"),
+    ("producer_epoch", "max"),
+]
 _WINDOW = ("copy", "offsets_partition", "group_id", "producer_id")
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields the windows of each group and producer, and each record or marker that shows more than a window."""
-    rewinds = _read_rewinds(facts)
-    higher_offsets = pa.array([offset for *_, offset in rewinds], pa.int64())
+    table, keep_exposed = silver.COMMITTED_OFFSET, _make_version_filter(facts, "window", _COMMIT)
     is_window = (field("race_ms") >= 0) & (field("race_ms") < facts.config.race_window_ms)
-    commits = facts.read_pieces(
-        silver.COMMITTED_OFFSET,
-        where=is_window | field("is_before_marker"),
-        is_transactional=[True],
-    )
-    figures = [
-        ("race_ms", "list"),
-        ("append_ms", "min"),
-        ("append_ms", "max"),
-        ("producer_epoch", "max"),
-    ]
-    subtotals, raced_rewinds = [], []
-    for piece in _keep_exposed(facts, "window", commits, _COMMIT):
-        yield from map(_describe_bypass, piece.filter(piece["is_before_marker"]).to_pylist())
-        in_window = piece.filter(is_window)
-        grouped = in_window.group_by(list(_WINDOW)).aggregate(figures)
-        for row, gaps in zip(
-            grouped.drop_columns("race_ms_list").to_pylist(), grouped["race_ms_list"], strict=True
-        ):
-            subtotals.append(row | {"gaps_ms": gaps.values.to_numpy()})
-        for higher in in_window.filter(field("record_offset").isin(higher_offsets)).to_pylist():
-            window = pick(higher, window_ms="race_ms", window_leader_epoch="leader_epoch")
-            key = (higher["copy"], higher["offsets_partition"], higher["record_offset"])
-            raced_rewinds += [lower | window for lower in rewinds.get(key, ())]
-    yield from map(_describe_window, group_rows(subtotals, *_WINDOW).values())
-    yield from _find_regressions(facts, raced_rewinds)
+    in_window = Side(table, table.names, is_window, {"is_transactional": [True]}, keep_exposed)
+
+    def count_by_gap(piece: pa.Table) -> pa.Table:
+        return keep_exposed(piece).group_by([*_WINDOW, "race_ms"]).aggregate(_FIGURES)
+
+    yield from facts.join(_describe_window, _WINDOW, in_window._replace(prepare=count_by_gap))
+    before_marker = in_window._replace(where=field("is_before_marker"))
+    yield from map(_describe_bypass, facts.collect(before_marker))
+    yield from _find_regressions(facts, _read_rewinds(facts, in_window))
     early = [
         row
         for row in facts.unusual_transactions
         if row["topic"] == OFFSETS_TOPIC and row["alignment"] == "early_completion"
     ]
     if early:
-        for piece in _keep_exposed(
-            facts, "early_completion", [pa.Table.from_pylist(early)], _MARKER
-        ):
-            yield from map(_describe_early, piece.to_pylist())
+        keep_markers = _make_version_filter(facts, "early_completion", _MARKER)
+        yield from map(_describe_early, keep_markers(pa.Table.from_pylist(early)).to_pylist())
 
 
-def _keep_exposed(
-    facts: Facts, label: str, pieces: Iterable[pa.Table], columns: Sequence[str]
-) -> Iterator[pa.Table]:
-    """Drops rows whose broker is proven to have the fix, and those of a time for which the proof may be gone.
+def _make_version_filter(
+    facts: Facts, label: str, columns: Sequence[str]
+) -> Callable[[pa.Table], pa.Table]:
+    """Makes a filter that drops rows whose broker is proven to have the fix, or for which the proof may be gone.
 
     A proof covers all brokers for some time, or one leader for its leader epoch. An exported topic has no leader
     epochs: there a proof covers the offsets behind it.
     """
     if is_fixed(CODE, label, parse_version(facts.config.kafka_version)):
-        return
+        return lambda piece: piece[:0]
     versions = broker_versions.find_known(facts)
     fixed_leaders = version_bounds.find_fixed_leaders(
         broker_versions.find_formats(facts), OFFSETS_TOPIC, (CODE, label)
     )
-    for piece in pieces:
+
+    def keep_exposed(piece: pa.Table) -> pa.Table:
         copies, partitions, leader_epochs, offsets, times = to_arrays(
             piece.select(columns)
         ).values()
@@ -152,24 +140,25 @@ def _keep_exposed(
             leader = (copies[first], OFFSETS_TOPIC, partitions[first], leader_epochs[first])
             if leader in fixed_leaders:
                 is_covered[rows] |= has_epoch[rows] | (offsets[rows] >= fixed_leaders[leader])
-        if not is_covered.all():
-            yield piece.filter(~is_covered)
+        return piece.filter(~is_covered)
+
+    return keep_exposed
 
 
-def _describe_window(subtotals: list[Row]) -> Finding:
-    gaps_ms = np.sort(np.concatenate([part["gaps_ms"] for part in subtotals]))
+def _describe_window(subtotals: list[Row]) -> Iterator[Finding]:
+    """Describes the windows of one group and producer, given how often each length occurred."""
+    subtotals.sort(key=itemgetter("race_ms"))
+    running_counts = np.cumsum([part["race_ms_count"] for part in subtotals])
     row = subtotals[0] | {
-        "count": len(gaps_ms),
-        "shortest": gaps_ms[0],
-        "median": gaps_ms[(len(gaps_ms) - 1) // 2],
-        "longest": gaps_ms[-1],
-        "within_10": (gaps_ms <= 10).sum(),
+        "count": int(running_counts[-1]),
+        "shortest": subtotals[0]["race_ms"],
+        "median": subtotals[int(running_counts.searchsorted(running_counts[-1] / 2))]["race_ms"],
+        "longest": subtotals[-1]["race_ms"],
+        "within_10": sum(part["race_ms_count"] for part in subtotals if part["race_ms"] <= 10),
     }
-    return describe(
+    yield describe(
         row,
         label="window",
-        severity="info",
-        certainty="proven",
         title="{count:commit|commits} of group {group_id} came within {longest} ms of the previous marker",
         explanation="Producer {producer_id} sent {count:offset record|offset records} for group {group_id} "
         "shortly after its previous marker: shortest {shortest} ms, median {median} ms, longest {longest} ms, "
@@ -189,8 +178,6 @@ def _describe_bypass(row: Row) -> Finding:
     return describe(
         row,
         label="bypass",
-        severity="major",
-        certainty="consistent_with",
         title="offset of {group_id} on {topic}-{partition} was committed before the previous marker",
         explanation="Record at offset {record_offset} commits {committed_offset} (before: "
         "{previous_committed_offset}), {race_ms} ms after the producer's previous marker.",
@@ -205,8 +192,6 @@ def _describe_early(row: Row) -> Finding:
     return describe(
         row,
         label="early_completion",
-        severity="major",
-        certainty="consistent_with",
         title="offsets of {transactional_id} were declared complete before their marker (offset "
         "{marker_offset} of __consumer_offsets-{partition})",
         explanation="The coordinator wrote Complete* of the transaction begun at offset {transaction_offset} "
@@ -224,35 +209,40 @@ def _describe_early(row: Row) -> Finding:
     )
 
 
-def _read_rewinds(facts: Facts) -> dict[tuple[int, int, int], list[Row]]:
-    """Reads transactional commits that went back, by the place of the commit before. Reset tools use no transaction."""
+def _read_rewinds(facts: Facts, in_window: Side) -> list[Row]:
+    """Reads the transactional commits that went back after a commit in a window. Reset tools use no transaction."""
     is_lower = field("committed_offset") < field("previous_committed_offset")
     is_rewind = is_lower & field("is_transactional") & field("previous_is_transactional")
-    rows = facts.read_rows(
-        silver.COMMITTED_OFFSET, where=is_rewind & (field("outcome") == "materialised")
-    )
-    return group_rows(rows, "copy", "offsets_partition", "previous_record_offset")
+    rows = facts.read_rows(silver.COMMITTED_OFFSET, where=is_rewind, outcome=["materialised"])
+    rewinds = group_rows(rows, "copy", "offsets_partition", "previous_record_offset")
+    only = {**in_window.only, "record_offset": {offset for *_, offset in rewinds}}
+    return [
+        lower | pick(higher, window_ms="race_ms", window_leader_epoch="leader_epoch")
+        for higher in facts.collect(in_window._replace(only=only))
+        for lower in rewinds[higher["copy"], higher["offsets_partition"], higher["record_offset"]]
+    ]
 
 
-def _find_regressions(facts: Facts, rewinds: list[Row]) -> Iterator[Finding]:
-    """Only a consumer of a new generation asks where to go on, so only it can have been answered a stale offset."""
-    for group_id, rows in group_rows(rewinds, "group_id").items():
-        generations = defaultdict(list)
-        for record in facts.read_details(bronze.GROUP_METADATA, "group_id", group_id):
-            replica = facts.replica_by_id.get(record["replica_id"])
-            is_generation = (
-                record["record_type"] in GROUP_RECORDS and record["generation_or_epoch"] is not None
-            )
-            if is_generation and replica is not None and replica.is_replayed:
-                generations[replica.copy, replica.partition].append(record["base_offset"])
-        for row in rows:
-            between = [
-                offset
-                for offset in generations[row["copy"], row["offsets_partition"]]
-                if row["previous_record_offset"] <= offset <= row["record_offset"]
-            ]
-            if between:
+def _find_regressions(facts: Facts, rewinds: list[Row]) -> list[Finding]:
+    """Only a consumer of a new generation fetches its offset, so only it can have received a stale one."""
+    partitions = facts.offsets_partitions if rewinds else {}
+    by_group = group_rows(rewinds, "copy", "offsets_partition", "group_id")
+
+    def is_generation(record: Row) -> bool:
+        return record["record_type"] in GROUP_RECORDS and record["generation_or_epoch"] is not None
+
+    def judge_group(generations: list[Row]) -> Iterator[Finding]:
+        offsets = [generation["base_offset"] for generation in generations]
+        for row in by_group[*partitions[generations[0]["replica_id"]], generations[0]["group_id"]]:
+            first, last = row["previous_record_offset"], row["record_offset"]
+            if between := [offset for offset in offsets if first <= offset <= last]:
                 yield _describe_regression(row | {"generation_offset": max(between)})
+
+    key = ("replica_id", "group_id")
+    records = select_details(
+        bronze.GROUP_METADATA, (*key, "base_offset"), partitions, is_generation
+    )
+    return facts.join(judge_group, key, records)
 
 
 def _describe_regression(row: Row) -> Finding:
@@ -261,8 +251,6 @@ def _describe_regression(row: Row) -> Finding:
     return describe(
         row,
         label="healed" if is_reloaded else "regression",
-        severity="info",
-        certainty="suspicion" if is_reloaded else "consistent_with",
         title="{group_id} went back on {topic}-{partition} behind a race window: "
         "{previous_committed_offset} -> {committed_offset}",
         explanation="The commit of {previous_committed_offset} (offset {previous_record_offset} of "
@@ -291,18 +279,15 @@ def _explain_skip(facts: Facts) -> str | None:
 
 def _explain_unjudged(facts: Facts) -> str | None:
     """Counts the commits in a window, of a time at which the brokers may have been old or new."""
-    columns = ("append_ms", "race_ms", "is_before_marker")
+    columns = ("copy", "append_ms", "race_ms", "is_before_marker")
     is_near = (field("race_ms") < facts.config.race_window_ms) | field("is_before_marker")
     count = 0
     for copy, brokers in broker_versions.find_known(facts).items():
         if brokers.unknown_until_ms > NEVER:
             is_unjudged = is_near & (field("append_ms") < brokers.unknown_until_ms)
-            count += sum(
-                map(
-                    len,
-                    facts.read_pieces(silver.COMMITTED_OFFSET, columns, is_unjudged, copy=[copy]),
-                )
-            )
+            commits = Side(silver.COMMITTED_OFFSET, columns, is_unjudged, {"copy": [copy]})
+            for total in facts.summarise(commits, ["copy"], ("append_ms", "count")):
+                count += total["append_ms_count"]
     if not count:
         return None
     return (
@@ -315,6 +300,7 @@ DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
     find,
+    classes=CLASSES,
     explain_skip=_explain_skip,
     explain_unjudged=_explain_unjudged,
 )

@@ -16,6 +16,7 @@ Refuted by: a copy of the older replica that was taken before it truncated its t
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -23,11 +24,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
-from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, describe, fill, here, pick
-from pipeline.replay.columns import NONE
-from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.silver.facts import Facts, Row, group_rows, to_arrays
+from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -50,115 +50,132 @@ FIXED_IN = {
 }
 WRITERS_NAMED = 3
 """Writers of lost records that one finding names."""
-_STALE = (
-    "Nothing shows that these directories ever held the same topic. If it was deleted and made anew, leave the old "
-    "directory out of the copy; if not, the older replica's files hold lost records."
-)
 _SAVE = (
     "Save {topic}-{partition} of broker {other_broker_id} before that broker runs again: as a follower it "
-    "truncates what differs. These files hold acknowledged records that the leader lost: write again from "
-    "there what was committed and no producer has sent again since, and set "
-    "unclean.leader.election.enable=false."
+    "truncates what differs. These files hold acknowledged records that the leader lost. From them, write again the "
+    "committed records that no producer has resent since. Set unclean.leader.election.enable=false."
 )
+_ADVICE = {
+    "other_incarnation": "Nothing shows that these directories ever held the same topic. If it was deleted and created "
+    "again, leave the old directory out of the copy; if not, the older replica's files hold lost records.",
+    "uncommitted_tail": "Nothing to do: under acks=all, records that were not replicated were not acknowledged.",
+}
+"""The advice of the classes that show no loss."""
 _IDENTITY = ("producer_id", "producer_epoch", "base_sequence", "crc")
+_DIFFERING = Side(
+    silver.REPLICA_COMPARISON, silver.REPLICA_COMPARISON.names, field("result") != "same"
+)
+_IS_DATA = (field("result") != "same") & (field("is_control").is_null() | ~field("is_control"))
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each replica that differs from the replayed one."""
-    table, results = silver.REPLICA_COMPARISON, ("different", "beyond_end")
-    differing = set()
-    for piece in facts.read_pieces(table, ["replica_id"], result=results):
-        differing.update(piece["replica_id"].unique().to_pylist())
-    for replica_id in sorted(differing):
-        batches = facts.read_table(table, table.names, replica_id=[replica_id], result=results)
-        replayed = facts.replica_by_id[batches["replayed_id"][0].as_py()]
-        yield _describe_pair(facts, replayed, facts.replica_by_id[replica_id], batches)
+    figures = (("base_offset", "min"), ("last_offset", "max"), ("result", "max"))
+    pairs = facts.summarise(_DIFFERING, ("replayed_id", "replica_id"), *figures)
+    if not pairs:
+        return
+    of_other_topic, committed = _find_other_topics(facts, pairs), _find_committed(facts)
+    for row in pairs:
+        replayed, other = (facts.replica_by_id[row[name]] for name in ("replayed_id", "replica_id"))
+        row |= pick(
+            replayed._asdict(),
+            "copy",
+            "topic",
+            "partition",
+            "broker_id",
+            newer_epoch="max_leader_epoch",
+        )
+        row |= pick(other._asdict(), other_broker_id="broker_id", older_epoch="max_leader_epoch")
+        row |= {"offset": row["base_offset_min"], "high_watermark": other.high_watermark or 0}
+        if other.replica_id in of_other_topic:
+            row["label"] = "other_incarnation"
+        elif row["offset"] < row["high_watermark"] or other.replica_id in committed:
+            has_other_bytes = row["result_max"] == "different"  # It sorts after "beyond_end".
+            row["label"] = "same_offset_other_bytes" if has_other_bytes else "lost_tail"
+        else:
+            row["label"] = "uncommitted_tail"
+    losses = _explain_losses(facts, [row for row in pairs if row["label"] not in _ADVICE])
+    for row in pairs:
+        yield describe(
+            row | {"loss": losses.get(row["replica_id"], "")},
+            label=row["label"],
+            title="replicas {broker_id} and {other_broker_id} of {topic}-{partition} differ from offset {offset} on",
+            explanation="Broker {broker_id} (leader epoch {newer_epoch}) and broker {other_broker_id} (leader "
+            "epoch {older_epoch}) hold different batches from offset {offset} on; the older replica's high "
+            "watermark is {high_watermark}.{loss}",
+            advice=_ADVICE.get(row["label"], _SAVE),
+            refuted_by="a copy in which the older replica had been truncated before",
+            places=[here(row, "offset", "first offset that differs")],
+            **pick(row, "topic", "partition", first_offset="offset", last_offset="last_offset_max"),
+        )
 
 
-def _describe_pair(
-    facts: Facts, replayed: ReplicaFacts, other: ReplicaFacts, batches: pa.Table
-) -> Finding:
-    row = replayed._asdict() | {
-        "other_broker_id": other.broker_id,
-        "newer_epoch": replayed.max_leader_epoch,
-        "older_epoch": other.max_leader_epoch,
-        "high_watermark": other.high_watermark or 0,
-        "offset": pc.min(batches["base_offset"]).as_py(),
-        "last_offset": pc.max(batches["last_offset"]).as_py(),
-        "only": "",
+def _find_committed(facts: Facts) -> set[int]:
+    """Finds the replicas with data of a producer epoch for which the replayed replica has a COMMIT without data."""
+    key = ("replayed_id", "producer_id", "producer_epoch")
+    data = _DIFFERING._replace(where=_IS_DATA & field("is_transactional"))
+    writers = group_rows(facts.summarise(data, (*key, "replica_id")), *key)
+    only = {
+        "replica_id": {replica_id for replica_id, _, _ in writers},
+        "producer_id": {producer_id for _, producer_id, _ in writers},
+        "marker_type": {CONTROL_COMMIT},
+        "alignment": {"aligned", "resent"},
     }
-    data = batches.filter(pc.invert(batches["is_control"].fill_null(False)))
-    severity, certainty = "info", "proven"
-    if replayed.topic_id is None and _may_be_other_topic(facts, replayed, other):
-        label, certainty, advice = "other_incarnation", "consistent_with", _STALE
-    elif row["offset"] < row["high_watermark"] or _was_committed(facts, replayed, data):
-        has_other_bytes = "different" in batches["result"].unique().to_pylist()
-        label = "same_offset_other_bytes" if has_other_bytes else "lost_tail"
-        severity, advice = "critical", _SAVE
-        if replayed.topic not in (TXN_TOPIC, OFFSETS_TOPIC):
-            row["only"] = _explain_loss(facts, row, data)
-    else:
-        label = "uncommitted_tail"
-        advice = "Nothing to do: what was not replicated was not acknowledged under acks=all."
-    return describe(
-        row,
-        label=label,
-        severity=severity,
-        certainty=certainty,
-        title="replicas {broker_id} and {other_broker_id} of {topic}-{partition} differ from offset {offset} on",
-        explanation="Broker {broker_id} (leader epoch {newer_epoch}) and broker {other_broker_id} (leader "
-        "epoch {older_epoch}) hold different batches from offset {offset} on; the older replica's high "
-        "watermark is {high_watermark}.{only}",
-        advice=advice,
-        refuted_by="a copy in which the older replica had been truncated before",
-        places=[here(row, "offset", "first offset that differs")],
-        **pick(row, "topic", "partition", "last_offset", first_offset="offset"),
+    key = ("replica_id", "producer_id", "transaction_epoch")
+    empty = Side(
+        silver.PARTITION_TXN, (*key, "first_offset"), field("first_offset").is_null(), only
     )
+    sessions = group_rows(facts.summarise(empty, key), *key)
+    return {row["replica_id"] for session in sessions for row in writers[session]}
 
 
-def _was_committed(facts: Facts, replayed: ReplicaFacts, data: pa.Table) -> bool:
-    """Whether the replayed replica has a COMMIT without data, and the other one has data of that producer epoch."""
-    writers = (
-        data.filter(data["is_transactional"])
-        .group_by(["producer_id", "producer_epoch"])
-        .aggregate([])
-    )
-    sessions = group_rows(writers.to_pylist(), "producer_id", "producer_epoch")
-    empty_commits = facts.read_rows(
-        silver.PARTITION_TXN,
-        ("producer_id", "transaction_epoch", "first_offset"),
-        field("first_offset").is_null(),
-        replica_id=[replayed.replica_id],
-        producer_id={producer_id for producer_id, _ in sessions},
-        marker_type=[CONTROL_COMMIT],
-        alignment=("aligned", "resent"),
-    )
-    return any((row["producer_id"], row["transaction_epoch"]) in sessions for row in empty_commits)
-
-
-def _explain_loss(facts: Facts, row: Row, data: pa.Table) -> str:
-    """Names the records that the replayed replica has at no offset: what was sent again is not lost."""
-    key = ["producer_id", "producer_epoch", "identity"]
-    lost = _add_identity(data)
-    for piece in facts.read_pieces(
-        bronze.BATCH, _IDENTITY, replica_id=[row["replica_id"]], is_control=[False]
-    ):
-        lost = lost.join(_add_identity(piece).select(key), key, join_type="left anti")
-    if not lost.num_rows:
-        return ""
-    first, last = pc.min(lost["base_offset"]).as_py(), pc.max(lost["last_offset"]).as_py()
-    words = {
-        "count": pc.sum(pc.subtract(lost["last_offset"], lost["base_offset"])).as_py() + len(lost),
-        "offsets": f"offset {first}" if first == last else f"offsets {first}..{last}",
-        "writers": _name_writers(
-            facts, row["copy"], lost["producer_id"].fill_null(NONE).unique().to_pylist()
-        ),
+def _explain_losses(facts: Facts, pairs: list[Row]) -> dict[int, str]:
+    """Describes, by replica id, the records that the replayed replica has at no offset. Resent records are not lost."""
+    pair_of = {
+        row["replica_id"]: row for row in pairs if row["topic"] not in (TXN_TOPIC, OFFSETS_TOPIC)
     }
-    return fill(
-        " Broker {broker_id} lacks {count:record|records} that broker {other_broker_id} has at {offsets}, "
-        "written by {writers}.",
-        row | words,
-    )
+    pieces = list(facts.read_pieces(silver.REPLICA_COMPARISON, where=_IS_DATA, replica_id=pair_of))
+    if not pieces:
+        return {}
+    lost = _add_identity(pa.concat_tables(pieces))
+    key = ["replayed_id", "producer_id", "producer_epoch", "identity"]
+    wanted = lost.select(key)
+
+    def find_resent(pieces: Iterator[pa.Table]) -> list[pa.Table]:
+        batch_key = ["replica_id", *key[1:]]
+        return [wanted.join(_add_identity(piece), key, batch_key, "left semi") for piece in pieces]
+
+    only = {"replica_id": {row["replayed_id"] for row in pair_of.values()}, "is_control": {False}}
+    for resent in facts.aggregate(find_resent, bronze.BATCH, ("replica_id", *_IDENTITY), **only):
+        if resent:
+            lost = lost.join(pa.concat_tables(resent), key, join_type="left anti")
+    names = _name_producers(facts, lost["producer_id"].drop_null().unique().to_pylist())
+    losses = {}
+    for replica_id in lost["replica_id"].unique().to_pylist():
+        row = pair_of[replica_id]
+        batches = lost.filter(field("replica_id") == replica_id)
+        producer_ids, firsts, lasts = to_arrays(
+            batches.select(["producer_id", "base_offset", "last_offset"])
+        ).values()
+        first, last = firsts.min(), lasts.max()
+        writers = sorted(
+            {
+                names.get((row["copy"], producer_id), f"producer {producer_id}")
+                if producer_id >= 0
+                else "a producer without id"
+                for producer_id in set(producer_ids.tolist())
+            }
+        )
+        losses[replica_id] = (
+            fill(
+                " Broker {broker_id} lacks {count:record|records} that broker {other_broker_id} has at ",
+                row | {"count": int((lasts - firsts + 1).sum())},
+            )
+            + (f"offset {first}" if first == last else f"offsets {first}..{last}")
+            + f", written by {', '.join(writers[:WRITERS_NAMED])}"
+            + (" and others." if len(writers) > WRITERS_NAMED else ".")
+        )
+    return losses
 
 
 def _add_identity(batches: pa.Table) -> pa.Table:
@@ -169,40 +186,42 @@ def _add_identity(batches: pa.Table) -> pa.Table:
     )
 
 
-def _name_writers(facts: Facts, copy: int, producer_ids: list[int]) -> str:
-    names = {
-        producer_id: f"producer {producer_id}" if producer_id >= 0 else "a producer without id"
-        for producer_id in producer_ids
+def _name_producers(facts: Facts, producer_ids: list[int]) -> dict[tuple[int, int], str]:
+    """Names the latest owner of each copy and producer id."""
+    owners = sorted(
+        facts.read_rows(silver.OWNER, producer_id=producer_ids),
+        key=lambda row: (row["is_current"], row["append_ms"] or 0, row["transactional_id"]),
+    )
+    return {
+        (row["copy"], row["producer_id"]): f"transactional id {row['transactional_id']}"
+        for row in owners
     }
-    owners = facts.read_rows(silver.OWNER, copy=[copy], producer_id=set(producer_ids) - {NONE})
-    for owner in sorted(
-        owners, key=lambda row: (row["is_current"], row["append_ms"] or 0, row["transactional_id"])
-    ):
-        names[owner["producer_id"]] = f"transactional id {owner['transactional_id']}"
-    writers = sorted(set(names.values()))
-    return ", ".join(writers[:WRITERS_NAMED]) + (
-        " and others" if len(writers) > WRITERS_NAMED else ""
-    )
 
 
-def _may_be_other_topic(facts: Facts, replayed: ReplicaFacts, other: ReplicaFacts) -> bool:
-    """A broker that was down while a topic was deleted and made anew keeps the old directory (KIP-516)."""
-    first, second = _read_lineage(facts, replayed), _read_lineage(facts, other)
-    shared = facts.read_rows(
-        silver.REPLICA_COMPARISON, replica_id=[other.replica_id], result=["same"]
-    )
-    return bool(first and second and may_be_of_two_topics(first, second, has_shared=any(shared)))
+def _find_other_topics(facts: Facts, pairs: list[Row]) -> set[int]:
+    """Finds the replicas without a topic id that share no batch with the replayed one and may be of a deleted topic.
+
+    A broker that was down while a topic was deleted and created again keeps the old directory (KIP-516).
+    """
+    replayed_ids = {
+        row["replica_id"]: row["replayed_id"]
+        for row in pairs
+        if facts.replica_by_id[row["replayed_id"]].topic_id is None
+    }
+    only = {"replica_id": set(replayed_ids), "result": {"same"}}
+    for row in facts.read_rows(silver.REPLICA_COMPARISON, ["replica_id"], **only):
+        replayed_ids.pop(row["replica_id"], None)
+    lineages = _read_lineages(facts, {*replayed_ids, *replayed_ids.values()})
+    return {
+        other
+        for other, replayed in replayed_ids.items()
+        if {other, replayed} <= lineages.keys()
+        and not is_continuation(lineages[replayed], lineages[other])
+    }
 
 
 class Lineage(NamedTuple):
-    """Where a replica's retained log begins and which leaders wrote it; epochs are -1 before Kafka 0.11.
-
-    Attributes:
-        first_offset: its first batch's.
-        first_epoch: least leader epoch.
-        last_epoch: greatest.
-        first_ms: least time of a batch, by whatever clock stamped it; None without one.
-    """
+    """The lowest offset, leader epoch and timestamp of a log, and its highest leader epoch (-1 before Kafka 0.11)."""
 
     first_offset: int
     first_epoch: int
@@ -210,35 +229,30 @@ class Lineage(NamedTuple):
     first_ms: int | None
 
 
-def may_be_of_two_topics(replica: Lineage, other: Lineage, *, has_shared: bool) -> bool:
-    """Nothing shows that two replicas that differ ever were the same.
+def is_continuation(replica: Lineage, other: Lineage) -> bool:
+    """Whether one log begins at offset 0 with later leader epochs and times than the other.
 
-    A batch that both hold shows it. So does a log that begins at offset 0 with leaders behind all of the other's:
-    leader epochs of a new topic begin at 0, those of one that an emptied replica led after an unclean election go on,
-    and so does time.
-
-    Args:
-        replica: A replica.
-        other: The other one.
-        has_shared: A batch of both has the same offset, CRC and leader epoch.
+    An emptied replica that leads after an unclean election writes such a log. A new topic begins at leader epoch 0.
     """
     older, newer = sorted((replica, other), key=lambda lineage: lineage.last_epoch)
     is_later = newer.first_ms is None or older.first_ms is None or newer.first_ms >= older.first_ms
-    goes_on = newer.first_offset == 0 and newer.first_epoch > older.last_epoch and is_later
-    return not has_shared and not goes_on
+    return newer.first_offset == 0 and newer.first_epoch > older.last_epoch and is_later
 
 
-def _read_lineage(facts: Facts, replica: ReplicaFacts) -> Lineage | None:
+def _read_lineages(facts: Facts, replica_ids: set[int]) -> dict[int, Lineage]:
     columns = ("base_offset", "partition_leader_epoch", "max_timestamp_ms")
-    extremes: dict[str, set[int]] = {name: set() for name in columns}
+    figures = [(name, function) for name in columns for function in ("min", "max")]
+    extremes: dict[int, list[set[int]]] = defaultdict(lambda: [set() for _ in columns])
     for table in (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT):
-        for piece in facts.read_pieces(table, columns, replica_id=[replica.replica_id]):
-            for name in columns:
-                extremes[name] |= set(pc.min_max(piece[name]).as_py().values()) - {None}
-    offsets, leader_epochs, times = extremes.values()
-    if not leader_epochs:
-        return None
-    return Lineage(min(offsets), min(leader_epochs), max(leader_epochs), min(times, default=None))
+        batches = Side(table, ("replica_id", *columns), only={"replica_id": replica_ids})
+        for row in facts.summarise(batches, ["replica_id"], *figures):
+            for name, values in zip(columns, extremes[row["replica_id"]]):
+                values |= {row[f"{name}_min"], row[f"{name}_max"]} - {None}
+    return {
+        replica_id: Lineage(min(offsets), min(epochs), max(epochs), min(times, default=None))
+        for replica_id, (offsets, epochs, times) in extremes.items()
+        if epochs
+    }
 
 
-DETECTOR = Detector(CODE, (Need.TWO_REPLICAS,), find)
+DETECTOR = Detector(CODE, (Need.TWO_REPLICAS,), find, classes=CLASSES)

@@ -16,13 +16,11 @@ Refuted by: a batch with the missing numbers in a segment that is not in the cop
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place
-from pipeline.silver.facts import Facts
+from pipeline.detect.common.finding import Finding, describe, here, on_batch
+from pipeline.silver.facts import Facts, Row, group_rows, select_details
 from schemas import bronze, silver
 
 CODE = "sequence_gap"
@@ -52,122 +50,81 @@ CAUSES = {
     "another topic (KAFKA-19012, fixed in 4.0.2, 4.1.2, 4.2.0)",
     "unexplained": "the log does not show it; a broker takes such a number only when it has lost the producer's state",
 }
-"""Probable cause -> the same in words."""
-_SUSPICIOUS = ("leader change", "producer expiry", "unexplained")
-
-
-class SequenceEvent(NamedTuple):
-    """A step that is not the plain next one; fields as in `silver.sequence_event`."""
-
-    copy: int
-    topic: str
-    partition: int
-    replica_id: int
-    producer_id: int
-    offset: int
-    last_offset: int
-    kind: str
-    producer_epoch: int
-    first_sequence: int
-    previous_sequence: int | None
-    previous_offset: int | None
-    previous_leader_epoch: int | None
-    leader_epoch: int | None
-    timestamp_ms: int | None
-
-
-class LogState(NamedTuple):
-    """What the log shows around an event.
-
-    Attributes:
-        is_complete: Nothing is missing from offset 0 on.
-        is_forgotten: A producer snapshot between the two batches does not name the producer.
-    """
-
-    is_complete: bool
-    is_forgotten: bool
-
-
-KINDS = ("gap", "reset", "bump_not_zero", "first")
-"""Kinds of `silver.sequence_event` that are reported here; the others are duplicates and zombies."""
+"""The short name of each probable cause, and its explanation."""
+_RESET = "sequences of producer {producer_id} start anew in {topic}-{partition}: {cause}"
+_TITLES = {
+    "gap": "sequences {first_missing}..{last_missing} are missing in {topic}-{partition}: {cause}",
+    "first": "the first batch of producer {producer_id} in {topic}-{partition} begins at sequence {first_sequence}",
+    "reset": _RESET,
+    "bump_not_zero": _RESET,
+}
+"""The kinds of `silver.sequence_event` that are reported here. The others are duplicates and zombie writes."""
 
 
 def find(facts: Facts) -> Iterator[Finding]:
-    """Yields one finding for each batch behind a gap."""
+    """Yields one finding for each batch after a gap. A first batch counts only in a log that lacks nothing."""
+    complete = [replica.replica_id for replica in facts.replicas if replica.is_complete]
     events = [
-        SequenceEvent(**row)
-        for row in facts.read_rows(silver.SEQUENCE_EVENT, SequenceEvent._fields, kind=KINDS)
+        *facts.read_rows(silver.SEQUENCE_EVENT, kind=_TITLES.keys() - {"first"}),
+        *facts.read_rows(silver.SEQUENCE_EVENT, kind=["first"], replica_id=complete),
     ]
-    if not events:
-        return
-    snapshots: dict[int, dict[int, set[int]]] = defaultdict(lambda: defaultdict(set))
-    for row in facts.read_details(bronze.SIDECAR, "entry_kind", "producer_snapshot"):
-        snapshots[row["replica_id"]][row["end_offset"]].add(row["producer_id"])
-    for event in events:
-        is_forgotten = event.previous_offset is not None and any(
-            event.previous_offset < end <= event.offset and event.producer_id not in producer_ids
-            for end, producer_ids in snapshots[event.replica_id].items()
-        )
-        log = LogState(facts.replica_by_id[event.replica_id].is_complete, is_forgotten)
-        if finding := describe_event(event, log):
-            yield finding
+    gaps = group_rows((row for row in events if row["kind"] in ("gap", "reset")), "replica_id")
+
+    def find_expired(entries: list[Row]) -> Iterator[tuple[int, int]]:
+        """Yields the gaps that span this snapshot although it does not list their producer."""
+        replica_id, end = entries[0]["replica_id"], entries[0]["end_offset"]
+        producer_ids = {entry["producer_id"] for entry in entries}
+        for gap in gaps[replica_id]:
+            if (
+                gap["previous_offset"] < end <= gap["offset"]
+                and gap["producer_id"] not in producer_ids
+            ):
+                yield replica_id, gap["offset"]
+
+    key = ("replica_id", "end_offset")
+    entries = select_details(
+        bronze.SIDECAR, (*key, "producer_id"), gaps, entry_kind="producer_snapshot"
+    )
+    expired = set(facts.join(find_expired, key, entries))
+    for row in events:
+        yield _describe(row, _choose_cause(row, (row["replica_id"], row["offset"]) in expired))
 
 
-def _find_cause(event: SequenceEvent, log: LogState) -> str:
-    """The most probable cause: a key of `CAUSES`. What was cut by retention or the cleaner is no event at all."""
-    if event.kind == "first":
+def _choose_cause(row: Row, has_expired: bool) -> str:
+    if row["kind"] == "first":
         return "first batch"
-    if event.kind == "bump_not_zero":
+    if row["kind"] == "bump_not_zero":
         return "epoch bump"
-    if log.is_forgotten:
+    if has_expired:
         return "producer expiry"
-    if event.leader_epoch != event.previous_leader_epoch:
-        return "leader change"
-    return "unexplained"
+    return "leader change" if row["leader_epoch"] != row["previous_leader_epoch"] else "unexplained"
 
 
-def describe_event(event: SequenceEvent, log: LogState) -> Finding | None:
-    """The finding of one event; None for a first batch in a log whose beginning is gone."""
-    if event.kind == "first" and not log.is_complete:
-        return None
-    why = _find_cause(event, log)
-    is_lost = event.kind in ("gap", "first")
-    is_loud = event.kind == "gap" and why in _SUSPICIOUS
-    name = f"{event.topic}-{event.partition}"
-    first = 0 if event.previous_sequence is None else event.previous_sequence + 1
-    title = f"sequences of producer {event.producer_id} start anew in {name}: {why}"
-    if event.kind == "gap":
-        title = f"sequences {first}..{event.first_sequence - 1} are missing in {name}: {why}"
-    elif event.kind == "first":
-        title = f"the first batch of producer {event.producer_id} in {name} begins at sequence {event.first_sequence}"
-    what = "its first batch" if event.kind == "first" else "first batch behind it"
-    places = [Place(event.topic, event.partition, event.offset, what)]
-    earlier = "No batch of this producer comes before"
-    if event.previous_offset is not None:
-        earlier = (
-            f"Sequence {event.previous_sequence} at offset {event.previous_offset} comes before"
-        )
-        places.insert(
-            0, Place(event.topic, event.partition, event.previous_offset, "last batch before it")
-        )
-    return Finding(
-        copy=event.copy,
-        label="lost" if is_lost else "reset",
-        severity="major" if is_loud else "info",
-        certainty="consistent_with" if event.kind == "first" else "proven",
-        title=title,
-        explanation=f"Producer {event.producer_id} epoch {event.producer_epoch}: sequence {event.first_sequence} is at "
-        f"offset {event.offset}. {earlier}. Probable cause: {CAUSES[why]}. Only the client can tell whether records "
-        f"were lost.",
-        topic=event.topic,
-        partition=event.partition,
-        producer_id=event.producer_id,
-        producer_epoch=event.producer_epoch,
-        first_offset=event.offset,
-        last_offset=event.last_offset,
-        first_timestamp_ms=event.timestamp_ms,
-        last_timestamp_ms=event.timestamp_ms,
-        places=tuple(places),
+def _describe(row: Row, cause: str) -> Finding:
+    kind = row["kind"]
+    words = {
+        "cause": cause,
+        "first_missing": 0 if row["previous_sequence"] is None else row["previous_sequence"] + 1,
+        "last_missing": row["first_sequence"] - 1,
+    }
+    before = (
+        "Its previous batch, at offset {previous_offset}, ends with sequence {previous_sequence}"
+    )
+    if row["previous_offset"] is None:
+        before = "The log has no earlier batch of this producer"
+    return describe(
+        row | words,
+        label="lost" if kind in ("gap", "first") else "reset",
+        severity="major" if kind == "gap" else "info",
+        certainty="consistent_with" if kind == "first" else "proven",
+        title=_TITLES[kind],
+        explanation="Producer {producer_id} epoch {producer_epoch} wrote sequence {first_sequence} at offset {offset}. "
+        f"{before}. Probable cause: {CAUSES[cause]}. Only the client can tell whether records were lost.",
+        places=[
+            here(row, "previous_offset", "last batch before it"),
+            here(row, "offset", "its first batch" if kind == "first" else "first batch after it"),
+        ],
+        **on_batch(row),
     )
 
 
@@ -175,6 +132,7 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
+    classes=CLASSES,
     advice=_ADVICE,
     refuted_by="a batch with the missing numbers in a segment that is not in the copy",
 )

@@ -19,17 +19,23 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping
+from functools import partial
+from operator import itemgetter
 
 from pyarrow.compute import field
 
 from pipeline.coverage.missing_pieces import find_cut_txn_indexes
-from pipeline.detect.common.broker_files import REBUILD_TXN_INDEXES, LogPlace, find_log_places
+from pipeline.detect.common.broker_files import (
+    PRODUCER_KEY,
+    REBUILD_TXN_INDEXES,
+    LogPlace,
+    find_log_places,
+)
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place
-from pipeline.inputs.inventory import Plan
-from pipeline.silver.facts import Facts, Row
+from pipeline.detect.common.finding import Finding, describe, here, pick
+from pipeline.silver.facts import Facts, Row, select_details
+from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 from schemas import bronze, silver
 
@@ -56,237 +62,147 @@ _ADVICE = {
     + REBUILD_TXN_INDEXES,
     "index_wrong": REBUILD_TXN_INDEXES,
 }
-_RUN = (
-    "replica_id", "producer_id", "first_offset", "marker_offset", "marker_type", "marker_epoch",
-    "is_transactional",
-)  # fmt: skip
+_LISTED = ".txnindex lists offsets {first_offset} to {last_offset} of producer {producer_id} as aborted, but "
+_TRANSACTION = ("first_offset", "marker_offset", "marker_type", "marker_epoch", "is_transactional")
+_ENTRY = (*PRODUCER_KEY, "first_offset", "last_offset", "end_offset")
+"""`last_offset` is the offset of the ABORT marker, and `end_offset` the base offset of the file's segment."""
+Segments = list[tuple[int, bool]]
+"""The base offset of each segment of a replica, in order, and whether its `.txnindex` has entries."""
 
 
-class MarkedTransaction(NamedTuple):
-    """A partition transaction that a marker ended; `first_offset` is None without transactional data."""
-
-    producer_id: int
-    first_offset: int | None
-    marker_offset: int
-    marker_type: int | None
-    producer_epoch: int | None = None
-
-
-class TxnIndexEntry(NamedTuple):
-    """An entry of `.txnindex`; its last stable offset, which may lie before it, tells nothing of the log.
-
-    Attributes:
-        producer_id: Producer.
-        first_offset: Of the aborted transaction, perhaps in an earlier segment.
-        last_offset: Of its ABORT marker.
-        segment_offset: Base offset of the segment that the file is of.
-    """
-
-    producer_id: int
-    first_offset: int
-    last_offset: int
-    segment_offset: int = 0
-
-
-def find(facts: Facts) -> Iterator[Finding]:
-    """Yields one finding for each transaction. A replica with an unreadable `.txnindex` is not judged."""
+def find(facts: Facts) -> list[Finding]:
+    """Returns one finding for each transaction. A replica with an unreadable `.txnindex` is not judged."""
+    files = facts.plan.files
     broken = {row["replica_id"] for row in facts.unreadable if ".txnindex" in row["file"]}
-    # Of a segment whose swap was interrupted, the broker makes the index anew when it starts.
-    broken |= {file.replica_id for file in facts.plan.files if file.name.endswith(".log.swap")}
+    # If the swap of a segment was interrupted, the broker rebuilds its index when it starts.
+    broken |= {file.replica_id for file in files if file.name.endswith(".log.swap")}
     broken |= {replica.replica_id for replica, _ in find_cut_txn_indexes(facts.plan)}
-    indexed = {file.replica_id for file in facts.plan.files if file.kind == "txnindex"}
-    places = {
-        replica_id: place
-        for replica_id, place in find_log_places(facts).items()
-        if facts.replica_by_id[replica_id].is_replayed and replica_id not in broken
-    }
-    listed: dict[int, list[TxnIndexEntry]] = defaultdict(list)
-    for row in facts.read_details(bronze.SIDECAR, "entry_kind", "aborted_txn"):
-        entry = TxnIndexEntry(
-            row["producer_id"], row["first_offset"], row["last_offset"], row["end_offset"]
-        )
-        listed[row["replica_id"]].append(entry)
-    aborted: dict[int, list[MarkedTransaction]] = defaultdict(list)
-    for row in facts.read_rows(silver.PARTITION_TXN, _RUN, marker_type=[CONTROL_ABORT]):
-        aborted[row["replica_id"]].append(_to_ended(row))
-    suspects = {
-        entry.producer_id
-        for replica_id in places
-        for entry in _find_unmatched(aborted[replica_id], listed[replica_id])
-    }
-    others: dict[int, dict[int, list[MarkedTransaction]]] = defaultdict(lambda: defaultdict(list))
-    for row in facts.read_rows(
-        silver.PARTITION_TXN, _RUN, field("marker_offset").is_valid(), producer_id=suspects
-    ):
-        others[row["replica_id"]][row["producer_id"]].append(_to_ended(row))
-    lacking = _find_unindexed(facts.plan, aborted)
-    for replica_id, place in places.items():
-        for finding in judge(
-            place,
-            aborted[replica_id],
-            listed[replica_id],
-            others[replica_id],
-            has_index=replica_id in indexed,
-        ):
-            if (
-                finding.label != "aborted_exposed"
-                or (replica_id, finding.last_offset) not in lacking
-            ):
-                yield finding
-
-
-def _find_unindexed(
-    plan: Plan, ended: Mapping[int, list[MarkedTransaction]]
-) -> set[tuple[int, int]]:
-    """Replica and offset of ABORT markers in segments without entries in a `.txnindex`: it may not have been copied."""
-    bases: dict[tuple[int, str], list[int]] = defaultdict(list)
-    for file in plan.files:
-        if file.replica_id in ended and file.size:
-            bases[file.replica_id, file.kind].append(file.base_offset)
-    lacking = set()
-    for replica_id, partition_txns in ended.items():
-        logs, indexes = sorted(bases[replica_id, "log"]), set(bases[replica_id, "txnindex"])
-        for txn in partition_txns:
-            segment = bisect_right(logs, txn.marker_offset) - 1
-            if segment < 0 or logs[segment] not in indexes:
-                lacking.add((replica_id, txn.marker_offset))
-    return lacking
-
-
-def _to_ended(txn: Row) -> MarkedTransaction:
-    first = txn["first_offset"] if txn["is_transactional"] else None
-    return MarkedTransaction(
-        txn["producer_id"], first, txn["marker_offset"], txn["marker_type"], txn["marker_epoch"]
-    )
-
-
-def _find_unmatched(
-    aborted: Iterable[MarkedTransaction], listed: Iterable[TxnIndexEntry]
-) -> list[TxnIndexEntry]:
-    """Entries that name no ABORT marker of their producer: `judge` needs that producer's other transactions."""
-    aborts = {(txn.producer_id, txn.marker_offset) for txn in aborted}
-    return [txn for txn in listed if (txn.producer_id, txn.last_offset) not in aborts]
-
-
-def judge(
-    place: LogPlace,
-    aborted: Sequence[MarkedTransaction],
-    listed: Sequence[TxnIndexEntry],
-    others: Mapping[int, Sequence[MarkedTransaction]],
-    *,
-    has_index: bool,
-) -> list[Finding]:
-    """What readers of committed data see otherwise than they should.
-
-    Only where log and sidecars have to agree, in complete history, and for transactions that begin there.
-
-    Args:
-        place: The replica.
-        aborted: Its partition transactions that an ABORT ended.
-        listed: All entries of its `.txnindex` files.
-        others: Producer id -> its partition transactions with another marker, for the producers of `_find_unmatched`.
-        has_index: The copy holds `.txnindex` files at all, so one that is missing is empty.
-    """
-    findings = []
-    start = place.history_start_offset
-    aborts = {(txn.producer_id, txn.marker_offset) for txn in aborted}
-    names = {(txn.producer_id, txn.last_offset): txn for txn in listed}
-    for txn in aborted:
-        first = txn.first_offset
-        if first is None or first < start or not place.is_settled(txn.marker_offset):
-            continue
-        entry = names.get((txn.producer_id, txn.marker_offset))
-        if entry is None:
-            if has_index:
-                findings.append(_describe_exposed(place, txn, first))
-        elif entry.first_offset != first and entry.first_offset >= start:
-            findings.append(_describe_wrong(
-                place, entry, f"it begins at offset {entry.first_offset}, the transaction at {first}"
-            ))  # fmt: skip
-    for entry in listed:
-        is_known = entry.first_offset >= start and entry.last_offset < place.log_end_offset
-        if not is_known or not place.is_settled(entry.last_offset):
-            continue
-        if (entry.producer_id, entry.last_offset) not in aborts:
-            findings.append(_describe_unmatched(place, entry, others.get(entry.producer_id, ())))
-        elif entry.last_offset < entry.segment_offset:
-            findings.append(_describe_misplaced(place, entry))
+    base_offsets = defaultdict(set)
+    for file in files:
+        if file.size and file.kind in ("log", "txnindex"):
+            base_offsets[file.replica_id, file.kind].add(file.base_offset)
+    replicas = {}
+    for replica_id, place in find_log_places(facts).items():
+        logs, indexes = base_offsets[replica_id, "log"], base_offsets[replica_id, "txnindex"]
+        if indexes and facts.replica_by_id[replica_id].is_replayed and replica_id not in broken:
+            replicas[replica_id] = place, [(base, base in indexes) for base in sorted(logs)]
+    entries = select_details(bronze.SIDECAR, _ENTRY, replicas, entry_kind="aborted_txn")
+    is_abort = field("marker_type") == CONTROL_ABORT
+    aborts = Side(silver.PARTITION_TXN, PRODUCER_KEY + _TRANSACTION, is_abort, entries.only)
+    compare = partial(facts.join, partial(_judge_producer, replicas), PRODUCER_KEY, entries)
+    findings = compare(aborts)
+    # Most transactions commit. They are read only to see whether a wrong entry hides one of them.
+    if suspects := {finding.producer_id for finding in findings if finding.label == "index_wrong"}:
+        return compare(aborts._replace(where=is_abort | field("producer_id").isin(suspects)))
     return findings
 
 
-def _describe_exposed(place: LogPlace, txn: MarkedTransaction, first: int) -> Finding:
+def _judge_producer(
+    replicas: Mapping[int, tuple[LogPlace, Segments]], entries: list[Row], transactions: list[Row]
+) -> Iterator[Finding]:
+    place, segments = replicas[(entries or transactions)[0]["replica_id"]]
+    return judge(place, segments, entries, transactions)
+
+
+def judge(
+    place: LogPlace, segments: Segments, entries: list[Row], transactions: list[Row]
+) -> Iterator[Finding]:
+    """Compares the `.txnindex` entries of one producer with its rows of `silver.partition_txn`."""
+    start = place.history_start_offset
+    aborts = {txn["marker_offset"] for txn in transactions if txn["marker_type"] == CONTROL_ABORT}
+    with_data = [
+        txn for txn in transactions if txn["is_transactional"] and txn["first_offset"] is not None
+    ]
+    entry_by_marker = {entry["last_offset"]: entry for entry in entries}
+    for txn in with_data:
+        first, marker = txn["first_offset"], txn["marker_offset"]
+        if marker not in aborts or first < start or not place.is_settled(marker):
+            continue
+        entry = entry_by_marker.get(marker)
+        if entry is None:
+            # A .txnindex without any entry may not have been copied.
+            begun = bisect_right(segments, marker, key=itemgetter(0))
+            if begun and segments[begun - 1][1]:
+                yield _describe_exposed(place, txn)
+        elif entry["first_offset"] != first and entry["first_offset"] >= start:
+            yield _describe_wrong(place, entry, f"the transaction begins at offset {first}")
+    for entry in entries:
+        marker = entry["last_offset"]
+        if (
+            entry["first_offset"] < start
+            or marker >= place.log_end_offset
+            or not place.is_settled(marker)
+        ):
+            continue
+        if marker not in aborts:
+            yield _describe_unmatched(place, entry, with_data)
+        elif marker < entry["end_offset"]:
+            yield _describe_misplaced(place, entry)
+
+
+def _describe_exposed(place: LogPlace, txn: Row) -> Finding:
     return _describe(
-        place, "aborted_exposed", txn.producer_id, first, txn.marker_offset,
-        f"aborted records of {place.name} from offset {first} are shown to read_committed consumers",
-        f"The ABORT marker at offset {txn.marker_offset} ends a transaction of producer {txn.producer_id} that "
-        f"began at {first}, and no .txnindex lists it.",
-        txn.producer_epoch,
-    )  # fmt: skip
+        place,
+        txn | pick(txn, last_offset="marker_offset"),
+        label="aborted_exposed",
+        title="aborted records of {topic}-{partition} from offset {first_offset} are shown to read_committed consumers",
+        explanation="The ABORT marker at offset {marker_offset} ends a transaction of producer {producer_id} that "
+        "began at {first_offset}, and no .txnindex lists it.",
+        producer_epoch=txn["marker_epoch"],
+    )
 
 
-def _describe_unmatched(
-    place: LogPlace, entry: TxnIndexEntry, partition_txns: Sequence[MarkedTransaction]
-) -> Finding:
+def _describe_unmatched(place: LogPlace, entry: Row, transactions: list[Row]) -> Finding:
     hidden = [
         txn
-        for txn in partition_txns
-        if txn.marker_type == CONTROL_COMMIT
-        and txn.first_offset is not None
-        and entry.first_offset <= txn.marker_offset
-        and txn.first_offset <= entry.last_offset
+        for txn in transactions
+        if txn["marker_type"] == CONTROL_COMMIT
+        and entry["first_offset"] <= txn["marker_offset"]
+        and txn["first_offset"] <= entry["last_offset"]
     ]
     if not hidden:
-        return _describe_wrong(place, entry, f"no ABORT marker is at offset {entry.last_offset}")
-    txn = hidden[0]
+        return _describe_wrong(place, entry, "there is no ABORT marker at offset {last_offset}")
+    txn = min(hidden, key=itemgetter("first_offset"))
     return _describe(
-        place, "committed_hidden", entry.producer_id, entry.first_offset, entry.last_offset,
-        f"committed records of {place.name} from offset {txn.first_offset} are hidden",
-        f".txnindex lists offsets {entry.first_offset} to {entry.last_offset} of producer {entry.producer_id} as "
-        f"aborted; the marker at {txn.marker_offset} is a COMMIT.",
-    )  # fmt: skip
+        place,
+        entry | pick(txn, "marker_offset", hidden_offset="first_offset"),
+        label="committed_hidden",
+        title="committed records of {topic}-{partition} from offset {hidden_offset} are hidden",
+        explanation=_LISTED + "the marker at {marker_offset} is a COMMIT.",
+    )
 
 
-def _describe_wrong(place: LogPlace, entry: TxnIndexEntry, why: str) -> Finding:
+def _describe_wrong(place: LogPlace, entry: Row, contradiction: str) -> Finding:
     return _describe(
-        place, "index_wrong", entry.producer_id, entry.first_offset, entry.last_offset,
-        f"an entry of .txnindex of {place.name} does not fit its log",
-        f"Producer {entry.producer_id}, aborted up to offset {entry.last_offset}: {why}. read_committed consumers "
-        "skip too much or too little.",
-    )  # fmt: skip
+        place,
+        entry,
+        label="index_wrong",
+        severity="critical",
+        title="an entry of .txnindex of {topic}-{partition} does not fit its log",
+        explanation=f"{_LISTED}{contradiction}. read_committed consumers skip too much or too little.",
+    )
 
 
-def _describe_misplaced(place: LogPlace, entry: TxnIndexEntry) -> Finding:
-    """Kafka refuses the whole file (`TransactionIndex.sanityCheck`) and makes it anew: the entry itself is right."""
+def _describe_misplaced(place: LogPlace, entry: Row) -> Finding:
     return _describe(
-        place, "index_wrong", entry.producer_id, entry.first_offset, entry.last_offset,
-        f"an entry of .txnindex of {place.name} is in the file of another segment",
-        f"Producer {entry.producer_id}, aborted up to offset {entry.last_offset}: the file is of the segment that "
-        f"begins at {entry.segment_offset}. Until the broker starts again, answers may lack the entry.",
+        place,
+        entry,
+        label="index_wrong",
         severity="minor",
-    )  # fmt: skip
+        title="an entry of .txnindex of {topic}-{partition} is in the file of another segment",
+        explanation=_LISTED
+        + "the file belongs to the segment that begins at {end_offset}. Until the broker restarts, "
+        "its fetch responses may lack this entry.",
+    )
 
 
-def _describe(
-    place: LogPlace, label: str, producer_id: int, first: int, last: int, title: str,
-    explanation: str, epoch: int | None = None, severity: str = "critical",
-) -> Finding:  # fmt: skip
-    return Finding(
-        copy=place.copy,
-        label=label,
-        severity=severity,
-        certainty="proven",
-        title=title,
-        explanation=explanation,
-        topic=place.topic,
-        partition=place.partition,
-        producer_id=producer_id,
-        producer_epoch=epoch,
-        first_offset=first,
-        last_offset=last,
-        places=(
-            Place(place.topic, place.partition, first, "first batch"),
-            Place(place.topic, place.partition, last, "marker"),
-        ),
+def _describe(place: LogPlace, row: Row, **columns: object) -> Finding:
+    row = row | place._asdict()
+    return describe(
+        row,
+        places=[here(row, "first_offset", "first batch"), here(row, "last_offset", "marker")],
+        **pick(row, "topic", "partition", "producer_id", "first_offset", "last_offset"),
+        **columns,
     )
 
 
@@ -294,6 +210,7 @@ DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
     find,
+    classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the .txnindex of the same segment in another copy that lists it right",
 )

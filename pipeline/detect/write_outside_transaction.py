@@ -19,6 +19,7 @@ from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, describe, here, on_transaction
+from pipeline.detect.common.open_transactions import INSIDE_HANGING_TRANSACTION
 from pipeline.silver.facts import Facts
 
 CODE = "write_outside_transaction"
@@ -43,12 +44,9 @@ def find(facts: Facts) -> Iterator[Finding]:
     for row in facts.unusual_transactions:
         if row["outside"] is None:
             continue
-        is_swallowed = row["outside"] == "swallowed"
         yield describe(
             row,
             label=row["outside"],
-            severity="major" if is_swallowed else "critical",
-            certainty="suspicion" if is_swallowed else "proven",
             title="{topic}-{partition} offset {first_offset} was written outside a transaction",
             explanation="Producer {producer_id} epoch {max_epoch} of transactional id {transactional_id} wrote "
             "offsets {first_offset}..{last_offset}, and no transaction of that id lists {topic}-{partition} "
@@ -66,4 +64,11 @@ def find(facts: Facts) -> Iterator[Finding]:
         )
 
 
-DETECTOR = Detector(CODE, (Need.BATCHES, Need.TRANSACTION_STATE), find, cause_rank=2)
+DETECTOR = Detector(
+    CODE,
+    (Need.BATCHES, Need.TRANSACTION_STATE),
+    find,
+    classes=CLASSES,
+    cause_rank=2,
+    caused_by=INSIDE_HANGING_TRANSACTION,
+)

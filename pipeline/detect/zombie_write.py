@@ -29,6 +29,7 @@ from pipeline.detect.common.finding import (
     on_marker,
     on_transaction,
 )
+from pipeline.detect.common.open_transactions import INSIDE_HANGING_TRANSACTION
 from pipeline.silver.facts import Facts, Row
 from schemas import silver
 
@@ -71,8 +72,6 @@ def _describe_regressed(row: Row) -> Finding:
     return describe(
         row,
         label="epoch_regressed",
-        severity="critical",
-        certainty="proven",
         title="epoch {producer_epoch} after epoch {previous_epoch} in {topic}-{partition}",
         explanation="Producer {producer_id} wrote offsets {offset}..{last_offset} with epoch {producer_epoch} "
         "although epoch {previous_epoch} had been seen in this partition before.",
@@ -100,8 +99,6 @@ def _describe_fenced(row: Row) -> Finding:
     return describe(
         row | {"how": fill(how, row | {"ending_epoch": ending_epoch})},
         label=row["zombie"],
-        severity="critical",
-        certainty="proven",
         title="epoch {min_epoch} wrote to {topic}-{partition} after it was fenced",
         explanation="Producer {producer_id} wrote from offset {first_offset} on with epoch {min_epoch}, {how}: the "
         "newer instance had been started before.",
@@ -121,8 +118,6 @@ def _describe_stale(row: Row) -> Finding:
     return describe(
         row,
         label="stale_coordinator",
-        severity="critical",
-        certainty="proven",
         title="marker of an older coordinator in {topic}-{partition}",
         explanation="The marker at offset {marker_offset} carries coordinator epoch "
         "{marker_coordinator_epoch} although {coordinator_epoch_before} had been seen for producer "
@@ -146,4 +141,12 @@ def _get_cause_key(finding: Row) -> tuple[Any, ...] | None:
     )
 
 
-DETECTOR = Detector(CODE, (Need.BATCHES,), find, cause_rank=1, get_cause_key=_get_cause_key)
+DETECTOR = Detector(
+    CODE,
+    (Need.BATCHES,),
+    find,
+    classes=CLASSES,
+    cause_rank=1,
+    caused_by=INSIDE_HANGING_TRANSACTION,
+    get_cause_key=_get_cause_key,
+)

@@ -26,6 +26,7 @@ from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import collect_columns
 from pipeline.workers import Result
 from schemas import silver
+from schemas.codes import OFFSETS_TOPIC
 from schemas.table import Table
 
 Row = dict[str, Any]
@@ -98,6 +99,16 @@ class Facts:
         if all(only.values()):
             yield from self.aggregator(function, table, columns=columns, only=only, where=where)
 
+    def collect(self, side: Side) -> list[Row]:
+        """Returns the prepared rows of a side, which have to be few."""
+        prepare = side.prepare
+
+        def collect_share(pieces: Iterator[pa.Table]) -> list[Row]:
+            return [row for piece in pieces for row in prepare(piece).to_pylist()]
+
+        shares = self.aggregate(collect_share, side.table, side.columns, side.where, **side.only)
+        return [row for rows in shares for row in rows]
+
     def summarise(self, side: Side, key: Sequence[str], *figures: tuple[str, str]) -> list[Row]:
         """Groups rows like SQL's GROUP BY, for keys with few different values.
 
@@ -169,7 +180,7 @@ class Facts:
     def read_details(self, table: Table, column: str, value: str) -> Iterator[Row]:
         """Reads the rows with a certain text in one column, of a bronze table that is stored as JSON."""
         for piece in self.read_pieces(table, _DETAIL_COLUMNS, _may_contain(value)):
-            yield from _parse_details(piece, column, value)
+            yield from _parse_details(piece, {column: value})
 
     @cached_property
     def unusual_transactions(self) -> list[Row]:
@@ -183,6 +194,15 @@ class Facts:
             | (field("marker_coordinator_epoch") < field("coordinator_epoch_before"))
         )
         return list(self.read_rows(silver.PARTITION_TXN, where=is_unusual))
+
+    @cached_property
+    def offsets_partitions(self) -> dict[int, tuple[int, int]]:
+        """The copy and the partition of each replayed replica of `__consumer_offsets`, by its id."""
+        return {
+            replica.replica_id: (replica.copy, replica.partition)
+            for replica in self.replicas
+            if replica.is_replayed and replica.topic == OFFSETS_TOPIC
+        }
 
     @cached_property
     def replica_by_id(self) -> dict[int, ReplicaFacts]:
@@ -206,17 +226,17 @@ def select_details(
     is_wanted: Callable[[Row], bool] | None = None,
     **text: str,
 ) -> Side:
-    """Selects rows of a bronze table that is stored as JSON. One keyword names a column and the text that it holds."""
-    ((column, value),) = text.items()
+    """Selects rows of a bronze table that is stored as JSON. Keywords name columns and the texts that they hold."""
     schema = pa.schema([build_arrow_schema(table).field(name) for name in columns])
 
     def parse(piece: pa.Table) -> pa.Table:
-        rows = filter(is_wanted, _parse_details(piece, column, value))
+        rows = filter(is_wanted, _parse_details(piece, text))
         return pa.Table.from_pylist(
             [{name: row.get(name) for name in columns} for row in rows], schema
         )
 
-    return Side(table, _DETAIL_COLUMNS, _may_contain(value), {"replica_id": replica_ids}, parse)
+    where = next(map(_may_contain, text.values()), None)
+    return Side(table, _DETAIL_COLUMNS, where, {"replica_id": replica_ids}, parse)
 
 
 def _may_contain(value: str) -> pc.Expression:
@@ -224,10 +244,10 @@ def _may_contain(value: str) -> pc.Expression:
     return pc.match_substring(field("detail"), json.dumps(value) if value.isascii() else "")
 
 
-def _parse_details(piece: pa.Table, column: str, value: str) -> Iterator[Row]:
+def _parse_details(piece: pa.Table, texts: dict[str, str]) -> Iterator[Row]:
     for replica_id, detail in zip(piece["replica_id"].to_pylist(), piece["detail"].to_pylist()):
         row = json.loads(detail)
-        if row[column] == value:
+        if texts.items() <= row.items():
             yield row | {"replica_id": replica_id}
 
 

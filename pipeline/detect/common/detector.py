@@ -44,6 +44,18 @@ class Ending(NamedTuple):
     label: str | None = None
 
 
+class Cause(NamedTuple):
+    """A finding of another detector, about the same producer, that can explain a finding.
+
+    Attributes:
+        code: The other detector. Its `cause_rank` has to be lower.
+        explains: Takes its finding and the one to explain, and says whether the first causes the second.
+    """
+
+    code: str
+    explains: Callable[[Row, Row], bool]
+
+
 class Detector(NamedTuple):
     """Everything that the audit knows about one detector.
 
@@ -53,9 +65,12 @@ class Detector(NamedTuple):
         find: Its rule.
         advice: Class -> what to do, for findings without advice of their own.
         refuted_by: What would prove a finding wrong, for findings that do not say it themselves.
+        classes: The module's `CLASSES`. A finding gets the severity and certainty of its class unless it sets them.
         ending: How a finding is resolved; None for faults that stay in the log.
         not_in_id: Columns that may change from run to run while the fault stays the same.
         cause_rank: Of several findings about the same bytes, the one with the lowest rank is the cause.
+        caused_by: Which finding about other bytes can be the cause of one of its findings.
+        offset_elsewhere: Classes whose `first_offset` is an offset of `__transaction_state`, not of their partition.
         get_cause_key: Gives equal keys to those of its findings that have one cause, and None to all others.
         explain_skip: Says why it need not run although its needs are met.
         explain_unjudged: Says which part of the input it could not judge.
@@ -66,9 +81,12 @@ class Detector(NamedTuple):
     find: Callable[[Facts], Iterable[Finding]]
     advice: Mapping[str, str] = MappingProxyType({})
     refuted_by: str = ""
+    classes: Mapping[tuple[str, str], Mapping[str, str]] = MappingProxyType({})
     ending: Ending | None = None
     not_in_id: tuple[str, ...] = ()
     cause_rank: int = 100
+    caused_by: Cause | None = None
+    offset_elsewhere: tuple[str, ...] = ()
     get_cause_key: Callable[[Row], tuple[Any, ...] | None] = lambda finding: None
     explain_skip: Callable[[Facts], str | None] = lambda facts: None
     explain_unjudged: Callable[[Facts], str | None] = lambda facts: None

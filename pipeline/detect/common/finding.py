@@ -11,6 +11,8 @@ from pipeline.silver.facts import Row
 from schemas import gold
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
+_TEMPLATES = ("title", "explanation", "advice")
+_PRODUCER = ("topic", "partition", "producer_id")
 _COLUMNS = frozenset(gold.FINDING.names)
 
 
@@ -47,15 +49,10 @@ class Finding:
         return self.columns.get(name)
 
 
-def describe(row: Row, *, title: str, explanation: str, advice: str, **columns: Any) -> Finding:
-    """Makes a finding about a row. The three texts are templates for `fill`: names belong in the row, not in them."""
-    return Finding(
-        copy=row["copy"],
-        title=fill(title, row),
-        explanation=fill(explanation, row),
-        advice=fill(advice, row),
-        **columns,
-    )
+def describe(row: Row, **columns: Any) -> Finding:
+    """Makes a finding about a row. Title, explanation and advice are templates for `fill`: names belong in the row."""
+    texts = {name: fill(columns[name], row) for name in _TEMPLATES if name in columns}
+    return Finding(copy=row["copy"], **columns | texts)
 
 
 def fill(template: str, row: Row) -> str:
@@ -84,11 +81,8 @@ def pick(row: Row, *names: str, **renamed: str) -> Row:
     }
 
 
-_PRODUCER = ("topic", "partition", "producer_id")
-
-
 def on_marker(row: Row) -> Row:
-    """A marker of a row of `silver.partition_txn`: where it stands, whose it is, when it was appended."""
+    """Returns the columns of a finding about the marker of a row of `silver.partition_txn`."""
     return pick(
         row,
         *_PRODUCER,
@@ -102,7 +96,7 @@ def on_marker(row: Row) -> Row:
 
 
 def on_batch(row: Row) -> Row:
-    """A batch of a row of `silver.sequence_event`."""
+    """Returns the columns of a finding about the batch of a row of `silver.sequence_event`."""
     return pick(
         row,
         *_PRODUCER,
@@ -115,7 +109,7 @@ def on_batch(row: Row) -> Row:
 
 
 def on_commit(row: Row) -> Row:
-    """An offset commit of a row of `silver.committed_offset`, in the partition that it is about."""
+    """Returns the columns of a finding about a row of `silver.committed_offset`. They name the consumed partition."""
     return pick(
         row,
         *_PRODUCER,
@@ -129,7 +123,7 @@ def on_commit(row: Row) -> Row:
 
 
 def on_transaction(row: Row) -> Row:
-    """The data of a row of `silver.partition_txn`."""
+    """Returns the columns of a finding about the data of a row of `silver.partition_txn`."""
     return pick(
         row,
         *_PRODUCER,
@@ -141,7 +135,7 @@ def on_transaction(row: Row) -> Row:
 
 
 def on_record(row: Row, offset: str) -> Row:
-    """The record of `__transaction_state` at the offset in this column."""
+    """Returns the columns of a finding about the record of `__transaction_state` at the offset in this column."""
     return {"topic": TXN_TOPIC} | pick(
         row,
         "producer_id",
@@ -153,15 +147,15 @@ def on_record(row: Row, offset: str) -> Row:
 
 
 def here(row: Row, offset: str, what: str) -> Place:
-    """The batch at the offset in this column, in the row's own partition."""
+    """Points at the batch at the offset in this column, in the row's own partition."""
     return Place(row["topic"], row["partition"], row[offset], what)
 
 
 def in_coordinator(row: Row, offset: str, what: str) -> Place:
-    """The record of `__transaction_state` at the offset in this column."""
+    """Points at the record of `__transaction_state` at the offset in this column."""
     return Place(TXN_TOPIC, row["coordinator_partition"], row[offset], what)
 
 
 def in_offsets(row: Row, offset: str, what: str) -> Place:
-    """The record of `__consumer_offsets` at the offset in this column."""
+    """Points at the record of `__consumer_offsets` at the offset in this column."""
     return Place(OFFSETS_TOPIC, row["offsets_partition"], row[offset], what)

@@ -8,7 +8,7 @@ from operator import itemgetter
 import numpy as np
 from pyarrow.compute import field
 
-from pipeline.detect.common.detector import Ending
+from pipeline.detect.common.detector import Cause, Ending
 from pipeline.replay.application import FLINK, identify_application
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.replay.markers.txn_judgement import LAST_EPOCH
@@ -18,8 +18,12 @@ from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 
 HANGING = (
-    "orphan_producer", "not_in_transaction", "epoch_mismatch", "prepare_stuck", "past_deadline",
-)  # fmt: skip
+    "orphan_producer",
+    "not_in_transaction",
+    "epoch_mismatch",
+    "prepare_stuck",
+    "past_deadline",
+)
 """Judgements of `hanging_transaction` that are critical and proven."""
 LATE = "owner_not_copied_late"
 """Judgement of a transaction whose owner is not in the copy, and that is older than any timeout allows."""
@@ -29,11 +33,33 @@ ENDS_WITH_MARKER = Ending(
     key=("topic", "partition", "producer_id"),
     offset="first_offset",
 )
+SKIPPED_PARTITION = (
+    "From 4.3.0 on (open in 4.4.0) a coordinator skips a partition that has no leader at that moment (KAFKA-20734): "
+    "keep replicas in sync on several brokers."
+)
 _ONGOING = ("open", "past_deadline")
 """Judgements of a transaction that its coordinator holds open, so that its producer can still commit it."""
 _RESTORE = (
     "The transactional id looks like Flink's. If the job is down, first restore the job from its checkpoint; an abort "
     "loses these records if the checkpoint includes them."
+)
+
+
+def contains_offset(transaction: Row, finding: Row) -> bool:
+    """Whether the first offset of a finding lies among the offsets of a finding about a transaction."""
+    offset, last_offset = finding["first_offset"], transaction["last_offset"]
+    return (
+        None not in (offset, last_offset) and transaction["first_offset"] <= offset <= last_offset
+    )
+
+
+def is_same_partition(finding: Row, other: Row) -> bool:
+    return all(finding[name] == other[name] for name in ("topic", "partition"))
+
+
+INSIDE_HANGING_TRANSACTION = Cause(
+    "hanging_transaction",
+    lambda hanging, write: is_same_partition(hanging, write) and contains_offset(hanging, write),
 )
 
 
@@ -64,13 +90,8 @@ def add_deadlines(facts: Facts, rows: Sequence[Row]) -> list[Row]:
         deadline = _explain_deadline(
             row["judgement"], newest.get(itemgetter(*key)(row)) if is_ongoing else None
         )
-        extended.append(
-            row
-            | {
-                "deadline": deadline,
-                "rescue": _RESTORE if can_commit and owner.framework == FLINK else "",
-            }
-        )
+        rescue = _RESTORE if can_commit and owner.framework == FLINK else ""
+        extended.append(row | {"deadline": deadline, "rescue": rescue})
     return extended
 
 
