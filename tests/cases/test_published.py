@@ -6,11 +6,8 @@ CreateTime of user data or on an absence, the rules of this audit decide what ca
 
 from __future__ import annotations
 
-from pipeline.detect import lso_pinned, sequence_gap, visibility
-from pipeline.detect.common.broker_files import LogPlace
+from pipeline.detect import lso_pinned
 from pipeline.detect.lso_pinned import OpenPartitionTransaction, Pinned, Waiting
-from pipeline.detect.sequence_gap import LogState, SequenceEvent
-from pipeline.detect.visibility import MarkedTransaction, TxnIndexEntry
 from pipeline.replay.coordinator.transaction_state import COMPLETE_ABORT, ONGOING, PREPARE_ABORT
 from pipeline.wire.batch import Batch
 from pipeline.wire.segment import iterate
@@ -44,10 +41,6 @@ def _open(*parts: bytes) -> list[tuple[int, int | None]]:
     return [
         (run.producer_id, run.first_offset) for run in History(_batches(*parts)).runs if run.is_open
     ]
-
-
-def _place(end: int) -> LogPlace:
-    return LogPlace(0, "t", 0, 1, 0, 0, end, True, end, False)
 
 
 def test_a_late_batch_behind_its_abort_marker_opens_a_transaction() -> None:
@@ -112,23 +105,6 @@ def test_a_replacement_under_another_id_fences_nobody() -> None:
     )
 
 
-def _first(sequence: int, *, is_complete: bool) -> sequence_gap.Finding | None:
-    event = SequenceEvent(0, "t", 0, 1, 7, 0, 4, "first", 0, sequence, None, None, None, 0, None)
-    return sequence_gap.describe_event(event, LogState(is_complete, False))
-
-
-def test_the_first_request_of_a_new_partition_may_be_lost() -> None:
-    """KAFKA-15591: sequences begin at 17 although nothing was deleted; info, for a topic made anew looks the same."""
-    statement = _first(17, is_complete=True)
-    assert statement is not None
-    assert (statement.label, statement.severity, statement.certainty) == (
-        "lost",
-        "info",
-        "consistent_with",
-    )
-    assert _first(17, is_complete=False) is None
-
-
 def test_a_timeout_has_to_raise_the_epoch() -> None:
     """KAFKA-6119: the fixed coordinator writes PrepareAbort with the next epoch."""
     fixed = [
@@ -147,27 +123,6 @@ def test_data_and_marker_in_different_segments() -> None:
     data, marker = _data(0, 1, 0, 0), _marker(1, COMMIT, 1, 0)
     assert _open(data, marker) == []
     assert _open(data) == [(1, 0)]
-
-
-def test_abort_information_of_a_partial_clean() -> None:
-    """KAFKA-13727: an entry whose data are still there may not be lost."""
-    place = _place(20)
-    aborted = [MarkedTransaction(1, 8, 10, ABORT), MarkedTransaction(2, 11, 16, ABORT)]
-    listed = [TxnIndexEntry(1, 8, 10), TxnIndexEntry(2, 11, 16)]
-    assert visibility.judge(place, aborted, listed, {}, has_index=True) == []
-    statements = visibility.judge(place, aborted, listed[1:], {}, has_index=True)
-    assert [(statement.label, statement.first_offset) for statement in statements] == [
-        ("aborted_exposed", 8)
-    ]
-    cleaned = place._replace(history_start_offset=17)
-    assert visibility.judge(cleaned, aborted, [], {}, has_index=True) == []
-
-
-def test_an_aborted_transaction_that_ends_as_committed() -> None:
-    """KAFKA-13727, bad variant: the ABORT marker is gone and a later COMMIT ends its data."""
-    others = {1: [MarkedTransaction(1, 8, 15, COMMIT)]}
-    statements = visibility.judge(_place(20), [], [TxnIndexEntry(1, 8, 10)], others, has_index=True)
-    assert [statement.label for statement in statements] == ["committed_hidden"]
 
 
 def test_a_control_batch_without_records_is_neither_commit_nor_abort() -> None:

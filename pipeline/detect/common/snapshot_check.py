@@ -104,7 +104,7 @@ def _check_producer(
         if not start < end <= place.log_end_offset or min(described - {NONE}, default=NONE) < start:
             continue
         transaction = _find_last_before(transactions, "first_offset", end)
-        difference = _compare_batches(entry, data, marker)
+        difference = _compare_batches(entry, data, marker, start)
         if difference := difference or _compare_transaction(entry, transaction, start):
             yield entry | {"difference": difference}
 
@@ -114,7 +114,9 @@ def _find_last_before(rows: list[Row], column: str, offset: int) -> Row | None:
     return rows[count - 1] if count else None
 
 
-def _compare_batches(entry: Row, data: Row | None, marker: Row | None) -> str | None:
+def _compare_batches(
+    entry: Row, data: Row | None, marker: Row | None, history_start: int
+) -> str | None:
     """Describes the first field that no broker would have written. Brokers of different versions differ in some."""
     is_ended = marker and (not data or marker["base_offset"] > data["last_offset"])
     newest = marker if is_ended else data
@@ -128,14 +130,19 @@ def _compare_batches(entry: Row, data: Row | None, marker: Row | None) -> str | 
     if marker and is_ended:
         last_offsets.add(marker["base_offset"])
     times = {row["max_timestamp_ms"] for row in (data, marker) if row}
-    for words, column, allowed in (
+    checks = [
         ("epoch", "producer_epoch", {producer_epoch}),
         ("coordinator epoch", "coordinator_epoch", {NONE, (marker or entry)["coordinator_epoch"]}),
         ("last offset", "last_offset", last_offsets),
-        ("last sequence", "last_sequence", {sequence}),
-        ("offset delta", "offset_delta", {0, delta}),
-        ("timestamp", "timestamp_ms", {NONE, *times}),
-    ):
+    ]
+    # Without a data batch, these fields may describe one that retention removed.
+    if data or history_start == 0:
+        checks += [
+            ("last sequence", "last_sequence", {sequence}),
+            ("offset delta", "offset_delta", {0, delta}),
+            ("timestamp", "timestamp_ms", {NONE, *times}),
+        ]
+    for words, column, allowed in checks:
         if entry[column] not in allowed:
             return _describe_difference(words, entry[column], max(allowed))
     return None

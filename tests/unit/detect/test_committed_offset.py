@@ -55,9 +55,9 @@ def test_turns_and_last_commits_are_found_across_pieces():
         for group_id, at, offset in history
     ]
     findings = list(committed_offset.find(make_facts(committed_offset=rows)))
-    assert [(finding.label, finding.group_id, finding.first_offset) for finding in findings] == [
-        ("mixed", "corrected", 2),
-        ("mixed", "beyond", 4),
+    assert sorted((row.label, row.group_id, row.first_offset) for row in findings) == [
         ("beyond_end", "beyond", 7),
+        ("mixed", "beyond", 4),
+        ("mixed", "corrected", 2),
     ]
     assert "2 times" in findings[0].explanation

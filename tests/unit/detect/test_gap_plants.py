@@ -9,7 +9,7 @@ import pytest
 
 from pipeline.detect import sequence_gap
 from pipeline.detect.sequence_gap import CAUSES
-from tests import harness
+from tests import builders, harness, log_layout
 from tests.plant import OLD
 from tests.planting import in_gaps
 from tests.planting.copied import CopiedLogs
@@ -47,6 +47,18 @@ def test_a_twin_tells_none(edit: Callable[[CopiedLogs], None], tmp_path: Path) -
     logs = CopiedLogs(recording(OLD) / "logs", tmp_path / "logs")
     edit(logs)
     assert list(sequence_gap.find(harness.read(logs.path))) == []
+
+
+@pytest.mark.parametrize(
+    ("offset", "expected"), [(0, [("lost", "info", "consistent_with")]), (9, [])]
+)
+def test_a_late_first_sequence_counts_only_in_a_complete_log(offset, expected, tmp_path):
+    """KAFKA-15591: the first request to a new partition was lost. A recreated topic looks the same."""
+    log = log_layout.LogDir(tmp_path)
+    log.segment("t", 0, [builders.batch(offset, producer_id=7, producer_epoch=0, base_sequence=17)])
+    log.finish()
+    findings = sequence_gap.find(harness.read(tmp_path))
+    assert [(row.label, row.severity, row.certainty) for row in findings] == expected
 
 
 def test_the_recording_tells_none() -> None:

@@ -7,23 +7,18 @@ from typing import Any
 import numpy as np
 import pytest
 
-from pipeline.detect import damaged_log, fencing_storm, id_hygiene, slow_transaction
-from pipeline.detect.common.broker_files import LogPlace
+from pipeline.detect import fencing_storm, id_hygiene, slow_transaction
 from pipeline.detect.id_hygiene import ProducerExtent
 from pipeline.replay.application import identify_application
 from pipeline.replay.columns import Columns
 from pipeline.replay.coordinator.activity import measure_activity
 from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, EMPTY, ONGOING
-from pipeline.replay.index_check import IndexProblem
 from pipeline.replay.metrics import NUMBERS, TEXTS, compute_metrics
-from pipeline.replay.producer.last_batches import LastData, LastMarker
 from pipeline.settings.sections import Health
-from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from tests.columns_of import of_rows
 from tests.unit.replay.facts import living
 
 NOW = 1_795_000_000_000
-PLACE = LogPlace(0, "t", 0, 1, 0, 0, 100, True, None, False)
 TRANSACTION: dict[str, Any] = {
     "copy": 0, "coordinator_partition": 1, "first_step_offset": 5, "producer_id": 7, "producer_epoch": 0,
     "prepare_epoch": 0, "state": 4, "is_ended": True, "outcome": 1, "transaction_version": 0, "txn_timeout_ms": 60_000,
@@ -318,76 +313,3 @@ def test_what_its_id_ended_has_ended_though_complete_is_gone() -> None:
 
 def test_nothing_gives_no_figures() -> None:
     assert _figures() == {}
-
-
-DATA = LastData(10, 12, 5, 0, NOW)
-MARKER = LastMarker(20, 0, 3, NOW + 5)
-END = 50
-ENTRY = SnapshotEntry(7, 0, 5, 12, 2, NOW + 5, 3, -1)
-
-
-@pytest.mark.parametrize(
-    ("fields", "is_wrong"),
-    [
-        ({}, False),
-        ({"last_offset": 20, "offset_delta": 0}, False),
-        ({"timestamp_ms": NOW}, False),
-        ({"timestamp_ms": -1, "coordinator_epoch": -1}, False),
-        ({"last_sequence": 6}, True),
-        ({"producer_epoch": 1}, True),
-        ({"last_offset": 13}, True),
-        ({"offset_delta": 1}, True),
-        ({"timestamp_ms": NOW + 1}, True),
-        ({"coordinator_epoch": 4}, True),
-        ({"current_txn_first_offset": 10}, True),
-    ],
-)
-def test_a_snapshot_entry(fields: dict[str, int], is_wrong: bool) -> None:
-    finding = damaged_log.check_snapshot(PLACE, END, ENTRY._replace(**fields), DATA, MARKER, None)
-    assert (finding is not None) == is_wrong
-    cut = PLACE._replace(history_start_offset=11)
-    assert (
-        damaged_log.check_snapshot(cut, END, ENTRY._replace(**fields), DATA, MARKER, None) is None
-    )
-
-
-def test_a_snapshot_behind_the_end_of_the_log_is_of_another_moment() -> None:
-    wrong = ENTRY._replace(last_sequence=6)
-    assert damaged_log.check_snapshot(PLACE, 101, wrong, DATA, MARKER, None) is None
-
-
-def test_a_marker_of_a_higher_epoch_empties_a_snapshot_entry() -> None:
-    raised = MARKER._replace(producer_epoch=1)
-    entry = ENTRY._replace(producer_epoch=1, last_sequence=-1, last_offset=-1, offset_delta=0)
-    assert damaged_log.check_snapshot(PLACE, END, entry, DATA, raised, None) is None
-    assert (
-        damaged_log.check_snapshot(PLACE, END, entry._replace(last_sequence=5), DATA, raised, None)
-        is not None
-    )
-
-
-def test_leader_epochs() -> None:
-    listed = [(0, 0), (2, 40)]
-    assert damaged_log.check_leader_epochs(PLACE, listed, [(0, 0), (2, 40)]) is None
-    assert damaged_log.check_leader_epochs(PLACE, listed, [(0, 0), (2, 45)]) is None
-    assert damaged_log.check_leader_epochs(PLACE, listed, [(2, 39)]) is not None
-    assert damaged_log.check_leader_epochs(PLACE, listed, [(1, 30)]) is not None
-    assert damaged_log.check_leader_epochs(PLACE, [], [(1, 30)]) is None
-    newer = [(3, 60)]
-    assert damaged_log.check_leader_epochs(PLACE, listed, newer) is not None
-    assert damaged_log.check_leader_epochs(PLACE._replace(is_stopped=False), listed, newer) is None
-
-
-@pytest.mark.parametrize(
-    ("place", "severity"),
-    [
-        (PLACE, "major"),
-        (PLACE._replace(is_stopped=False), "info"),
-        (PLACE._replace(is_stopped=False, recovery_point=90), "major"),
-        (PLACE._replace(is_stopped=False, recovery_point=20), "info"),
-        (PLACE._replace(is_stopped=False, recovery_point=90, is_cleaned=True), "info"),
-    ],
-)
-def test_an_index_convicts_where_it_has_to_agree(place: LogPlace, severity: str) -> None:
-    findings = damaged_log.check_indexes(place, "t-0/0.log", [IndexProblem("index", 1, 30, 7, 0)])
-    assert [finding.severity for finding in findings] == [severity]

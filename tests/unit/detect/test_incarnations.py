@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.detect.replica_divergence import Lineage, may_be_of_two_topics
+from pipeline.detect.replica_divergence import Lineage, is_continuation
 from tests import builders, harness, log_layout
 from tests.unit.detect.small import STATE_TOPIC, Small
 
@@ -113,16 +113,18 @@ def _replayed_brokers(root: Path) -> list[int | None]:
 
 
 @pytest.mark.parametrize(
-    ("one", "other", "has_shared", "wanted"),
+    ("other", "expected"),
     [
-        (Lineage(0, 0, 3, 0), Lineage(0, 0, 5, 9), False, True),
-        (Lineage(0, 0, 3, 0), Lineage(0, 0, 5, 9), True, False),
-        (Lineage(0, 0, 3, 0), Lineage(0, 4, 5, 9), False, False),
-        (Lineage(0, 4, 5, 9), Lineage(0, 0, 3, 0), False, False),
-        (Lineage(0, 0, 3, 9), Lineage(0, 4, 5, 0), False, True),
-        (Lineage(0, 0, 3, 0), Lineage(7, 4, 5, 9), False, True),
-        (Lineage(0, -1, -1, 0), Lineage(0, -1, -1, 9), False, True),
+        (Lineage(0, 4, 5, 9), True),
+        (Lineage(0, 0, 5, 9), False),
+        (Lineage(0, 4, 5, 0), False),
+        (Lineage(7, 4, 5, 9), False),
     ],
 )
-def test_what_shows_one_topic(one: Lineage, other: Lineage, has_shared: bool, wanted: bool) -> None:
-    assert may_be_of_two_topics(one, other, has_shared=has_shared) is wanted
+def test_a_log_continues_another_from_offset_0_with_later_leaders_and_times(other, expected):
+    older = Lineage(0, 0, 3, 5)
+    assert is_continuation(older, other) is is_continuation(other, older) is expected
+
+
+def test_logs_without_leader_epochs_show_no_continuation():
+    assert not is_continuation(Lineage(0, -1, -1, 0), Lineage(0, -1, -1, 9))

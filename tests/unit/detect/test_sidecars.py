@@ -81,7 +81,9 @@ def test_a_snapshot_is_compared_with_the_batches_that_are_left(kept, judged, tmp
         (COMMIT, [(1, 0, 2, 3)], 0, [("committed_hidden", 0)]),
     ],
 )
-def test_a_txn_index_is_compared_with_the_markers(outcome, entries, cleaner_offset, expected, tmp_path):
+def test_a_txn_index_is_compared_with_the_markers(
+    outcome, entries, cleaner_offset, expected, tmp_path
+):
     """KAFKA-13727: the cleaner lost an entry whose records remained, or the ABORT marker before a COMMIT."""
     log = log_layout.LogDir(tmp_path)
     log.segment("t", 0, make_transaction(0, 0, outcome) + make_transaction(4, 3, ABORT))

@@ -15,7 +15,7 @@ import pytest
 
 from pipeline.detect import visibility
 from pipeline.detect.common.broker_files import LogPlace
-from pipeline.detect.visibility import MarkedTransaction, TxnIndexEntry
+from pipeline.silver.facts import group_rows
 from pipeline.wire.batch import Batch
 from pipeline.wire.segment import iterate
 from tests import builders
@@ -190,20 +190,16 @@ def complaints(left: Left, history: History, start: int) -> list[str]:
         return []
     end = left.batches[-1].last_offset + 1
     place = LogPlace(0, "test", 0, None, start, 0, end, True, None, True)
-    runs = [
-        MarkedTransaction(run.producer_id, run.first_offset, run.marker_offset, run.marker_type)
-        for run in history.runs
-        if run.marker_offset is not None
+    entries = [
+        {"producer_id": producer_id, "first_offset": first, "last_offset": last, "end_offset": 0}
+        for producer_id, first, last in left.index
     ]
-    aborts = [run for run in runs if run.marker_type == ABORT]
-    others = {
-        pid: [run for run in runs if run.producer_id == pid and run not in aborts]
-        for pid in history.producers
-    }
-    listed = [TxnIndexEntry(*entry) for entry in left.index]
+    runs = [{"is_transactional": True, "marker_epoch": 0} | run._asdict() for run in history.runs]
+    entries_of, runs_of = group_rows(entries, "producer_id"), group_rows(runs, "producer_id")
     return [
-        statement.title
-        for statement in visibility.judge(place, aborts, listed, others, has_index=True)
+        finding.title
+        for producer in {*entries_of, *runs_of}
+        for finding in visibility.judge(place, [(0, True)], entries_of[producer], runs_of[producer])
     ]
 
 
