@@ -1,9 +1,8 @@
-"""A run's name: the newest time at the ends of the logs, and a hash of input and configuration.
+"""Names a run after the newest time at the ends of the logs, and a hash of input and configuration.
 
-The name is needed before anything is read, because all rows carry it. So it takes the newest time that a
-broker stamped into the last batches of the newest segments; where records are out of order, the moment that
-the verdict is about (`as_of_ms` of the summary) may be a little later. Texts and compressed archives have no end to
-look at.
+All rows carry the name, so it is needed before the ingest. Therefore only the last batches of the newest segments are
+read. If records are out of order, the moment of the verdict (`as_of_ms` in the summary) may be a little later. Texts
+and compressed archives give no time.
 """
 
 from __future__ import annotations
@@ -12,13 +11,13 @@ import hashlib
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
+from pipeline.inputs.inventory import Plan, SourceFile
 from pipeline.inputs.log_ends import read_newest_ms
-from pipeline.inputs.plan import Plan, SourceFile
 from pipeline.settings.config import Config
 
 
 def run_name(plan: Plan, config: Config) -> str:
-    """`20261126T235428Z-31038f20`; `run-31038f20` where no log ends with a time that a broker stamped."""
+    """Returns a name like `20261126T235428Z-31038f20`, or `run-31038f20` if no log ends with a broker's time."""
     digest = hashlib.sha256((plan.fingerprint() + config.fingerprint()).encode()).hexdigest()[:8]
     as_of_ms = config.as_of_ms if config.as_of_ms is not None else find_newest_ms(plan.files)
     try:
@@ -29,7 +28,7 @@ def run_name(plan: Plan, config: Config) -> str:
 
 
 def find_newest_ms(files: Iterable[SourceFile]) -> int | None:
-    """Newest broker-stamped time in the tails of each partition's last segment, in ms; None where there is none."""
+    """Returns the newest broker time at the end of the replicas' last segments, in ms."""
     last: dict[int, SourceFile] = {}
     for file in files:
         newest = last.get(file.replica_id)

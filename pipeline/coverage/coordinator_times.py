@@ -1,14 +1,14 @@
-"""Reads when the coordinators wrote. Reading four columns from the run's files is faster than a Spark job."""
+"""Finds out when the coordinators wrote. Tasks reduce the records to the few that matter."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-from numpy.typing import NDArray
 
 from pipeline.replay.coordinator.activity import (
     CoordinatorActivity,
@@ -16,78 +16,75 @@ from pipeline.replay.coordinator.activity import (
     measure_activity,
 )
 from pipeline.storage import stored
+from pipeline.wire.arrays import Array
 from schemas import bronze
 
-Longs = NDArray[np.int64]
-_COLUMNS = (
-    "replica_id",
-    "partition_leader_epoch",
-    "base_offset",
-    "max_timestamp_ms",
-    "txn_timeout_ms",
-)
+_APPEND = ["replica_id", "partition_leader_epoch", "base_offset", "max_timestamp_ms"]
 
 
 def read_coordinator_times(
     output: str, run_id: str, starts: Mapping[int, int]
 ) -> tuple[dict[int, dict[int, CoordinatorActivity]], dict[int, int | None], int]:
-    """How long each leader epoch lived, first append times of the coordinators' logs, longest timeout granted.
+    """Reads the append times of `__transaction_state`.
 
     Args:
-        output: Output root.
-        run_id: The run.
-        starts: Replica of `__transaction_state` -> offset from which its history is complete.
+        starts: The offset at which the complete history begins, for each replica that is replayed.
 
     Returns:
-        Replica -> leader epoch -> how long it lived; replica -> ms of the first record at or above its start; and the
-        longest transaction timeout in ms, 0 without any.
+        The activity by replica and leader epoch; the time of the first record at or above the start, by replica; and
+        the longest transaction timeout, or 0. All times are in ms.
     """
-    kept: dict[tuple[int, int], list[tuple[Longs, Longs]]] = defaultdict(list)
-    lowest: dict[int, tuple[int, int | None]] = {}
-    longest_ms = 0
-    for piece in stored.read_pieces(bronze.TXN_STATE, output, run_id, _COLUMNS):
-        longest_ms = max(longest_ms, pc.max(piece["txn_timeout_ms"]).as_py() or 0)
-        for replica, epoch, offsets, ms in _select_append_times(piece):
-            if replica in starts:
-                kept[replica, epoch].append((offsets, ms))
-        for replica in pc.unique(piece["replica_id"]).to_pylist():
-            if replica in starts:
-                _keep_lowest(lowest, replica, _find_first_record(piece, replica, starts[replica]))
-    newest: dict[int, dict[int, CoordinatorActivity]] = defaultdict(dict)
-    for (replica, epoch), parts in kept.items():
-        offsets, ms = (np.concatenate(arrays) for arrays in zip(*parts, strict=True))
-        newest[replica][epoch] = measure_activity(ms[np.argsort(offsets, kind="stable")])
-    return dict(newest), {replica: ms for replica, (_, ms) in lowest.items()}, longest_ms
+    columns = [*_APPEND, "txn_timeout_ms"]
+    reduce = partial(_reduce_records, starts)
+    shares = stored.aggregate(reduce, bronze.TXN_STATE, output, run_id, columns)
+    pieces = [piece for piece in shares if piece is not None]
+    if not pieces:
+        return {}, {}, 0
+    records = pa.concat_tables(pieces)
+    times = records["max_timestamp_ms"]
+    activities: dict[int, dict[int, CoordinatorActivity]] = defaultdict(dict)
+    for replica_id, epoch, rows in _group_by_epoch(records, starts):
+        activities[replica_id][epoch] = measure_activity(times.take(rows).to_numpy())
+    first_ms = {key: times[row].as_py() for key, row in _find_first_rows(records, starts).items()}
+    return dict(activities), first_ms, pc.max(records["txn_timeout_ms"]).as_py() or 0
 
 
-def _select_append_times(piece: pa.Table) -> Iterator[tuple[int, int, Longs, Longs]]:
-    """Replica, leader epoch, and the offsets and times of those of its appends that matter."""
-    names = ["replica_id", "partition_leader_epoch", "base_offset", "max_timestamp_ms"]
-    appends = piece.select(names).drop_null()
-    replicas, epochs, offsets, ms = (column.to_numpy() for column in appends.columns)
-    order = np.lexsort((offsets, epochs, replicas))
-    begins = np.flatnonzero(np.diff(replicas[order]) | np.diff(epochs[order])) + 1
-    for rows in np.split(order, begins) if len(order) else ():
-        needed_rows = rows[find_needed_records(ms[rows])]
-        yield int(replicas[rows[0]]), int(epochs[rows[0]]), offsets[needed_rows], ms[needed_rows]
+def _reduce_records(starts: Mapping[int, int], pieces: Iterable[pa.Table]) -> pa.Table | None:
+    reduced = [_select_needed(piece, starts) for piece in pieces]
+    return _select_needed(pa.concat_tables(reduced), starts) if reduced else None
 
 
-def _find_first_record(piece: pa.Table, replica: int, start: int) -> tuple[int, int | None] | None:
-    """Offset and time of the first record of a replica at or above its start."""
-    counts = pc.and_(
-        pc.equal(piece["replica_id"], replica), pc.greater_equal(piece["base_offset"], start)
+def _select_needed(records: pa.Table, starts: Mapping[int, int]) -> pa.Table:
+    """Returns those of some records that `read_coordinator_times` may need, whatever the other records are."""
+    needed = set(_find_first_rows(records, starts).values())
+    needed.add(int(records["txn_timeout_ms"].fill_null(0).to_numpy().argmax()))
+    times = records["max_timestamp_ms"].fill_null(-1).to_numpy()
+    for _, _, rows in _group_by_epoch(records, starts):
+        needed.update(rows[find_needed_records(times[rows])].tolist())
+    return records.take(sorted(needed))
+
+
+def _group_by_epoch(
+    records: pa.Table, starts: Mapping[int, int]
+) -> Iterator[tuple[int, int, Array]]:
+    """Yields each replica and leader epoch, with the row numbers of its timed records in the order of their offsets."""
+    appends = records.select(_APPEND).append_column("row", pa.array(np.arange(len(records))))
+    appends = appends.filter(pc.is_in(appends["replica_id"], pa.array(list(starts), pa.int64())))
+    replicas, epochs, offsets, _, rows = (
+        column.to_numpy() for column in appends.drop_null().columns
     )
-    records = piece.filter(counts)
-    if not records.num_rows:
-        return None
-    row = records.slice(pc.index(records["base_offset"], pc.min(records["base_offset"])).as_py(), 1)
-    return row["base_offset"][0].as_py(), row["max_timestamp_ms"][0].as_py()
+    order = np.lexsort((offsets, epochs, replicas))
+    boundaries = np.flatnonzero(np.diff(replicas[order]) | np.diff(epochs[order])) + 1
+    for group in np.split(order, boundaries) if len(order) else ():
+        yield int(replicas[group[0]]), int(epochs[group[0]]), rows[group]
 
 
-def _keep_lowest(
-    lowest: dict[int, tuple[int, int | None]],
-    replica: int,
-    candidate: tuple[int, int | None] | None,
-) -> None:
-    if candidate is not None and (replica not in lowest or candidate[0] < lowest[replica][0]):
-        lowest[replica] = candidate
+def _find_first_rows(records: pa.Table, starts: Mapping[int, int]) -> dict[int, int]:
+    """Returns the row number of each replica's first record at or above its start."""
+    replicas, offsets = records["replica_id"].to_numpy(), records["base_offset"].to_numpy()
+    first_rows = {}
+    for replica_id in starts.keys() & pc.unique(records["replica_id"]).to_pylist():
+        rows = np.flatnonzero((replicas == replica_id) & (offsets >= starts[replica_id]))
+        if len(rows):
+            first_rows[replica_id] = int(rows[offsets[rows].argmin()])
+    return first_rows

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from pipeline.coverage.clean_stops import get_end_offset
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
 from pipeline.coverage.tiered import find_local_log_starts
-from pipeline.inputs.plan import LogDir, Plan, Replica
+from pipeline.inputs.inventory import LogDir, Plan, Replica
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 
 STOPPED_TOGETHER_MS = 10_000

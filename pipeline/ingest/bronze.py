@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import NamedTuple
 
@@ -12,12 +11,13 @@ from pyspark.sql import functions as F
 
 from pipeline.coverage.clean_stops import find_leftovers
 from pipeline.ingest import redaction
-from pipeline.ingest.entry import RowOrigin
-from pipeline.ingest.plan_rows import WHOLE_LOG_DIR, PlanRows, build_plan_rows
+from pipeline.ingest.entry import WHOLE_LOG_DIR, RowOrigin, parse_details
+from pipeline.ingest.plan_rows import build_plan_batches, list_plan_items
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.segment_cache import SegmentCache
 from pipeline.ingest.segment_stats import Row, find_disjointed, merge_parts, resolve_overlaps
-from pipeline.ingest.tasks import Task, balance_tasks, list_tasks
+from pipeline.ingest.shares import divide_tasks, pack_shares, unpack_shares
+from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.storage import stored, tables
@@ -25,17 +25,15 @@ from pipeline.storage.parquet import KIND, open_file
 from schemas import bronze
 from schemas.table import Table
 
-TASKS_PER_CORE = 3
-
 
 class Ingested(NamedTuple):
-    """What the driver has to know of an ingest.
+    """The results of an ingest that the driver needs.
 
     Attributes:
-        segments: Rows of `bronze.segment`.
-        unreadable: Rows of `bronze.unreadable` of replicas; the plan knows the others.
-        keep_from: Segment id -> first offset that counts, where it overlaps the segment before it.
-        whole: Segments whose index lied, so that they are read in one piece.
+        segments: The rows of `bronze.segment`.
+        unreadable: The rows of `bronze.unreadable` that belong to replicas. The plan holds the others.
+        keep_from: The first offset that counts, for each segment that overlaps the one before it.
+        whole: The segments that are read in one piece because their index is wrong.
     """
 
     segments: list[Row]
@@ -51,34 +49,22 @@ def ingest(
     run_id: str,
     expired: Sequence[str] = (),
     names: Pseudonyms | None = None,
-    readings: SegmentCache | None = None,
+    cache: SegmentCache | None = None,
 ) -> Ingested:
-    """Decodes all files of the plan into `bronze.entry`; `write_segments` makes them visible.
+    """Decodes all files of the plan into `bronze.entry`. The rows become visible with `write_segments`.
 
-    Rows of earlier runs that were killed before they wrote their segments go with the same commit.
-
-    Args:
-        spark: The session.
-        plan: What to read.
-        output: Output root.
-        run_id: Rows of an earlier attempt of the same run are replaced.
-        expired: Runs whose rows go with the same commit.
-        names: Gives pseudonyms; None writes names as they are.
-        readings: What earlier runs read of parts that are the same; None reads all.
+    The same commit removes the rows of an earlier attempt of this run, of the `expired` runs, and of runs that were
+    killed before they wrote their segments.
     """
-    read = read_task if readings is None else readings.read
+    read = read_task if cache is None else cache.read
     scans, unreadable = _decode(spark, plan, output, run_id, expired, (), names, read)
-    lied_to = find_disjointed(scans)
-    if lied_to:
-        scans, unreadable = _decode(spark, plan, output, run_id, expired, lied_to, names, read)
+    disjointed = find_disjointed(scans)
+    if disjointed:
+        scans, unreadable = _decode(spark, plan, output, run_id, expired, disjointed, names, read)
     whole = merge_parts(scans)
     segments, keep_from = resolve_overlaps(whole, find_leftovers(plan, whole))
-    return Ingested(
-        segments,
-        sorted(unreadable, key=lambda row: (row["file"], row["position"])),
-        keep_from,
-        tuple(lied_to),
-    )
+    unreadable.sort(key=lambda row: (row["file"], row["position"]))
+    return Ingested(segments, unreadable, keep_from, tuple(disjointed))
 
 
 def _decode(
@@ -91,44 +77,26 @@ def _decode(
     names: Pseudonyms | None,
     read: Callable[[Task], Iterator[pa.RecordBatch]],
 ) -> tuple[list[Row], list[Row]]:
-    """One pass over the files into Delta; gives the scan rows and the damage."""
-    cores = max(spark.sparkContext.defaultParallelism, 1)
-    shares = balance_tasks(list_tasks(plan, whole=whole), cores * TASKS_PER_CORE)
-    planned_rows = list(build_plan_rows(plan))
-    count = max(len(shares), 1)
-    # A range has one row a partition: each share is one task, with no shuffle that could pair two.
-    numbers = spark.range(0, count, 1, count)
+    """Passes once over the files and commits their rows. Returns the scan rows and the damage."""
+
+    def read_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        for plan_items, tasks in unpack_shares(batches):
+            yield from build_plan_batches(plan_items)
+            for task in tasks:
+                yield from read(task)
+
+    shares = divide_tasks(spark, list_tasks(plan, whole=whole))
+    items = list_plan_items(plan)
+    work = [(items[number :: len(shares)], tasks) for number, tasks in enumerate(shares)]
     tables.replace(
-        numbers,
+        pack_shares(spark, work),
         bronze.ENTRY,
         output,
         run_id,
         also=[*_find_uncommitted_runs(output, run_id), *expired],
-        function=_make_reader(shares, planned_rows, names, read),
+        function=lambda batches: redaction.redact_batches(read_shares(batches), names),
     )
     return _read_details(output, run_id, "scan"), _read_details(output, run_id, "unreadable")
-
-
-def _make_reader(
-    shares: Sequence[Sequence[Task]],
-    planned_rows: Sequence[PlanRows],
-    names: Pseudonyms | None,
-    read: Callable[[Task], Iterator[pa.RecordBatch]],
-) -> Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]]:
-    """The function for `mapInArrow`: numbers of shares -> rows of `bronze.entry`."""
-
-    def read_share(number: int) -> Iterator[pa.RecordBatch]:
-        if number == 0:
-            yield from (rows.batch() for rows in planned_rows)
-        for task in shares[number] if number < len(shares) else ():
-            yield from read(task)
-
-    def run(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        for batch in batches:
-            for number in batch.column(0).to_pylist():
-                yield from redaction.redact_batches(read_share(number), names)
-
-    return run
 
 
 def write_segments(
@@ -141,12 +109,10 @@ def write_segments(
 
 
 def view(spark: SparkSession, table: Table, output: str, run_id: str) -> DataFrame:
-    """A logical bronze table of one run, for that run itself: it need not be committed yet."""
+    """Returns a logical bronze table of one run, even if its segments are not yet written."""
     if table is bronze.SEGMENT:
         return tables.read(spark, table, output, run_id)
-    return _select_logical_columns(tables.read_runs(spark, table, output, run_id), table).select(
-        *table.names
-    )
+    return _select_logical_columns(tables.read_runs(spark, table, output, run_id), table)
 
 
 def register(spark: SparkSession, output: str) -> None:
@@ -162,16 +128,13 @@ def register(spark: SparkSession, output: str) -> None:
     committed = F.broadcast(segments.select(tables.RUN).distinct())
     for table in bronze.TABLES:
         if table is not bronze.SEGMENT:
-            entries = tables.read_runs(spark, table, output).join(
-                committed, tables.RUN, "left_semi"
-            )
-            _select_logical_columns(entries, table, tables.RUN).createOrReplaceTempView(
-                table.view_name
-            )
+            rows = tables.read_runs(spark, table, output).join(committed, tables.RUN, "left_semi")
+            rows = _select_logical_columns(rows, table, tables.RUN)
+            rows.createOrReplaceTempView(table.view_name)
 
 
 def _select_logical_columns(entries: DataFrame, table: Table, *extra: str) -> DataFrame:
-    """Columns of a logical table; those of small kinds come out of `detail`."""
+    """Selects the columns of a logical table. Those of small kinds are parsed from `detail`."""
     rows = entries.filter(F.col("kind") == table.name)
     if set(table.names) <= set(bronze.ENTRY.names):
         return rows.select(*extra, *table.names)
@@ -183,20 +146,16 @@ def _select_logical_columns(entries: DataFrame, table: Table, *extra: str) -> Da
 
 
 def _find_uncommitted_runs(output: str, run_id: str) -> list[str]:
-    """Runs with rows in `bronze.entry` and no commit record; only one run at a time works here."""
+    """Returns the runs with rows but no commit record. They were killed, because only one run works at a time."""
     begun = stored.list_runs(bronze.ENTRY, output) - {run_id}
     completed = {row["run_id"] for row in stored.read_completed_runs(output)}
     return sorted(begun - completed - stored.list_runs(bronze.SEGMENT, output))
 
 
 def _read_details(output: str, run_id: str, kind: str) -> list[Row]:
-    """Rows of a small kind, from the files that were just written; those of whole log directories excepted."""
+    """Reads the rows of a small kind that belong to replicas, from the files that were just written."""
     rows = []
     for file in stored.list_files(bronze.ENTRY, output, run_id):
         if file.partition[KIND] == kind:
-            rows += open_file(file.address).read([*RowOrigin._fields, "detail"]).to_pylist()
-    return [
-        {**json.loads(row.pop("detail")), **row}
-        for row in rows
-        if row["replica_id"] != WHOLE_LOG_DIR
-    ]
+            rows += parse_details(open_file(file.address).read())
+    return [row for row in rows if row["replica_id"] != WHOLE_LOG_DIR]

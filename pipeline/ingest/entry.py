@@ -1,4 +1,4 @@
-"""Arrow batches of the physical bronze table."""
+"""Builds Arrow batches of the physical bronze table."""
 
 from __future__ import annotations
 
@@ -8,109 +8,102 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 
+from pipeline.ingest.tasks import Task
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.arrow_arrays import build_batch
-from pipeline.wire.arrays import Array, BatchArrays
-from schemas.bronze import ENTRY
+from pipeline.wire.arrays import BatchArrays
+from schemas.bronze import BATCH, ENTRY
 from schemas.table import Table
 
 Row = dict[str, Any]
 SCHEMA = build_arrow_schema(ENTRY)
-_AS_THEY_ARE = (
-    "position",
-    "base_offset",
-    "last_offset",
-    "partition_leader_epoch",
-    "magic",
-    "crc",
-    "size_bytes",
-    "codec",
-    "timestamp_type",
-    "is_transactional",
-    "is_control",
-    "producer_id",
-    "producer_epoch",
-    "base_sequence",
-    "records_count",
-)
+WHOLE_LOG_DIR = 0
+"""The replica id of rows that belong to no single replica."""
+_TYPES = list(dict.fromkeys(SCHEMA.types))
+_TYPE_NUMBERS = {field.name: _TYPES.index(field.type) for field in SCHEMA}
 
 
 class RowOrigin(NamedTuple):
-    """The segment and replica that rows belong to. Replica 0 stands for the whole log directory."""
+    """The segment and the replica that rows belong to."""
 
     segment_id: int
     replica_id: int
 
 
-def build_entry_batch(place: RowOrigin, kind: str, columns: Row) -> pa.RecordBatch:
-    """One Arrow batch in the physical schema.
+HEADER_COLUMNS = [name for name in BATCH.names if name not in RowOrigin._fields]
 
-    Args:
-        place: Where the rows belong.
-        kind: Logical table.
-        columns: By name, arrays of NumPy or Arrow of one length, `position` among them; the
-            others are null.
+
+def build_entry_batch(origin: RowOrigin | Task, kind: str, columns: Row) -> pa.RecordBatch:
+    """Builds rows of one kind from lists or arrays by name, including `position`. All other columns are null.
+
+    This runs several times for each file, so all null columns of one type share an array.
     """
     count = len(columns["position"])
-    ids = {name: np.full(count, value, np.int64) for name, value in place._asdict().items()}
-    return build_batch(SCHEMA, columns | ids | {"kind": pa.repeat(kind, count)}, count)
+    nulls = [pa.nulls(count, data_type) for data_type in _TYPES]
+    arrays = {name: nulls[number] for name, number in _TYPE_NUMBERS.items()}
+    arrays["kind"] = pa.repeat(pa.scalar(kind, pa.string()), count)
+    ids = {name: np.full(count, getattr(origin, name), np.int64) for name in RowOrigin._fields}
+    for name, values in (columns | ids).items():
+        data_type = _TYPES[_TYPE_NUMBERS[name]]
+        array = values if isinstance(values, pa.Array) else pa.array(values, data_type)
+        arrays[name] = array if array.type == data_type else array.cast(data_type)
+    return pa.RecordBatch.from_arrays(list(arrays.values()), schema=SCHEMA)
 
 
-def build_detail_batch(place: RowOrigin, kind: str, rows: list[Row]) -> pa.RecordBatch:
-    """Rows of a small kind: their own columns as JSON in `detail`."""
-    return build_entry_batch(
-        place,
-        kind,
-        {
-            "position": pa.array([row.get("position", 0) for row in rows], pa.int64()),
-            "base_offset": pa.array([row.get("base_offset") for row in rows], pa.int64()),
-            "max_timestamp_ms": pa.array([row.get("max_timestamp_ms") for row in rows], pa.int64()),
-            "detail": pa.array([json.dumps(row) for row in rows], pa.string()),
-        },
-    )
-
-
-def build_header_batch(
-    place: RowOrigin, arrays: BatchArrays, which: Array | None = None
-) -> pa.RecordBatch:
-    """Rows of kind batch.
-
-    Args:
-        place: Where they belong.
-        arrays: Decoded headers.
-        which: Indices of those to take; all by default.
-    """
-    headers = arrays if which is None else BatchArrays._make(values[which] for values in arrays)
-    no_marker = (headers.control_type < 0) | (headers.producer_id < 0)
-    columns: Row = {name: getattr(headers, name) for name in _AS_THEY_ARE}
-    columns |= {
-        "delete_horizon_ms": _make_nullable(
-            headers.delete_horizon_ms, headers.delete_horizon_ms < 0
-        ),
-        "base_timestamp_ms": _make_nullable(
-            headers.base_timestamp_ms, headers.base_timestamp_ms == -1
-        ),
-        "max_timestamp_ms": _make_nullable(
-            headers.max_timestamp_ms, headers.max_timestamp_ms == -1
-        ),
-        "control_type": _make_nullable(headers.control_type, no_marker),
-        "coordinator_epoch": _make_nullable(headers.coordinator_epoch, no_marker),
+def build_detail_batch(origin: RowOrigin | Task, kind: str, rows: list[Row]) -> pa.RecordBatch:
+    """Builds rows of a small kind, whose own columns are stored as JSON in `detail`."""
+    columns = {
+        "position": [row.get("position", 0) for row in rows],
+        "base_offset": [row.get("base_offset") for row in rows],
+        "max_timestamp_ms": [row.get("max_timestamp_ms") for row in rows],
+        "detail": [json.dumps(row) for row in rows],
     }
-    return build_entry_batch(place, "batch", columns)
+    return build_entry_batch(origin, kind, columns)
 
 
-def _make_nullable(values: Array, mask: np.ndarray[Any, np.dtype[np.bool_]]) -> pa.Array:
-    return pa.array(values, mask=mask)
+def build_header_batch(origin: Task, headers: BatchArrays) -> pa.RecordBatch:
+    """Builds the rows of `bronze.batch`."""
+    is_no_marker = (headers.control_type < 0) | (headers.producer_id < 0)
+    null_masks = {
+        "delete_horizon_ms": headers.delete_horizon_ms < 0,
+        "base_timestamp_ms": headers.base_timestamp_ms == -1,
+        "max_timestamp_ms": headers.max_timestamp_ms == -1,
+        "control_type": is_no_marker,
+        "coordinator_epoch": is_no_marker,
+    }
+    columns = {name: getattr(headers, name) for name in HEADER_COLUMNS}
+    columns |= {name: pa.array(columns[name], mask=mask) for name, mask in null_masks.items()}
+    return build_entry_batch(origin, "batch", columns)
+
+
+def build_unreadable_row(file: str, reason: str, explanation: str, **columns: int | None) -> Row:
+    """Builds a row of `bronze.unreadable`. The keywords set its other columns."""
+    return {
+        "position": 0,
+        "file": file,
+        "size_bytes": 0,
+        "reason": reason,
+        "explanation": explanation,
+        "after_offset": None,
+        "next_offset": None,
+        "is_tail": False,
+        **columns,
+    }
+
+
+def get_row_kind(batch: pa.RecordBatch) -> str:
+    """Returns the kind that all rows of a batch have."""
+    return str(batch.column("kind")[0])
+
+
+def parse_details(batch: pa.RecordBatch | pa.Table) -> list[Row]:
+    """Returns the rows of a small kind with their own columns, their segment and their replica."""
+    rows = batch.select([*RowOrigin._fields, "detail"]).to_pylist()
+    return [json.loads(row.pop("detail")) | row for row in rows]
 
 
 def to_logical_schema(batch: pa.RecordBatch, table: Table) -> pa.RecordBatch:
-    """A batch of one kind in the schema of its logical table."""
+    """Converts a batch of one kind to the schema of its logical table."""
     schema = build_arrow_schema(table)
     if set(table.names) <= set(SCHEMA.names):
         return batch.select(list(table.names)).cast(schema)
-    ids = {name: batch.column(name).to_pylist() for name in RowOrigin._fields}
-    rows = [
-        {**json.loads(text), **{name: values[index] for name, values in ids.items()}}
-        for index, text in enumerate(batch.column("detail").to_pylist())
-    ]
-    return pa.RecordBatch.from_pylist(rows, schema=schema)
+    return pa.RecordBatch.from_pylist(parse_details(batch), schema=schema)

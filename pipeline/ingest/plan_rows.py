@@ -1,88 +1,63 @@
-"""Bronze rows that the driver knows from planning: checkpoints, leader epochs, unreadable paths."""
+"""Builds the bronze rows that are known from planning: checkpoints, leader epochs and unreadable paths."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections.abc import Iterable, Iterator
 
 import pyarrow as pa
 
-from pipeline.ingest.entry import Row, RowOrigin, build_detail_batch
-from pipeline.inputs.found_files import (
-    CLEANER_OFFSETS,
-    HIGH_WATERMARKS,
-    LOG_STARTS,
-    RECOVERY_POINTS,
-)
-from pipeline.inputs.inventory import LogDir, Plan, Replica, compute_stable_id
+from pipeline.ingest.entry import WHOLE_LOG_DIR, RowOrigin, build_detail_batch, build_unreadable_row
+from pipeline.inputs import metadata
+from pipeline.inputs.inventory import LogDir, Plan, Replica, Skipped, compute_stable_id
 
-WHOLE_LOG_DIR = 0
-"""Replica id of what belongs to no single replica."""
+PlanItem = LogDir | Replica | Skipped
 
 
-class PlanRows(NamedTuple):
-    """Rows of one small file, ready to become a batch in a task."""
-
-    segment_id: int
-    replica_id: int
-    kind: str
-    rows: list[Row]
-
-    def batch(self) -> pa.RecordBatch:
-        """The rows in the physical schema."""
-        return build_detail_batch(RowOrigin(self.segment_id, self.replica_id), self.kind, self.rows)
+def list_plan_items(plan: Plan) -> list[PlanItem]:
+    """Returns the parts of a plan that become rows."""
+    replicas = (
+        replica for replica in plan.replicas if replica.leader_epochs and not replica.suffix
+    )
+    return [*plan.log_dirs, *replicas, *plan.unread]
 
 
-def build_plan_rows(plan: Plan) -> Iterator[PlanRows]:
-    """Sidecar rows of the text files, one group a file, then each path that could not be read."""
-    for log_dir in plan.log_dirs:
-        yield from _build_checkpoint_rows(log_dir)
-    for replica in plan.replicas:
-        if replica.leader_epochs and not replica.suffix:
-            yield _build_leader_epoch_rows(replica)
-    for skipped in plan.unread:
-        damage = {
-            "position": 0,
-            "file": skipped.name,
-            "size_bytes": skipped.size,
-            "reason": skipped.reason,
-            "explanation": skipped.detail,
-            "after_offset": None,
-            "next_offset": None,
-            "is_tail": False,
-        }
-        yield PlanRows(compute_stable_id(skipped.name), WHOLE_LOG_DIR, "unreadable", [damage])
+def build_plan_batches(items: Iterable[PlanItem]) -> Iterator[pa.RecordBatch]:
+    """Yields one batch for each file that the items stand for."""
+    for item in items:
+        if isinstance(item, LogDir):
+            yield from _build_checkpoint_batches(item)
+        elif isinstance(item, Replica):
+            yield _build_leader_epoch_batch(item)
+        else:
+            row = build_unreadable_row(item.name, item.reason, item.detail, size_bytes=item.size)
+            origin = RowOrigin(compute_stable_id(item.name), WHOLE_LOG_DIR)
+            yield build_detail_batch(origin, "unreadable", [row])
 
 
-def _build_checkpoint_rows(log_dir: LogDir) -> Iterator[PlanRows]:
+def _build_checkpoint_batches(log_dir: LogDir) -> Iterator[pa.RecordBatch]:
     checkpoints = {
-        HIGH_WATERMARKS: log_dir.high_watermarks,
-        LOG_STARTS: log_dir.log_starts,
-        CLEANER_OFFSETS: log_dir.cleaner_offsets,
-        RECOVERY_POINTS: log_dir.recovery_points,
+        metadata.HIGH_WATERMARKS: log_dir.high_watermarks,
+        metadata.LOG_STARTS: log_dir.log_starts,
+        metadata.CLEANER_OFFSETS: log_dir.cleaner_offsets,
+        metadata.RECOVERY_POINTS: log_dir.recovery_points,
     }
     for file_name, offsets in checkpoints.items():
         file = f"{log_dir.name}/{file_name}".removeprefix("./")
-        rows: list[Row] = [
-            {
-                "file": file,
-                "entry_kind": file_name,
-                "topic": topic,
-                "partition": partition,
-                "offset": offset,
-            }
+        common = {"file": file, "entry_kind": file_name}
+        rows = [
+            {**common, "topic": topic, "partition": partition, "offset": offset}
             for (topic, partition), offset in offsets.items()
         ]
         if rows:
-            yield PlanRows(compute_stable_id(log_dir.copy, file), WHOLE_LOG_DIR, "sidecar", rows)
+            origin = RowOrigin(compute_stable_id(log_dir.copy, file), WHOLE_LOG_DIR)
+            yield build_detail_batch(origin, "sidecar", rows)
 
 
-def _build_leader_epoch_rows(replica: Replica) -> PlanRows:
-    file = f"{replica.name}/leader-epoch-checkpoint".removeprefix("./")
-    rows: list[Row] = [
+def _build_leader_epoch_batch(replica: Replica) -> pa.RecordBatch:
+    file = f"{replica.name}/{metadata.LEADER_EPOCHS}".removeprefix("./")
+    rows = [
         {"file": file, "entry_kind": "leader_epoch", "first_offset": start, "offset": epoch}
         for epoch, start in replica.leader_epochs
     ]
-    return PlanRows(
-        compute_stable_id(replica.replica_id, file), replica.replica_id, "sidecar", rows
-    )
+    origin = RowOrigin(compute_stable_id(replica.replica_id, file), replica.replica_id)
+    return build_detail_batch(origin, "sidecar", rows)

@@ -1,4 +1,4 @@
-"""Rows of `bronze.ENTRY` from one partition of an exported internal topic."""
+"""Reads one partition of an exported internal topic into bronze rows."""
 
 from __future__ import annotations
 
@@ -10,9 +10,12 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.ingest import read_records, read_txn
-from pipeline.ingest.entry import Row, RowOrigin, build_detail_batch, build_entry_batch
-from pipeline.ingest.formats import Formats
+from pipeline.ingest.chunk_rows import build_chunk_rows
+from pipeline.ingest.entry import (
+    Row,
+    build_detail_batch,
+    build_unreadable_row,
+)
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
 from pipeline.inputs.exports import scan_export
@@ -21,43 +24,37 @@ from pipeline.wire.arrays import DTYPES, BatchArrays, Chunk
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import group_offsets, txn_state
 from pipeline.wire.internal_topics.keyed import Decoded
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.codes import TXN_TOPIC
 
 MAX_ROWS = 20_000_000
-"""Records of one partition; they are held in memory to be sorted."""
+"""The limit for the records of one partition, which are sorted in memory."""
 
 
-def read_export_rows(task: Task, where: RowOrigin) -> Iterator[pa.RecordBatch]:
-    """Rows of one exported partition, as the reader of bytes makes them but for batches.
-
-    Args:
-        task: The partition.
-        where: Where its rows belong.
-    """
+def read_export_rows(task: Task) -> Iterator[pa.RecordBatch]:
+    """Yields the same rows that the partition's log would give, except for batch headers."""
     _, name, _, _, folder = task.path.split(MARK)
     topic, _, number = name.rpartition("-")
-    extent = SegmentStats(task.topic, 0)
-    damages: list[Row] = []
+    stats = SegmentStats(task.topic, 0)
+    unreadable: list[Row] = []
     try:
         table = _read_partition(folder, topic, int(number))
         if table.num_rows:
-            arrays = _build_headers(table)
-            extent.add(arrays)
-            extent.size = int(arrays.size_bytes.sum())
-            chunk = Chunk(arrays, b"", 0)
-            yield from _decode_records(
-                topic, where, chunk, table, damages, task.name, extent.formats
-            )
-    except (pa.ArrowException, OSError, WireError, ValueError, TypeError) as error:
+            headers = _build_headers(table)
+            stats.add(headers)
+            stats.size = int(headers.size_bytes.sum())
+            records, unreadable = _decode_records(task, table, headers.base_offset.tolist())
+            rows, _ = build_chunk_rows(task, Chunk(headers, b"", 0), stats.formats, records)
+            yield from rows
+    except (pa.ArrowException, OSError, ValueError, TypeError) as error:
         why = str(error) if isinstance(error, WireError) else "cannot be read as an export"
-        damages.append(_build_damage_row(task.name, 0, 0, "io", why))
-    yield build_detail_batch(where, "scan", [extent.row(task.name, task.base_offset)])
-    if damages:
-        yield build_detail_batch(where, "unreadable", damages)
+        unreadable.append(build_unreadable_row(task.name, "io", why))
+    yield build_detail_batch(task, "scan", [stats.row(task.name, task.base_offset)])
+    if unreadable:
+        yield build_detail_batch(task, "unreadable", unreadable)
 
 
 def _read_partition(folder: str, topic: str, number: int) -> pa.Table:
-    """Records of a partition by offset, each once: an export may hold one twice."""
+    """Returns the records of a partition, sorted by offset and without the duplicates that an export may hold."""
     pieces, count = [], 0
     for piece in scan_export(folder, ["key", "value", "offset", "timestamp"], (topic, number)):
         pieces.append(piece)
@@ -72,10 +69,10 @@ def _read_partition(folder: str, topic: str, number: int) -> pa.Table:
 
 
 def _decode_base64_columns(table: pa.Table) -> pa.Table:
-    """Keys and values as bytes: an export that holds text holds base64 (`base64(key)` in SQL, JSON tools).
+    """Converts keys and values from base64, as `base64(key)` in SQL and JSON tools write them, to bytes.
 
     Raises:
-        WireError: Text that is not base64: what `CAST(value AS STRING)` leaves of binary values is no record.
+        WireError: The text is not base64. `CAST(value AS STRING)` destroys binary values.
     """
     for name in ("key", "value"):
         column = table.column(name)
@@ -91,13 +88,12 @@ def _decode_base64_columns(table: pa.Table) -> pa.Table:
                 f"{name} is text and not base64: export it as binary, or as base64({name})",
                 "bad_record",
             ) from None
-        at = table.schema.get_field_index(name)
-        table = table.set_column(at, name, pa.array(raw, pa.binary()))
+        table = table.set_column(table.column_names.index(name), name, pa.array(raw, pa.binary()))
     return table
 
 
 def _build_headers(table: pa.Table) -> BatchArrays:
-    """One row a record, as if each were a batch of its own; what an export lacks is none."""
+    """Builds a header for each record as if it were a batch. Fields that an export lacks are -1 or 0."""
     count = table.num_rows
     columns = {name: np.full(count, -1, kind) for name, kind in DTYPES.items()}
     for name in ("attributes", "codec", "crc", "timestamp_type"):
@@ -123,45 +119,19 @@ def _build_headers(table: pa.Table) -> BatchArrays:
 
 
 def _decode_records(
-    topic: str,
-    where: RowOrigin,
-    chunk: Chunk,
-    table: pa.Table,
-    damages: list[Row],
-    file: str,
-    formats: Formats,
-) -> Iterator[pa.RecordBatch]:
-    decode: Any = txn_state.decode if topic == TXN_TOPIC else group_offsets.decode
-    decoded: Decoded[Any] = Decoded([], [], [], [])
-    offsets = chunk.arrays.base_offset.tolist()
-    keys, values = (table.column(name).to_pylist() for name in ("key", "value"))
+    task: Task, table: pa.Table, offsets: list[int]
+) -> tuple[Decoded[Any], list[Row]]:
+    """Returns the decoded records, and a row of `bronze.unreadable` for each of the others."""
+    decode = txn_state.decode if task.topic == TXN_TOPIC else group_offsets.decode
+    records: Decoded[Any] = Decoded([], [], [], [])
+    unreadable = []
+    keys, values = table["key"].to_pylist(), table["value"].to_pylist()
     for index, (offset, key, value) in enumerate(zip(offsets, keys, values, strict=True)):
         try:
-            decoded.entries.append(decode(key, value))
-            decoded.batch_index.append(index)
-            decoded.offset.append(offset)
+            records.entries.append(decode(key, value))
+            records.batch_index.append(index)
+            records.offset.append(offset)
         except (WireError, TypeError) as error:
-            damages.append(_build_damage_row(file, index, offset, "bad_record", str(error)))
-    if topic == TXN_TOPIC and decoded.entries:
-        yield build_entry_batch(
-            where, "txn_state", formats.note_values(read_txn.build_rows(chunk, decoded))
-        )
-    elif topic == OFFSETS_TOPIC:
-        commits, groups = read_records.build_rows(chunk, decoded)
-        if commits:
-            yield build_entry_batch(where, "offset_commit", formats.note_values(commits))
-        if groups:
-            yield build_detail_batch(where, "group_metadata", formats.note_groups(groups))
-
-
-def _build_damage_row(file: str, row: int, offset: int, reason: str, why: str) -> Row:
-    return {
-        "position": row,
-        "file": file,
-        "size_bytes": 0,
-        "reason": reason,
-        "explanation": f"record at offset {offset}: {why}" if reason == "bad_record" else why,
-        "after_offset": None,
-        "next_offset": None,
-        "is_tail": False,
-    }
+            why = f"record at offset {offset}: {error}"
+            unreadable.append(build_unreadable_row(task.name, "bad_record", why, position=index))
+    return records, unreadable

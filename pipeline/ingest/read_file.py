@@ -1,193 +1,150 @@
-"""One file in, Arrow batches of `bronze.ENTRY` out; runs in the executors' Python workers."""
+"""Reads one file into Arrow batches of `bronze.ENTRY`. This runs in the Python workers of the executors."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from itertools import chain, islice
+from collections.abc import Iterator
 
-import numpy as np
 import pyarrow as pa
 
-from pipeline.ingest import read_features
-from pipeline.ingest.entry import (
-    Row,
-    RowOrigin,
-    build_detail_batch,
-    build_entry_batch,
-    build_header_batch,
-)
+from pipeline.ingest.chunk_rows import build_chunk_rows
+from pipeline.ingest.entry import Row, build_detail_batch, build_unreadable_row
 from pipeline.ingest.read_export import read_export_rows
-from pipeline.ingest.read_records import read_commit_rows
 from pipeline.ingest.read_sidecar import read_sidecar_rows
-from pipeline.ingest.read_txn import read_txn_rows
+from pipeline.ingest.read_text import read_text_rows
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
-from pipeline.ingest.text_rows import read_text_rows
 from pipeline.replay import index_check
-from pipeline.replay.index_check import IndexEntries
-from pipeline.storage.files import EXPORT, TEXT, Opened, get_kind, open_input, read_bounded
+from pipeline.replay.version_times import Level
+from pipeline.storage import files
 from pipeline.wire.altered import ALTERED, find_cause, find_cause_in_sidecar
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.batch import PASSED_OVER, Damage
 from pipeline.wire.errors import WireError
+from pipeline.wire.internal_topics import cluster_metadata
 from pipeline.wire.limits import DEFAULT_LIMITS
 from pipeline.wire.scan import scan
-from schemas.codes import METADATA_TOPIC, OFFSETS_TOPIC, TXN_TOPIC
+from schemas.codes import METADATA_TOPIC
 
 CHANGED = "changed"
-"""Reason of the row that says that a file was written to while it was read."""
-
-_LOOKED_AT = 16
-"""Damaged places of a file that are looked at for what altered it."""
+"""The reason of the row for a file that was written to while it was read."""
+_EXAMINED_DAMAGES = 16
+"""So many damaged places are examined to find out whether something altered a file."""
 
 
 def read_task(task: Task, *, headers_only: bool = False) -> Iterator[pa.RecordBatch]:
-    """Rows of one file; whatever cannot be read is a row as well, never an exception.
+    """Yields the rows of one file. Whatever cannot be read becomes a row too, never an exception.
 
-    Args:
-        task: What to read.
-        headers_only: Every batch is a row of kind batch, and no record is decoded; else batches of
-            `__transaction_state` and `__consumer_offsets` are rows only where a producer's history
-            needs them.
-
-    Yields:
-        Batches of one kind each: those of a log in file order, then one scan row, then its damage.
+    Each batch has rows of one kind. A log gives its content in file order, then one scan row, then its damage. For
+    `headers_only`, see `build_chunk_rows`.
     """
-    place = RowOrigin(task.segment_id, task.replica_id)
-    if get_kind(task.path) == TEXT:
-        yield from read_text_rows(task, place, headers_only=headers_only)
-        return
-    if get_kind(task.path) == EXPORT:
-        yield from read_export_rows(task, place)
-        return
-    if task.kind == "log":
-        yield from _read_log(task, place, headers_only)
-        return
-    for kind, rows in read_sidecar_rows(task, DEFAULT_LIMITS):
-        if rows:
-            yield build_detail_batch(place, kind, rows)
+    if files.get_kind(task.path) == files.TEXT:
+        return read_text_rows(task, headers_only)
+    if files.get_kind(task.path) == files.EXPORT:
+        return read_export_rows(task)
+    return _read_log(task, headers_only) if task.kind == "log" else read_sidecar_rows(task)
 
 
-def _read_log(task: Task, place: RowOrigin, headers_only: bool) -> Iterator[pa.RecordBatch]:
-    extent = SegmentStats(task.topic, task.start, _read_indexes(task))
+def scan_part(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
+    """Yields the batches and the damaged places in the task's part of a segment."""
+    return scan(
+        file.read_at, file.size, start=task.start, end=task.end, first_offset=task.base_offset
+    )
+
+
+def _read_log(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
+    stats = SegmentStats(task.topic, task.start, _read_indexes(task))
     if task.snapshot is not None:
-        extent.feature_levels += read_features.read_snapshot(*task.snapshot)
-    damages: list[Row] = []
+        stats.feature_levels += _read_snapshot_levels(*task.snapshot)
+    unreadable: list[Row] = []
 
     def note(damage: Damage) -> None:
-        damages.append(_build_damage_row(task, damage, extent))
+        unreadable.append(_build_damage_row(task, damage, stats))
 
     try:
-        with open_input(task.path) as file:
-            before, extent.size = file.version, file.size
-            pieces = scan(
-                file.read_at,
-                extent.size,
-                start=task.start,
-                end=task.end,
-                first_offset=task.base_offset,
-            )
-            begun = list(_read_beginning(pieces, task.start))
-            cause = _find_cause(begun, file, task)
-            if cause is not None:
-                begun = [Damage(task.start, extent.size - task.start, ALTERED, cause, None)]
-                pieces = iter(())
-            for piece in chain(begun, pieces):
+        with files.open_input(task.path) as file:
+            version, stats.size = file.version, file.size
+            for piece in _scan_unless_altered(task, file):
                 if isinstance(piece, Damage):
-                    extent.add_damage(piece)
+                    stats.add_damage(piece)
                     note(piece)
                     continue
-                extent.add(piece.arrays)
-                rows, undecodable = _build_chunk_rows(
-                    task.topic, place, piece, headers_only, extent
+                stats.add(piece.arrays)
+                if task.topic == METADATA_TOPIC:
+                    stats.feature_levels += _read_feature_levels(piece)
+                rows, damages = build_chunk_rows(
+                    task, piece, stats.formats, headers_only=headers_only
                 )
-                for damage in undecodable:
+                for damage in damages:
                     note(damage)
                     if damage.reason != PASSED_OVER:
-                        extent.lose(damage.position)
+                        stats.lose(damage.position)
                 yield from rows
-            if extent.size != task.size or file.version != before:
+            if stats.size != task.size or file.version != version:
                 note(Damage(task.start, 0, CHANGED, "changed during read", None))
     except OSError as error:
-        note(Damage(task.start, 0, "io", error.strerror or "cannot be read", None))
-    yield build_detail_batch(place, "scan", [extent.row(task.name, task.base_offset)])
-    if damages:
-        yield build_detail_batch(place, "unreadable", damages)
+        note(Damage(task.start, 0, *files.describe_error(error), None))
+    yield build_detail_batch(task, "scan", [stats.row(task.name, task.base_offset)])
+    if unreadable:
+        yield build_detail_batch(task, "unreadable", unreadable)
 
 
-def _read_beginning(pieces: Iterator[Chunk | Damage], start: int) -> Iterator[Chunk | Damage]:
-    """The first chunk of a file and what follows it at once: enough to tell whether the file was altered."""
+def _scan_unless_altered(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
+    """Scans a part. If its beginning shows that the file was altered in transit, all of it counts as one damage."""
+    pieces = scan_part(task, file)
+    beginning = []
     for piece in pieces:
-        yield piece
+        beginning.append(piece)
         position = piece.position if isinstance(piece, Damage) else piece.data_position
-        if position >= start + DEFAULT_LIMITS.chunk_bytes:
+        if position >= task.start + DEFAULT_LIMITS.chunk_bytes:
+            break
+    for damage in [piece for piece in beginning if isinstance(piece, Damage)][:_EXAMINED_DAMAGES]:
+        if cause := find_cause(file.read_at, file.size, damage, is_active=task.is_active):
+            yield Damage(task.start, file.size - task.start, ALTERED, cause, None)
             return
+    yield from beginning
+    yield from pieces
 
 
-def _find_cause(pieces: Iterable[Chunk | Damage], file: Opened, task: Task) -> str | None:
-    """What was done to the file on its way here; None for one that is as the broker wrote it, or damaged."""
-    damages = (piece for piece in pieces if isinstance(piece, Damage))
-    causes = (
-        find_cause(file.read_at, file.size, damage, is_active=task.is_active)
-        for damage in islice(damages, _LOOKED_AT)
-    )
-    return next((cause for cause in causes if cause is not None), None)
-
-
-def _read_indexes(task: Task) -> list[IndexEntries]:
-    """Read the indexes beside a log. An unreadable index is skipped, because a broker rebuilds it."""
-    indexes = []
+def _read_indexes(task: Task) -> Iterator[index_check.IndexEntries]:
     for kind, path in task.indexes:
         try:
-            data = read_bounded(path)
+            data = files.read_bounded(path)
         except (OSError, WireError):
-            continue
+            continue  # A broker rebuilds an index that it cannot read.
         if find_cause_in_sidecar(data) is None:
-            indexes.append(index_check.read_entries(kind, data, task.base_offset))
-    return indexes
+            yield index_check.read_entries(kind, data, task.base_offset)
 
 
-def _build_damage_row(task: Task, damage: Damage, extent: SegmentStats) -> Row:
+def _build_damage_row(task: Task, damage: Damage, stats: SegmentStats) -> Row:
     end = damage.position + damage.size_bytes
-    return {
-        "position": damage.position,
-        "file": task.name,
-        "size_bytes": damage.size_bytes,
-        "reason": damage.reason,
-        "explanation": damage.detail,
-        "after_offset": extent.find_offset_before(damage.position),
-        "next_offset": damage.next_offset_hint,
-        "is_tail": end >= extent.size and damage.next_offset_hint is None,
-    }
+    return build_unreadable_row(
+        task.name,
+        damage.reason,
+        damage.detail,
+        position=damage.position,
+        size_bytes=damage.size_bytes,
+        after_offset=stats.find_offset_before(damage.position),
+        next_offset=damage.next_offset_hint,
+        is_tail=end >= stats.size and damage.next_offset_hint is None,
+    )
 
 
-def _build_chunk_rows(
-    topic: str, place: RowOrigin, chunk: Chunk, headers_only: bool, extent: SegmentStats
-) -> tuple[list[pa.RecordBatch], list[Damage]]:
-    """Rows of one chunk, and the batches whose records could not be decoded."""
-    arrays, formats = chunk.arrays, extent.formats
-    if topic == METADATA_TOPIC:
-        extent.feature_levels += read_features.read_levels(chunk)
-    if headers_only or topic not in (TXN_TOPIC, OFFSETS_TOPIC):
-        return [build_header_batch(place, arrays)], []
-    row_batches = []
-    if topic == TXN_TOPIC:
-        groups, undecodable = read_txn_rows(chunk)
-        row_batches += [
-            build_entry_batch(place, "txn_state", formats.note_values(rows)) for rows in groups
-        ]
-        wanted = np.flatnonzero(arrays.is_control)
-    else:
-        commits, group_rows, undecodable = read_commit_rows(chunk)
-        if commits:
-            row_batches.append(
-                build_entry_batch(place, "offset_commit", formats.note_values(commits))
-            )
-        if group_rows:
-            row_batches.append(
-                build_detail_batch(place, "group_metadata", formats.note_groups(group_rows))
-            )
-        wanted = np.flatnonzero((arrays.producer_id >= 0) | arrays.is_control)
-    if len(wanted):
-        row_batches.append(build_header_batch(place, arrays, wanted))
-    return row_batches, undecodable
+def _read_feature_levels(chunk: Chunk) -> Iterator[Level]:
+    """Yields the feature levels that a chunk of `__cluster_metadata` sets. Undecodable records prove nothing."""
+    decoded = cluster_metadata.decode_feature_levels(chunk)
+    times, epochs = chunk.arrays.max_timestamp_ms, chunk.arrays.partition_leader_epoch
+    for index, offset, feature in zip(decoded.batch_index, decoded.offset, decoded.entries):
+        if feature is not None:
+            yield Level(*feature, offset, int(times[index]), int(epochs[index]))
+
+
+def _read_snapshot_levels(path: str, end_offset: int) -> list[Level]:
+    """Returns the feature levels in a `.checkpoint` of `__cluster_metadata`."""
+    try:
+        with files.open_input(path) as file:
+            snapshot = cluster_metadata.read_snapshot_levels(file.read_at, file.size)
+    except OSError:
+        return []  # A broker fetches a snapshot again if it cannot read it.
+    if snapshot.timestamp_ms is None:
+        return []
+    return [Level(*feature, end_offset, snapshot.timestamp_ms, -1) for feature in snapshot.levels]

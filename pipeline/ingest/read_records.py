@@ -18,12 +18,6 @@ Columns = dict[str, Any]
 Failures = Sequence[tuple[int, int | None, str, str]]
 
 
-def read_commit_rows(chunk: Chunk) -> tuple[Columns, list[dict[str, Any]], list[Damage]]:
-    """Rows of kind offset_commit and group_metadata from one chunk, and what could not be decoded."""
-    decoded = group_offsets.decode_batches(chunk, find_data_batches(chunk).tolist())
-    return *build_rows(chunk, decoded), list_damages(chunk, decoded.failures)
-
-
 def build_rows(
     chunk: Chunk, decoded: Decoded[group_offsets.Entry]
 ) -> tuple[Columns, list[dict[str, Any]]]:

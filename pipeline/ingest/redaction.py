@@ -33,6 +33,7 @@ KEY_NAME, COUNTS = "key_name", "transaction_state_partitions"
 _PATTERN = re.compile(r"[*?\[]")
 _PSEUDONYM = re.compile(r"(?:connect-cluster-)?id[0-9a-f]{16}\S*")
 _DETAIL_NAMES = ("group_id", "member_id")
+_NAME_FIELD = re.compile("|".join(f'"{field}"' for field in (*_DETAIL_NAMES, "topic")))
 
 
 class Redaction(NamedTuple):
@@ -285,6 +286,8 @@ def _map_column(column: pa.Array, name: Callable[[str], str]) -> pa.Array:
 
 
 def _redact_detail(text: str, names: Pseudonyms) -> str:
+    if not _NAME_FIELD.search(text):
+        return text  # Most rows are entries of sidecar files, and parsing them is slow.
     row = json.loads(text)
     for field in _DETAIL_NAMES:
         if row.get(field):

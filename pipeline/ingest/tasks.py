@@ -4,39 +4,38 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Collection, Sequence
+from functools import partial
 from typing import NamedTuple
 
-from pipeline.ingest.split import PART_BYTES, find_split_points
+from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import Plan, SourceFile
-from pipeline.storage.files import get_stream, is_forward_only
+from pipeline.replay import index_check
+from pipeline.storage.files import get_stream, is_forward_only, open_input, read_bounded
+from pipeline.wire.errors import WireError
+from pipeline.wire.header import MAGIC_AT, MIN_LENGTH
+from pipeline.wire.limits import DEFAULT_LIMITS, MIB
 from schemas.codes import METADATA_TOPIC
 
 READ_KINDS = ("log", "snapshot", "txnindex")
-INDEX_KINDS = ("index", "timeindex")
-FILE_COST_BYTES = 20_000
-"""What opening a file costs, in bytes read."""
-BIN_BYTES = 256 << 20
-"""Work of one Spark task. Executors may register late, so their number says too little about a large input."""
+_INDEX_KINDS = ("index", "timeindex")
+_FILE_COST_BYTES = 20_000
+"""Opening a file costs as much as reading so many bytes."""
+PART_BYTES = 32 * MIB
+"""A segment of at least twice this size is split into parts of about this size."""
+BIN_BYTES = 256 * MIB
+"""The work of one Spark task. Executors may register late, so their number says too little about a large input."""
 
 
 class Task(NamedTuple):
-    """One file, or a part of a large one, for one reader.
+    """A `SourceFile`, or a part of a large one, with all that its reader needs.
 
     Attributes:
-        path: Where to read.
-        name: Path below its input root.
-        kind: log, snapshot or txnindex.
-        base_offset: Offset in the file's name.
-        replica_id: Replica.
-        segment_id: Segment.
-        topic: Topic; decides how records are read.
-        size: Bytes of the file when it was listed.
-        start: First byte; a batch begins there.
-        end: Batches that begin at or behind it belong to another task; None to the end.
-        indexes: Kind (index, timeindex) and path of the indexes that lie beside a log.
-        snapshot: Path and offset of the oldest `.checkpoint`, with the beginning of `__cluster_metadata`: what was
-            before that log is in it.
-        is_active: No newer segment of its log is in the copy.
+        start: The position of its first batch.
+        end: Batches that begin at or after this position belong to another task. None means the end of the file.
+        indexes: The kind and the path of each index beside a log.
+        snapshot: For the first part of `__cluster_metadata`, the path and offset of the oldest `.checkpoint`, which
+            holds the state before the log.
+        is_active: The copy has no newer segment of this log.
     """
 
     path: str
@@ -55,9 +54,9 @@ class Task(NamedTuple):
 
     @property
     def cost(self) -> int:
-        """Work, in bytes."""
+        """The amount of work, in bytes."""
         end = self.size if self.end is None else self.end
-        return max(end - self.start, 0) + FILE_COST_BYTES
+        return max(end - self.start, 0) + _FILE_COST_BYTES
 
 
 def list_tasks(
@@ -66,106 +65,109 @@ def list_tasks(
     whole: Collection[int] = (),
     part_bytes: int = PART_BYTES,
 ) -> list[Task]:
-    """One task a file or part, by name and position.
-
-    Args:
-        plan: The input.
-        kinds: Kinds of files to read.
-        whole: Segments that must not be split, because their index lied.
-        part_bytes: Wanted size of a part of a large file.
-    """
-    beside = {
-        (file.replica_id, file.base_offset, file.kind): file
-        for file in plan.files
-        if file.kind in INDEX_KINDS
-    }
-    snapshots = _find_oldest_snapshots(plan)
+    """Lists the tasks for some kinds of files, by name and position. The segments in `whole` are not split."""
+    indexes: dict[tuple[int, int], dict[str, str]] = {}
     newest: dict[int, int] = {}
-    for source_file in plan.files:
-        if source_file.kind == "log":
-            newest[source_file.replica_id] = max(
-                newest.get(source_file.replica_id, 0), source_file.base_offset
-            )
+    for file in plan.files:
+        if file.kind == "log":
+            newest[file.replica_id] = max(newest.get(file.replica_id, 0), file.base_offset)
+        elif file.kind in _INDEX_KINDS and not is_forward_only(file.path):
+            indexes.setdefault((file.replica_id, file.base_offset), {})[file.kind] = file.path
+    snapshots = _find_oldest_snapshots(plan)
     tasks: list[Task] = []
-    for source_file in sorted(plan.files, key=lambda file: (file.name, file.path)):
-        if source_file.kind not in kinds:
+    large: list[Task] = []
+    for file in plan.files:
+        if file.kind not in kinds:
             continue
-        index_files = {
-            kind: beside.get((source_file.replica_id, source_file.base_offset, kind))
-            for kind in INDEX_KINDS
-        }
-        index = None if source_file.segment_id in whole else index_files["index"]
-        listed = tuple((kind, file.path) for kind, file in index_files.items() if file is not None)
-        for start, end in _split_file(source_file, index, part_bytes):
-            tasks.append(
-                Task(
-                    source_file.path,
-                    source_file.name,
-                    source_file.kind,
-                    source_file.base_offset,
-                    source_file.replica_id,
-                    source_file.segment_id,
-                    source_file.topic,
-                    source_file.size,
-                    start,
-                    end,
-                    listed
-                    if source_file.kind == "log" and not is_forward_only(source_file.path)
-                    else (),
-                    snapshots.get(source_file.segment_id) if start == 0 else None,
-                    source_file.base_offset >= newest.get(source_file.replica_id, 0),
-                )
-            )
-    return tasks
+        beside = indexes.get((file.replica_id, file.base_offset), {}) if file.kind == "log" else {}
+        task = Task(
+            path=file.path,
+            name=file.name,
+            kind=file.kind,
+            base_offset=file.base_offset,
+            replica_id=file.replica_id,
+            segment_id=file.segment_id,
+            topic=file.topic,
+            size=file.size,
+            indexes=tuple(sorted(beside.items())),
+            snapshot=snapshots.get(file.segment_id),
+            is_active=file.base_offset >= newest.get(file.replica_id, 0),
+        )
+        is_large = file.size >= 2 * part_bytes and file.segment_id not in whole
+        (large if is_large and "index" in beside else tasks).append(task)
+    split = partial(_split_task, part_bytes)
+    for parts in map_files(
+        split, large, lambda log: estimate_cost(log.path, log.size // part_bytes)
+    ):
+        tasks += parts
+    return sorted(tasks, key=lambda task: (task.name, task.path, task.start))
 
 
 def _find_oldest_snapshots(plan: Plan) -> dict[int, tuple[str, int]]:
-    """First segment of each log that has snapshots -> path and offset of the oldest one.
+    """Returns the path and offset of the oldest snapshot of each metadata log, by the id of the log's first segment.
 
-    One of offset 0 holds what the directory was formatted with, not what the cluster decided (from 4.4 on).
+    From Kafka 4.4 on, a snapshot at offset 0 holds what the directory was formatted with, not what the cluster decided.
     """
-    first: dict[int, SourceFile] = {}
-    oldest: dict[int, SourceFile] = {}
-    for source_file in plan.files:
-        earliest_files = {"log": first, "checkpoint": oldest}.get(source_file.kind)
-        is_formatted = source_file.kind == "checkpoint" and source_file.base_offset == 0
-        if earliest_files is None or source_file.topic != METADATA_TOPIC or is_formatted:
-            continue
-        if not is_forward_only(source_file.path):
-            earliest_files[source_file.replica_id] = min(
-                source_file,
-                earliest_files.get(source_file.replica_id, source_file),
-                key=lambda file: file.base_offset,
-            )
-    return {
-        first[replica_id].segment_id: (snapshot.path, snapshot.base_offset)
-        for replica_id, snapshot in oldest.items()
-        if replica_id in first
-    }
+    files = [file for file in plan.files if file.topic == METADATA_TOPIC]
+    first_logs: dict[int, SourceFile] = {}
+    snapshots: dict[int, tuple[str, int]] = {}
+    for file in sorted(files, key=lambda file: file.base_offset):
+        if file.kind == "log":
+            first_logs.setdefault(file.replica_id, file)
+        elif file.kind == "checkpoint" and file.base_offset and not is_forward_only(file.path):
+            snapshots.setdefault(file.replica_id, (file.path, file.base_offset))
+    return {log.segment_id: snapshots[key] for key, log in first_logs.items() if key in snapshots}
 
 
-def _split_file(
-    file: SourceFile, index: SourceFile | None, part_bytes: int
-) -> list[tuple[int, int | None]]:
-    if file.kind != "log" or index is None:
-        return [(0, None)]
-    return find_split_points(file.path, file.size, index.path, file.base_offset, part_bytes)
+def _split_task(part_bytes: int, task: Task) -> list[Task]:
+    """Splits a segment at positions from its `.index`.
+
+    An index can be wrong, so an entry is used only if a batch header lies at its position. A header inside a record's
+    value would pass too. Then the parts do not meet, and `bronze.ingest` reads the file again in one piece.
+    """
+    starts = [0]
+    try:
+        data = read_bounded(dict(task.indexes)["index"])
+        index = index_check.read_entries("index", data, task.base_offset)
+        last_start = task.size - part_bytes // 2
+        with open_input(task.path) as file:
+            for offset, position in zip(index.offset.tolist(), index.value.tolist()):
+                is_due = starts[-1] + part_bytes <= position <= last_start
+                if is_due and _is_batch_start(file.read_at(position, MAGIC_AT + 1), offset):
+                    starts.append(position)
+    except (OSError, WireError):
+        return [task]  # The reader of the whole file reports what is wrong.
+    return [
+        task._replace(start=start, end=end, snapshot=None if start else task.snapshot)
+        for start, end in zip(starts, [*starts[1:], None])
+    ]
+
+
+def _is_batch_start(head: bytes, indexed_offset: int) -> bool:
+    if len(head) <= MAGIC_AT or head[MAGIC_AT] != 2:
+        return False
+    base = int.from_bytes(head[:8], "big", signed=True)
+    length = int.from_bytes(head[8:12], "big", signed=True)
+    return 0 <= base <= indexed_offset and MIN_LENGTH <= length <= DEFAULT_LIMITS.max_batch_bytes
 
 
 def balance_tasks(tasks: Sequence[Task], count: int) -> list[list[Task]]:
-    """Balances tasks by work over `count` bins, or more where each would exceed `BIN_BYTES`; the largest first.
+    """Divides tasks into `count` shares of about equal work, or into more if each would exceed `BIN_BYTES`.
 
-    Files of one compressed archive stay together in their order: it is read once, forwards.
+    The files of a compressed archive stay together in their order, so that it is unpacked only once.
     """
     units: dict[object, list[Task]] = {}
     for number, task in enumerate(tasks):
         units.setdefault(get_stream(task.path) or number, []).append(task)
-    shares = [sorted(unit, key=lambda task: task.path) for unit in units.values()]
-    count = max(count, sum(task.cost for task in tasks) // BIN_BYTES)
-    heap = [(0, number) for number in range(min(count, len(shares)))]
-    filled: list[list[Task]] = [[] for _ in heap]
-    for share in sorted(shares, key=lambda unit: -sum(task.cost for task in unit)):
+    count = min(max(count, sum_costs(tasks) // BIN_BYTES), len(units))
+    heap = [(0, number) for number in range(count)]
+    shares: list[list[Task]] = [[] for _ in heap]
+    for unit in sorted(units.values(), key=sum_costs, reverse=True):
         load, number = heapq.heappop(heap)
-        filled[number] += share
-        heapq.heappush(heap, (load + sum(task.cost for task in share), number))
-    return filled
+        shares[number] += sorted(unit, key=lambda task: task.path)
+        heapq.heappush(heap, (load + sum_costs(unit), number))
+    return shares
+
+
+def sum_costs(tasks: Sequence[Task]) -> int:
+    return sum(task.cost for task in tasks)

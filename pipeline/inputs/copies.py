@@ -1,113 +1,101 @@
-"""Several copies of one broker in one input: each is a history of its own."""
+"""Separates several copies of the same broker in one input. Each copy is a history of its own."""
 
 from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import combinations
 from pathlib import Path
-from typing import NamedTuple
 
-Key = tuple[int, str, str | None, int]
-"""Broker, topic, topic id and partition."""
+from pipeline.inputs.input_scanner import ListedPartition
+from pipeline.inputs.inventory import LogDir
+from pipeline.inputs.log_ends import read_newest_ms
+
+Conflicts = set[frozenset[str]]
+"""Sets of log directories that hold the same partition of the same broker."""
 
 
-class Holding(NamedTuple):
-    """A current partition and where it lies; directories with a suffix take no part."""
-
-    broker_id: int
-    topic: str
-    topic_id: str | None
-    partition: int
-    log_dir: str
+def find_duplicates(
+    partitions: Iterable[ListedPartition],
+    log_dirs: Mapping[str, LogDir],
+    topic_ids: Mapping[str, str | None],
+) -> list[list[ListedPartition]]:
+    """Returns the groups of current directories that hold the same partition of the same broker."""
+    groups = defaultdict(list)
+    for folder in partitions:
+        broker_id = log_dirs[folder.log_dir].broker_id
+        if broker_id is not None and not folder.suffix:
+            groups[broker_id, folder.topic, topic_ids[folder.path], folder.partition].append(folder)
+    return [group for group in groups.values() if len(group) > 1]
 
 
 def assign_numbers(
-    log_dirs: Iterable[str],
-    holdings: Iterable[Holding],
-    newest_ms: Callable[[Sequence[str]], int | None],
+    partitions: Collection[ListedPartition],
+    log_dirs: Mapping[str, LogDir],
+    topic_ids: Mapping[str, str | None],
 ) -> dict[str, int]:
-    """Path of a log directory -> number of its copy.
+    """Returns the number of the copy for the path of each log directory.
 
-    A broker holds a partition once, whatever its disks. Where a broker's partition lies in several
-    log directories, these are several copies. Folders that hold no partition twice stay together, as the brokers of
-    one night do; folders beside them belong to the copy whose time is the nearest.
-
-    Args:
-        log_dirs: Paths of all log directories.
-        holdings: Current partitions of brokers that are known by id.
-        newest_ms: Newest time in some log directories.
+    A broker holds a partition once, however many disks it has. If it lies in several log directories, these are several
+    copies. A folder that holds no partition twice stays together, as the brokers of one night do. Folders beside it
+    belong to the copy that is nearest in time.
     """
-    places: dict[Key, set[str]] = defaultdict(set)
-    for holding in holdings:
-        places[holding[:4]].add(holding.log_dir)
-    twice = [paths for paths in places.values() if len(paths) > 1]
-    folders = _group_by_folder(sorted(log_dirs), twice)
-    copies = _join_folders(folders, twice, newest_ms) if len(folders) > 1 else [folders]
-    return {
-        path: number for number, copy in enumerate(copies) for folder in copy for path in folder
-    }
+    duplicates = find_duplicates(partitions, log_dirs, topic_ids)
+    conflicts = {frozenset(partition.log_dir for partition in group) for group in duplicates}
+    folders = _group_by_folder(set(log_dirs), conflicts)
+    if len(folders) == 1:
+        return dict.fromkeys(log_dirs, 0)
+    numbers = _join_folders(folders, conflicts, _read_folder_times(folders, partitions))
+    return {path: number for folder, number in zip(folders, numbers) for path in folder}
 
 
-def _group_by_folder(paths: Sequence[str], twice: Sequence[set[str]]) -> list[tuple[str, ...]]:
-    """Log directories by the largest folders that hold no partition twice, in the order of their paths."""
-    conflicting = {path for places in twice if len(places & set(paths)) > 1 for path in places}
-    if not conflicting & set(paths):
-        return [tuple(paths)]
-    common = Path(os.path.commonpath(sorted(conflicting & set(paths))))
-    children: dict[tuple[str, ...], list[str]] = defaultdict(list)
+def _group_by_folder(paths: set[str], conflicts: Conflicts) -> list[set[str]]:
+    """Groups log directories by the largest folders that hold no partition twice, in the order of their paths."""
+    conflicting = [path for dirs in conflicts if len(dirs & paths) > 1 for path in dirs & paths]
+    if not conflicting:
+        return [paths]
+    common = Path(os.path.commonpath(conflicting))
+    children = defaultdict(set)
     for path in paths:
-        children[_find_child(Path(path), common)].append(path)
-    return [
-        folder
-        for _, child_paths in sorted(children.items())
-        for folder in _group_by_folder(child_paths, twice)
-    ]
+        # A path that is not below the common folder forms a group of its own.
+        depth = len(common.parts) + 1 if common in Path(path).parents else None
+        children[Path(path).parts[:depth]].add(path)
+    return [dirs for key in sorted(children) for dirs in _group_by_folder(children[key], conflicts)]
 
 
-def _find_child(path: Path, common: Path) -> tuple[str, ...]:
-    """The child of the common folder that a path lies in; a path elsewhere stands for itself."""
-    if common != path and common in path.parents:
-        return path.parts[: len(common.parts) + 1]
-    return path.parts
+def _read_folder_times(folders: list[set[str]], partitions: Iterable[ListedPartition]) -> list[int]:
+    """Returns the newest broker time in each folder, in ms. A folder without any counts as the newest."""
+    logs = defaultdict(list)
+    for partition in partitions:
+        if not partition.suffix and (newest := partition.find_newest_log()):
+            logs[partition.log_dir].append((partition.topic, newest[1].path))
+    times = [read_newest_ms(log for path in folder for log in logs[path]) for folder in folders]
+    latest = max((ms for ms in times if ms is not None), default=0)
+    return [latest if ms is None else ms for ms in times]
 
 
-def _join_folders(
-    folders: Sequence[tuple[str, ...]],
-    twice: Sequence[set[str]],
-    newest_ms: Callable[[Sequence[str]], int | None],
-) -> list[list[tuple[str, ...]]]:
-    """Folders of one copy each: the nearest in time first, and never two that hold the same partition of a broker.
+def _join_folders(folders: list[set[str]], conflicts: Conflicts, times: Sequence[int]) -> list[int]:
+    """Returns the copy of each folder. The nearest in time are joined first, and conflicting ones never.
 
-    Two folders are of one copy only if they are nearer to each other than to what either cannot be together with.
+    Two folders are joined only if they are clearly nearer to each other than to any folder that either conflicts with.
     """
-    newest_times = [newest_ms(folder) for folder in folders]
-    latest = max((ms for ms in newest_times if ms is not None), default=0)
-    times = [latest if ms is None else ms for ms in newest_times]
+    indices = range(len(folders))
+    distances = {pair: abs(times[pair[0]] - times[pair[1]]) for pair in combinations(indices, 2)}
     apart = {
-        (index, other)
-        for index, other in combinations(range(len(folders)), 2)
-        if any(places & set(folders[index]) and places & set(folders[other]) for places in twice)
+        (first, second)
+        for first, second in distances
+        if any(dirs & folders[first] and dirs & folders[second] for dirs in conflicts)
     }
     limits = [
-        min((abs(times[a] - times[b]) for a, b in apart if index in (a, b)), default=None)
-        for index in range(len(folders))
+        min((distances[pair] for pair in apart if index in pair), default=float("inf"))
+        for index in indices
     ]
-    copy = list(range(len(folders)))
-    pairs = set(combinations(range(len(folders)), 2)) - apart
-    for index, other in sorted(
-        pairs, key=lambda pair: (abs(times[pair[0]] - times[pair[1]]), pair)
-    ):
-        distance = abs(times[index] - times[other])
-        is_near = all(
-            limit is None or distance * 2 <= limit for limit in (limits[index], limits[other])
-        )
-        members = [number for number, of in enumerate(copy) if of in (copy[index], copy[other])]
+    copies = list(indices)
+    for first, second in sorted(distances.keys() - apart, key=lambda pair: (distances[pair], pair)):
+        is_near = distances[first, second] * 2 <= min(limits[first], limits[second])
+        members = [index for index in indices if copies[index] in (copies[first], copies[second])]
         if is_near and apart.isdisjoint(combinations(members, 2)):
-            for number in members:
-                copy[number] = members[0]
-    return [
-        [folders[number] for number, of in enumerate(copy) if of == first]
-        for first in sorted(set(copy))
-    ]
+            for index in members:
+                copies[index] = members[0]
+    return list(map(sorted(set(copies)).index, copies))

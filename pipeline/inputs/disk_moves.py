@@ -1,7 +1,7 @@
-"""Partitions that moved from one log directory of their broker to another while the broker was copied.
+"""Finds partitions that moved from one log directory of their broker to another while the broker was copied.
 
-A copy made in passes, or disk by disk, holds such a partition twice: as it was, and as it is. Taken for two copies of
-the broker, each would lack half of it.
+A copy made in passes, or disk by disk, holds such a partition twice: in an old and in a new state. If the disks were
+taken for two copies of the broker, each would lack half of its partitions.
 """
 
 from __future__ import annotations
@@ -10,105 +10,84 @@ from collections import defaultdict
 from collections.abc import Mapping
 from itertools import combinations
 
-from pipeline.inputs.found_files import ListedPartition
+from pipeline.inputs.copies import find_duplicates
+from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.input_scanner import InputScanner
-from pipeline.inputs.inventory import LogDir
+from pipeline.inputs.inventory import ListedFile, LogDir
 from pipeline.inputs.log_ends import read_last_offset
-from pipeline.wire.log_dir import parse_file
-from pipeline.wire.sidecars import checkpoints
+from pipeline.inputs.metadata import LEADER_EPOCHS
+from pipeline.wire.limits import MIB
 
-Place = tuple[str, int]
-"""Topic and partition."""
+PartitionsByDir = Mapping[str, set[tuple[str, int]]]
 
 
-def find_stale_partitions(
+def skip_stale_partitions(
     scanner: InputScanner, log_dirs: Mapping[str, LogDir], topic_ids: Mapping[str, str | None]
-) -> list[ListedPartition]:
-    """What another log directory of the same broker holds in a later state.
+) -> None:
+    """Skips each partition that another disk of its broker holds with a later leader epoch or log end."""
+    brokers = _find_multi_disk_brokers(scanner, log_dirs)
+    duplicates = find_duplicates(scanner.partitions.values(), log_dirs, topic_ids)
+    groups = [group for group in duplicates if log_dirs[group[0].log_dir].broker_id in brokers]
+    folders = [folder for group in groups for folder in group]
+    epochs = {
+        path: max(entries)[0] if entries else -1
+        for path, entries in scanner.read_each(folders, LEADER_EPOCHS).items()
+    }
+    logs = {folder.path: log for folder in folders if (log := folder.find_newest_log())}
+    ends = dict(zip(logs, map_files(_read_log_end, logs.values(), _estimate_log_cost)))
+    why = "that another log directory of its broker holds in a later state"
+    for group in groups:
+        group.sort(key=lambda folder: (epochs[folder.path], ends.get(folder.path, -1), folder.path))
+        scanner.skip_partitions(group[:-1], why, "not_replayed")
 
-    Log directories are told apart by `directory.id` (KIP-858, Kafka 3.7). Without it, those are disks that have few
-    partitions in common, for two copies of one directory hold the same; and those of which each holds partitions of a
-    topic that the other one lacks. All others are copies of their broker.
 
-    Args:
-        scanner: The scanner, after it has listed the input.
-        log_dirs: By path.
-        topic_ids: By path of the partition's directory.
-    """
-    directories: dict[tuple[int, str, str | None, int], list[ListedPartition]] = defaultdict(list)
-    with_disks = _find_multi_disk_brokers(scanner, log_dirs)
-    for partition in scanner.partitions:
-        broker = log_dirs[partition.log_dir].broker_id
-        if broker in with_disks and not partition.suffix:
-            directories[
-                broker, partition.topic, topic_ids[partition.path], partition.partition
-            ].append(partition)
-    behind = []
-    for same in directories.values():
-        if len(same) > 1:
-            same.sort(key=lambda partition: (*_read_log_end(scanner, partition), partition.path))
-            behind += same[:-1]
-    return behind
+def _read_log_end(newest_log: tuple[int, ListedFile]) -> int:
+    """Returns the end offset of a log. Base offsets cannot be compared, because the cleaner merges segments."""
+    base_offset, file = newest_log
+    last_offset = read_last_offset(file.path, base_offset)
+    return base_offset if last_offset is None else last_offset + 1
+
+
+def _estimate_log_cost(newest_log: tuple[int, ListedFile]) -> int:
+    _, file = newest_log
+    return estimate_cost(file.path, 10 * (1 + file.size // MIB))
 
 
 def _find_multi_disk_brokers(scanner: InputScanner, log_dirs: Mapping[str, LogDir]) -> set[int]:
-    """Brokers of which every two log directories are two disks.
+    """Returns the brokers whose log directories are all different disks.
 
-    Where a broker was certainly copied twice, the others were as well: what they hold twice may have been reassigned.
+    If one broker was certainly copied twice, so were the others, and their partitions may differ by a reassignment.
+    Then only `directory.id` proves that directories are disks.
     """
-    of_broker: dict[int, list[LogDir]] = defaultdict(list)
-    for log_dir in log_dirs.values():
+    dirs_by_broker = defaultdict(list)
+    partitions = {}
+    for path, log_dir in log_dirs.items():
+        partitions[path] = log_dir.high_watermarks.keys() | log_dir.recovery_points.keys()
         if log_dir.broker_id is not None:
-            of_broker[log_dir.broker_id].append(log_dir)
-    partitions_by_dir: dict[str, set[Place]] = defaultdict(set)
-    for partition in scanner.partitions:
-        if not partition.suffix:
-            partitions_by_dir[partition.log_dir].add((partition.topic, partition.partition))
-    for log_dir in log_dirs.values():
-        partitions_by_dir[log_dir.path] |= (
-            log_dir.high_watermarks.keys() | log_dir.recovery_points.keys()
-        )
-    disks = {
-        broker: all(_are_disks(*pair, partitions_by_dir) for pair in combinations(its, 2))
-        for broker, its in of_broker.items()
-    }
-    are_named = {
-        broker for broker, its in of_broker.items() if all(log_dir.directory_id for log_dir in its)
-    }
-    return {
+            dirs_by_broker[log_dir.broker_id].append(log_dir)
+    for folder in scanner.partitions.values():
+        if not folder.suffix:
+            partitions[folder.log_dir].add((folder.topic, folder.partition))
+    brokers = {
         broker
-        for broker, are in disks.items()
-        if are and (broker in are_named or all(disks.values()))
+        for broker, dirs in dirs_by_broker.items()
+        if all(_are_disks(*pair, partitions) for pair in combinations(dirs, 2))
     }
+    without_ids = {log_dir.broker_id for log_dir in log_dirs.values() if not log_dir.directory_id}
+    return brokers if len(brokers) == len(dirs_by_broker) else brokers - without_ids
 
 
-def _are_disks(log_dir: LogDir, other: LogDir, partitions_by_dir: Mapping[str, set[Place]]) -> bool:
-    """Whether two log directories of a broker are two of its `log.dirs`, and not one of them copied twice."""
+def _are_disks(log_dir: LogDir, other: LogDir, partitions: PartitionsByDir) -> bool:
+    """Returns whether two log directories of a broker are two of its `log.dirs`, and not one of them copied twice.
+
+    `directory.id` decides that (KIP-858, Kafka 3.7). Without it, they are disks if they have few partitions in common,
+    or if each holds partitions of the same topic that the other lacks.
+    """
     if log_dir.directory_id is not None and other.directory_id is not None:
         return log_dir.directory_id != other.directory_id
-    its, others = partitions_by_dir[log_dir.path], partitions_by_dir[other.path]
-    if len(its & others) * 2 < min(len(its), len(others)):
+    first, second = partitions[log_dir.path], partitions[other.path]
+    if len(first & second) * 2 < min(len(first), len(second)):
         return True
-    # Partitions of a topic come to a broker and leave it together, or with the reassignment of all brokers.
-    is_spread = {topic for topic, _ in its - others} & {topic for topic, _ in others - its}
-    return log_dir.has_checkpoints and other.has_checkpoints and bool(is_spread)
-
-
-def _read_log_end(scanner: InputScanner, partition: ListedPartition) -> tuple[int, int]:
-    """How far a directory's log got: leader epoch, end offset."""
-    epochs = None
-    if "leader-epoch-checkpoint" in partition.files:
-        file = partition.files["leader-epoch-checkpoint"]
-        epochs = scanner.read(file, checkpoints.read_leader_epoch_checkpoint)
-    offsets = {
-        named.base_offset: file.path
-        for name, file in partition.files.items()
-        if (named := parse_file(name)) is not None and named.kind == "log" and not named.suffix
-    }
-    epoch = max((epoch for epoch, _ in epochs or ()), default=-1)
-    if not offsets:
-        return epoch, -1
-    # The cleaner may have merged the segments before the newest one.
-    newest = max(offsets)
-    last_offset = read_last_offset(offsets[newest], newest)
-    return epoch, newest if last_offset is None else last_offset + 1
+    # The partitions of a topic come to a broker and leave it together, unless all brokers are reassigned.
+    spread_topics = {topic for topic, _ in first - second} & {topic for topic, _ in second - first}
+    return log_dir.has_checkpoints and other.has_checkpoints and bool(spread_topics)

@@ -1,19 +1,35 @@
-"""What an input holds, as plain values that travel from the driver to the tasks."""
+"""Describes what an input holds, as plain values.
+
+A `path` says where to read (`pipeline.storage.files`). A `name` is the path below the input root, safe to display.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import json
 from dataclasses import dataclass, field
+from functools import cached_property
+from typing import NamedTuple
 
+from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.storage.files import get_digest, open_input
 
 UNKNOWN_CLUSTER = "unknown"
 LOG, TEXT, EXPORT = "log", "text", "export"
-"""What a replica was read from: the broker's own bytes, what a tool printed, or an export."""
-LAST_BYTES = 128
-"""What of each file tells two versions of equal size apart."""
+"""The sources of a replica: the broker's own files, the text that a tool printed, or an export."""
+_LAST_BYTES = 128
+"""So many bytes at the end of a file distinguish two versions of the same size."""
 Offsets = dict[tuple[str, int], int]
+"""The content of an offset checkpoint, by topic and partition."""
+
+
+class ListedFile(NamedTuple):
+    """A regular file that was listed. It has `data` if it was read while its archive was listed."""
+
+    path: str
+    name: str
+    size: int
+    data: bytes | None = None
 
 
 @dataclass(frozen=True)
@@ -21,19 +37,12 @@ class LogDir:
     """One `log.dirs` entry of a broker, or the folder that stands for it.
 
     Attributes:
-        path: Absolute path.
         broker_id: `node.id` or `broker.id`; None without a readable `meta.properties`.
-        cluster_id: `cluster.id`.
         directory_id: `directory.id` (KIP-858).
-        copy: Number of the copy it belongs to; 0 unless one broker was copied several times.
-        is_clean_shutdown: `.kafka_cleanshutdown` is there.
-        stop_epoch: The epoch that the broker had when it stopped; None in the empty file of old ones.
-        has_checkpoints: `replication-offset-checkpoint` is there and could be read.
-        high_watermarks: `replication-offset-checkpoint`, by topic and partition.
-        log_starts: `log-start-offset-checkpoint`.
-        cleaner_offsets: `cleaner-offset-checkpoint`.
-        recovery_points: `recovery-point-offset-checkpoint`.
-        name: Path below the input root.
+        copy: The number of its copy; 0 unless a broker was copied several times.
+        is_clean_shutdown: `.kafka_cleanshutdown` exists.
+        has_checkpoints: `replication-offset-checkpoint`, which holds the high watermarks, could be read.
+        stop_epoch: The epoch of the broker when it stopped. Old brokers do not write it.
     """
 
     path: str
@@ -51,26 +60,17 @@ class LogDir:
     stop_epoch: int | None = None
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Replica:
     """One partition directory.
 
     Attributes:
-        replica_id: Hash of copy, cluster, broker, topic, topic id and partition.
-        copy: Copy of its log directory.
-        cluster_id: Cluster.
-        broker_id: Broker, where known.
-        log_dir_path: `LogDir.path`.
-        topic: Topic.
-        topic_id: Topic id of `partition.metadata`, where there is one.
-        partition: Partition.
-        suffix: '' for the current one; future, delete or stray are never replayed.
-        leader_epochs: (leader epoch, start offset) of `leader-epoch-checkpoint`.
-        name: Path below the input root.
-        source: log, text or export.
-        has_log: A `.log` file of a segment is there.
-        lost_segments: Offsets in the names of `.index` and `.timeindex` files whose `.log` is not there, ascending.
-        snapshot_offset: Offset in the name of the newest producer snapshot.
+        replica_id: A hash of copy, cluster, broker, topic, topic id and partition.
+        suffix: Empty for the current directory. Those with `future`, `delete` or `stray` are never replayed.
+        leader_epochs: The leader epochs and their start offsets, from `leader-epoch-checkpoint`.
+        has_log: The directory holds a `.log` file.
+        lost_segments: The base offsets of `.index` and `.timeindex` files without a `.log`, ascending.
+        snapshot_offset: The offset in the name of the newest producer snapshot.
     """
 
     replica_id: int
@@ -90,19 +90,14 @@ class Replica:
     snapshot_offset: int | None = None
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class SourceFile:
     """One file of a current replica.
 
     Attributes:
-        path: Where to read.
-        name: Path below the input root, fit to be shown.
         kind: log, index, timeindex, snapshot, txnindex or checkpoint.
-        base_offset: Offset in the name.
-        size: Bytes, when it was listed.
-        replica_id: Replica.
-        segment_id: Hash of replica, kind and base offset.
-        topic: Topic; decides how records are read.
+        size: Its size in bytes when it was listed.
+        segment_id: A hash of replica, kind and base offset.
     """
 
     path: str
@@ -117,13 +112,11 @@ class SourceFile:
 
 @dataclass(frozen=True)
 class Skipped:
-    """A file or folder that is not read: why, and how large it is.
+    """A file or folder that is not read.
 
     Attributes:
-        name: Path below the input root, fit to be shown.
-        reason: foreign, not_replayed, io, too_deep, or why its bytes make no sense.
-        detail: The same for a person.
-        size: Bytes.
+        reason: foreign, not_replayed, io, too_deep, or the reason why its bytes cannot be decoded.
+        detail: The reason in words.
     """
 
     name: str
@@ -137,14 +130,12 @@ class Plan:
     """The whole input.
 
     Attributes:
-        roots: As given.
-        cluster_id: Its cluster, `unknown` where nothing tells.
-        log_dirs: By path.
-        replicas: All partition directories, those that are not replayed included.
-        files: Files of current replicas.
-        skipped: Files that are no part of a current log.
-        unread: What should have been read and could not be: the run says what it does not know.
-        input_bytes: Bytes of `files` below each root.
+        roots: The inputs as the user named them, without secrets.
+        log_dirs: Sorted by path.
+        replicas: All partition directories, including those that are not replayed.
+        skipped: The files that are not part of a current log.
+        unread: The files that should have been read but could not be. With any of them, no audit passes.
+        input_bytes: The total size of `files` below each root.
     """
 
     roots: tuple[str, ...]
@@ -156,25 +147,34 @@ class Plan:
     unread: tuple[Skipped, ...]
     input_bytes: tuple[int, ...] = ()
 
+    @cached_property
+    def log_dir_by_path(self) -> dict[str, LogDir]:
+        return {log_dir.path: log_dir for log_dir in self.log_dirs}
+
     def fingerprint(self) -> str:
-        """Hash of names, sizes and last bytes of all files: the same input has the same."""
-        items = sorted((file.name, file.size, _read_last_bytes(file.path)) for file in self.files)
-        return hashlib.sha256(json.dumps(items).encode()).hexdigest()
+        """Returns a hash of the names, sizes and last bytes of all files. Only the first call reads them."""
+        return self._fingerprint
+
+    @cached_property
+    def _fingerprint(self) -> str:
+        paths = (file.path for file in self.files if not get_digest(file.path))
+        ends = map_files(_read_last_bytes, paths, estimate_cost)
+        items = [(file.name, file.size, get_digest(file.path) or next(ends)) for file in self.files]
+        digest = hashlib.sha256()
+        for text in json.JSONEncoder().iterencode(sorted(items)):
+            digest.update(text.encode())
+        return digest.hexdigest()
 
 
 def _read_last_bytes(path: str) -> str:
-    """The end of a file in hex, or its checksum; empty when it cannot be read (the ingest says so)."""
-    digest = get_digest(path)
-    if digest is not None:
-        return digest
     try:
         with open_input(path) as file:
-            return file.read_at(max(file.size - LAST_BYTES, 0), LAST_BYTES).hex()
+            return file.read_at(max(file.size - _LAST_BYTES, 0), _LAST_BYTES).hex()
     except OSError:
-        return ""
+        return ""  # The ingest reports that the file is unreadable.
 
 
 def compute_stable_id(*parts: object) -> int:
-    """Signed 64-bit hash of the canonical JSON of the parts."""
+    """Returns a signed 64-bit hash of the canonical JSON of the parts."""
     text = json.dumps(parts, separators=(",", ":"))
     return int.from_bytes(hashlib.sha256(text.encode()).digest()[:8], "big", signed=True)

@@ -1,79 +1,65 @@
-"""Where copied logs end, read from the last bytes of their segments: enough to tell what a copy lacks without a run."""
+"""Reads the newest time and the last offset of a segment from its last bytes, without an ingest."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
+from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.replay import index_check
 from pipeline.storage.files import EXPORT, TEXT, get_kind, is_forward_only, open_input, read_bounded
+from pipeline.wire.arrays import Array, BatchArrays
 from pipeline.wire.batch import Damage
 from pipeline.wire.errors import WireError
 from pipeline.wire.scan import scan
 from schemas.codes import INTERNAL_TOPICS
 
-TAIL_BYTES = 64 << 10
-"""How much of a segment's end is looked at for its newest time."""
-MAX_FILES = 500
-"""Segments whose ends are looked at: those of internal topics first, all of whose batches brokers stamp."""
+_TAIL_BYTES = 64 << 10
+_MAX_FILES = 500
+"""So many segments are searched for the newest time, those of internal topics first."""
 _LOG_APPEND_TIME = 1
 
 
-def read_newest_ms(files: Iterable[tuple[str, str]]) -> int | None:
-    """Newest time that a broker stamped near the ends of segments, in ms; None where there is none.
+def select_broker_times(topic: str, headers: BatchArrays) -> Array:
+    """Returns the times that a broker stamped: all in internal topics, elsewhere those of markers and LogAppendTime."""
+    is_stamped = headers.max_timestamp_ms >= 0
+    if topic not in INTERNAL_TOPICS:
+        is_marker = headers.is_control & (headers.producer_id >= 0)
+        is_stamped &= is_marker | (headers.timestamp_type == _LOG_APPEND_TIME)
+    times: Array = headers.max_timestamp_ms[is_stamped]
+    return times
 
-    Args:
-        files: Topic and path of each segment.
-    """
-    chosen = sorted(files, key=lambda file: (file[0] not in INTERNAL_TOPICS, file[1]))
-    times = [time for topic, path in chosen[:MAX_FILES] for time in _read_tail_times(topic, path)]
+
+def read_newest_ms(segments: Iterable[tuple[str, str]]) -> int | None:
+    """Returns the newest broker time near the ends of some segments, each named by its topic and path."""
+    chosen = sorted(segments, key=lambda log: (log[0] not in INTERNAL_TOPICS, log[1]))[:_MAX_FILES]
+    times = map_files(_read_tail_time, chosen, lambda log: estimate_cost(log[1], 10))
+    return max((ms for ms in times if ms is not None), default=None)
+
+
+def _read_tail_time(segment: tuple[str, str]) -> int | None:
+    topic, path = segment
+    if get_kind(path) in (TEXT, EXPORT) or is_forward_only(path):
+        return None  # These have no binary batches, or would have to be unpacked completely.
+    try:
+        with open_input(path) as file:
+            tail = file.read_at(max(file.size - _TAIL_BYTES, 0), _TAIL_BYTES)
+    except OSError:
+        return None  # The ingest reports that the file is unreadable.
+    times: list[int] = []
+    for piece in scan(lambda start, length: tail[start : start + length], len(tail)):
+        if not isinstance(piece, Damage):
+            times += select_broker_times(topic, piece.arrays).tolist()
     return max(times, default=None)
 
 
-def _read_tail_times(topic: str, path: str) -> Iterator[int]:
-    if get_kind(path) in (TEXT, EXPORT) or is_forward_only(path):
-        return  # Text has no batches to look at, and of a compressed file the end is as far as the whole.
-    try:
-        with open_input(path) as source:
-            start = max(source.size - TAIL_BYTES, 0)
-            tail = source.read_at(start, min(TAIL_BYTES, source.size))
-    except OSError:
-        return  # The ingest reads the file too, and says what is wrong with it.
-
-    def read_at(position: int, length: int) -> bytes:
-        return tail[position : position + length]
-
-    for chunk in scan(read_at, len(tail)):
-        if isinstance(chunk, Damage):
-            continue
-        arrays = chunk.arrays
-        is_stamped = (arrays.timestamp_type == _LOG_APPEND_TIME) | (
-            arrays.is_control & (arrays.producer_id >= 0)
-        )
-        if topic in INTERNAL_TOPICS:
-            is_stamped = is_stamped | True
-        stamped = arrays.max_timestamp_ms[is_stamped & (arrays.max_timestamp_ms >= 0)]
-        if len(stamped):
-            yield int(stamped.max())
-
-
 def read_last_offset(path: str, base_offset: int, index_path: str | None = None) -> int | None:
-    """Last offset of a segment that can be read; None without any.
-
-    It is read from the last place that its index names, and as a whole without one.
-
-    Args:
-        path: The segment.
-        base_offset: Offset in its name.
-        index_path: Its `.index`.
-    """
+    """Returns the last readable offset of a segment. With an `.index`, reading starts at its last entry."""
     last_offset = None
     try:
         with open_input(path) as file:
-            start = (
-                0
-                if is_forward_only(path)
-                else _find_last_position(index_path, base_offset, file.size)
-            )
+            start = 0
+            if index_path is not None and not is_forward_only(path):
+                start = _find_last_position(index_path, base_offset, file.size)
             for piece in scan(file.read_at, file.size, start=start, first_offset=base_offset):
                 if isinstance(piece, Damage):
                     if last_offset is None and start:
@@ -85,10 +71,8 @@ def read_last_offset(path: str, base_offset: int, index_path: str | None = None)
     return last_offset
 
 
-def _find_last_position(index_path: str | None, base_offset: int, size: int) -> int:
-    """Byte position of the last batch that an index names; 0 without one inside the segment."""
-    if index_path is None:
-        return 0
+def _find_last_position(index_path: str, base_offset: int, size: int) -> int:
+    """Returns the last byte position in an index that lies inside the segment, or 0."""
     try:
         index = index_check.read_entries("index", read_bounded(index_path), base_offset)
     except (OSError, WireError):

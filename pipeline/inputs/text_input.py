@@ -19,9 +19,7 @@ from pipeline.wire.dump_text.reader import (
     EDITED,
     ELIDED,
     NO_LOG,
-    NOT_UNDERSTOOD,
     OTHER_TOOL,
-    NotRead,
     Section,
     is_dump,
     parse,
@@ -212,11 +210,3 @@ def _format_line_numbers(numbers: list[int]) -> str:
     more = len(numbers) - _SHOWN_LINES
     shown = ", ".join(map(str, numbers[:_SHOWN_LINES]))
     return f"line {shown}" + (f" and {more} more" if more > 0 else "")
-
-
-def is_damage(row: NotRead) -> bool:
-    """Whether the tool found the log itself damaged, as opposed to a flaw in the text."""
-    return row.reason == "crc"
-
-
-__all__ = ["NOT_UNDERSTOOD", "Dump", "Sections", "is_damage", "read_sections"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import islice
 from typing import Any, cast
 
@@ -13,15 +14,15 @@ from pyspark.sql.pandas.types import to_arrow_schema
 from pyspark.sql.types import StructType
 
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.ingest.tasks import Task, balance_tasks, list_tasks
+from pipeline.ingest.read_file import scan_part
+from pipeline.ingest.shares import divide_tasks, pack_shares, unpack_shares
+from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan
 from pipeline.storage.files import EXPORT, TEXT, get_kind, open_input
 from pipeline.wire.arrays import Chunk
-from pipeline.wire.scan import scan
 from schemas.codes import INTERNAL_TOPICS
 
 _HASH_KEY_BYTES = 32
-_SHARES_PER_CORE = 4
 _ROWS_PER_BATCH = 100_000
 
 
@@ -31,17 +32,18 @@ def list_record_tasks(
     keep_from: Mapping[int, int],
     whole: Collection[int] = (),
 ) -> tuple[list[Task], dict[int, int]]:
-    """Log files of the replicas that stand for user partitions, and segment id -> first offset that counts."""
+    """Returns the tasks for the replayed logs of user topics, and the first offset that counts in each segment."""
     starts = {
         replica.replica_id: replica.log_start_offset or 0
         for replica in facts
         if replica.is_replayed and replica.topic not in INTERNAL_TOPICS
     }
-    tasks = [
-        task
-        for task in list_tasks(plan, ("log",), whole=whole)
-        if task.replica_id in starts and get_kind(task.path) not in (TEXT, EXPORT)
-    ]
+    files = tuple(
+        file
+        for file in plan.files
+        if file.replica_id in starts and get_kind(file.path) not in (TEXT, EXPORT)
+    )
+    tasks = list_tasks(replace(plan, files=files), ("log",), whole=whole)
     return tasks, {
         task.segment_id: max(starts[task.replica_id], keep_from.get(task.segment_id, 0))
         for task in tasks
@@ -49,18 +51,10 @@ def list_record_tasks(
 
 
 def read_chunks(task: Task) -> Iterator[Chunk]:
-    """The readable batches of a file. The first pass reports damage; a caller that needs every batch counts them."""
+    """Yields the readable batches. The first pass reports damage; a caller that needs every batch counts them."""
     try:
         with open_input(task.path) as file:
-            for piece in scan(
-                file.read_at,
-                file.size,
-                start=task.start,
-                end=task.end,
-                first_offset=task.base_offset,
-            ):
-                if isinstance(piece, Chunk):
-                    yield piece
+            yield from (piece for piece in scan_part(task, file) if isinstance(piece, Chunk))
     except OSError:
         return
 
@@ -68,30 +62,27 @@ def read_chunks(task: Task) -> Iterator[Chunk]:
 def hash_in_spark(
     spark: SparkSession,
     tasks: Sequence[Task],
-    hash_file: Callable[[Task, bytes], Iterator[tuple[Any, ...]]],
+    hash_file: Callable[..., Iterator[tuple[Any, ...]]],
     ddl: str,
+    contexts: Mapping[int, object] | None = None,
 ) -> DataFrame:
-    """Rows of all files, hashed under a fresh secret that is stored nowhere and changes no result.
+    """Returns the rows of all files, hashed with a fresh secret key that is stored nowhere and changes no result.
 
     Args:
-        spark: The session.
-        tasks: Files or parts of files.
-        hash_file: Makes the rows of a task, given the key of the hash.
-        ddl: Columns of those rows.
+        hash_file: Makes rows with the columns of `ddl` from the context (if there are any), the task and the key.
+        contexts: What `hash_file` needs for each segment id. A Spark task receives only those of its own files.
     """
-    shares = balance_tasks(tasks, max(spark.sparkContext.defaultParallelism, 1) * _SHARES_PER_CORE)
+    shares = [
+        [(task,) if contexts is None else (contexts[task.segment_id], task) for task in share]
+        for share in divide_tasks(spark, tasks)
+    ]
     hash_key = secrets.token_bytes(_HASH_KEY_BYTES)
     schema = to_arrow_schema(cast(StructType, StructType.fromDDL(ddl)))
 
     def hash_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        numbers = (number for batch in batches for number in batch.column(0).to_pylist())
-        rows = (
-            row
-            for number in numbers
-            for task in shares[number]
-            for row in hash_file(task, hash_key)
-        )
+        calls = (arguments for share in unpack_shares(batches) for arguments in share)
+        rows = (row for arguments in calls for row in hash_file(*arguments, hash_key))
         while next_rows := list(islice(rows, _ROWS_PER_BATCH)):
             yield pa.record_batch(list(map(list, zip(*next_rows, strict=True))), schema=schema)
 
-    return spark.range(0, len(shares), 1, max(len(shares), 1)).mapInArrow(hash_shares, ddl)
+    return pack_shares(spark, shares).mapInArrow(hash_shares, ddl)

@@ -13,9 +13,9 @@ down: Spark 4.2 keeps those of one query for the next on the same DataFrame.
 
 from __future__ import annotations
 
-import json
 from collections import defaultdict
 from collections.abc import Iterator
+from itertools import chain
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -24,39 +24,29 @@ from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 from pyspark.sql.types import StructType
 
 from pipeline.errors import UsageError
-from pipeline.ingest.entry import Row, RowOrigin, to_logical_schema
-from pipeline.ingest.plan_rows import PlanRows, build_plan_rows
+from pipeline.ingest.entry import get_row_kind, parse_details, to_logical_schema
+from pipeline.ingest.plan_rows import build_plan_batches, list_plan_items
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.segment_stats import merge_parts, resolve_overlaps
-from pipeline.ingest.tasks import READ_KINDS, Task, balance_tasks, list_tasks
+from pipeline.ingest.tasks import PART_BYTES, READ_KINDS, Task, balance_tasks, list_tasks, sum_costs
 from pipeline.inputs.inventory import Plan
 from pipeline.inputs.plan import build_plan
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.text import sanitise, suggest_nearest
-from pipeline.wire.limits import MIB
 from schemas import bronze
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.table import Table
 
 FORMAT = "kafka_segments"
-SHARE_BYTES = 32 * MIB
-"""What one task of a view reads, more or less."""
 
 
 class View(NamedTuple):
-    """What a view shows.
-
-    Attributes:
-        table: Its columns.
-        files: Kinds of files that are read for it.
-        topic: The only topic that holds such rows.
-        is_planned: Its rows are known from planning.
-    """
+    """The table of a view, the kinds of files that are read for it, and the only topic that has such rows."""
 
     table: Table
     files: tuple[str, ...]
     topic: str | None = None
-    is_planned: bool = False
+    has_plan_rows: bool = False
 
 
 VIEWS = {
@@ -67,8 +57,8 @@ VIEWS = {
     "group_metadata": View(bronze.GROUP_METADATA, ("log",), OFFSETS_TOPIC),
     "producer_snapshots": View(bronze.SIDECAR, ("snapshot",)),
     "aborted_txns": View(bronze.SIDECAR, ("txnindex",)),
-    "checkpoints": View(bronze.SIDECAR, (), is_planned=True),
-    "unreadable": View(bronze.UNREADABLE, READ_KINDS, is_planned=True),
+    "checkpoints": View(bronze.SIDECAR, (), has_plan_rows=True),
+    "unreadable": View(bronze.UNREADABLE, READ_KINDS, has_plan_rows=True),
 }
 
 
@@ -77,39 +67,23 @@ def register(spark: SparkSession) -> None:
     spark.dataSource.register(KafkaSegments)
 
 
-class Share(InputPartition):
-    """What one task reads."""
-
-    def __init__(self, tasks: list[Task], plan_rows: list[PlanRows]) -> None:
-        super().__init__(None)
-        self.tasks = tasks
-        self.plan_rows = plan_rows
-
-
 class KafkaSegments(DataSource):
-    """The data source; see the module."""
+    """The data source that this module describes."""
 
     @classmethod
     def name(cls) -> str:
-        """Name of the format."""
         return FORMAT
 
     def schema(self) -> str:
-        """Columns of the chosen view, as `schemas` declares them."""
         return self._get_view().table.ddl()
 
     def reader(self, schema: StructType) -> DataSourceReader:
-        """The reader of the chosen view.
-
-        Raises:
-            UsageError: No path, a path that does not exist, or two clusters in one input.
-        """
+        """Plans the input. A missing path or an input with two clusters is a `UsageError`."""
         path = self.options.get("path")
         if not path:
             raise UsageError(f"{FORMAT} needs a path: load(path)")
-        return _Reader(
-            self._get_view(), build_plan((path,), cluster_id=self.options.get("clusterId"))
-        )
+        plan = build_plan((path,), cluster_id=self.options.get("clusterId"))
+        return _Reader(self._get_view(), plan)
 
     def _get_view(self) -> View:
         name = self.options.get("view", "batches")
@@ -121,71 +95,43 @@ class KafkaSegments(DataSource):
 
 
 class _Reader(DataSourceReader):
-    def __init__(self, view: View, planned: Plan) -> None:
+    def __init__(self, view: View, plan: Plan) -> None:
         self._view = view
-        self._plan = planned
+        self._plan = plan
 
     def __getstate__(self) -> dict[str, Any]:
-        """What tasks get: their shares say what to read, so the plan stays behind."""
+        """Leaves the plan behind, because each task gets what it reads with its partition."""
         return {"_view": self._view}
 
     def partitions(self) -> list[InputPartition]:
-        """One share a task, one at least: for an empty list Spark calls `read(None)`."""
-        if self._view.table == bronze.SEGMENT:
-            return self._list_replica_shares()
-        tasks = [
-            task
-            for task in list_tasks(self._plan, self._view.files)
-            if self._view.topic in (task.topic, None)
-        ]
-        plan_rows: list[PlanRows] = []
-        if self._view.is_planned:
-            kind = self._view.table.name
-            plan_rows = [rows for rows in build_plan_rows(self._plan) if rows.kind == kind]
-        size = sum(task.cost for task in tasks)
-        filled = balance_tasks(tasks, 1 + size // SHARE_BYTES) or [[]]
-        return [
-            Share(share_tasks, [] if number else plan_rows)
-            for number, share_tasks in enumerate(filled)
-        ]
+        """Returns at least one partition, because Spark answers an empty list with `read(None)`."""
+        first, *others = self._divide_tasks() or [[]]
+        items = list_plan_items(self._plan) if self._view.has_plan_rows else []
+        return [InputPartition((first, items)), *(InputPartition((tasks, [])) for tasks in others)]
 
-    def _list_replica_shares(self) -> list[InputPartition]:
-        """Whole files of whole replicas: what an overlap is takes all segments."""
-        whole = {file.segment_id for file in self._plan.files}
-        by_replica: dict[int, list[Task]] = defaultdict(list)
-        for task in list_tasks(self._plan, self._view.files, whole):
-            by_replica[task.replica_id].append(task)
-        return [Share(replica_tasks, []) for replica_tasks in by_replica.values()] or [
-            Share([], [])
-        ]
+    def _divide_tasks(self) -> list[list[Task]]:
+        if self._view.table == bronze.SEGMENT:
+            # Overlaps can be found only among all segments of a replica.
+            whole = {file.segment_id for file in self._plan.files}
+            by_replica = defaultdict(list)
+            for task in list_tasks(self._plan, self._view.files, whole):
+                by_replica[task.replica_id].append(task)
+            return list(by_replica.values())
+        tasks = list_tasks(self._plan, self._view.files)
+        tasks = [task for task in tasks if self._view.topic in (task.topic, None)]
+        return balance_tasks(tasks, 1 + sum_costs(tasks) // PART_BYTES)
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
-        """Arrow batches of the view's columns."""
-        assert isinstance(partition, Share)
-        if self._view.table == bronze.SEGMENT:
-            yield from _read_segments(partition.tasks)
-            return
-        for rows in partition.plan_rows:
-            yield to_logical_schema(rows.batch(), self._view.table)
-        is_headers = self._view.table == bronze.BATCH
-        for task in partition.tasks:
-            for batch in read_task(task, headers_only=is_headers):
-                if batch.column(0)[0].as_py() == self._view.table.name:
-                    yield to_logical_schema(batch, self._view.table)
-
-
-def _read_segments(tasks: list[Task]) -> Iterator[pa.RecordBatch]:
-    """Segment rows of whole replicas."""
-    scans: list[Row] = []
-    for task in tasks:
-        for batch in read_task(task, headers_only=True):
-            if batch.column(0)[0].as_py() == "scan":
-                scans += _parse_scans(batch)
-    if scans:
-        rows, _ = resolve_overlaps(merge_parts(scans))
-        yield pa.RecordBatch.from_pylist(rows, schema=build_arrow_schema(bronze.SEGMENT))
-
-
-def _parse_scans(batch: pa.RecordBatch) -> list[dict[str, Any]]:
-    ids = {name: batch.column(name)[0].as_py() for name in RowOrigin._fields}
-    return [{**json.loads(text), **ids} for text in batch.column("detail").to_pylist()]
+        tasks, plan_items = partition.value
+        table = self._view.table
+        headers_only = table in (bronze.BATCH, bronze.SEGMENT)
+        decoded = (batch for task in tasks for batch in read_task(task, headers_only=headers_only))
+        scans = []
+        for batch in chain(build_plan_batches(plan_items), decoded):
+            if get_row_kind(batch) == table.name:
+                yield to_logical_schema(batch, table)
+            elif get_row_kind(batch) == "scan" and table == bronze.SEGMENT:
+                scans += parse_details(batch)
+        if scans:
+            segments, _ = resolve_overlaps(merge_parts(scans))
+            yield pa.RecordBatch.from_pylist(segments, schema=build_arrow_schema(table))

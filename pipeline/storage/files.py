@@ -122,6 +122,13 @@ def read_bounded(path: str, limits: DecodeLimits = DEFAULT_LIMITS) -> bytes:
         return file.read_at(0, file.size)
 
 
+def describe_error(error: WireError | OSError) -> tuple[str, str]:
+    """Returns the reason and the explanation for a file that could not be read. Neither holds its path."""
+    if isinstance(error, WireError):
+        return error.reason, str(error)
+    return "io", error.strerror or "cannot be read"
+
+
 class _Local:
     def __init__(self, descriptor: int, start: int, size: int | None) -> None:
         self._descriptor = descriptor

@@ -10,7 +10,6 @@ from typing import Any
 from pipeline.ingest import read_file, tasks
 from pipeline.ingest.entry import SCHEMA, to_logical_schema
 from pipeline.ingest.segment_stats import find_disjointed, merge_parts, resolve_overlaps
-from pipeline.ingest.split import find_split_points
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.plan import build_plan
 from schemas import bronze
@@ -225,12 +224,13 @@ def test_an_index_that_points_into_a_record_is_found_out(tmp_path: Path) -> None
 
 
 def test_an_index_that_points_nowhere_is_not_believed(tmp_path: Path) -> None:
-    root, data = big(tmp_path)
+    root, _ = big(tmp_path)
     index = next(root.rglob("*.index"))
     index.write_bytes(offset_index([(n, n * 97) for n in range(4, 40, 4)]))
-    log = str(index.with_suffix(".log"))
-    assert find_split_points(log, len(data), str(index), 0, PART_BYTES) == [(0, None)]
-    assert find_split_points(log, len(data), str(index) + "x", 0, PART_BYTES) == [(0, None)]
+    plan = build_plan([str(root)])
+    assert list_tasks(plan, part_bytes=PART_BYTES) == list_tasks(plan)
+    index.unlink()
+    assert list_tasks(plan, part_bytes=PART_BYTES) == list_tasks(plan)
 
 
 def test_an_offset_counts_once(tmp_path: Path) -> None:

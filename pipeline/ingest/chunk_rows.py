@@ -1,0 +1,60 @@
+"""Decides which bronze rows a chunk of batches becomes, whether it is from a log, a dump text or an export."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pyarrow as pa
+
+from pipeline.ingest import read_records, read_txn
+from pipeline.ingest.entry import build_detail_batch, build_entry_batch, build_header_batch
+from pipeline.ingest.formats import Formats
+from pipeline.ingest.tasks import Task
+from pipeline.wire.arrays import BatchArrays, Chunk
+from pipeline.wire.batch import Damage
+from pipeline.wire.internal_topics import group_offsets
+from pipeline.wire.internal_topics.keyed import Decoded
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+
+
+def build_chunk_rows(
+    task: Task,
+    chunk: Chunk,
+    formats: Formats,
+    records: Decoded[Any] | None = None,
+    *,
+    headers_only: bool = False,
+) -> tuple[list[pa.RecordBatch], list[Damage]]:
+    """Returns the rows of a chunk, and the batches whose records could not be decoded.
+
+    Args:
+        formats: Takes note of the formats of the records.
+        records: The decoded records of a text or an export. By default they are decoded from the chunk's bytes.
+        headers_only: Every batch becomes a row, and no record is decoded. Otherwise the batches of the coordinators'
+            topics become rows only if the history of a producer needs them.
+    """
+    headers = chunk.arrays
+    if headers_only or task.topic not in (TXN_TOPIC, OFFSETS_TOPIC):
+        return [build_header_batch(task, headers)], []
+    if task.topic == TXN_TOPIC:
+        if records is None:
+            states, damages = read_txn.read_txn_rows(chunk)
+        else:
+            states, damages = [read_txn.build_rows(chunk, records)] if records.entries else [], []
+        rows = [build_entry_batch(task, "txn_state", formats.note_values(part)) for part in states]
+        is_needed = headers.is_control
+    else:
+        if records is None:
+            indices = read_records.find_data_batches(chunk).tolist()
+            records = group_offsets.decode_batches(chunk, indices)
+        rows, damages = [], read_records.list_damages(chunk, records.failures)
+        commits, groups = read_records.build_rows(chunk, records)
+        if commits:
+            rows.append(build_entry_batch(task, "offset_commit", formats.note_values(commits)))
+        if groups:
+            rows.append(build_detail_batch(task, "group_metadata", formats.note_groups(groups)))
+        is_needed = headers.is_control | (headers.producer_id >= 0)
+    if is_needed.any():
+        needed = BatchArrays._make(column[is_needed] for column in headers)
+        rows.append(build_header_batch(task, needed))
+    return rows, damages

@@ -1,0 +1,39 @@
+"""Sends each Spark task its share of the files as a row, so that no closure grows with the input."""
+
+from __future__ import annotations
+
+import pickle
+import zlib
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import pyarrow as pa
+from pyspark.sql import DataFrame, SparkSession
+
+from pipeline.ingest.tasks import PART_BYTES, Task, balance_tasks, sum_costs
+
+_SHARES_PER_CORE = 3
+"""Some bytes take longer to decode than others. With several shares for each core, the cores still finish together."""
+
+
+def divide_tasks(spark: SparkSession, tasks: Sequence[Task]) -> list[list[Task]]:
+    """Divides tasks into balanced shares, at least one."""
+    cores = max(spark.sparkContext.defaultParallelism, 1)
+    count = cores * _SHARES_PER_CORE if sum_costs(tasks) > PART_BYTES else cores
+    return balance_tasks(tasks, count) or [[]]
+
+
+def pack_shares(spark: SparkSession, shares: Sequence[object]) -> DataFrame:
+    """Returns a frame with one partition for each share, as the input of `mapInArrow`."""
+    packed = [zlib.compress(pickle.dumps(share), 1) for share in shares]
+    rows = spark.createDataFrame(pa.table({"number": range(len(shares)), "share": packed}))
+    if len(shares) <= spark.sparkContext.defaultParallelism:
+        return rows  # Spark spreads local rows over the cores by itself.
+    return rows.repartitionByRange(len(shares), "number")
+
+
+def unpack_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[Any]:
+    """Yields the shares that a task received from `pack_shares`."""
+    for batch in batches:
+        for packed in batch.column("share").to_pylist():
+            yield pickle.loads(zlib.decompress(packed))

@@ -1,0 +1,37 @@
+"""Spreads the many small reads of planning over Spark tasks, so that the driver only has to list files."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import TypeVar
+
+from pipeline import workers
+from pipeline.storage.files import REMOTE, get_kind
+from pipeline.workers import Result
+
+Item = TypeVar("Item")
+
+SHARE_COST = 5_000
+"""The work of one task, counted in small reads of local files. An input with less work needs no Spark job."""
+_REMOTE_READ_COST = 20
+
+
+def estimate_cost(path: str, read_count: int = 1) -> int:
+    """Returns the cost of some small reads of a file, in the unit of `SHARE_COST`."""
+    return read_count * (_REMOTE_READ_COST if get_kind(path) == REMOTE else 1)
+
+
+def map_files(
+    read: Callable[[Item], Result], items: Iterable[Item], get_cost: Callable[[Item], int]
+) -> Iterator[Result]:
+    """Yields `read(item)` for each item in order. During an audit, Spark tasks do the work if there is much of it."""
+    shares: list[list[Item]] = []
+    cost = 0
+    for item in items:
+        if not shares or cost >= SHARE_COST:
+            shares.append([])
+            cost = 0
+        shares[-1].append(item)
+        cost += get_cost(item)
+    for results in workers.run_tasks(lambda share: list(map(read, share)), shares):
+        yield from results
