@@ -9,11 +9,7 @@ from typing import Any
 from pyspark.sql import SparkSession
 
 from pipeline.coverage import read_ranges as covered
-from pipeline.coverage.absent_coordinators import (
-    mark_absent_coordinators,
-    read_commits,
-    read_producer_ids,
-)
+from pipeline.coverage.absent_coordinators import mark_absent_coordinators
 from pipeline.coverage.clean_stops import verify_clean_stops
 from pipeline.coverage.coordinator_times import read_coordinator_times
 from pipeline.coverage.earlier_copies import read_stored_ends
@@ -87,12 +83,7 @@ def prepare_run(
         if covered.is_unproven(counts.get(replica.copy), config)
         and coverage.everything[replica.copy].is_read
     }
-    if unproven:
-        coverage = mark_absent_coordinators(
-            coverage,
-            read_commits(output, run_id, unproven),
-            read_producer_ids(output, run_id, unproven),
-        )
+    coverage = mark_absent_coordinators(coverage, output, run_id, unproven)
     run = Run(
         spark, plan, ingested, output, run_id, config, facts, coverage, newest, counts, expired
     )
