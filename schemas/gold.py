@@ -70,10 +70,12 @@ RUN = Table(
 METRIC = Table(
     "gold",
     "metric",
-    "A figure of transactions over time, by application: what operators draw. Names are `transactions_begun`, "
-    "`transactions_ongoing`, `transactions_prepared`, `transactions_committed`, `transactions_aborted`, "
-    "`transactions_timed_out`, `transactions_fenced`, `commit_latency`, `marker_latency` and "
-    "`epochs_burnt` (`pipeline.replay.metrics`).",
+    "A figure of transactions for one application and hour. `transactions_begun` counts by the first Ongoing. "
+    "`transactions_ongoing` is the most that were between Ongoing and Complete* at once. All others count by the time "
+    "of Prepare*: `transactions_prepared` (still without Complete*), `transactions_committed`, and "
+    "`transactions_aborted`, which includes `transactions_timed_out` and `transactions_fenced`. `commit_latency` runs "
+    "from Prepare* to Complete*, or to the end of the log. `marker_latency` runs from Prepare* to each marker, and "
+    "compares the clocks of two brokers. `epochs_burnt` counts the producer epochs that transactions used up in a day.",
     (
         Column("run_id", "string", "Run that counted."),
         Column("copy", "int", "Copy of the cluster."),

@@ -18,7 +18,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Ending, Need
@@ -30,6 +29,7 @@ from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.replay.version_bounds import is_fixed
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
+from pipeline.storage.grouping import Grouping, group_table
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 
@@ -109,21 +109,17 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
 
 
 def _find_shared_producer_ids(facts: Facts) -> Iterator[Finding]:
-    owners = facts.read_table(
-        silver.OWNER, ("copy", "producer_id", "transactional_id", "coordinator_partition")
-    )
-    figures = [("transactional_id", function) for function in ("count", "min", "max")]
-    producers = owners.group_by(["copy", "producer_id"]).aggregate(
-        [*figures, ("coordinator_partition", "min")]
-    )
-    is_shared = pc.not_equal(producers["transactional_id_min"], producers["transactional_id_max"])
+    key, details = ("copy", "producer_id"), ("transactional_id", "coordinator_partition")
+    holders = Grouping(key, min=details, max=["transactional_id"])
+    (producers,) = group_table(facts.aggregator, silver.OWNER, (*key, *details), holders)
+    is_shared = field("transactional_id_min") != field("transactional_id_max")
     for row in producers.filter(is_shared).to_pylist():
         yield describe(
             row,
             label="producer_id_shared",
             severity="major",
             certainty="proven",
-            title="producer id {producer_id} is held by {transactional_id_count} transactional ids",
+            title="producer id {producer_id} is held by {count} transactional ids",
             explanation="Producer id {producer_id} was given to {transactional_id_min} and to "
             "{transactional_id_max}: their sequences and "
             "transactions mix.",

@@ -3,29 +3,35 @@
 Promise: one instance at a time works under a transactional id; a new one fences the old (KIP-98, KIP-360; Kafka:
 `TransactionCoordinator.handleInitProducerId`).
 
-Rule: transactions of one id that InitProducerId of another instance aborted: `health.storm_fences` within
-`health.storm_window_ms` (`storm`), `health.reuse_fences` within `health.reuse_window_ms` (`id_reuse_race`); producer
-epochs that at the observed rate reach 32767 within `health.forecast_days`, though no transactions use them
-(`epoch_burn`).
+Rule: a fence is a transaction that InitProducerId of another instance aborted. One id has `health.storm_fences` fences
+within `health.storm_window_ms` (`storm`), or `health.reuse_fences` within `health.reuse_window_ms` (`id_reuse_race`).
+At the observed rate, producer epochs that no transaction uses reach 32767 within `health.forecast_days` (`epoch_burn`).
 
-Normal: a rolling restart; a deployment that restarts every instance a few times; InitProducerId with nothing open,
-however often: Flink with pooled ids sends it before each transaction; an epoch for each transaction, as under
-transaction.version 2.
+Normal: a rolling restart, or a deployment that restarts every instance a few times. InitProducerId is no fence while
+nothing is open; Flink with pooled ids sends it before each transaction. One epoch for each transaction is normal too,
+as under transaction.version 2.
 
 Refuted by: logs of the application that show restarts one after the other, never two instances.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator
+from operator import itemgetter
+from typing import Any
+
 import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place
+from pipeline.detect.common.finding import Finding, in_coordinator, pick
 from pipeline.replay.application import identify_application
-from pipeline.replay.columns import NONE, Columns, Longs, group_row_numbers
 from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH
-from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts
+from pipeline.silver.transaction_times import DAY_MS
+from pipeline.storage.grouping import Grouping, group_table, sort_rows, split_rows
 from pipeline.text import format_count, format_span
 from schemas import silver
 from schemas.codes import TXN_TOPIC
@@ -47,136 +53,132 @@ _ADVICE = {
     "id_reuse_race": "Give every instance a transactional.id of its own, stable over restarts; Kafka Streams does it "
     "by itself unless two clusters of instances share the application.id.",
 }
-NUMBERS = (
-    "copy", "coordinator_partition", "offset", "append_ms", "producer_id", "producer_epoch",
-    "previous_producer_epoch", "previous_state", "transaction_version",
-)  # fmt: skip
-TEXTS = ("transactional_id", "cause")
-FENCE = "fence"
-CAUSES = (FENCE, "init_again", "epoch_exhausted")
-"""Causes of the steps that `find_in_steps` takes: each burns an epoch."""
-_DAY_MS = 86_400_000
-_ENOUGH = 100
-"""Epochs burnt from which on a rate says anything."""
+_ID = ("copy", "transactional_id")
+_DETAILS = (*_ID, "coordinator_partition", "offset", "append_ms", "producer_id", "producer_epoch")
+_COLUMNS = (*_DETAILS, "previous_producer_epoch", "previous_state", "transaction_version", "cause")
+_CAUSES = ("fence", "init_again", "epoch_exhausted")
+"""The causes of steps that use up an epoch."""
+_IS_FENCE = field("append_ms").is_valid() & (field("cause") == "fence")
+_IS_WASTE = (
+    field("append_ms").is_valid()
+    & (field("transaction_version") < 2)
+    & ~field("previous_state").isin(COMPLETE)
+)
+"""One epoch for each transaction is intended under version 2, and if a client calls InitProducerId before each."""
+_BURNT = pc.max_element_wise(field("producer_epoch") - field("previous_producer_epoch"), 0)
+_EPOCHS_FOR_A_RATE = 100
 
 
-def find(facts: Facts) -> list[Finding]:
-    """Gives one finding for each transactional id and class."""
-    steps = facts.read_columns(silver.COORDINATOR_STEP, NUMBERS, TEXTS, cause=CAUSES)
-    return find_in_steps(steps, facts.config.health)
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields one finding for each transactional id and class."""
+    fences, producers = group_table(
+        facts.aggregator,
+        silver.COORDINATOR_STEP,
+        _COLUMNS,
+        Grouping(_ID, _IS_FENCE),
+        Grouping(
+            (*_ID, "producer_id"),
+            _IS_WASTE,
+            {"burnt": _BURNT},
+            sum=["burnt"],
+            min=["append_ms"],
+            order=("-append_ms", "-offset"),
+            first=["producer_epoch"],
+        ),
+        cause=_CAUSES,
+    )
+    if fences:
+        yield from _find_storms(facts, fences)
+    if producers:
+        yield from _forecast_burn(facts, producers)
 
 
-def find_in_steps(steps: Columns, limits: Health) -> list[Finding]:
-    """What the fences of each transactional id say.
-
-    Args:
-        steps: Columns `NUMBERS` and `TEXTS` of `silver.coordinator_step` with one of `CAUSES`.
-        limits: The thresholds.
-    """
-    findings = []
-    is_known = steps["append_ms"] != NONE
-    timed = steps.where(is_known)
-    is_fence = timed.is_in("cause", FENCE)
-    for rows in group_row_numbers(timed["copy"], timed["transactional_id"]):
-        rows = rows[np.argsort(timed["append_ms"][rows], kind="stable")]
-        fences = rows[is_fence[rows]]
-        most, at = _find_busiest(timed["append_ms"][fences], limits.storm_window_ms)
-        if most >= limits.storm_fences:
-            findings.append(_describe_storm(timed, fences[at : at + most], limits))
-        most, at = _find_busiest(timed["append_ms"][fences], limits.reuse_window_ms)
-        if most >= limits.reuse_fences:
-            findings.append(_describe_race(timed, fences[at : at + most], limits))
-        burn = _forecast_burn(timed, rows, limits)
-        if burn is not None:
-            findings.append(burn)
-    return findings
+def _read_steps(
+    facts: Facts, where: pc.Expression, **only: Collection[Any]
+) -> Iterator[tuple[Any, pa.Table]]:
+    """Yields the steps of a few suspects by copy and id, in the order of time."""
+    pieces = facts.read_pieces(silver.COORDINATOR_STEP, _COLUMNS, where, cause=_CAUSES, **only)
+    if steps := [piece.select(_DETAILS) for piece in pieces]:
+        yield from split_rows(sort_rows(pa.concat_tables(steps), *_ID, "append_ms", "offset"), *_ID)
 
 
-def _find_busiest(times: Longs, window_ms: int) -> tuple[int, int]:
-    """Most events in a window, and the first of them."""
-    if not len(times):
-        return 0, 0
+def _find_storms(facts: Facts, fence_counts: pa.Table) -> Iterator[Finding]:
+    limits = facts.config.health
+    suspects = fence_counts.filter(field("count") >= min(limits.storm_fences, limits.reuse_fences))
+    ids = suspects["transactional_id"].to_pylist()
+    for (_, name), fences in _read_steps(facts, _IS_FENCE, transactional_id=ids):
+        call = f"InitProducerId of {name}, application {identify_application(name, limits.application_pattern)},"
+        burst, rate = _find_burst(fences, limits.storm_window_ms)
+        if len(burst) >= limits.storm_fences:
+            yield _describe(
+                burst,
+                "storm",
+                f"{name} was fenced {rate}",
+                f"{rate} {call} aborted an open transaction: instances start again and again, or several share the id.",
+            )
+        burst, rate = _find_burst(fences, limits.reuse_window_ms)
+        if len(burst) >= limits.reuse_fences:
+            yield _describe(
+                burst,
+                "id_reuse_race",
+                f"instances of {name} abort each other's transactions",
+                f"{rate} {call} aborted a transaction that another instance had open.",
+            )
+
+
+def _find_burst(fences: pa.Table, window_ms: int) -> tuple[pa.Table, str]:
+    """Returns the most fences that fit into one window, and their rate in words."""
+    times = fences["append_ms"].to_numpy()
     counts = np.searchsorted(times, times + window_ms, side="right") - np.arange(len(times))
-    at = int(np.argmax(counts))
-    return int(counts[at]), at
+    first, count = int(counts.argmax()), max(int(counts.max()), 1)
+    span = format_span(int(times[first + count - 1] - times[first]))
+    return fences.slice(first, count), f"{format_count(count, 'time')} within {span}"
 
 
-def _describe_storm(steps: Columns, rows: Longs, limits: Health) -> Finding:
-    name, took = _get_id_and_span(steps, rows)
-    return _describe(
-        steps, "storm", rows, f"{name} was fenced {format_count(len(rows), 'time')} within {format_span(took)}",
-        f"{format_count(len(rows), 'time')} within {format_span(took)} InitProducerId of {name}, application "
-        f"{identify_application(name, limits.application_pattern)}, "
-"aborted an open transaction: instances start again and "
-        f"again, or several share the id.",
-    )  # fmt: skip
+def _forecast_burn(facts: Facts, producers: pa.Table) -> Iterator[Finding]:
+    """Reports the ids whose newest producer id will soon reach the last epoch."""
+    limits = facts.config.health
+    suspects = producers.filter(field("burnt_sum") >= _EPOCHS_FOR_A_RATE)["transactional_id"]
+    producers = producers.filter(pc.is_in(producers["transactional_id"], suspects))
+    newest = {
+        itemgetter(*_ID)(row): row
+        for row in sort_rows(producers, "append_ms", "offset").to_pylist()
+    }
+    burning = {}
+    for key, row in newest.items():
+        if row["burnt_sum"] >= _EPOCHS_FOR_A_RATE:
+            span_ms = row["append_ms"] - row["append_ms_min"]
+            days = (MAX_EPOCH - row["producer_epoch"]) * max(span_ms, 1) / row["burnt_sum"] / DAY_MS
+            if days <= limits.forecast_days:
+                burning[key] = row, span_ms, days
+    producer_ids = [row["producer_id"] for row, _, _ in burning.values()]
+    steps = dict(_read_steps(facts, _IS_WASTE, producer_id=producer_ids))
+    for (copy, name), (row, span_ms, days) in burning.items():
+        yield _describe(
+            steps[copy, name].filter(field("producer_id") == row["producer_id"]),
+            "epoch_burn",
+            f"{name} uses up its producer epochs within {days:.3g} days",
+            f"{name}, application {identify_application(name, limits.application_pattern)}: "
+            f"{format_count(row['burnt_sum'], 'epoch')} burnt within {format_span(span_ms)}, epoch "
+            f"{row['producer_epoch']} now. At that rate epoch {MAX_EPOCH} is reached in {days:.3g} days; the "
+            "coordinator then gives a new producer id, and what the old one left is no longer fenced.",
+        )
 
 
-def _describe_race(steps: Columns, rows: Longs, limits: Health) -> Finding:
-    name, took = _get_id_and_span(steps, rows)
-    return _describe(
-        steps, "id_reuse_race", rows, f"instances of {name} abort each other's transactions",
-        f"{format_count(len(rows), 'time')} within {format_span(took)} InitProducerId of {name}, application "
-        f"{identify_application(name, limits.application_pattern)}, "
-"aborted a transaction that another instance had open.",
-    )  # fmt: skip
-
-
-def _forecast_burn(steps: Columns, rows: Longs, limits: Health) -> Finding | None:
-    """Forecast to the last epoch.
-
-    An epoch for each transaction is meant so: under version 2, and where a client calls InitProducerId before each.
-    """
-    is_for_next = np.isin(steps["previous_state"][rows], COMPLETE)
-    rows = rows[(steps["transaction_version"][rows] < 2) & ~is_for_next]
-    last = int(steps["producer_id"][rows[-1]]) if len(rows) else NONE
-    of_producer = rows[steps["producer_id"][rows] == last]
-    burnt = steps["producer_epoch"][of_producer] - steps["previous_producer_epoch"][of_producer]
-    is_counted = (burnt > 0) & (steps["previous_producer_epoch"][of_producer] != NONE)
-    count = int(burnt[is_counted].sum())
-    if count < _ENOUGH:
-        return None
-    name, took = _get_id_and_span(steps, of_producer)
-    now = int(steps["producer_epoch"][of_producer[-1]])
-    days = (MAX_EPOCH - now) * max(took, 1) / count / _DAY_MS
-    if days > limits.forecast_days:
-        return None
-    return _describe(
-        steps, "epoch_burn", of_producer, f"{name} uses up its producer epochs within {days:.3g} days",
-        f"{name}, application {identify_application(name, limits.application_pattern)}: "
-f"{format_count(count, 'epoch')} burnt within "
-        f"{format_span(took)}, epoch {now} now. At that rate "
-        f"epoch {MAX_EPOCH} is reached in {days:.3g} days; the coordinator then gives a new "
-        "producer id, and what the old one left is no longer fenced.",
-    )  # fmt: skip
-
-
-def _get_id_and_span(steps: Columns, rows: Longs) -> tuple[str, int]:
-    times = steps["append_ms"][rows]
-    return steps.text("transactional_id", int(rows[0])) or "", int(times[-1] - times[0])
-
-
-def _describe(steps: Columns, label: str, rows: Longs, title: str, explanation: str) -> Finding:
-    first, last = int(rows[0]), int(rows[-1])
-    partition = int(steps["coordinator_partition"][first])
+def _describe(steps: pa.Table, label: str, title: str, explanation: str) -> Finding:
+    earliest, (last,) = steps[:5].to_pylist(), steps[-1:].to_pylist()
     return Finding(
-        copy=int(steps["copy"][first]),
         label=label,
         severity="minor",
         certainty="proven",
         title=title,
         explanation=explanation,
         topic=TXN_TOPIC,
-        partition=partition,
-        transactional_id=steps.text("transactional_id", first),
-        producer_id=steps.value("producer_id", last),
-        producer_epoch=steps.value("producer_epoch", last),
-        first_timestamp_ms=steps.value("append_ms", first),
-        last_timestamp_ms=steps.value("append_ms", last),
-        places=tuple(
-            Place(TXN_TOPIC, partition, int(steps["offset"][at]), "InitProducerId")
-            for at in rows[:5]
+        places=[in_coordinator(step, "offset", "InitProducerId") for step in earliest],
+        **pick(
+            earliest[0], *_ID, partition="coordinator_partition", first_timestamp_ms="append_ms"
         ),
+        **pick(last, "producer_id", "producer_epoch", last_timestamp_ms="append_ms"),
     )
 
 

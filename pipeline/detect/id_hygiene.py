@@ -3,10 +3,10 @@
 Promise: an id is stable over restarts, so that a new instance fences the old one (KIP-98, KIP-447; Kafka:
 `TransactionStateManager`).
 
-Rule: at least `health.unbounded_ids` ids of one application, nine of ten with a single transaction (`unbounded_ids`);
-ids that expired and came back (`idle_expired`); timeouts above `transaction_max_timeout_ms` of the settings, which the
-brokers allow (`timeout_above_max`, info); two producer ids of one id that wrote to one partition in turn
-(`interleaved_producers`).
+Rule: one application has at least `health.unbounded_ids` ids, and nine of ten had a single transaction
+(`unbounded_ids`). An id expired and was used again (`idle_expired`). The brokers allowed a timeout above
+`transaction_max_timeout_ms` of the settings (`timeout_above_max`, info). Two producer ids of one id wrote to one
+partition in turn (`interleaved_producers`).
 
 Normal: many ids in a short copy that happens to hold one transaction of each.
 
@@ -15,24 +15,26 @@ Refuted by: the application's configuration of transactional.id and transaction.
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterator
 from itertools import pairwise
 from operator import itemgetter
-from typing import NamedTuple
 
-import numpy as np
+import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place, pick
+from pipeline.detect.common.finding import Finding, here, in_coordinator, pick
 from pipeline.replay.application import Application, identify_application
-from pipeline.replay.columns import Columns, Longs, group_row_numbers
+from pipeline.settings.config import Config
+from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
+from pipeline.storage.grouping import Grouping, group_table, sort_rows, split_rows
 from pipeline.text import format_count, format_span
 from schemas import silver
-from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC
+from schemas.codes import TXN_TOPIC
 
 CODE = "id_hygiene"
 CLASSES = {
@@ -56,273 +58,167 @@ _ADVICE = {
     "interleaved_producers": "Stop the older instance: it works under a producer id that nobody fences any more. An id "
     "gets another producer id when it expires: transactional.id.expiration.ms above the longest pause.",
 }
-_NUMBERS = ("copy", "coordinator_partition", "first_step_offset", "txn_timeout_ms")
-EXPIRY, INIT = "expiry", "init"
-STEP_NUMBERS = ("copy", "coordinator_partition", "offset", "append_ms")
-STEP_TEXTS = ("transactional_id", "cause")
-_ONCE_ONLY = 0.9
-"""Share of ids with a single transaction from which on an application makes a new one each time."""
-_NAMED = 3
+SINGLE_USE_SHARE = 0.9
+"""If this share of ids had a single transaction, a new id is probably made for each transaction."""
+_NAMED_IDS = 3
+_ID = ("copy", "transactional_id")
 
 
-class HygieneLimits(NamedTuple):
-    """What counts as careless (`health` in the settings)."""
-
-    unbounded_ids: int
-    transaction_max_timeout_ms: int
-    pattern: str | None = None
-
-
-class ProducerExtent(NamedTuple):
-    """What one producer id wrote to one partition.
-
-    Attributes:
-        copy: Copy of the cluster.
-        transactional_id: Its owner.
-        producer_id: The producer id.
-        order: Greater for the producer id that the owner held later.
-        topic: Topic.
-        partition: Partition.
-        first_offset: First offset of its data.
-        last_offset: Last offset of its data.
-    """
-
-    copy: int
-    transactional_id: str
-    producer_id: int
-    order: int
-    topic: str
-    partition: int
-    first_offset: int
-    last_offset: int
-
-
-def find(facts: Facts) -> list[Finding]:
-    """Gives one finding for each application, id or copy, depending on the class."""
-    health = facts.config.health
-    limits = HygieneLimits(
-        health.unbounded_ids, facts.config.transaction_max_timeout_ms, health.application_pattern
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields one finding for each application, id or copy, depending on the class."""
+    is_above_max = HAS_DEADLINE & (
+        field("txn_timeout_ms") > facts.config.transaction_max_timeout_ms
     )
-    transactions = facts.read_columns(silver.TRANSACTION, _NUMBERS, ["transactional_id"])
-    steps = facts.read_columns(
-        silver.COORDINATOR_STEP, STEP_NUMBERS, STEP_TEXTS, cause=(EXPIRY, INIT)
+    ids, ids_above_max = group_table(
+        facts.aggregator,
+        silver.TRANSACTION,
+        (*_ID, "txn_timeout_ms", "coordinator_partition", "first_step_offset"),
+        Grouping(_ID),
+        Grouping(
+            _ID,
+            is_above_max,
+            order=("-txn_timeout_ms", "coordinator_partition", "first_step_offset"),
+        ),
     )
-    return find_in_history(transactions, steps, limits) + find_interleaved(
-        _read_extents(facts), limits
-    )
+    yield from _find_unbounded(ids, facts.config.health)
+    for _, ids_of_copy in split_rows(ids_above_max, "copy"):
+        yield _describe_above_max(ids_of_copy, facts.config)
+    yield from _find_expired(facts)
+    yield from _find_interleaved(facts)
 
 
-def _read_extents(facts: Facts) -> Iterator[ProducerExtent]:
-    """Reads what each producer id wrote, for transactional ids that held several one after the other."""
-    owner_key = ("copy", "transactional_id", "producer_id")
-    owners = facts.read_table(silver.OWNER, (*owner_key, "append_ms", "is_current"))
-    names, counts = owners["transactional_id"].value_counts().flatten()
-    owners = owners.filter(
-        pc.is_in(owners["transactional_id"], value_set=names.filter(pc.greater(counts, 1)))
-    )
-    orders = {}
-    for rows in group_rows(owners.to_pylist(), "copy", "transactional_id").values():
-        if len(rows) > 1:
-            rows.sort(key=lambda row: (row["is_current"], row["append_ms"] or 0))
-            orders.update({itemgetter(*owner_key)(row): order for order, row in enumerate(rows)})
-    key = [*owner_key, "topic", "partition"]
-    subtotals = []
-    for piece in facts.read_pieces(
-        silver.PARTITION_TXN,
-        (*key, "first_offset", "last_offset"),
-        field("first_offset").is_valid(),
-        producer_id={producer_id for *_, producer_id in orders},
-    ):
-        subtotals += (
-            piece.group_by(key)
-            .aggregate([("first_offset", "min"), ("last_offset", "max")])
-            .to_pylist()
-        )
-    for values, parts in group_rows(subtotals, *key).items():
-        if values[:3] in orders:
-            yield ProducerExtent(
-                **pick(parts[0], *key),
-                order=orders[values[:3]],
-                first_offset=min(part["first_offset_min"] for part in parts),
-                last_offset=max(part["last_offset_max"] for part in parts),
+def _find_unbounded(ids: pa.Table, limits: Health) -> Iterator[Finding]:
+    """Reports applications that keep making new ids, so that no instance ever fences another."""
+    id_counts: Counter[tuple[int, Application]] = Counter()
+    single_use: Counter[tuple[int, Application]] = Counter()
+    examples = defaultdict(list)
+    for batch in ids.to_batches(max_chunksize=10_000):
+        for row in batch.to_pylist():
+            key = (
+                row["copy"],
+                identify_application(row["transactional_id"], limits.application_pattern),
             )
-
-
-def find_in_history(transactions: Columns, steps: Columns, limits: HygieneLimits) -> list[Finding]:
-    """What transactions, and steps of expiry and first InitProducerId, say of ids.
-
-    Args:
-        transactions: Columns of `silver.transaction`.
-        steps: Columns `STEP_NUMBERS` and `STEP_TEXTS` of `silver.coordinator_step`.
-        limits: The thresholds.
-    """
-    return [
-        *_find_unbounded(transactions, limits),
-        *_find_above_max(transactions, limits),
-        *_find_expired(steps, limits),
-    ]
-
-
-def _find_unbounded(transactions: Columns, limits: HygieneLimits) -> list[Finding]:
-    """Applications with ever-new ids: no instance ever fences another."""
-    by_id = group_row_numbers(transactions["copy"], transactions["transactional_id"])
-    if len(by_id) < limits.unbounded_ids:
-        return []
-    by_application: dict[tuple[int, Application], list[Longs]] = defaultdict(list)
-    for rows in by_id:
-        name = transactions.text("transactional_id", int(rows[0])) or ""
-        by_application[
-            int(transactions["copy"][rows[0]]), identify_application(name, limits.pattern)
-        ].append(rows)
-    findings = []
-    for (copy, owner), ids in by_application.items():
-        once = sum(len(rows) == 1 for rows in ids)
-        if len(ids) < limits.unbounded_ids or once / len(ids) < _ONCE_ONLY:
-            continue
-        names = [transactions.text("transactional_id", int(rows[0])) or "" for rows in ids]
-        findings.append(
-            Finding(
+            id_counts[key] += 1
+            single_use[key] += row["count"] == 1
+            if id_counts[key] <= _NAMED_IDS:
+                examples[key].append(row["transactional_id"])
+    for (copy, application), count in id_counts.items():
+        once, names = single_use[copy, application], examples[copy, application]
+        if count >= limits.unbounded_ids and once / count >= SINGLE_USE_SHARE:
+            yield Finding(
                 copy=copy,
                 label="unbounded_ids",
                 severity="minor",
                 certainty="proven",
-                title=f"{owner.name} used {len(ids)} transactional ids, {once} of them once",
-                explanation=f"Application {owner}: {len(ids)} transactional ids, {once} with a single transaction, for "
-                f"instance {', '.join(sorted(names)[:_NAMED])}. An instance that comes back under another id fences "
-                f"nobody, and the coordinator keeps every id for transactional.id.expiration.ms.",
+                title=f"{application.name} used {count} transactional ids, {once} of them once",
+                explanation=f"Application {application}: {count} transactional ids, {once} with a single transaction, "
+                f"for instance {', '.join(names)}. An instance that comes back under another id fences nobody, and the "
+                "coordinator keeps every id for transactional.id.expiration.ms.",
                 topic=TXN_TOPIC,
-                transactional_id=min(names),
-            )
-        )
-    return findings
-
-
-def _find_above_max(transactions: Columns, limits: HygieneLimits) -> list[Finding]:
-    timeout = transactions["txn_timeout_ms"]
-    mask = (timeout > limits.transaction_max_timeout_ms) & (timeout != TWO_PHASE_TIMEOUT_MS)
-    above = transactions.where(mask)
-    findings = []
-    for rows in group_row_numbers(above["copy"]):
-        worst = int(rows[np.argmax(above["txn_timeout_ms"][rows])])
-        name = above.text("transactional_id", worst) or ""
-        ids = len(np.unique(above["transactional_id"][rows]))
-        longest = int(above["txn_timeout_ms"][worst])
-        partition = int(above["coordinator_partition"][worst])
-        findings.append(
-            Finding(
-                copy=int(above["copy"][worst]),
-                label="timeout_above_max",
-                severity="info",
-                certainty="proven",
-                title=f"transactions may stay open for up to {format_span(longest)}",
-                explanation=f"{format_count(len(rows), 'transaction')} of {format_count(ids, 'id')}, "
-                f"for instance {name}, "
-                f"application {identify_application(name, limits.pattern)}, had a timeout above "
-                f"{format_span(limits.transaction_max_timeout_ms)}, the longest {format_span(longest)}. So "
-                f"transaction.max.timeout.ms of the brokers was at least that. Where such a producer dies, consumers "
-                f"of committed data wait for so long.",
-                topic=TXN_TOPIC,
-                partition=partition,
-                transactional_id=name,
-                places=(
-                    Place(
-                        TXN_TOPIC,
-                        partition,
-                        int(above["first_step_offset"][worst]),
-                        "its first record",
-                    ),
-                ),
-            )
-        )
-    return findings
-
-
-def _find_expired(steps: Columns, limits: HygieneLimits) -> list[Finding]:
-    """Ids that came back after their expiry: a producer that waited is refused, its producer id is another one."""
-    is_expiry = steps.is_in("cause", EXPIRY)
-    back: dict[int, list[int]] = defaultdict(list)
-    for rows in group_row_numbers(
-        steps["copy"], steps["coordinator_partition"], steps["transactional_id"]
-    ):
-        expired = steps["offset"][rows[is_expiry[rows]]]
-        begun = rows[~is_expiry[rows]]
-        again = begun[steps["offset"][begun] > expired.min()] if len(expired) else begun[:0]
-        if len(again):
-            back[int(steps["copy"][rows[0]])].append(int(again[np.argmin(steps["offset"][again])]))
-    findings = []
-    for copy, rows_back in sorted(back.items()):
-        first = rows_back[0]
-        names = sorted(steps.text("transactional_id", row) or "" for row in rows_back)
-        partition = int(steps["coordinator_partition"][first])
-        findings.append(
-            Finding(
-                copy=copy,
-                label="idle_expired",
-                severity="minor",
-                certainty="proven",
-                title=f"{len(names)} transactional ids expired and came back",
-                explanation=f"{', '.join(names[:_NAMED])}{' and others' if len(names) > _NAMED else ''}: idle for "
-                f"longer than transactional.id.expiration.ms, then in use again under another producer id. A producer "
-                f"that only waited gets InvalidPidMapping: Java clients from 2.5 to 3.9 can abort and go on, others "
-                f"have to be made anew.",
-                topic=TXN_TOPIC,
-                partition=partition,
                 transactional_id=names[0],
-                places=(
-                    Place(
-                        TXN_TOPIC,
-                        partition,
-                        int(steps["offset"][first]),
-                        "first record after the expiry",
-                    ),
-                ),
             )
+
+
+def _describe_above_max(ids: pa.Table, config: Config) -> Finding:
+    (row,) = sort_rows(ids, "-txn_timeout_ms", "coordinator_partition")[:1].to_pylist()
+    name, longest = row["transactional_id"], format_span(row["txn_timeout_ms"])
+    return Finding(
+        label="timeout_above_max",
+        severity="info",
+        certainty="proven",
+        title=f"transactions may stay open for up to {longest}",
+        explanation=f"{format_count(pc.sum(ids['count']).as_py(), 'transaction')} of {format_count(len(ids), 'id')}, "
+        f"for instance {name}, application {identify_application(name, config.health.application_pattern)}, had a "
+        f"timeout above {format_span(config.transaction_max_timeout_ms)}, the longest {longest}. So "
+        "transaction.max.timeout.ms of the brokers was at least that. Where such a producer dies, consumers "
+        "of committed data wait for so long.",
+        topic=TXN_TOPIC,
+        places=[in_coordinator(row, "first_step_offset", "its first record")],
+        **pick(row, *_ID, partition="coordinator_partition"),
+    )
+
+
+def _find_expired(facts: Facts) -> Iterator[Finding]:
+    """Reports ids that were used again after their expiry. They get another producer id then."""
+    key = ("copy", "coordinator_partition", "transactional_id")
+    offsets = {
+        cause: keep_if(field("cause") == cause, field("offset")) for cause in ("expiry", "init")
+    }
+    (ids,) = group_table(
+        facts.aggregator,
+        silver.COORDINATOR_STEP,
+        (*key, "cause", "offset"),
+        Grouping(key, computed=offsets, min=["expiry"], max=["init"]),
+        cause=list(offsets),
+    )
+    for _, returned in split_rows(ids.filter(field("init_max") > field("expiry_min")), "copy"):
+        (row,) = returned[:1].to_pylist()
+        only = {name: [row[name]] for name in key}
+        is_later = field("offset") > row["expiry_min"]
+        inits = facts.read_rows(
+            silver.COORDINATOR_STEP, ["offset"], is_later, cause=["init"], **only
         )
-    return findings
-
-
-def find_interleaved(extents: Iterable[ProducerExtent], limits: HygieneLimits) -> list[Finding]:
-    """Two producer ids of one transactional id that wrote to one partition in turn.
-
-    Args:
-        extents: Of ids that held more than one producer id.
-        limits: For the application.
-    """
-    by_place: dict[tuple[int, str, str, int], list[ProducerExtent]] = defaultdict(list)
-    for extent in extents:
-        by_place[extent.copy, extent.transactional_id, extent.topic, extent.partition].append(
-            extent
+        row["offset"] = min(step["offset"] for step in inits)
+        names = returned["transactional_id"].sort()[:_NAMED_IDS].to_pylist()
+        yield Finding(
+            label="idle_expired",
+            severity="minor",
+            certainty="proven",
+            title=f"{len(returned)} transactional ids expired and came back",
+            explanation=f"{', '.join(names)}{' and others' if len(returned) > len(names) else ''}: idle for "
+            "longer than transactional.id.expiration.ms, then in use again under another producer id. A producer "
+            "that only waited gets InvalidPidMapping: Java clients from 2.5 to 3.9 can abort and go on, others "
+            "have to be made anew.",
+            topic=TXN_TOPIC,
+            transactional_id=names[0],
+            places=[in_coordinator(row, "offset", "first record after the expiry")],
+            **pick(row, "copy", partition="coordinator_partition"),
         )
-    findings = {}
-    for (copy, name, topic, partition), writers in sorted(by_place.items()):
-        writers.sort(key=lambda extent: extent.order)
-        for older, newer in pairwise(writers):
-            if older.last_offset > newer.first_offset:
-                findings[copy, name] = Finding(
-                    copy=copy,
-                    label="interleaved_producers",
-                    severity="minor",
-                    certainty="proven",
-                    title=f"two producer ids of {name} wrote to {topic}-{partition} in turn",
-                    explanation=f"{name}, application {identify_application(name, limits.pattern)}: producer id "
-                    f"{older.producer_id} wrote up to {older.last_offset}, its successor {newer.producer_id} from "
-                    f"{newer.first_offset} on. An epoch fences within one producer id only.",
-                    topic=topic,
-                    partition=partition,
-                    transactional_id=name,
-                    producer_id=older.producer_id,
-                    first_offset=newer.first_offset,
-                    last_offset=older.last_offset,
-                    places=(
-                        Place(
-                            topic,
-                            partition,
-                            newer.first_offset,
-                            "first batch of the newer producer id",
-                        ),
-                    ),
-                )
-    return list(findings.values())
+
+
+def _find_interleaved(facts: Facts) -> Iterator[Finding]:
+    """Reports each id whose older producer id still wrote to a partition after the newer one had begun."""
+    (ids,) = group_table(facts.aggregator, silver.OWNER, _ID, Grouping(_ID))
+    names = ids.filter(field("count") > 1)["transactional_id"].to_pylist()
+    if not names:
+        return
+    get_owner = itemgetter(*_ID, "producer_id")
+    ranks = {
+        get_owner(row): (row["is_current"], row["append_ms"] or 0)
+        for row in facts.read_rows(silver.OWNER, transactional_id=names)
+    }
+    place = (*_ID, "topic", "partition")
+    (extents,) = group_table(
+        facts.aggregator,
+        silver.PARTITION_TXN,
+        (*place, "producer_id", "first_offset", "last_offset"),
+        Grouping(
+            (*place, "producer_id"),
+            field("first_offset").is_valid(),
+            min=["first_offset"],
+            max=["last_offset"],
+        ),
+        transactional_id=names,
+    )
+    overlaps = {}
+    owned = (row for row in extents.to_pylist() if get_owner(row) in ranks)
+    for (copy, name, *_), writers in group_rows(owned, *place).items():
+        for older, newer in pairwise(sorted(writers, key=lambda row: ranks[get_owner(row)])):
+            if older["last_offset_max"] > newer["first_offset_min"]:
+                overlaps[copy, name] = older, newer
+    for (_, name), (older, newer) in overlaps.items():
+        yield Finding(
+            label="interleaved_producers",
+            severity="minor",
+            certainty="proven",
+            title=f"two producer ids of {name} wrote to {older['topic']}-{older['partition']} in turn",
+            explanation=f"{name}, application {identify_application(name, facts.config.health.application_pattern)}: "
+            f"producer id {older['producer_id']} wrote up to {older['last_offset_max']}, its successor "
+            f"{newer['producer_id']} from {newer['first_offset_min']} on. An epoch fences within one producer id only.",
+            first_offset=newer["first_offset_min"],
+            places=[here(newer, "first_offset_min", "first batch of the newer producer id")],
+            **pick(older, *place, "producer_id", last_offset="last_offset_max"),
+        )
 
 
 DETECTOR = Detector(

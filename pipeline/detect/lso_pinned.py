@@ -12,24 +12,23 @@ Refuted by: the marker of the transaction, in a file that was copied later.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
+from functools import partial
 from operator import itemgetter
-from typing import NamedTuple
 
-import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place, pick
+from pipeline.detect.common.finding import Finding, here, pick
 from pipeline.detect.common.open_transactions import (
     ENDS_WITH_MARKER,
     add_deadlines,
     rate_open_transaction,
 )
-from pipeline.replay.columns import Longs
-from pipeline.silver.facts import Facts, group_rows, to_arrays
+from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.storage.grouping import Grouping, group_table
 from pipeline.text import format_count, format_span, plural
 from schemas import bronze
 from schemas.codes import OFFSETS_TOPIC
@@ -49,60 +48,17 @@ _WAIT = (
 _END_IT = (
     "End the transaction as its finding hanging_transaction of the same offset says. " + _UNTIL
 )
-_BATCH = (
-    "replica_id", "base_offset", "last_offset", "records_count", "is_control", "position", "segment_id",
-)  # fmt: skip
-_PLACE = ("base_offset", "segment_id", "position")
-
-
-class OpenPartitionTransaction(NamedTuple):
-    """A partition transaction without a marker; fields as in `silver.partition_txn` and from `add_deadlines`."""
-
-    copy: int
-    topic: str
-    partition: int
-    replica_id: int
-    producer_id: int
-    max_epoch: int | None
-    transactional_id: str | None
-    first_offset: int
-    first_append_ms: int | None
-    after_ms: int | None
-    judgement: str | None
-    deadline: str = ""
-    rescue: str = ""
-
-
-class Pinned(NamedTuple):
-    """The replica that an open transaction pins.
-
-    Attributes:
-        log_end_offset: Offset behind the last batch.
-        read_until_ms: Newest time that a broker stamped there; None without one.
-        cleaner_offset: How far the cleaner came; None where no cleaner works.
-        log_start_offset: `log-start-offset-checkpoint`, else 0.
-        is_tiered: Some of its segments are in remote storage only.
-        copy_started_ms: When the copy of running brokers was begun; None where nobody said so.
-    """
-
-    log_end_offset: int
-    read_until_ms: int | None
-    cleaner_offset: int | None
-    log_start_offset: int = 0
-    is_tiered: bool = False
-    copy_started_ms: int | None = None
-
-
-class Waiting(NamedTuple):
-    """Data at and behind the offset at which readers wait.
-
-    Attributes:
-        records: Records of applications; of `__consumer_offsets` offset commits.
-        size_bytes: Bytes of log, markers included; None where a place there could not be read.
-    """
-
-    records: int
-    size_bytes: int | None
+_BATCH = ("base_offset", "last_offset", "records_count", "is_control", "position", "segment_id")
+_OFFSETS_BEHIND = field("last_offset") - pc.max_element_wise(field("base_offset"), field("lso")) + 1
+"""Of a batch that reaches across the last stable offset, only the later part counts."""
+_RECORDS_BEHIND = pc.min_element_wise(field("records_count"), _OFFSETS_BEHIND, skip_nulls=False)
+_BATCHES_BEHIND = Grouping(
+    ["replica_id"],
+    field("last_offset") >= field("lso"),
+    {"records": pc.if_else(field("is_control").isin([True]), 0, _RECORDS_BEHIND)},
+    sum=["records"],
+    order=("base_offset", "segment_id", "position"),
+)
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -112,176 +68,120 @@ def find(facts: Facts) -> Iterator[Finding]:
         for row in facts.unusual_transactions
         if row["is_open"] and row["first_offset"] is not None
     ]
+    if not rows:
+        return
     rows.sort(key=itemgetter("first_offset"))
     by_replica = group_rows(add_deadlines(facts, rows), "replica_id")
-    oldest = {
-        replica_id: OpenPartitionTransaction(
-            **pick(open_rows[0], *OpenPartitionTransaction._fields)
-        )
-        for replica_id, open_rows in by_replica.items()
+    # DeleteRecords or retention may have passed the beginning of the transaction.
+    stable_offsets = {
+        key: max(oldest["first_offset"], facts.replica_by_id[key].log_start_offset or 0)
+        for key, (oldest, *_) in by_replica.items()
     }
-    logs = {replica_id: _get_log(facts, replica_id) for replica_id in oldest}
-    waiting = _measure_waiting(
-        facts, {replica_id: _get_lso(txn, logs[replica_id]) for replica_id, txn in oldest.items()}
+    records, sizes = _measure_waiting(facts, stable_offsets)
+    for key, (oldest, *younger) in by_replica.items():
+        waiting = {"records": records.get(key, 0), "bytes": sizes.get(key), "younger": len(younger)}
+        yield _describe_pin(facts, oldest | waiting, stable_offsets[key])
+
+
+def _measure_waiting(
+    facts: Facts, stable_offsets: Mapping[int, int]
+) -> tuple[dict[int, int], dict[int, int]]:
+    """Returns the records and the bytes from the last stable offset on, by replica.
+
+    In `__consumer_offsets` only offset commits count as records. Bytes include markers.
+    """
+    replica_ids, offsets = pa.array(list(stable_offsets)), pa.array(list(stable_offsets.values()))
+
+    def add_lso(rows: pa.Table) -> pa.Table:
+        return rows.append_column("lso", offsets.take(pc.index_in(rows["replica_id"], replica_ids)))
+
+    group = partial(group_table, facts.aggregator, prepare=add_lso)
+    (batches,) = group(
+        bronze.BATCH, ("replica_id", *_BATCH), _BATCHES_BEHIND, replica_id=list(stable_offsets)
     )
-    for replica_id, txn in oldest.items():
-        younger = len(by_replica[replica_id]) - 1
-        yield describe_pin(txn, younger, logs[replica_id], waiting[replica_id])
-
-
-def _get_log(facts: Facts, replica_id: int) -> Pinned:
-    replica = facts.replica_by_id[replica_id]
-    is_live = not (replica.may_end_early or replica.is_one_instant)
-    return Pinned(
-        replica.log_end_offset,
-        replica.read_until_ms,
-        replica.cleaner_offset,
-        log_start_offset=replica.log_start_offset or 0,
-        is_tiered=replica.local_log_start_offset is not None,
-        copy_started_ms=facts.config.copy_started_ms if is_live else None,
+    offset_logs = [key for key in stable_offsets if facts.replica_by_id[key].topic == OFFSETS_TOPIC]
+    (commits,) = group(
+        bronze.OFFSET_COMMIT,
+        ("replica_id", "base_offset"),
+        Grouping(["replica_id"], field("base_offset") >= field("lso")),
+        replica_id=offset_logs,
     )
-
-
-def _measure_waiting(facts: Facts, stable_offsets: Mapping[int, int]) -> dict[int, Waiting]:
-    """Measures what lies behind the last stable offset of each replica, in one pass over the batches."""
-    records: Counter[int] = Counter()
-    places = defaultdict(list)
-    of_offsets = {
-        replica_id
-        for replica_id in stable_offsets
-        if facts.replica_by_id[replica_id].topic == OFFSETS_TOPIC
+    records = dict.fromkeys(offset_logs, 0) | {
+        row["replica_id"]: row["count"] for row in commits.to_pylist()
     }
-    for replica_id, batches in _split(
-        facts.read_pieces(bronze.BATCH, _BATCH, replica_id=stable_offsets.keys())
-    ):
-        count, place = count_behind(batches, stable_offsets[replica_id])
-        records[replica_id] += 0 if replica_id in of_offsets else count
-        if place is not None:
-            places[replica_id].append(place)
-    for replica_id, commits in _split(
-        facts.read_pieces(
-            bronze.OFFSET_COMMIT, ("replica_id", "base_offset"), replica_id=of_offsets
-        )
-    ):
-        records[replica_id] += int((commits["base_offset"] >= stable_offsets[replica_id]).sum())
     sizes = {}
     segments = group_rows(facts.segments, "replica_id")
-    for replica_id, candidates in places.items():
-        _, segment_id, position = min(candidates)
-        first = next(row for row in segments[replica_id] if row["segment_id"] == segment_id)
+    for batch in batches.to_pylist():
+        replica_id = batch["replica_id"]
+        records.setdefault(replica_id, batch["records_sum"] or 0)
+        first = next(
+            row for row in segments[replica_id] if row["segment_id"] == batch["segment_id"]
+        )
         later = (row for row in segments[replica_id] if row["base_offset"] > first["base_offset"])
         sizes[replica_id] = (
-            first["size_bytes"] - position + sum(row["readable_bytes"] for row in later)
+            first["size_bytes"] - batch["position"] + sum(row["readable_bytes"] for row in later)
         )
-    return {
-        replica_id: Waiting(records[replica_id], sizes.get(replica_id))
-        for replica_id in stable_offsets
-    }
+    return records, sizes
 
 
-def _split(pieces: Iterable[pa.Table]) -> Iterator[tuple[int, dict[str, Longs]]]:
-    for piece in pieces:
-        for replica_id in piece["replica_id"].unique():
-            yield (
-                replica_id.as_py(),
-                to_arrays(piece.filter(pc.equal(piece["replica_id"], replica_id))),
-            )
-
-
-def count_behind(rows: Mapping[str, Longs], at: int) -> tuple[int, tuple[int, ...] | None]:
-    """Records at and behind an offset, and base offset, segment and position of the first batch that reaches there.
-
-    Of a batch across the offset the part behind counts.
-
-    Args:
-        rows: Columns `_BATCH` of batches of one replica.
-        at: The offset.
-    """
-    reaches = rows["last_offset"] >= at
-    reaching = reaches.nonzero()[0]
-    if not len(reaching):
-        return 0, None
-    offsets = rows["last_offset"] - np.maximum(rows["base_offset"], at) + 1
-    counts = np.minimum(rows["records_count"], offsets)
-    first = reaching[np.argmin(rows["base_offset"][reaching])]
-    place = tuple(int(rows[name][first]) for name in _PLACE)
-    return int(counts[reaches & (rows["is_control"] != 1)].sum()), place
-
-
-def _get_lso(txn: OpenPartitionTransaction, log: Pinned) -> int:
-    """The last stable offset while it is open: DeleteRecords or retention may have passed its beginning."""
-    return max(txn.first_offset, log.log_start_offset)
-
-
-def _explain_wait(txn: OpenPartitionTransaction, log: Pinned, waiting: Waiting) -> tuple[str, str]:
-    """Title, and what waits: records that consumers do not get, or commits that groups cannot fetch."""
-    name, at = f"{txn.topic}-{txn.partition}", _get_lso(txn, log)
-    size = "" if waiting.size_bytes is None else f" and {format_count(waiting.size_bytes, 'byte')}"
-    who = (
-        f"Producer {txn.producer_id} (transactional id {txn.transactional_id or 'none'}) holds the last stable offset "
-        f"at {at}, the log ends at {log.log_end_offset}"
+def _explain_wait(row: Row, lso: int, log_end_offset: int) -> tuple[str, str]:
+    """Returns the title, and a sentence on the records that consumers do not get or groups cannot fetch."""
+    name = f"{row['topic']}-{row['partition']}"
+    size = "" if row["bytes"] is None else f" and {format_count(row['bytes'], 'byte')}"
+    holder = (
+        f"Producer {row['producer_id']} (transactional id {row['transactional_id'] or 'none'}) holds the last stable "
+        f"offset at {lso}, the log ends at {log_end_offset}"
     )
-    if at > txn.first_offset:
-        who = f"{who} (its transaction began at {txn.first_offset}, the log starts at {at})"
-    if txn.topic == OFFSETS_TOPIC:
+    if lso > row["first_offset"]:
+        holder += f" (its transaction began at {row['first_offset']}, the log starts at {lso})"
+    if row["topic"] == OFFSETS_TOPIC:
         return (
-            f"an open transaction holds the last stable offset of {name} at {at}",
-            f"{who}: {format_count(waiting.records, 'offset commit')}{size} lie there. Offsets that are pending "
+            f"an open transaction holds the last stable offset of {name} at {lso}",
+            f"{holder}: {format_count(row['records'], 'offset commit')}{size} lie there. Offsets that are pending "
             "in it cannot be fetched with requireStable.",
         )
     return (
-        f"read_committed consumers of {name} wait at offset {at}",
-        f"{who}: {format_count(waiting.records, 'record')}{size} cannot be seen by read_committed consumers.",
+        f"read_committed consumers of {name} wait at offset {lso}",
+        f"{holder}: {format_count(row['records'], 'record')}{size} cannot be seen by read_committed consumers.",
     )
 
 
-def describe_pin(
-    txn: OpenPartitionTransaction, younger: int, log: Pinned, waiting: Waiting
-) -> Finding:
-    """What one open partition transaction holds up; as severe as the finding of its transaction."""
-    severity, certainty = rate_open_transaction(txn.judgement)
-    since = txn.first_append_ms if txn.first_append_ms is not None else txn.after_ms
-    seen = [ms for ms in (log.read_until_ms, log.copy_started_ms) if ms is not None]
-    for_ms = None if since is None or not seen else max(seen) - since
-    title, held_up = _explain_wait(txn, log, waiting)
-    sentences = [held_up]
-    if for_ms is not None and for_ms > 0:
-        sentences.append(f"It is open for at least {format_span(for_ms)}.")
-    if txn.deadline:
-        sentences.append(txn.deadline)
-    if younger:
+def _describe_pin(facts: Facts, row: Row, lso: int) -> Finding:
+    replica = facts.replica_by_id[row["replica_id"]]
+    severity, certainty = rate_open_transaction(row["judgement"])
+    since_ms = row["after_ms"] if row["first_append_ms"] is None else row["first_append_ms"]
+    until_ms = replica.read_until_ms or 0
+    if not (replica.may_end_early or replica.is_one_instant):
+        until_ms = max(until_ms, facts.config.copy_started_ms or 0)
+    title, *sentences = _explain_wait(row, lso, replica.log_end_offset)
+    if since_ms is not None and until_ms > since_ms:
+        sentences.append(f"It is open for at least {format_span(until_ms - since_ms)}.")
+    sentences.append(row["deadline"])
+    if younger := row["younger"]:
         words = plural(younger, "younger transaction is", "younger transactions are")
         sentences.append(f"{younger} {words} open behind it.")
-    if log.cleaner_offset is not None:
+    if replica.cleaner_offset is not None:
         sentences.append(
-            f"Compaction stands: the cleaner came to offset {log.cleaner_offset} and cannot pass {_get_lso(txn, log)}."
+            f"Compaction stands: the cleaner came to offset {replica.cleaner_offset} and cannot pass {lso}."
         )
-    if log.is_tiered:
+    if replica.local_log_start_offset is not None:
         sentences.append(
-            f"Tiered storage copies no segment that reaches offset {_get_lso(txn, log)}: all from there on stay on the "
-            "broker's disk."
+            f"Tiered storage copies no segment that reaches offset {lso}: all from there on stay on the broker's disk."
         )
     return Finding(
-        copy=txn.copy,
         label="pinned",
         severity=severity,
         certainty=certainty,
         title=title,
         explanation=" ".join(sentences),
-        advice=(txn.rescue or _WAIT) if severity == "info" else _END_IT,
-        topic=txn.topic,
-        partition=txn.partition,
-        producer_id=txn.producer_id,
-        producer_epoch=txn.max_epoch,
-        transactional_id=txn.transactional_id,
-        first_offset=txn.first_offset,
-        last_offset=log.log_end_offset - 1,
-        first_timestamp_ms=since,
-        last_timestamp_ms=log.read_until_ms,
-        places=(
-            Place(
-                txn.topic, txn.partition, txn.first_offset, "first batch of the open transaction"
-            ),
+        advice=(row["rescue"] or _WAIT) if severity == "info" else _END_IT,
+        producer_epoch=row["max_epoch"],
+        last_offset=replica.log_end_offset - 1,
+        first_timestamp_ms=since_ms,
+        last_timestamp_ms=replica.read_until_ms,
+        places=[here(row, "first_offset", "first batch of the open transaction")],
+        **pick(
+            row, "copy", "topic", "partition", "producer_id", "transactional_id", "first_offset"
         ),
     )
 

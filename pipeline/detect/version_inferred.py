@@ -25,6 +25,7 @@ from pipeline.replay.version_bounds import FORMATS, Bound, Evidence, format_vers
 from pipeline.replay.version_times import ClusterVersions, Proof
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts
+from pipeline.storage.grouping import Grouping, group_table
 from schemas import silver
 
 CODE = "version_inferred"
@@ -48,9 +49,9 @@ def find(facts: Facts) -> list[Finding]:
     """Gives one finding for each class and copy."""
     counts: dict[int, Counter[int]] = defaultdict(Counter)
     columns = ["copy", "transaction_version"]
-    for piece in facts.read_pieces(silver.TRANSACTION, columns):
-        for row in piece.group_by(columns).aggregate([([], "count_all")]).to_pylist():
-            counts[row["copy"]][row["transaction_version"]] += row["count_all"]
+    (versions,) = group_table(facts.aggregator, silver.TRANSACTION, columns, Grouping(columns))
+    for row in versions.to_pylist():
+        counts[row["copy"]][row["transaction_version"]] = row["count"]
     return describe_versions(
         counts, broker_versions.find_formats(facts), broker_versions.find_known(facts)
     )

@@ -5,35 +5,41 @@ from __future__ import annotations
 from collections import Counter
 from typing import Literal, NamedTuple
 
-import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyarrow.compute import field
 
-from pipeline.replay.columns import Columns
+from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
 from pipeline.report.causes import CURRENT, Finding
-from pipeline.report.figures.facts import ReportTables, Row
+from pipeline.report.figures.facts import ReportTables
 from pipeline.report.words import format_duration
 from pipeline.settings.config import Config
+from pipeline.silver.facts import Row
+from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
+from pipeline.storage.grouping import Grouping, sort_rows
 from pipeline.text import format_count
-from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS, TXN_TOPIC
+from pipeline.wire.batch import CONTROL_ABORT
+from schemas import bronze, silver
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 State = Literal["good", "look", "unknown"]
-FENCES = 3
-"""Fences of one transactional id from which on two instances probably run under it."""
-ONCE_ONLY = 0.9
-"""Share of ids that had a single transaction, from which on they look as if made anew for each."""
-MANY_IDS = 100
-_TWO = ("after_fence", "epoch_regressed")
-_STORMS = ("storm", "id_reuse_race")
-"""Classes of `zombie_write` that show two instances of one id; the third is about two coordinators."""
+_MANY_FENCES = 3
+"""An id that was fenced this often is probably used by two instances."""
+_MANY_IDS = 100
+_SECOND_INSTANCE = (
+    ("fencing_storm", ("storm", "id_reuse_race"), "two instances may share it"),
+    (
+        "zombie_write",
+        ("after_fence", "epoch_regressed"),
+        "an older instance of the id was still running",
+    ),
+)
+"""The detectors and classes that show two instances of one id, and what to say about them."""
+_NO_TRANSACTION: tuple[State, str] = ("unknown", "No transaction was read.")
 
 
 class Answer(NamedTuple):
-    """One line of the checklist.
-
-    Attributes:
-        question: What is asked.
-        state: good, look (somebody should) or unknown.
-        words: The answer with its figures.
-    """
+    """One line of the checklist. The state `look` means that somebody should look into it."""
 
     question: str
     state: State
@@ -48,184 +54,148 @@ CANNOT_SEE = (
 )
 
 
-def check_health(facts: ReportTables, findings: list[Finding], config: Config) -> list[Answer]:
-    """The checklist of a run."""
-    txn = facts.transactions
-    kinds = facts.count_records_by_kind()
-    current = [finding for finding in findings if finding["status"] in CURRENT]
-    return [
-        _check_version(txn),
-        _check_timeouts(txn, config),
-        _check_fences(txn, current),
-        _check_reuse(txn),
-        _check_exposure(facts.partition_txns),
-        _check_replication(facts.replicas),
-        _check_plain_records(kinds),
-    ]
+def check_health(tables: ReportTables, findings: list[Finding], config: Config) -> list[Answer]:
+    """Answers the checklist for a run."""
+    computed = {
+        "timeout_ms": keep_if(HAS_DEADLINE, field("txn_timeout_ms")),
+        "timed_out": field("cause").isin(["timeout"]),
+    }
+    (versions,) = tables.group(
+        silver.TRANSACTION,
+        ("transaction_version", "txn_timeout_ms", "cause"),
+        Grouping(["transaction_version"], computed=computed, max=["timeout_ms"], sum=["timed_out"]),
+    )
+    answers = {
+        "Is transaction.version 2 in use (KIP-890)?": _check_version(versions.to_pylist()),
+        "Do transactions end in time, with timeouts below the brokers' maximum?": _check_timeouts(
+            versions, config.transaction_max_timeout_ms
+        ),
+        "Does each application run once per transactional id?": _check_fences(tables.ids, findings),
+        "Are transactional ids reused after a restart?": _check_reuse(tables.ids),
+        "Do consumers need isolation.level=read_committed?": _check_exposure(tables),
+        "Are the internal topics replicated?": _check_replication(tables.replicas),
+        "Do all producers write with an id?": _check_plain_records(tables),
+    }
+    return [Answer(question, *answer) for question, answer in answers.items()]
 
 
-def _check_version(txn: Columns) -> Answer:
-    question = "Is transaction.version 2 in use (KIP-890)?"
-    numbers, counts = np.unique(txn["transaction_version"], return_counts=True)
-    versions = dict(zip(numbers.tolist(), counts.tolist(), strict=True))
+def _check_version(versions: list[Row]) -> tuple[State, str]:
     if not versions:
-        return Answer(question, "unknown", "No transaction was read.")
+        return _NO_TRANSACTION
+    if [row["transaction_version"] for row in versions] == [2]:
+        return "good", f"All {versions[0]['count']:,} transactions: late writes are refused."
     text = ", ".join(
-        f"{versions[version]:,} with version {version}" for version in sorted(versions)
+        f"{row['count']:,} with version {row['transaction_version']}" for row in versions
     )
-    if set(versions) == {2}:
-        return Answer(
-            question,
-            "good",
-            f"All {sum(versions.values()):,} transactions: late writes are refused.",
-        )
-    return Answer(
-        question,
-        "look",
-        f"{text}. Below version 2 (brokers and clients 4.0) a late write can join the next transaction.",
-    )
+    risk = "Below version 2 (brokers and clients 4.0) a late write can join the next transaction."
+    return "look", f"{text}. {risk}"
 
 
-def _check_timeouts(txn: Columns, config: Config) -> Answer:
-    question = "Do transactions end in time, with timeouts below the brokers' maximum?"
-    timeouts = txn["txn_timeout_ms"]
-    plain = timeouts[(timeouts > 0) & (timeouts != TWO_PHASE_TIMEOUT_MS)]
-    if not len(plain):
-        return Answer(question, "unknown", "No transaction with a timeout was read.")
-    highest, limit = int(plain.max()), config.transaction_max_timeout_ms
+def _check_timeouts(versions: pa.Table, limit_ms: int) -> tuple[State, str]:
+    longest_ms = pc.max(versions["timeout_ms_max"]).as_py()
+    if longest_ms is None:
+        return "unknown", "No transaction with a timeout was read."
     text = (
-        f"Longest {format_duration(highest)}, maximum {format_duration(limit)} "
+        f"Longest {format_duration(longest_ms)}, maximum {format_duration(limit_ms)} "
         "(transaction_max_timeout_ms in the settings). "
         "A crashed producer may hold read_committed consumers for the longest of them."
     )
-    if timed_out := int(txn.is_in("cause", "timeout").sum()):
-        return Answer(
-            question, "look", f"{format_count(timed_out, 'transaction')} ended by timeout. {text}"
+    if timed_out := pc.sum(versions["timed_out_sum"]).as_py():
+        return "look", f"{format_count(timed_out, 'transaction')} ended by timeout. {text}"
+    return "look" if longest_ms > limit_ms else "good", text
+
+
+def _check_fences(ids: pa.Table, findings: list[Finding]) -> tuple[State, str]:
+    if not ids:
+        return _NO_TRANSACTION
+    for code, classes, meaning in _SECOND_INSTANCE:
+        for row in findings:
+            if row["status"] in CURRENT and row["code"] == code and row["class"] in classes:
+                return "look", f"{row['title']}: {meaning}."
+    total = pc.sum(ids["fences_sum"]).as_py()
+    if not total:
+        return "good", "No transaction was fenced."
+    (worst,) = sort_rows(ids, "fences_sum")[-1:].to_pylist()
+    name, fences = worst["transactional_id"], worst["fences_sum"]
+    if fences >= _MANY_FENCES:
+        return "look", f"{name} was fenced {fences} times: two instances may share it."
+    return "good", f"{format_count(total, 'transaction')} fenced, at most {fences} per id."
+
+
+def _check_reuse(ids: pa.Table) -> tuple[State, str]:
+    if not ids:
+        return _NO_TRANSACTION
+    once = len(ids.filter(field("count") == 1))
+    text = f"{once:,} of {format_count(len(ids), 'id')} had a single transaction in the history that is retained."
+    if len(ids) >= _MANY_IDS and once / len(ids) >= SINGLE_USE_SHARE:
+        risk = "A new id does not fence the old producer, and unused ids fill the coordinator."
+        return "look", f"{text} {risk}"
+    return "good", text
+
+
+def _check_exposure(tables: ReportTables) -> tuple[State, str]:
+    # Only the coordinators read the internal topics.
+    is_user_data = field("is_transactional") & ~field("topic").isin([TXN_TOPIC, OFFSETS_TOPIC])
+    key = ("topic", "partition", "marker_type")
+    (outcomes,) = tables.group(
+        silver.PARTITION_TXN,
+        (*key, "is_transactional", "record_count"),
+        Grouping(key, is_user_data, sum=["record_count"]),
+    )
+    if not outcomes:
+        return "unknown", "No transactional data of a user topic was read."
+    aborted = outcomes.filter(field("marker_type") == CONTROL_ABORT)
+    if count := pc.sum(aborted["record_count_sum"]).as_py():
+        text = (
+            f"{format_count(count, 'aborted record')} in {format_count(len(aborted), 'partition')}"
         )
-    return Answer(question, "look" if highest > limit else "good", text)
+        return "look", f"{text}: consumers with read_uncommitted see them."
+    return "good", "No aborted record is retained."
 
 
-def _check_fences(txn: Columns, current: list[Finding]) -> Answer:
-    question = "Does each application run once per transactional id?"
-    if not len(txn["cause"]):
-        return Answer(question, "unknown", "No transaction was read.")
-    fenced = txn.count_texts("transactional_id", txn.is_in("cause", "fence"))
-    storm = next(
-        (
-            finding
-            for finding in current
-            if finding["code"] == "fencing_storm" and finding["class"] in _STORMS
-        ),
-        None,
-    )
-    if storm is not None:
-        return Answer(question, "look", f"{storm['title']}: two instances may share it.")
-    zombie = next(
-        (
-            finding
-            for finding in current
-            if finding["code"] == "zombie_write" and finding["class"] in _TWO
-        ),
-        None,
-    )
-    if zombie is not None:
-        return Answer(
-            question, "look", f"{zombie['title']}: an older instance of the id was still running."
-        )
-    worst, total = max(fenced.values(), default=0), sum(fenced.values())
-    if worst >= FENCES:
-        name = max(fenced, key=lambda finding: (fenced[finding], finding))
-        return Answer(
-            question, "look", f"{name} was fenced {fenced[name]} times: two instances may share it."
-        )
-    return Answer(
-        question,
-        "good",
-        f"{format_count(total, 'transaction')} fenced, at most {worst} per id."
-        if total
-        else "No transaction was fenced.",
-    )
-
-
-def _check_reuse(txn: Columns) -> Answer:
-    question = "Are transactional ids reused after a restart?"
-    by_id = txn.count_texts("transactional_id")
-    if not by_id:
-        return Answer(question, "unknown", "No transaction was read.")
-    once = sum(count == 1 for count in by_id.values())
-    text = f"{once:,} of {format_count(len(by_id), 'id')} had a single transaction in the history that is retained."
-    if len(by_id) >= MANY_IDS and once / len(by_id) >= ONCE_ONLY:
-        return Answer(
-            question,
-            "look",
-            text
-            + " A new id does not fence the old producer, and unused ids fill the coordinator.",
-        )
-    return Answer(question, "good", text)
-
-
-def _check_exposure(partition_txns: Columns) -> Answer:
-    question = "Do consumers need isolation.level=read_committed?"
-    # Nobody but the group coordinator reads the internal topics.
-    is_data = (partition_txns["is_transactional"] == 1) & ~partition_txns.is_in(
-        "topic", TXN_TOPIC, OFFSETS_TOPIC
-    )
-    aborted = (partition_txns["marker_type"] == 0) & is_data
-    count = int(partition_txns["record_count"][aborted].sum())
-    places = len(
-        np.unique(partition_txns["topic"][aborted] * 2**32 + partition_txns["partition"][aborted])
-    )
-    if not is_data.any():
-        return Answer(question, "unknown", "No transactional data of a user topic was read.")
-    if not count:
-        return Answer(question, "good", "No aborted record is retained.")
-    text = f"{format_count(count, 'aborted record')} in {format_count(places, 'partition')}: "
-    text += "consumers with read_uncommitted see them."
-    return Answer(question, "look", text)
-
-
-def _check_replication(replicas: list[Row]) -> Answer:
-    question = "Are the internal topics replicated?"
-    brokers = {replica["broker_id"] for replica in replicas if replica["broker_id"] is not None}
-    replica_counts = Counter(
-        (replica["topic"], replica["partition"])
+def _check_replication(replicas: list[Row]) -> tuple[State, str]:
+    brokers = {replica["broker_id"] for replica in replicas} - {None}
+    counts = Counter(
+        f"{replica['topic']}-{replica['partition']}"
         for replica in replicas
         if replica["topic"] in (TXN_TOPIC, OFFSETS_TOPIC)
     )
-    if not replica_counts:
-        return Answer(question, "unknown", "No partition of an internal topic was read.")
+    if not counts:
+        return "unknown", "No partition of an internal topic was read."
     if len(brokers) < 2:
-        return Answer(question, "unknown", "Only one broker's logs were copied.")
-    single = sorted(
-        f"{topic}-{number}" for (topic, number), count in replica_counts.items() if count == 1
-    )
-    if single:
-        return Answer(
-            question,
-            "look",
-            f"{format_count(len(single), 'partition')} on one copied broker only, first {single[0]}.",
-        )
-    return Answer(
-        question,
-        "good",
-        f"Every partition is on at least {min(replica_counts.values())} of {len(brokers)} brokers.",
-    )
+        return "unknown", "Only one broker's logs were copied."
+    if single := [name for name, count in counts.items() if count == 1]:
+        partitions = format_count(len(single), "partition")
+        return "look", f"{partitions} on one copied broker only, first {min(single)}."
+    fewest = min(counts.values())
+    return "good", f"Every partition is on at least {fewest} of {len(brokers)} brokers."
 
 
-def _check_plain_records(kinds: Counter[str]) -> Answer:
-    question = "Do all producers write with an id?"
-    total = sum(kinds.values())
-    if not total:
-        return Answer(question, "unknown", "No record of a user topic was read.")
-    text = ", ".join(
-        f"{kinds[name]:,} {name}"
-        for name in ("transactional", "idempotent", "plain")
-        if kinds[name]
+def _check_plain_records(tables: ReportTables) -> tuple[State, str]:
+    user_logs = [
+        row["replica_id"]
+        for row in tables.replicas
+        if row["is_replayed"] and not row["topic"].startswith("__")
+    ]
+    (kinds,) = tables.group(
+        bronze.BATCH,
+        ("producer_id", "records_count", "is_transactional", "is_control"),
+        Grouping(
+            ("is_control", "is_transactional", "has_id"),
+            computed={"has_id": field("producer_id") >= 0},
+            sum=["records_count"],
+        ),
+        replica_id=user_logs,
     )
-    if kinds["plain"]:
-        return Answer(
-            question,
-            "look",
-            f"{text} records. Plain records have no sequence numbers that would show duplicates.",
-        )
-    return Answer(question, "good", f"{text} records.")
+    counts = dict.fromkeys(("transactional", "idempotent", "plain"), 0)
+    for row in kinds.to_pylist():
+        if not row["is_control"]:
+            kind = "transactional" if row["is_transactional"] else "idempotent"
+            counts[kind if row["has_id"] else "plain"] += row["records_count_sum"] or 0
+    text = ", ".join(f"{count:,} {kind}" for kind, count in counts.items() if count)
+    if not text:
+        return "unknown", "No record of a user topic was read."
+    if counts["plain"]:
+        risk = "Plain records have no sequence numbers that would show duplicates."
+        return "look", f"{text} records. {risk}"
+    return "good", f"{text} records."

@@ -7,7 +7,6 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import chain
 from operator import itemgetter
 from typing import Any
 
@@ -17,13 +16,12 @@ from pyarrow.compute import field
 
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.inputs.inventory import Plan
-from pipeline.replay.columns import NONE, Columns, Longs
+from pipeline.replay.columns import NONE, Longs
 from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.silver.joins import ShareReader, Side, join_sides
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.arrow_arrays import collect_columns
 from pipeline.workers import Result
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
@@ -168,14 +166,6 @@ class Facts:
         """Like `read_pieces`, as one Arrow table."""
         pieces = list(self.read_pieces(table, columns, None, **only))
         return pa.concat_tables(pieces or [build_arrow_schema(table).empty_table().select(columns)])
-
-    def read_columns(
-        self, table: Table, numbers: Sequence[str], texts: Sequence[str], **only: Collection[Any]
-    ) -> Columns:
-        """Like `read_pieces`, as NumPy arrays in which each different text is stored once."""
-        columns = [*numbers, *texts]
-        no_rows = build_arrow_schema(table).empty_table().select(columns)
-        return collect_columns(chain([no_rows], self.read_pieces(table, columns, None, **only)))
 
     def read_details(self, table: Table, column: str, value: str) -> Iterator[Row]:
         """Reads the rows with a certain text in one column, of a bronze table that is stored as JSON."""

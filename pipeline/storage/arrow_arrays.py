@@ -5,14 +5,13 @@ These run for each column of each of many thousand small partitions, where every
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 
-from pipeline.replay.columns import NONE, Columns, Longs
+from pipeline.replay.columns import Longs
 
 
 def to_longs(column: pa.Array | pa.ChunkedArray, null: int) -> Longs:
@@ -37,25 +36,3 @@ def build_batch(schema: pa.Schema, columns: Mapping[str, Any], row_count: int) -
             column = pa.array(column, data_type)
         arrays.append(column if column.type == data_type else column.cast(data_type))
     return pa.RecordBatch.from_arrays(arrays, schema=schema)
-
-
-def collect_columns(pieces: Iterable[pa.Table]) -> Columns:
-    """Joins the pieces of a table, at least one, into arrays in which each different text is stored once."""
-    arrays: dict[str, list[Longs]] = defaultdict(list)
-    codes: dict[str, dict[str, int]] = defaultdict(dict)
-    for piece in pieces:
-        for name, column in zip(piece.schema.names, piece.columns, strict=True):
-            if not pa.types.is_string(column.type):
-                arrays[name].append(to_longs(column, NONE))
-                continue
-            encoded, code_of = column.combine_chunks().dictionary_encode(), codes[name]
-            recoded = [
-                code_of.setdefault(text, len(code_of)) for text in encoded.dictionary.to_pylist()
-            ]
-            arrays[name].append(
-                np.array([*recoded, NONE], np.int64)[to_longs(encoded.indices, NONE)]
-            )
-    return Columns(
-        {name: np.concatenate(arrays.pop(name)) for name in list(arrays)},
-        {name: list(code_of) for name, code_of in codes.items()},
-    )

@@ -6,14 +6,14 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import numpy as np
+import pyarrow as pa
 import pytest
 
 from pipeline.report import charts, health
 from pipeline.report.charts import Alert
 from pipeline.report.examples import pick_examples
 from pipeline.report.figures import lag
-from pipeline.report.figures.facts import ReportTables, thin_points
-from pipeline.report.figures.picture import Picture
+from pipeline.report.figures.facts import Picture, ReportTables, thin_points
 from pipeline.report.figures.pictures import draw_pictures
 from pipeline.report.figures.svg import TimeScale, choose_value_ticks, clip_name
 from pipeline.report.figures.transactions import choose_bucket_ms
@@ -139,8 +139,8 @@ def test_a_run_that_stays_open_is_lag(tmp_path: Path) -> None:
 
 
 def test_lag_rises_until_the_marker_and_falls_with_it() -> None:
-    first, marker = np.array([0, 4, 2]), np.array([3, 9, 6])
-    times, behind = lag._compute_sawtooth(first, marker, np.array([10, 30, 20]))
+    rows = {"first_offset": [0, 2, 4], "marker_offset": [3, 6, 9], "marker_ms": [10, 20, 30]}
+    times, behind = lag._compute_sawtooth(pa.table(rows))
     assert times.tolist() == [10, 10, 20, 20, 30, 30]
     # Before the marker at 6 the oldest open run began at 2, after it at 4; the last one leaves nothing open.
     assert behind.tolist() == [3, 2, 4, 3, 5, 0]

@@ -2,109 +2,116 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from operator import itemgetter
 
 import numpy as np
+import pyarrow as pa
+from pyarrow.compute import field
 
-from pipeline.replay.columns import Columns
 from pipeline.report import charts
-from pipeline.report.figures.facts import Array, Row, thin_points
-from pipeline.report.figures.picture import LINES, Picture
+from pipeline.report.figures.facts import MAX_LINES, Array, Picture, ReportTables, thin_points
 from pipeline.report.figures.svg import abbreviate
+from pipeline.silver.facts import Row
+from pipeline.silver.transaction_times import keep_if
+from pipeline.storage.arrow_arrays import to_longs
+from pipeline.storage.grouping import Grouping
 from pipeline.text import format_count
+from schemas import silver
+
+_KEY = ("copy", "topic", "partition")
+_SPAN = ("first_offset", "marker_offset", "marker_ms")
+_COLUMNS = (*_KEY, *_SPAN, "is_transactional", "is_open")
+_HAS_DATA = field("is_transactional") & (field("first_offset") >= 0)
+_LENGTH = keep_if(field("marker_ms") >= 0, field("marker_offset") - field("first_offset"))
+"""The lag that a transaction causes just before its marker. The longest one makes the peak of its partition."""
+_MAX_TRANSACTIONS = 10_000
+"""A line is computed from at most this many transactions."""
+_NO_MARKER = 2**62
 
 
-def draw_lag(partition_txns: Columns, replicas: list[Row], as_of_ms: int | None) -> Picture:
-    """Log end minus last stable offset, before and after each marker, and at the end of the copy."""
+def draw_lag(tables: ReportTables, as_of_ms: int | None) -> Picture:
+    """Draws the log end minus the last stable offset, before and after each marker and at the end of the copy."""
     title = "LSO lag by partition"
-    ends = {
-        (replica["copy"], replica["topic"], replica["partition"]): replica["log_end_offset"]
-        for replica in replicas
-        if replica["is_replayed"]
-    }
-    is_txn = (partition_txns["is_transactional"] == 1) & (partition_txns["first_offset"] >= 0)
-    series: dict[str, list[tuple[float, float]]] = {}
-    now: dict[str, float] = {}
-    for place, partition_rows in _group_by_partition(partition_txns, is_txn):
-        times, lag = _compute_sawtooth(
-            partition_txns["first_offset"][partition_rows],
-            partition_txns["marker_offset"][partition_rows],
-            partition_txns["marker_ms"][partition_rows],
-        )
-        name = _format_partition(place)
-        open_ones = partition_rows[partition_txns["is_open"][partition_rows] == 1]
-        if len(open_ones) and ends.get(place) is not None:
-            now[name] = float(ends[place] - partition_txns["first_offset"][open_ones].min())
-            if as_of_ms is not None:
-                times = np.append(times, max([as_of_ms, *times[-1:]]))
-                lag = np.append(lag, now[name])
-        series[name] = thin_points(times, lag)
-    highest = {name: max(value for _, value in points) for name, points in series.items() if points}
-    highest |= {name: value for name, value in now.items() if value > highest.get(name, 0)}
-    # What is behind at the end matters most, then what was furthest behind.
-    chosen = sorted(highest, key=lambda name: (-now.get(name, 0), -highest[name], name))[:LINES]
-    svg = charts.lines(title, "offsets behind the log end", {name: series[name] for name in chosen})
-    if not highest:
-        return Picture(title, svg, "No transactional data was read.")
-    worst = max(highest, key=lambda name: (highest[name], name))
+    partitions = _measure_partitions(tables)
+    if not partitions:
+        return Picture(title, None, "No transactional data was read.")
+    # Partitions that are behind at the end matter most, then those that were furthest behind.
+    partitions.sort(key=lambda row: (-(row["final_lag"] or 0), -row["peak"], row["name"]))
+    shown = partitions[:MAX_LINES]
+    numbers = {row["partition"] for row in shown}
+    samples = tables.group(
+        silver.PARTITION_TXN, _COLUMNS, *map(_sample_transactions, shown), partition=numbers
+    )
+    series = {}
+    for row, transactions in zip(shown, samples, strict=True):
+        times, lag = _compute_sawtooth(transactions)
+        if row["final_lag"] is not None and as_of_ms is not None:
+            times = np.append(times, max([as_of_ms, *times[-1:]]))
+            lag = np.append(lag, row["final_lag"])
+        series[row["name"]] = thin_points(times, lag)
+    worst = max(partitions, key=itemgetter("peak", "name"))
     words = (
         "Offsets that a read_committed consumer could not read yet, just before and after each marker; 0 whenever "
         "nothing is open. Between two points the line is straight, whenever the records came. "
-        f"Highest: {abbreviate(highest[worst])} in {worst}. "
+        f"Highest: {abbreviate(worst['peak'])} in {worst['name']}. "
     )
-    if now:
+    if behind := sum(row["final_lag"] is not None for row in partitions):
         words += (
-            f"At the end of the copy {format_count(len(now), 'partition is', 'partitions are')} behind, "
-            f"most of all {chosen[0]} with {abbreviate(now[chosen[0]])}."
+            f"At the end of the copy {format_count(behind, 'partition is', 'partitions are')} behind, "
+            f"most of all {shown[0]['name']} with {abbreviate(shown[0]['final_lag'] or 0)}."
         )
     else:
         words += "At the end of the copy no partition is behind."
-    return Picture(title, svg, words)
+    return Picture(title, charts.lines(title, "offsets behind the log end", series), words)
 
 
-def _compute_sawtooth(first: Array, marker: Array, times: Array) -> tuple[Array, Array]:
-    """Times of the markers of one partition, each twice, with the lag before and after it.
-
-    Args:
-        first: First offset of each partition transaction.
-        marker: Offset of its marker, -1 while it is open.
-        times: The marker's time in ms, -1 where it is not known.
-    """
-    end = np.where(marker < 0, 2**62, marker)
-    order = np.argsort(end, kind="stable")
-    first, end, times = first[order], end[order], times[order]
-    oldest = np.minimum.accumulate(first[::-1])[::-1]
-    later = np.append(oldest[1:], 2**62)
-    before, after = end - np.minimum(oldest, end), end + 1 - np.minimum(later, end + 1)
-    has_marker = (end < 2**62) & (times >= 0)
-    return np.repeat(times[has_marker], 2), np.stack(
-        [before[has_marker], after[has_marker]], axis=1
-    ).ravel()
-
-
-def _group_by_partition(
-    partition_txns: Columns, where: Array
-) -> Iterator[tuple[tuple[int, str, int], Array]]:
-    """(copy, topic, partition) -> numbers of its rows, in that order."""
-    rows = np.flatnonzero(where)
-    places = (
-        partition_txns["copy"][rows],
-        partition_txns["topic"][rows],
-        partition_txns["partition"][rows],
+def _measure_partitions(tables: ReportTables) -> list[Row]:
+    """Returns each partition with its `name`, its `peak`, and its `final_lag` if a transaction is still open."""
+    computed = {"length": _LENGTH, "lso": keep_if(field("is_open"), field("first_offset"))}
+    extremes = Grouping(
+        _KEY, _HAS_DATA, computed, min=("lso", "marker_offset"), max=("length", "marker_offset")
     )
-    order = np.lexsort(places[::-1])
-    changes = [np.diff(column[order]) != 0 for column in places]
-    cuts = np.flatnonzero(np.logical_or.reduce(changes)) + 1
-    groups = [rows[part] for part in np.split(order, cuts) if len(part)]
-    named = [(_get_partition(partition_txns, int(group[0])), group) for group in groups]
-    yield from sorted(named, key=lambda item: item[0])
+    get_key = itemgetter(*_KEY)
+    log_ends = {
+        get_key(row): row["log_end_offset"] for row in tables.replicas if row["is_replayed"]
+    }
+    partitions = tables.group(silver.PARTITION_TXN, _COLUMNS, extremes)[0].to_pylist()
+    for row in partitions:
+        log_end, lso = log_ends.get(get_key(row)), row["lso_min"]
+        row["name"] = f"{row['topic']}-{row['partition']}" + (
+            f" (copy {row['copy']})" if row["copy"] else ""
+        )
+        row["final_lag"] = None if log_end is None or lso is None else log_end - lso
+        row["peak"] = max(row["length_max"] or 0, row["final_lag"] or 0)
+    return [row for row in partitions if row["peak"]]
 
 
-def _get_partition(partition_txns: Columns, row: int) -> tuple[int, str, int]:
-    topic = partition_txns.names["topic"][partition_txns["topic"][row]]
-    return int(partition_txns["copy"][row]), topic, int(partition_txns["partition"][row])
+def _sample_transactions(partition: Row) -> Grouping:
+    """Selects the oldest open transaction of a partition, and the longest one in each stretch of its offsets."""
+    width = 1
+    if partition["count"] > _MAX_TRANSACTIONS and partition["marker_offset_max"] is not None:
+        width += (
+            partition["marker_offset_max"] - partition["marker_offset_min"]
+        ) // _MAX_TRANSACTIONS
+    where = _HAS_DATA
+    for name in _KEY:
+        where &= field(name) == partition[name]
+    computed = {"stretch": field("marker_offset") / width, "length": _LENGTH}
+    return Grouping(["stretch"], where, computed, order=("-length", *_SPAN))
 
 
-def _format_partition(place: tuple[int, str, int]) -> str:
-    copy, topic, partition = place
-    return f"{topic}-{partition}" + (f" (copy {copy})" if copy else "")
+def _compute_sawtooth(transactions: pa.Table) -> tuple[Array, Array]:
+    """Returns the time of each marker twice, with the lag before and after it.
+
+    The transactions are those of one partition in the order of their markers, followed by the open ones.
+    """
+    first, marker = (
+        transactions["first_offset"].to_numpy(),
+        to_longs(transactions["marker_offset"], _NO_MARKER),
+    )
+    times = to_longs(transactions["marker_ms"], -1)
+    lso_before = np.minimum.accumulate(first[::-1])[::-1]
+    lso_after = np.append(lso_before[1:], _NO_MARKER)
+    lag = np.stack([marker - lso_before, marker + 1 - lso_after], axis=1).clip(min=0)
+    is_drawn = (marker != _NO_MARKER) & (times >= 0)
+    return np.repeat(times[is_drawn], 2), lag[is_drawn].ravel()

@@ -2,52 +2,41 @@
 
 from __future__ import annotations
 
-from collections import Counter
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyarrow.compute import field
 
-import numpy as np
-
-from pipeline.replay.columns import Columns
+from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
 from pipeline.report import charts
 from pipeline.report.charts import Alert
-from pipeline.report.figures import lag, transactions
-from pipeline.report.figures.facts import ReportTables, Row
-from pipeline.report.figures.picture import LINES, Picture
+from pipeline.report.figures.facts import MAX_LINES, Picture, ReportTables
+from pipeline.report.figures.lag import draw_lag
+from pipeline.report.figures.transactions import draw_transactions
 from pipeline.report.words import format_duration
 from pipeline.settings.sections import Report
+from pipeline.silver.facts import Row
+from pipeline.storage.grouping import Grouping, sort_rows
 from pipeline.text import format_count, plural
+from schemas import silver
 from schemas.codes import TXN_TOPIC
 
-MAP = 24
-MAX_EPOCH = 32_767
-"""Highest producer epoch (short); the coordinator then gives out a new producer id."""
-FORECAST_EPOCHS = 10
-"""So many epochs make a rate; a single fence does not."""
-DAY_MS = 86_400_000
+_MAP_SIZE = 24
+_BUSIEST_IDS = 12
+_FORECAST_EPOCHS = 10
+"""A forecast needs this many epochs, so that a single fence makes none."""
 
 
 def draw_pictures(
-    facts: ReportTables, limits: Report, as_of_ms: int | None = None, clock_skew_ms: int = 1_000
+    tables: ReportTables, limits: Report, as_of_ms: int | None = None, clock_skew_ms: int = 1_000
 ) -> list[Picture]:
-    """All pictures of a run, those without data included.
-
-    Args:
-        facts: The run's tables.
-        limits: What operators alert on.
-        as_of_ms: The newest time in the logs, where what is still open is drawn to.
-        clock_skew_ms: How far the clocks of two brokers may differ.
-    """
-    txn = facts.transactions
-    ended = facts.ends()
-    partition_txns = facts.partition_txns
+    """Draws all pictures, also those without data. Open transactions reach to `as_of_ms`, the logs' newest time."""
     return [
-        lag.draw_lag(partition_txns, facts.replicas, as_of_ms),
-        transactions.draw_outcomes(txn, ended, limits),
-        transactions.draw_latency(txn, ended, limits, clock_skew_ms),
-        transactions.draw_ongoing(ended, limits),
-        _draw_backlog(facts.replicas, limits),
-        _draw_epochs(txn, facts.owners()),
-        _draw_top_ids(txn),
-        _draw_producer_map(partition_txns),
+        draw_lag(tables, as_of_ms),
+        *draw_transactions(tables, limits, clock_skew_ms),
+        _draw_backlog(tables.replicas, limits),
+        _draw_epochs(tables),
+        _draw_top_ids(tables.ids),
+        _draw_producer_map(tables),
     ]
 
 
@@ -58,17 +47,12 @@ def _draw_backlog(replicas: list[Row], limits: Report) -> Picture:
         if replica["topic"] == TXN_TOPIC and replica["high_watermark"] is not None:
             behind = max(replica["log_end_offset"] - replica["high_watermark"], 0)
             broker = "" if replica["broker_id"] is None else f" (broker {replica['broker_id']})"
-            rows.append(
-                (
-                    f"{TXN_TOPIC}-{replica['partition']}{broker}",
-                    float(behind),
-                    format_count(behind, "record"),
-                )
-            )
+            name = f"{TXN_TOPIC}-{replica['partition']}{broker}"
+            rows.append((name, behind, format_count(behind, "record")))
     rows.sort(key=lambda row: (-row[1], row[0]))
-    behind_ones = [row for row in rows if row[1] > 0][:LINES] or rows[:1]
+    shown = [row for row in rows if row[1] > 0][:MAX_LINES] or rows[:1]
     alert = Alert(limits.coordinator_backlog, f"alert: {limits.coordinator_backlog:,} records")
-    svg = charts.ranking(title, behind_ones, alert)
+    svg = charts.ranking(title, shown, alert)
     if not rows:
         return Picture(
             title, None, "No partition of __transaction_state with a checkpoint was read."
@@ -81,101 +65,86 @@ def _draw_backlog(replicas: list[Row], limits: Report) -> Picture:
     return Picture(title, svg, words)
 
 
-def _draw_epochs(txn: Columns, owners: list[Row]) -> Picture:
+def _draw_epochs(tables: ReportTables) -> Picture:
     title = "Producer epochs used up"
-    current = [
-        owner for owner in owners if owner["is_current"] and owner["producer_epoch"] is not None
-    ]
-    if not current:
+    columns = ("transactional_id", "copy", "producer_epoch")
+    with_epoch = Grouping(columns, field("producer_epoch").is_valid())
+    (owners,) = tables.group(silver.OWNER, columns, with_epoch, is_current=[True])
+    if not owners:
         return Picture(title, None, "No transactional id was read.")
-    highest = sorted(
-        current, key=lambda owner: (-owner["producer_epoch"], owner["transactional_id"])
-    )
-    rates = _compute_epochs_per_day(txn)
-    rows, soonest = [], None
-    for owner in highest[:LINES]:
-        rate = rates.get(owner["transactional_id"], 0.0)
-        left = (MAX_EPOCH - owner["producer_epoch"]) / rate if rate > 0 else None
-        if left is not None and (soonest is None or left < soonest[0]):
-            soonest = (left, owner["transactional_id"])
-        forecast = "" if left is None else f", {format_duration(left * DAY_MS)} left"
-        words = f"{owner['producer_epoch']:,}{forecast}"
-        rows.append((owner["transactional_id"], float(owner["producer_epoch"]), words))
+    highest = sort_rows(owners, "-producer_epoch")[:MAX_LINES].to_pydict()
+    epoch_ms = _measure_epoch_ms(tables, highest["transactional_id"])
+    bars, forecasts = [], []
+    for name, epoch in zip(highest["transactional_id"], highest["producer_epoch"], strict=True):
+        words = f"{epoch:,}"
+        if epoch_ms.get(name):
+            left_ms = (MAX_EPOCH - epoch) * epoch_ms[name]
+            forecasts.append((left_ms, name))
+            words += f", {format_duration(left_ms)} left"
+        bars.append((name, epoch, words))
     caption = f"Of {MAX_EPOCH:,} epochs of a producer id; then the coordinator gives out a new id. "
-    caption += (
-        f"No id used {FORECAST_EPOCHS} epochs while it was observed, so there is no forecast."
-        if soonest is None
-        else f"At the rate observed {soonest[1]} is the first to need one, in {format_duration(soonest[0] * DAY_MS)}."
-    )
-    return Picture(title, charts.ranking(title, rows, whole=MAX_EPOCH), caption)
-
-
-def _compute_epochs_per_day(txn: Columns) -> dict[str, float]:
-    """Transactional id -> epochs of its newest producer id per day, over the transactions read, if not too few."""
-    dated_rows = np.flatnonzero(txn["start_ms"] >= 0)
-    order = dated_rows[
-        np.lexsort((txn["start_ms"][dated_rows], txn["transactional_id"][dated_rows]))
-    ]
-    ids, times = txn["transactional_id"][order], txn["start_ms"][order]
-    producers, epochs = txn["producer_id"][order], txn["producer_epoch"][order]
-    rates: dict[str, float] = {}
-    last = np.flatnonzero(np.append(np.diff(ids) != 0, True)) if len(ids) else ids
-    # The first row of the newest producer id of each transactional id begins a stretch.
-    begins = np.append(True, (np.diff(ids) != 0) | (np.diff(producers) != 0))
-    stretch = np.maximum.accumulate(np.where(begins[: len(ids)], np.arange(len(ids)), 0))
-    for row in last.tolist():
-        first = int(stretch[row])
-        span, used = int(times[row] - times[first]), int(epochs[row] - epochs[first])
-        if span > 0 and used >= FORECAST_EPOCHS:
-            rates[txn.names["transactional_id"][ids[row]]] = used * DAY_MS / span
-    return rates
-
-
-def _draw_top_ids(txn: Columns) -> Picture:
-    title = "Busiest transactional ids"
-    by_id = txn.count_texts("transactional_id")
-    rows = [
-        (name, float(count), f"{count:,}")
-        for name, count in sorted(by_id.items(), key=lambda item: (-item[1], item[0]))[:12]
-    ]
-    total = sum(by_id.values())
-    words = f"{format_count(len(by_id), 'id')}, {format_count(total, 'transaction')} in the history that is retained."
-    return Picture(
-        title, charts.ranking(title, rows), words if rows else "No transaction was read."
-    )
-
-
-def _draw_producer_map(partition_txns: Columns) -> Picture:
-    title = "Who writes where"
-    amounts: Counter[tuple[str, str]] = Counter()
-    wrote = np.flatnonzero(partition_txns["record_count"] > 0)
-    who = np.stack(
-        [partition_txns[name][wrote] for name in ("topic", "partition", "transactional_id")]
-    )
-    # A producer without a transactional id is told apart by its producer id.
-    own = np.where(who[2] < 0, partition_txns["producer_id"][wrote], -1)
-    keys, at = np.unique(np.vstack([who, own]), axis=1, return_inverse=True)
-    sums = np.bincount(at.ravel(), partition_txns["record_count"][wrote], keys.shape[1])
-    for (topic, number, name, producer), count in zip(keys.T.tolist(), sums.tolist(), strict=True):
-        shown = (
-            f"producer {producer}" if name < 0 else partition_txns.names["transactional_id"][name]
+    if forecasts:
+        left_ms, name = min(forecasts)
+        caption += (
+            f"At the rate observed {name} is the first to need one, in {format_duration(left_ms)}."
         )
-        amounts[shown, f"{partition_txns.names['topic'][topic]}-{number}"] += int(count)
-    producers, places = Counter[str](), Counter[str]()
-    for (name, place), count in amounts.items():
-        producers[name] += count
-        places[place] += count
-    rows = [name for name, _ in producers.most_common(MAP)]
-    columns = sorted(name for name, _ in places.most_common(MAP))
+    else:
+        caption += (
+            f"No id used {_FORECAST_EPOCHS} epochs while it was observed, so there is no forecast."
+        )
+    return Picture(title, charts.ranking(title, bars, whole=MAX_EPOCH), caption)
+
+
+def _measure_epoch_ms(tables: ReportTables, ids: list[str]) -> dict[str, float]:
+    """Returns how long an epoch of each id's newest producer id lasts, or 0 if it used too few."""
+    key, values = ("transactional_id", "producer_id"), ("start_ms", "producer_epoch")
+    extremes = Grouping(key, field("start_ms") >= 0, min=values, max=values)
+    (producers,) = tables.group(silver.TRANSACTION, (*key, *values), extremes, transactional_id=ids)
+    epoch_ms = {}
+    for row in sort_rows(producers, "start_ms_max").to_pylist():
+        span_ms, epochs = (row[f"{name}_max"] - row[f"{name}_min"] for name in values)
+        epoch_ms[row["transactional_id"]] = span_ms / epochs if epochs >= _FORECAST_EPOCHS else 0
+    return epoch_ms
+
+
+def _draw_top_ids(ids: pa.Table) -> Picture:
+    title = "Busiest transactional ids"
+    if not ids:
+        return Picture(title, None, "No transaction was read.")
+    busiest = sort_rows(ids, "-count")[:_BUSIEST_IDS].to_pylist()
+    bars = [(row["transactional_id"], row["count"], f"{row['count']:,}") for row in busiest]
+    total = pc.sum(ids["count"]).as_py()
+    words = f"{format_count(len(ids), 'id')}, {format_count(total, 'transaction')} in the history that is retained."
+    return Picture(title, charts.ranking(title, bars), words)
+
+
+def _draw_producer_map(tables: ReportTables) -> Picture:
+    title = "Who writes where"
+    read = ("topic", "partition", "transactional_id", "producer_id", "record_count")
+    nameless = pc.binary_join_element_wise(
+        pc.scalar("producer"), field("producer_id").cast(pa.string()), " "
+    )
+    names = {
+        "producer": pc.coalesce(field("transactional_id"), nameless),
+        "place": pc.binary_join_element_wise(
+            field("topic"), field("partition").cast(pa.string()), "-"
+        ),
+    }
+    has_records = field("record_count") > 0
+    totals = [Grouping([name], has_records, names, sum=["record_count"]) for name in names]
+    producers, places = tables.group(silver.PARTITION_TXN, read, *totals)
+    if not producers:
+        return Picture(title, None, "No producer was read.")
+    rows = sort_rows(producers, "-record_count_sum")["producer"][:_MAP_SIZE].to_pylist()
+    columns = sorted(sort_rows(places, "-record_count_sum")["place"][:_MAP_SIZE].to_pylist())
+    is_shown = has_records & names["producer"].isin(rows) & names["place"].isin(columns)
+    by_cell = Grouping(list(names), is_shown, names, sum=["record_count"])
     values = {
-        (rows.index(name), columns.index(place)): float(count)
-        for (name, place), count in amounts.items()
-        if name in rows and place in columns
+        (rows.index(cell["producer"]), columns.index(cell["place"])): cell["record_count_sum"]
+        for cell in tables.group(silver.PARTITION_TXN, read, by_cell)[0].to_pylist()
     }
     words = (
         f"{format_count(len(producers), 'producer')} wrote to {format_count(len(places), 'partition')}; "
         f"the {plural(len(rows), 'one with most records is', f'{len(rows)} with most records are')} shown."
     )
-    return Picture(
-        title, charts.dots(title, rows, columns, values), words if rows else "No producer was read."
-    )
+    return Picture(title, charts.dots(title, rows, columns, values), words)
