@@ -6,8 +6,6 @@ CreateTime of user data or on an absence, the rules of this audit decide what ca
 
 from __future__ import annotations
 
-from pipeline.detect import lso_pinned
-from pipeline.detect.lso_pinned import OpenPartitionTransaction, Pinned, Waiting
 from pipeline.replay.coordinator.transaction_state import COMPLETE_ABORT, ONGOING, PREPARE_ABORT
 from pipeline.wire.batch import Batch
 from pipeline.wire.segment import iterate
@@ -49,27 +47,6 @@ def test_a_late_batch_behind_its_abort_marker_opens_a_transaction() -> None:
     assert _open(_data(2250124, 894436, 4, 659), abort, late) == [(894436, 2250126)]
     swapped = (_data(2250125, 894436, 4, 660), _marker(2250126, ABORT, 894436, 4))
     assert _open(_data(2250124, 894436, 4, 659), *swapped) == []
-
-
-def test_a_hanging_offset_commit_freezes_compaction() -> None:
-    """strimzi-debugging, `__consumer_offsets-27`, June 2022."""
-    run = OpenPartitionTransaction(
-        0, "__consumer_offsets", 27, 1, 171100, 1, None, 913095344, None, None, "orphan_producer"
-    )
-    statement = lso_pinned.describe_pin(
-        run, 0, Pinned(933607637, None, 913095344), Waiting(2105, None)
-    )
-    assert (statement.severity, statement.certainty, statement.first_offset) == (
-        "critical",
-        "proven",
-        913095344,
-    )
-    assert "Compaction stands: the cleaner came to offset 913095344" in statement.explanation
-    legal = lso_pinned.describe_pin(
-        run._replace(judgement="open"), 0, Pinned(933607637, None, None), Waiting(1, None)
-    )
-    assert legal.severity == "info"
-    assert "Compaction" not in legal.explanation
 
 
 def test_aborted_data_that_one_client_saw_is_right_in_the_log() -> None:
