@@ -1,8 +1,7 @@
-"""`explain NAME`: a detector's page, which is its docstring, or that of a client's error; imports no detector."""
+"""`explain NAME` prints the page of a detector or of a client's error. It imports no detector, so it starts fast."""
 
 from __future__ import annotations
 
-import re
 import textwrap
 
 from pipeline.detector_pages import CLASSES, PAGES
@@ -15,104 +14,69 @@ WIDTH = 80
 
 
 def run(name: str | None) -> int:
-    """Print the page of a detector, with the line of the class that was asked for; without a name all detectors.
+    """Prints the page for a name, or without a name the list of detectors.
 
-    Args:
-        name: A detector, a class, or both as findings print them: `code/class`; or an exception, alone or in a line
-            of an application's log.
-
-    Raises:
-        UsageError: There is no such detector, class or exception.
+    The name is a detector, a class, `detector/class`, or an exception, alone or in a line of an application's log.
     """
-    pages = PAGES
     if name is None:
-        _list(pages)
+        _list_detectors()
         return 0
-    asked, _, label = name.strip().lower().partition("/")
-    codes = [asked] if asked in pages else _find_detectors(asked)
-    label = label if asked in pages else asked
-    is_known = codes and not (label and codes[0] not in _find_detectors(label))
-    if not is_known and (errors := client_errors.find_errors(name)):
+    word, _, label = name.strip().lower().partition("/")
+    codes, label = ([word], label) if word in PAGES else (list(PAGES), word)
+    classes = [(code, entry) for code in codes for entry in CLASSES[code] if entry.name == label]
+    if word in PAGES and not label:
+        _print_page(PAGES[word])
+    elif classes:
+        for code, entry in classes:
+            _print_page(f"{code}/{label} ({entry.severity}; {entry.certainty}): {entry.meaning}")
+            _print_page(PAGES[code])
+    elif errors := client_errors.find_errors(name):
         for error in errors:
             _print_page(client_errors.render_page(error))
         if advice := find_mentions(name).advise_copy():
             _print_page(sanitise(advice))
         _print_page(client_errors.FIND_OUT)
-        return 0
-    if not is_known:
-        raise UsageError(
-            f"no detector or class {sanitise(name)!r}{_suggest_name(asked, label, pages)}"
-        )
-    for code in codes:
-        for finding_class in CLASSES[code]:
-            if finding_class.name == label:
-                class_line = (
-                    f"{code}/{label} ({finding_class.severity}; "
-                    f"{finding_class.certainty}): {finding_class.meaning}"
-                )
-                print(
-                    textwrap.fill(class_line, WIDTH, break_on_hyphens=False, break_long_words=False)
-                    + "\n"
-                )
-        _print_page(pages[code])
+    else:
+        raise UsageError(f"no detector or class {sanitise(name)!r}{_suggest_name(word, label)}")
     return 0
 
 
-def _find_detectors(label: str) -> list[str]:
-    """Return the detectors that report a class."""
-    return [
-        code
-        for code, classes in CLASSES.items()
-        if label in {finding_class.name for finding_class in classes}
-    ]
-
-
-def _suggest_name(asked: str, label: str, pages: dict[str, str]) -> str:
-    """What was probably meant: a class of that detector, a detector with that word in its name, or a typing error."""
-    if asked in pages:
-        return suggest_nearest(label, [finding_class.name for finding_class in CLASSES[asked]])
-    meant = [code for code in pages if asked and asked in code]
-    names = [
-        *pages,
-        *(finding_class.name for classes in CLASSES.values() for finding_class in classes),
-    ]
-    hint = f" (did you mean {meant[0]!r}?)" if meant else suggest_nearest(asked, names)
+def _suggest_name(word: str, label: str) -> str:
+    """Suggests a class of that detector, a detector with that word in its name, or a similar name."""
+    if word in PAGES:
+        return suggest_nearest(label, [entry.name for entry in CLASSES[word]])
+    codes = [code for code in PAGES if word and word in code]
+    names = [*PAGES, *(entry.name for classes in CLASSES.values() for entry in classes)]
+    hint = f" (did you mean {codes[0]!r}?)" if codes else suggest_nearest(word, names)
     return f"{hint}; `explain` alone lists all"
 
 
-def _list(pages: dict[str, str]) -> None:
-    """A line for each detector: what it finds."""
-    wide = max(map(len, pages)) + 2
-    for code, page in pages.items():
-        print(
-            textwrap.fill(
-                f"{code:{wide}}{get_first_sentence(page)}", WIDTH, subsequent_indent=" " * wide
-            )
-        )
+def _list_detectors() -> None:
+    indent = max(map(len, PAGES)) + 2
+    for code, page in PAGES.items():
+        _print_wrapped(f"{code:{indent}}{get_first_sentence(page)}", indent)
     print()
     _print_page(
-        "`explain NAME` tells more of a detector or of a class of its findings, and what an exception of a client "
-        "means for the records: `explain ProducerFencedException`, or the line of its log."
+        "`explain NAME` describes a detector or a class of its findings. It also says what a client's exception means "
+        "for your records: give its name, as in `explain ProducerFencedException`, or the line from the log."
     )
 
 
 def get_first_sentence(page: str) -> str:
-    """What a detector finds: the first sentence of its page."""
+    """Returns the first sentence of a detector's page, which says what it finds."""
     return " ".join(page.split("\n\n")[0].split()).partition(": ")[2].rstrip(".")
 
 
 def _print_page(page: str) -> None:
     for paragraph in page.split("\n\n"):
-        first, *items = re.split(r"\n\* ", paragraph)
-        print(textwrap.fill(first, WIDTH, break_on_hyphens=False, break_long_words=False))
+        first, *items = paragraph.split("\n* ")
+        _print_wrapped(first)
         for item in items:
-            print(
-                textwrap.fill(
-                    f"* {item}",
-                    WIDTH,
-                    subsequent_indent="  ",
-                    break_on_hyphens=False,
-                    break_long_words=False,
-                )
-            )
+            _print_wrapped(f"* {item}", 2)
         print()
+
+
+def _print_wrapped(text: str, indent: int = 0) -> None:
+    wrapper = textwrap.TextWrapper(WIDTH, break_on_hyphens=False, break_long_words=False)
+    wrapper.subsequent_indent = " " * indent
+    print(wrapper.fill(text))

@@ -21,13 +21,13 @@ from pipeline.report.answers.mentions import find_mentions, parse_place
 from pipeline.report.causes import Finding, find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import build_timelines
-from pipeline.report.words import format_instant, join_some
+from pipeline.report.words import join_some
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store
 from pipeline.storage.stored import read_completed_runs
-from pipeline.text import sanitise
+from pipeline.text import format_count, sanitise
 
-SHORTEST = 6
+MIN_ID_LENGTH = 6
 EVENTS, LANES = 200, 50
 """How many events the timeline of a finding holds, and of how many partitions, ids and groups."""
 CONTEXT_EVENTS = 12
@@ -35,7 +35,7 @@ CONTEXT_EVENTS = 12
 MAX_QUESTIONS = 10
 """How many subjects of a pasted text are answered."""
 MAX_TEXT_BYTES = 16 << 20
-_ID = re.compile(rf"[0-9a-f]{{{SHORTEST},64}}", re.IGNORECASE)
+_ID = re.compile(rf"[0-9a-f]{{{MIN_ID_LENGTH},64}}", re.IGNORECASE)
 _NAMES = ("topic", "transactional_id", "group_id", "code", "class")
 
 
@@ -76,7 +76,6 @@ def run(question: str, output: str) -> int:
         question: At least six characters of a finding's id; `topic-partition@offset`, a partition, topic,
             transactional id, application, producer id, group, detector or class; or a text that names some of
             these. Empty lists all findings.
-        output: Output root.
 
     Raises:
         UsageError: Nothing matches, or several findings have that prefix.
@@ -90,7 +89,7 @@ def run(question: str, output: str) -> int:
         )
     if _ID.fullmatch(question) and any(_show_by_id(question, stored) for stored in runs):
         return 0
-    newest = runs[0]
+    newest, target = runs[0], screen.make_console()
     findings, summary = newest.read_findings(), newest.read_summary()
     if question:
         copies = open_copies(newest.root, summary, findings)
@@ -99,8 +98,12 @@ def run(question: str, output: str) -> int:
             raise UsageError(_explain_no_match(question, summary, copies, findings))
     else:
         heading = f"Findings of run {newest.run_id}: {len(findings) or 'none'}"
-        finding_text.show_names(heading, sort_findings(findings))
-    finding_text.show_doubts(summary.get("could_not_judge", []))
+        finding_text.print_names(target, heading, sort_findings(findings))
+    if doubts := summary.get("could_not_judge"):
+        count = format_count(len(doubts), "thing")
+        screen.print_line(
+            target, f"{count} in scope could not be judged: see summary.json", "yellow"
+        )
     return 0
 
 
@@ -159,21 +162,23 @@ def _show_answer(
     question: str, stored: StoredRun, copies: Sequence[CopyTables], findings: list[Finding]
 ) -> bool:
     """Prints the answer, then the findings about the subject or its timeline."""
-    lines = questions.answer(copies, question)
-    screen.print_labelled(screen.make_console(), lines)
+    target, lines = screen.make_console(), questions.answer(copies, question)
+    screen.print_labelled(target, lines)
     exact, related = questions.match_findings(findings, question)
     if exact:
         if lines:
             print()
         _show_finding(exact[0], findings, stored)
         if exact[1:] or related:
-            finding_text.show_names("Also there:", exact[1:] + related)
+            finding_text.print_names(target, "Also there:", exact[1:] + related)
     elif related:
-        finding_text.show_names(f"Findings of run {stored.run_id} for {question}:", related)
+        finding_text.print_names(
+            target, f"Findings of run {stored.run_id} for {question}:", related
+        )
     elif lines:
-        subject = questions.find_timeline_subject(copies, question)
-        events, left_out = _read_timeline(subject, stored, CONTEXT_EVENTS) if subject else ([], 0)
-        finding_text.show_events(f"Run       {stored.run_id}", events, left_out)
+        screen.print_labelled(target, [("Run", stored.run_id)])
+        if subject := questions.find_timeline_subject(copies, question):
+            _show_timeline(subject, stored, CONTEXT_EVENTS)
     return bool(lines or exact or related)
 
 
@@ -190,9 +195,8 @@ def _show_pasted(text: str, copies: Sequence[CopyTables], output: str) -> bool:
         print()
     _show_errors(text)
     if rest := subjects[MAX_QUESTIONS:]:
-        screen.print_line(
-            target, f"More      The text also names {join_some(rest)}. Ask for them by name."
-        )
+        more = f"The text also names {join_some(rest)}. Ask for them by name."
+        screen.print_labelled(target, [("More", more)])
     if not any(answers.values()):
         return False
     if absent := [subject for subject, lines in answers.items() if not lines]:
@@ -203,16 +207,16 @@ def _show_pasted(text: str, copies: Sequence[CopyTables], output: str) -> bool:
     printed = " ".join(line.text for lines in answers.values() for line in lines)
     for finding in sort_findings(copies[0].findings):
         if finding["finding_id"][:12] in printed:
-            command = format_show_command(finding, output, launched=get_launcher())
-            screen.print_command(target, f"Next      {command}")
+            command = format_show_command(finding, output, get_launcher())
+            screen.print_whole(target, f"Next      {command}")
     return True
 
 
 def _show_errors(text: str) -> None:
     target = screen.make_console()
     for error in client_errors.find_errors(text):
-        screen.print_line(target, f"Error     {error.names[0]}: {error.happened}")
-        screen.print_command(
+        screen.print_labelled(target, [("Error", f"{error.names[0]}: {error.happened}")])
+        screen.print_whole(
             target, f"          {get_launcher()} explain {shlex.quote(error.names[0])}"
         )
 
@@ -237,7 +241,7 @@ def _explain_no_match(
         message += ". If it is a partition, copy the directory of that name from log.dirs"
     advice = mentions.advise_copy() or (
         "Ask for TOPIC-PARTITION@OFFSET, a partition, topic, transactional id, producer id or group of the copy, or "
-        f"at least {SHORTEST} characters of a finding's id. `show` alone lists the findings."
+        f"at least {MIN_ID_LENGTH} characters of a finding's id. `show` alone lists the findings."
     )
     return f"{message}. {advice}"
 
@@ -246,18 +250,16 @@ def _show_finding(finding: Finding, findings: list[Finding], stored: StoredRun) 
     cause_id = find_effects(findings).get(finding["finding_id"])
     cause = next((other for other in findings if other["finding_id"] == cause_id), None)
     pattern = stored.read_summary().get("application_pattern")
-    events, left_out = _read_timeline(finding, stored, EVENTS)
-    finding_text.show_finding(finding, stored.root, events, left_out, cause=cause, pattern=pattern)
+    finding_text.print_details(screen.make_console(), finding, stored.root, cause, pattern)
+    _show_timeline(finding, stored, EVENTS)
 
 
-def _read_timeline(
-    subject: Finding, stored: StoredRun, limit: int
-) -> tuple[list[finding_text.Event], int]:
-    """Returns the events around a subject, and how many more there are."""
+def _show_timeline(subject: Finding, stored: StoredRun, max_events: int) -> None:
+    target = screen.make_console()
     try:
-        events, left_out = next(build_timelines(*stored, [subject], limit, LANES))
+        timeline = next(build_timelines(*stored, [subject], max_events, LANES))
     except (AuditError, OSError) as error:
-        return [("", f"the tables of run {stored.run_id} cannot be read: {error}", False)], 0
-    return [
-        (format_instant(event.time_ms), event.text, event.is_subject) for event in events
-    ], left_out
+        text = f"no timeline: the tables of run {stored.run_id} cannot be read: {error}"
+        screen.print_line(target, text, prefix="  ")
+    else:
+        finding_text.print_timeline(target, timeline)

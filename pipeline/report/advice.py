@@ -1,66 +1,61 @@
-"""What to do, in pieces: words, and commands to copy."""
+"""Separates the commands in a finding's advice from its words, so that they can be copied."""
 
 from __future__ import annotations
 
 import re
 import shlex
+from typing import NamedTuple
 
 from pipeline.installation import LAUNCHER
 from pipeline.report.causes import Finding
+from pipeline.report.words import Row
 from pipeline.text import sanitise
 
 _COMMAND = re.compile(
     r"kafka-[a-z-]+\.sh --bootstrap-server <host:port>(?: [A-Za-z0-9._:/=@-]+)+(?=$|[;.)]|:? [A-Za-z(])"
 )
 _PLAIN_ID = re.compile(r"[A-Za-z0-9._-]*")
+EARLIER_ADVICE = {
+    "resolved": "This is resolved. The earlier advice was",
+    "not_seen": "This run could not check it. The earlier advice was",
+}
+"""The heading of the advice for a finding of an earlier run. Its commands must not be run as they are."""
 
 
-def format_show_command(
-    finding: Finding, output: str, *, is_private: bool = False, launched: str = LAUNCHER
-) -> str:
-    """The command that prints one finding, whole, for a shell.
+class Piece(NamedTuple):
+    is_command: bool
+    text: str
 
-    Args:
-        finding: The finding.
-        output: Output root, as it was given.
-        is_private: Names are pseudonyms; the name of a folder is hidden too.
-        launched: How the launcher is called.
-    """
-    root = "DIR" if is_private else shlex.quote(output)
-    return f"{launched} show {finding['finding_id'][:12]} --output {root}"
+
+def hide_output(summary: Row, output: str) -> str:
+    """Returns the output root for a command in a file. A redacted run does not reveal the names of folders."""
+    return "DIR" if "redaction" in summary else output
+
+
+def format_show_command(finding: Finding, output: str, launcher: str = LAUNCHER) -> str:
+    """Returns the shell command that prints the details of a finding."""
+    return f"{launcher} show {finding['finding_id'][:12]} --output {shlex.quote(output)}"
 
 
 def extract_commands(finding: Finding) -> list[str]:
-    """Commands of the advice, to be copied: none where an id holds what a shell, or a reader, could take for more."""
+    """Returns the commands of the advice. There are none if a shell or a reader could misread one of the names."""
     ids = (finding[name] or "" for name in ("topic", "transactional_id", "group_id"))
     if not all(_PLAIN_ID.fullmatch(identifier) for identifier in ids):
         return []
     return [match[0].rstrip(".:") for match in _COMMAND.finditer(finding["advice"])]
 
 
-def split_advice(finding: Finding, *, with_commands: bool) -> list[tuple[bool, str]]:
-    """The advice in pieces, commands apart from the words between them.
-
-    Args:
-        finding: The finding.
-        with_commands: Whether there is still something to do.
-
-    Returns:
-        Whether it is a command, and the text, without the punctuation that parted the two.
-    """
-    pieces: list[tuple[bool, str]] = []
-    rest = sanitise(finding["advice"])
-    for command in extract_commands(finding) if with_commands else ():
+def split_advice(finding: Finding) -> list[Piece]:
+    """Returns the commands of the advice, and the words between them."""
+    pieces, rest = [], sanitise(finding["advice"])
+    for command in () if finding["status"] in EARLIER_ADVICE else extract_commands(finding):
         words, _, rest = rest.partition(command)
-        pieces += [(False, words), (True, command)]
-    pieces.append((False, rest))
-    if len(pieces) == 1:
-        return pieces
-    trimmed = [(is_one, text if is_one else _trim(text)) for is_one, text in pieces]
-    return [(is_one, text) for is_one, text in trimmed if text]
+        pieces += [Piece(False, _trim(words)), Piece(True, command)]
+    pieces.append(Piece(False, _trim(rest) if pieces else rest))
+    return [piece for piece in pieces if piece.text]
 
 
 def _trim(words: str) -> str:
-    """Words without what parted them from a command; parentheses of their own stay."""
+    """Removes the punctuation that separated words from a command. Matching parentheses stay."""
     words = words.lstrip(" ;.)").rstrip(" ;.(")
     return words if words.count("(") == words.count(")") else words.strip("()")

@@ -14,11 +14,9 @@ class ClientError(NamedTuple):
 
     Attributes:
         names: The exception's class first, then other names: of the protocol, of other clients.
-        messages: Words by which a pasted line is known that holds none of the names.
-        happened: What happened.
+        messages: Phrases that identify the error in a line that holds none of its names.
         data: What it means for the records.
         log: What the copied logs show of it, and what they cannot show.
-        next_step: What to do.
     """
 
     names: tuple[str, ...]
@@ -40,8 +38,8 @@ ERRORS = (
         "unless the application sends them again. Kafka Streams does; a Flink job that was restored from a "
         "checkpoint that includes them does not. Transactions that were committed before stay.",
         "Each change of the epoch with its time, and whether a client, a timeout or a fence ended the "
-        "transaction. Not the host of the newer producer. `fencing_storm` reports ids whose producers fence each "
-        "other again and again.",
+        "transaction. They do not show the newer producer's host. `fencing_storm` reports ids whose producers "
+        "fence each other again and again.",
         "Close this producer and find out how its transaction ended. After a timeout, check that the records were "
         "sent again, and raise transaction.timeout.ms. After a fence by a restart or a rebalance, the newer "
         "producer goes on. If fences come back, look for two deployments with the same transactional.id (Kafka "
@@ -81,14 +79,14 @@ ERRORS = (
         "Nothing that was committed is lost. What this producer sends is refused.",
         "The removal of the id from `__transaction_state`, until it is compacted: `id_hygiene` reports ids that "
         "expired.",
-        "Begin with a new producer and initTransactions. Clients from 2.5 to 3.9 can also abort and go on; "
+        "Create a new producer and call initTransactions. Clients from 2.5 to 3.9 can also abort and go on; "
         "another producer may have done the same work meanwhile, so continue from the committed offsets.",
     ),
     ClientError(
         ("ConcurrentTransactionsException", "CONCURRENT_TRANSACTIONS"),
         ("another concurrent operation on the same transaction was ongoing",),
-        "The previous transaction of this id is still being ended: not all its markers are written. Clients ask "
-        "again by themselves, and for some milliseconds this is normal.",
+        "The previous transaction of this id is still being ended: not all its markers are written. Clients "
+        "retry by themselves, and for some milliseconds this is normal.",
         "Nothing is lost. read_committed consumers wait at the partitions whose marker is missing.",
         "How long each transaction took between its decision and its end (`slow_transaction`), and which "
         "partition's marker is missing (`hanging_transaction`, class `prepare_stuck`).",
@@ -103,10 +101,10 @@ ERRORS = (
         ),
         "The request does not fit the state of the transaction: a commit of one that was aborted, for instance "
         "after its timeout, or, from 3.6 on, a write to a partition that is not part of it.",
-        "The refused write is not in the log. Whether the transaction was committed or aborted is for the "
-        "coordinator's log to say, not for this error.",
+        "The refused write is not in the log. This error does not say whether the transaction was committed or "
+        "aborted; the coordinator's log does.",
         "How the transaction ended, when, and by whom.",
-        "Find out how it ended before anything is sent again, then begin with a new producer.",
+        "Find out how it ended before anything is sent again, then create a new producer.",
     ),
     ClientError(
         ("TransactionAbortableException", "TRANSACTION_ABORTABLE"),
@@ -125,7 +123,7 @@ ERRORS = (
         ),
         "No answer came in time. That says nothing about what the broker did: a commit that timed out may have "
         "been carried out.",
-        "Unknown to the application: the records are committed, aborted or still in an open transaction.",
+        "The application cannot know whether the records are committed, aborted or still in an open transaction.",
         "What became of the transaction: committed, aborted or open.",
         "After commitTransaction: call commitTransaction again, which is safe, or close the producer; it cannot "
         "abort any more. After a restart, find out how the transaction ended before anything is sent again. If it "
@@ -136,7 +134,7 @@ ERRORS = (
         ("could not locate the producer metadata",),
         "The partition's leader knows nothing of this producer: all its records were removed by retention, or it "
         "was idle for longer than producer.id.expiration.ms.",
-        "The batch was refused and is not in the log. What was acknowledged before is not touched.",
+        "The batch was refused and is not in the log. What was acknowledged before is not affected.",
         "Where the log begins, and the producers that the newest snapshot still knows.",
         "In a transaction: abort it and send its records again. Clients and brokers from 2.5 on recover by "
         "themselves outside of transactions.",
@@ -149,8 +147,8 @@ ERRORS = (
         ),
         ("received a duplicate sequence number",),
         "The batch had arrived before: its first answer was lost, and the client sent it again.",
-        "It is in the log once. Nothing is doubled and nothing is lost.",
-        "`duplicate_batch` reports batches that did get in twice.",
+        "It is in the log once. Nothing is duplicated and nothing is lost.",
+        "`duplicate_batch` reports batches that were written twice.",
         "Nothing has to be done.",
     ),
     ClientError(
@@ -161,14 +159,14 @@ ERRORS = (
         "Nothing was written.",
         "The timeouts of the ids that work.",
         "Raise the brokers' limit where a Flink job needs the time to be restored: a shorter timeout aborts "
-        "records that its checkpoints hold as written. For other producers lower transaction.timeout.ms.",
+        "records that its checkpoints count as written. For other producers lower transaction.timeout.ms.",
     ),
     ClientError(
         ("UnstableOffsetCommitException", "UNSTABLE_OFFSET_COMMIT"),
         ("there are unstable offsets that need to be cleared",),
-        "Offsets of the group were sent in a transaction that is not over. A consumer that begins waits for its "
+        "Offsets of the group were sent in a transaction that is still open. A consumer that starts waits for its "
         "end.",
-        "Nothing is lost. The group stands still until the transaction is committed or aborted.",
+        "Nothing is lost. The group makes no progress until the transaction is committed or aborted.",
         "The transaction and whether it hangs: `committed_offset`, class `blocked`, and `hanging_transaction`.",
         "Wait for transaction.timeout.ms. If it lasts longer, audit a copy; do not delete the group, or all its "
         "offsets are lost.",
@@ -179,9 +177,9 @@ ERRORS = (
             "are corrupted and hence need to be re-initialized",
             "are corrupted and hence needs to be re-initialized",
         ),
-        "Kafka Streams gave up the state of a task, most often because a commit timed out or a changelog no "
-        "longer held what its checkpoint names. It builds the state anew from the changelog.",
-        "With exactly-once the open transaction is aborted and its input read again: nothing is lost or doubled.",
+        "Kafka Streams discarded the state of a task, most often because a commit timed out or a changelog no "
+        "longer held what its checkpoint names. It rebuilds the state from the changelog.",
+        "With exactly-once the open transaction is aborted and its input read again: nothing is lost or duplicated.",
         "How the transaction ended, and whether the changelog's log lost its end (`replica_divergence`).",
         "Nothing, if it happens once. If it comes back, look at why commits time out.",
     ),
@@ -206,9 +204,9 @@ ERRORS = (
             "because it's in an invalid state. most likely the transaction has been aborted",
         ),
         "Flink could not commit a transaction that belongs to a finished checkpoint. After a restore that is "
-        "normal where it had been committed before the failure; else it ran into its timeout while the job was "
+        "normal if it was committed before the failure. Otherwise it ran into its timeout while the job was "
         "down.",
-        "If it was aborted, its records are lost: Flink does not write them again, since its checkpoint holds "
+        "If it was aborted, its records are lost: Flink does not write them again, since its checkpoint counts "
         "them as written.",
         "Whether the transaction was committed or aborted, and the partitions and offsets of its records: "
         "`slow_transaction`, class `timed_out`.",
@@ -223,17 +221,17 @@ ERRORS = (
         "in the application's log.",
         "That depends on the first exception.",
         "How the transaction ended.",
-        "Look for the first exception and explain that one.",
+        "Find the first exception and run explain for it.",
     ),
 )
 _PARTS = (
     ("What happened", "happened"),
     ("Your records", "data"),
-    ("In the logs", "log"),
+    ("What Kafka's logs show", "log"),
     ("What to do", "next_step"),
 )
 FIND_OUT = (
-    "What became of a transaction: copy the log directories of all brokers (log.dirs), then run\n"
+    "To find out what became of a transaction, copy the log directories of all brokers (log.dirs), then run\n"
     f"* `{LAUNCHER} --input COPY`\n"
     f"* `{LAUNCHER} show TRANSACTIONAL_ID`\n"
     f"* `{LAUNCHER} show --from APPLICATION_LOG`"
@@ -241,7 +239,7 @@ FIND_OUT = (
 
 
 def find_errors(text: str) -> list[ClientError]:
-    """The errors that a name, a line or a whole stack trace speaks of, in their order there."""
+    """Returns the errors in a name, a line or a whole stack trace, in the order in which they appear."""
     text = strip_colours(text)
     words = [(_normalise_name(word[0]), word.start()) for word in re.finditer(r"[\w$]+", text)]
     line = " ".join(text.split()).lower()
@@ -259,12 +257,12 @@ def find_errors(text: str) -> list[ClientError]:
 
 
 def _normalise_name(name: str) -> str:
-    """A name in whatever way it is written."""
+    """Removes case and separators, so that all spellings of a name are equal."""
     return re.sub(r"[\W_]", "", name).lower()
 
 
 def render_page(error: ClientError) -> str:
-    """What `explain` prints of an error."""
+    """Returns what `explain` prints for an error."""
     others = f" ({', '.join(error.names[1:])})" if error.names[1:] else ""
     parts = [f"{title}: {getattr(error, part)}" for title, part in _PARTS]
     return "\n\n".join([f"{error.names[0]}{others}", *parts])

@@ -26,13 +26,9 @@ PROPERTIES = "meta.properties"
 
 
 class CopyGap(NamedTuple):
-    """Something that is missing.
+    """What a log directory lacks, and what to copy.
 
-    Attributes:
-        folder: the log directory concerned.
-        what: what is missing, and what cannot be judged without it.
-        fix: what to copy.
-        is_certain: False for what came or went while a running broker was copied: no reason to copy again.
+    A gap is not certain if a running broker may have made it during the copy. That is no reason to copy again.
     """
 
     folder: str
@@ -42,26 +38,16 @@ class CopyGap(NamedTuple):
 
 
 class UnknownCompleteness(NamedTuple):
-    """An input whose completeness cannot be determined.
-
-    Attributes:
-        why: why not, for a person.
-    """
+    """An input whose completeness cannot be determined."""
 
     why: str
 
 
 def find_gaps(path: str) -> list[CopyGap] | UnknownCompleteness:
-    """What the log directories of an input name but do not hold.
-
-    Args:
-        path: an input as a run takes it.
-
-    Returns:
-        Gaps by log directory, or why they cannot be determined before a run.
+    """Returns what the log directories of an input name but do not hold, or why only a run can find that out.
 
     Raises:
-        UsageError: a run could not list the input either.
+        UsageError: A run could not list the input either.
     """
     plan = build_plan([path])
     if not any(file.kind == "log" for file in plan.files):
@@ -101,12 +87,12 @@ def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
         replica.topic == TXN_TOPIC and replica.has_log and not replica.suffix
         for replica in plan.replicas
     ):
-        what = f"no partition of {TXN_TOPIC}: nobody can tell who owns an open transaction"
+        what = f"no partition of {TXN_TOPIC}: the owners of open transactions are unknown"
         yield CopyGap(path, what, f"copy every {TXN_TOPIC}-* directory of every broker")
 
 
 def _format_path(path: str, name: str) -> str:
-    """Where something lies that has this name below the input."""
+    """Returns the full path of a name that is relative to the input."""
     if remote.is_remote(path):
         return posixpath.join(remote.format_address(path), name)
     base = path if os.path.isdir(path) else os.path.dirname(path)
@@ -120,5 +106,5 @@ def _check_directory(folder: str, log_dir: LogDir, unread: set[str]) -> Iterator
         yield CopyGap(folder, what, f"copy {PROPERTIES}")
     is_unread = posixpath.join(log_dir.name, CHECKPOINT).removeprefix("./") in unread
     if not log_dir.has_checkpoints and not is_unread:
-        what = f"no {CHECKPOINT}: what else is missing cannot be told"
+        what = f"no {CHECKPOINT}: it is unknown what else is missing"
         yield CopyGap(folder, what, f"copy {CHECKPOINT}")

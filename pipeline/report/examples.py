@@ -1,53 +1,45 @@
-"""Which findings people are shown: a number of each code and class, with the full count beside them."""
+"""Chooses and orders the findings that people are shown, and names their places and evidence."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from pipeline.replay.application import application_name
 from pipeline.report.causes import CURRENT, Finding, find_effects
-from schemas.codes import OFFSETS_TOPIC
+from pipeline.report.words import Row, name_partition
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import SEVERITIES
 
 
 class Examples(NamedTuple):
-    """Findings to show.
-
-    Attributes:
-        shown: Current ones first, most severe first.
-        left_out: (code, class) -> how many more there are.
-    """
+    """The findings to show, and how many more there are of each code and class."""
 
     shown: list[Finding]
     left_out: dict[tuple[str, str], int]
 
 
 def pick_examples(findings: Iterable[Finding], limit: int) -> Examples:
-    """The first `limit` findings of each code and class, new and open ones before the others.
-
-    Args:
-        findings: Most severe first.
-        limit: How many of one code and class.
-    """
-    seen: Counter[tuple[str, str]] = Counter()
+    """Returns the first `limit` findings of each code and class, in the order of `sort_findings`."""
+    counts: Counter[tuple[str, str]] = Counter()
     shown = []
     for finding in sort_findings(findings):
         key = (finding["code"], finding["class"])
-        seen[key] += 1
-        if seen[key] <= limit:
+        counts[key] += 1
+        if counts[key] <= limit:
             shown.append(finding)
-    return Examples(shown, {key: count - limit for key, count in seen.items() if count > limit})
+    return Examples(shown, {key: count - limit for key, count in counts.items() if count > limit})
 
 
 def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
-    """Current ones first, then by severity; of one severity the effects of others last; else the order as it was."""
+    """Puts new and open findings first, then sorts by severity, then puts causes before their effects."""
     unordered = list(findings)
-    caused = find_effects(unordered)
+    effects = find_effects(unordered)
 
     def rank(finding: Finding) -> tuple[bool, int, bool]:
         is_over = finding["status"] not in CURRENT
-        return is_over, SEVERITIES.index(finding["severity"]), finding["finding_id"] in caused
+        return is_over, SEVERITIES.index(finding["severity"]), finding["finding_id"] in effects
 
     return sorted(unordered, key=rank)
 
@@ -70,34 +62,55 @@ def group_by_cause(findings: list[Finding]) -> list[tuple[Finding, list[Finding]
 
 
 def format_reference(finding: Finding) -> str:
-    """Code, class and place of a finding, for a reference to it."""
+    """Returns the code, class and place of a finding."""
     return f"{finding['code']}/{finding['class']} {format_location(finding)}".rstrip()
 
 
+def get_offset_topic(finding: Finding) -> str | None:
+    """Returns the topic to which a finding's offsets refer.
+
+    For an offset commit they are those of its record, and for a missing marker that of the coordinator's decision.
+    """
+    if finding["group_id"] is not None:
+        return OFFSETS_TOPIC
+    is_decision = (finding["code"], finding["class"]) == ("marker_audit", "missing")
+    return TXN_TOPIC if is_decision else finding["topic"]
+
+
 def covers(finding: Finding, topic: str, partition: int, offset: int) -> bool:
-    """Whether an offset of a partition lies in what a finding is about; a commit's own record lies elsewhere."""
+    """Whether a finding is about this offset of a partition."""
     first, last = finding["first_offset"], finding["last_offset"]
     if (finding["topic"], finding["partition"]) != (topic, partition) or first is None:
         return False
-    return not _is_commit(finding) and first <= offset <= (first if last is None else last)
+    return get_offset_topic(finding) == topic and first <= offset <= (last or first)
 
 
 def format_location(finding: Finding) -> str:
-    """`topic-partition offset n`, as far as it applies; of a commit, whose record lies elsewhere, where that is."""
-    parts = [] if finding["topic"] is None else [f"{finding['topic']}-{finding['partition']}"]
+    """Returns as much of `topic-partition offset N` as applies. An offset of another topic is marked as such."""
+    parts = [] if finding["topic"] is None else [name_partition(finding)]
     if finding["first_offset"] is not None:
-        at = f"offset {finding['first_offset']}"
-        parts.append(f"({OFFSETS_TOPIC} {at})" if _is_commit(finding) else at)
+        topic, offset = get_offset_topic(finding), f"offset {finding['first_offset']}"
+        parts.append(offset if topic == finding["topic"] else f"({topic} {offset})")
     return " ".join(parts)
 
 
-def _is_commit(finding: Finding) -> bool:
-    return finding["group_id"] is not None and finding["topic"] != OFFSETS_TOPIC
+def name_application(finding: Finding, pattern: str | None) -> str:
+    """Returns the application that the transactional id shows, if any. `pattern` is `health.application_pattern`."""
+    return application_name(finding["transactional_id"] or "", pattern)
 
 
-def format_evidence(evidence: dict[str, Any]) -> str:
-    """One piece of evidence in a line: offset, what it is, broker, file and byte."""
+def list_fields(finding: Finding, pattern: str | None) -> Row:
+    """Returns the ids, offsets and application of a finding, as far as it has them."""
+    names = ["finding_id", "status", "producer_id", "producer_epoch", "transactional_id"]
+    fields = {name: finding[name] for name in [*names, "group_id", "first_offset", "last_offset"]}
+    fields["application"] = name_application(finding, pattern) or None
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def format_evidence(evidence: Row) -> str:
+    """Returns one line with the offset, what is there, and its broker, file and byte."""
     broker = "" if evidence["broker"] is None else f"broker {evidence['broker']}, "
     file = evidence["file"] or "the coordinator's state"
-    at = "" if evidence["position"] is None else f" at byte {evidence['position']}"
-    return f"offset {evidence['offset']}: {evidence['what']} ({broker}{file}{at})"
+    position = "" if evidence["position"] is None else f" at byte {evidence['position']}"
+    offset = "" if evidence["offset"] is None else f"offset {evidence['offset']}: "
+    return f"{offset}{evidence['what']} ({broker}{file}{position})"

@@ -1,67 +1,56 @@
-"""Compares findings with what an input is known to hold (`expect.json` beside a recording)."""
+"""Compares findings with what an input is known to hold, which is in `expect.json` beside a recording.
+
+Each entry of `must` has to match a finding, and no finding may match an entry of `never`. An alarm that matches neither
+`must` nor `may` is a false alarm. `max_certainty_by_class` gives the highest certainty by code, and by class or `*`.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
-_OVER = frozenset({"resolved", "not_seen", "suppressed"})
-_HEALTH = frozenset({"slow_transaction", "fencing_storm", "id_hygiene"})
+Row = dict[str, Any]
+_SILENT = ("resolved", "not_seen", "suppressed")
+_HEALTH = ("slow_transaction", "fencing_storm", "id_hygiene")
 _CERTAINTIES = ("suspicion", "consistent_with", "proven_if_complete", "proven")
+_NAMED = ("code", "class", "topic", "partition", "first_offset", "transactional_id", "group_id")
 
 
-def find_mismatches(findings: Iterable[dict[str, Any]], expect: dict[str, Any]) -> list[str]:
-    """List findings that are missing, false, or more certain than they may be.
-
-    Args:
-        findings: all findings of the run.
-        expect: `must` (an entry, or a list of alternatives), `may` and `never`, whose entries name
-            fields with their value or a list of values any of which fits; `max_certainty_by_class`:
-            code -> class or `*` -> limit.
-
-    Returns:
-        One line a mismatch; empty when the findings are as expected.
-    """
-    actual = list(findings)
-    must = [entry if isinstance(entry, list) else [entry] for entry in expect.get("must", [])]
-    allowed = [*expect.get("may", []), *(entry for entries in must for entry in entries)]
-    wrong = [
-        f"missing {_format_fields(entries[0])}"
-        for entries in must
-        if not any(_fits(entry, finding) for entry in entries for finding in actual)
+def find_mismatches(findings: Sequence[Row], expect: Row) -> list[str]:
+    """Returns a line for each finding that is missing, false, or more certain than it may be."""
+    must = expect.get("must", [])
+    mismatches = [
+        f"missing {_format_fields(entry[0] if isinstance(entry, list) else entry)}"
+        for entry in must
+        if not any(matches(finding, entry) for finding in findings)
     ]
-    for finding in actual:
-        if any(_fits(entry, finding) for entry in expect.get("never", [])):
-            wrong.append(f"must not be reported: {_format_fields(finding)}")
-        elif not _is_harmless(finding) and not any(_fits(entry, finding) for entry in allowed):
-            wrong.append(f"false alarm: {_format_fields(finding)}")
+    for finding in findings:
+        if matches(finding, expect.get("never", [])):
+            mismatches.append(f"must not be reported: {_format_fields(finding)}")
+        elif is_alarm(finding) and not matches(finding, [*must, *expect.get("may", [])]):
+            mismatches.append(f"false alarm: {_format_fields(finding)}")
         limits = expect.get("max_certainty_by_class", {}).get(finding["code"], {})
         limit = limits.get(finding["class"], limits.get("*"))
         if limit and _CERTAINTIES.index(finding["certainty"]) > _CERTAINTIES.index(limit):
-            wrong.append(f"surer than {limit}: {_format_fields(finding)}")
-    return wrong
+            mismatches.append(f"more certain than {limit}: {_format_fields(finding)}")
+    return mismatches
 
 
-def _is_harmless(finding: dict[str, Any]) -> bool:
-    is_health = finding["code"] in _HEALTH and finding["severity"] == "minor"
-    return finding["severity"] == "info" or finding["status"] in _OVER or is_health
+def is_alarm(finding: Row) -> bool:
+    """Whether a finding reports a present fault. Information and minor remarks about health do not."""
+    is_remark = finding["code"] in _HEALTH and finding["severity"] == "minor"
+    return finding["severity"] != "info" and finding.get("status") not in _SILENT and not is_remark
 
 
-def _fits(entry: dict[str, Any], finding: dict[str, Any]) -> bool:
+def matches(finding: Row, entry: Row | list[Any]) -> bool:
+    """Whether a finding has all values of an entry. A list of entries, or of values, means any of them."""
+    if isinstance(entry, list):
+        return any(matches(finding, alternative) for alternative in entry)
     return all(
-        finding.get(field) in value if isinstance(value, list) else finding.get(field) == value
-        for field, value in entry.items()
+        finding.get(name) in value if isinstance(value, list) else finding.get(name) == value
+        for name, value in entry.items()
     )
 
 
-def _format_fields(fields: dict[str, Any]) -> str:
-    where: Sequence[str] = (
-        "code",
-        "class",
-        "topic",
-        "partition",
-        "first_offset",
-        "transactional_id",
-        "group_id",
-    )
-    return " ".join(str(fields[field]) for field in where if fields.get(field) is not None)
+def _format_fields(fields: Row) -> str:
+    return " ".join(str(fields[name]) for name in _NAMED if fields.get(name) is not None)

@@ -1,4 +1,4 @@
-"""Files of one run: written whole or not at all, together, `summary.json` last."""
+"""The JSON files of a run."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from schemas.gold import FINDING
 
 
 def format_finding_lines(findings: Iterable[dict[str, Any]]) -> Iterator[str]:
-    """One finding a line, the columns of `gold.finding` in order."""
+    """Returns a line for each finding, with the columns of `gold.finding` in their order."""
     return (
         json.dumps({name: finding.get(name) for name in FINDING.names}, ensure_ascii=False) + "\n"
         for finding in findings
@@ -22,6 +22,6 @@ def format_finding_lines(findings: Iterable[dict[str, Any]]) -> Iterator[str]:
 
 
 def write_json(path: str | Path, value: dict[str, Any]) -> None:
-    """A JSON object with sorted keys."""
+    """Writes a JSON object with sorted keys, whole or not at all."""
     text = json.dumps(value, indent=1, sort_keys=True, ensure_ascii=False) + "\n"
     write_together(store.parent(str(path)), {os.path.basename(path): [text]})

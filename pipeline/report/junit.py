@@ -1,187 +1,135 @@
-"""`junit.xml`: one test case a detector and one an expectation, with names that stay the same.
+"""`junit.xml`: a test case for each detector and each expectation, with names that stay the same from run to run.
 
-What failed is a failure, what could not be judged an error, what was not asked or has no input is skipped.
-Only what was judged and found in order passes. What changed since the run before stands in each detector's output.
+What failed is a failure, and what could not be judged is an error. What was not requested or has no input is skipped.
+The output of a detector's case lists what changed since the previous run, which does not affect its result.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from typing import Any
+from collections.abc import Iterable, Iterator, Sequence
 
 from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
+from junitparser.junitparser import FinalResult
 
+from pipeline.report import run_text
 from pipeline.report.causes import Finding
 from pipeline.report.examples import (
     format_evidence,
     format_location,
     format_reference,
+    name_application,
     pick_examples,
 )
-from pipeline.report.record_answers import is_record_check
-from pipeline.report.words import (
-    describe_application,
-    describe_limits,
-    describe_selection,
-    list_overview,
-)
+from pipeline.report.words import Row, shorten, spell_out
 from pipeline.text import format_count, sanitise
 from schemas.gold import STATUSES
 
 _NAME = "kafka-transaction-audit"
-_CHANGES = ("new", "resolved", "not_seen")
 MAX_CHANGES = 100
-"""Findings of one detector that are named as changed."""
+"""How many changed findings the case of a detector names."""
 MAX_TEXT = 200_000
-"""Characters of one case's text; readers of such files hold all of them in memory."""
+"""The characters of one text. Programs that read such files hold all of them in memory."""
 
 
 def render_junit(
-    summary: dict[str, Any], failing: Iterable[Finding], limit: int, shown: Iterable[Finding] = ()
+    summary: Row, failing: Sequence[Finding], limit: int, findings: Sequence[Finding] = ()
 ) -> str:
-    """The file's text.
-
-    Args:
-        summary: The content of `summary.json`.
-        failing: Findings that fail the run.
-        limit: How many findings of one code and class are shown.
-        shown: All findings, of which each detector's case names what changed since the run before.
-    """
-    changed = _group_changes(summary, shown)
-    by_code: dict[str, list[Finding]] = defaultdict(list)
-    for entry in failing:
-        by_code[entry["code"]].append(entry)
-    detectors = TestSuite("detectors")
-    required = set(summary["gate"].get("require") or ())
-    pattern = summary.get("application_pattern")
-    for code, state in summary["detectors"].items():
-        case = _make_detector_case(
-            code, state, by_code.pop(code, []), code in required, limit, pattern
-        )
-        detectors.add_testcase(_add_changes(case, changed.get(code)))
-    for code, findings in sorted(by_code.items()):
-        case = _make_detector_case(code, "judged", findings, False, limit, pattern)
-        detectors.add_testcase(_add_changes(case, changed.get(code)))
-    expectations = TestSuite("expectations")
-    for entry in summary["expectations"]:
-        expectations.add_testcase(_make_expectation_case(entry))
+    """Returns the file's text, with at most `limit` failing findings of each code and class."""
+    detectors, expectations = TestSuite("detectors"), TestSuite("expectations")
+    for code in dict.fromkeys([*summary["detectors"], *sorted(row["code"] for row in failing)]):
+        of_detector = [finding for finding in failing if finding["code"] == code]
+        case = _add_case(detectors, code, _judge_detector(summary, code, of_detector, limit))
+        if summary["previous_run"] and (changes := _list_changes(code, findings)):
+            case.system_out = _join_lines(shorten(changes, MAX_CHANGES))
+    for check in summary["expectations"]:
+        _add_case(expectations, check["name"], _judge_expectation(check))
     root = JUnitXml(_NAME)
     for suite in (detectors, expectations):
-        for name, value in _list_provenance(summary):
-            suite.add_property(name, sanitise(value))
+        for name, value in _list_properties(summary):
+            suite.add_property(name, _join_lines([str(value)]))
         root.add_testsuite(suite)
     root.update_statistics()
     return str(root.tostring().decode("utf-8"))
 
 
-def _list_provenance(summary: dict[str, Any]) -> Iterator[tuple[str, str]]:
+def _add_case(suite: TestSuite, name: str, result: FinalResult | None) -> TestCase:
+    case = TestCase(sanitise(name), f"{_NAME}.{suite.name}", 0.0)
+    if result is not None:
+        case.result = [result]
+    suite.add_testcase(case)
+    return case
+
+
+def _list_properties(summary: Row) -> Iterator[tuple[str, object]]:
     for name in ("run_id", "version", "verdict", "cluster_id", "configuration"):
-        yield name, str(summary[name])
-    yield "selection", describe_selection(summary) or "everything"
-    yield from (("note", limit) for limit in describe_limits(summary))
-    yield from ((label.lower(), text) for label, text in list_overview(summary))
-    yield "previous_run", str(summary["previous_run"] or "none")
-    by_status = summary["counts"]["by_status"]
-    yield from ((name, str(by_status.get(name, 0))) for name in STATUSES)
-    yield "inputs", _join_lines([" ".join(summary["input"]["paths"])])
-    yield "input_fingerprint", str(summary["input"]["fingerprint"])
-    yield "command_line", _join_lines([" ".join(summary["command_line"])])
+        yield name, summary[name]
+    yield "selection", run_text.describe_selection(summary) or "everything"
+    yield from ((label.lower(), text) for label, text in run_text.list_first_lines(summary))
+    yield "previous_run", summary["previous_run"] or "none"
+    yield from ((name, summary["counts"]["by_status"].get(name, 0)) for name in STATUSES)
+    yield "inputs", " ".join(summary["input"]["paths"])
+    yield "input_fingerprint", summary["input"]["fingerprint"]
+    yield "command_line", " ".join(summary["command_line"])
 
 
-def _group_changes(summary: dict[str, Any], shown: Iterable[Finding]) -> dict[str, list[Finding]]:
-    """Detector -> its findings that are new, resolved or not seen; nothing in the first run of an output."""
-    by_code: dict[str, list[Finding]] = defaultdict(list)
-    for finding in shown if summary["previous_run"] else ():
-        if finding["status"] in _CHANGES:
-            by_code[finding["code"]].append(finding)
-    return by_code
+def _list_changes(code: str, findings: Sequence[Finding]) -> list[str]:
+    return [
+        f"{spell_out(status)}: {code}/{finding['class']} {finding['title']} [{finding['finding_id'][:12]}]"
+        for status in ("new", "resolved", "not_seen")
+        for finding in findings
+        if finding["code"] == code and finding["status"] == status
+    ]
 
 
-def _add_changes(case: TestCase, changed: list[Finding] | None) -> TestCase:
-    """What changed as the case's output: it neither fails nor passes anything."""
-    if changed:
-        order = sorted(changed, key=lambda finding: _CHANGES.index(finding["status"]))
-        lines = [
-            f"{finding['status'].replace('_', ' ')}: {finding['code']}/{finding['class']} {finding['title']} "
-            f"[{finding['finding_id'][:12]}]"
-            for finding in order[:MAX_CHANGES]
-        ]
-        if len(order) > MAX_CHANGES:
-            lines.append(f"... and {len(order) - MAX_CHANGES:,} more in findings.jsonl")
-        case.system_out = _join_lines(lines)
-    return case
-
-
-def _make_case(name: str, suite: str) -> TestCase:
-    return TestCase(sanitise(name), f"{_NAME}.{suite}", 0.0)
-
-
-def _make_detector_case(
-    code: str,
-    state: str,
-    failing: list[Finding],
-    is_required: bool,
-    limit: int,
-    pattern: str | None,
-) -> TestCase:
-    case = _make_case(code, "detectors")
+def _judge_detector(
+    summary: Row, code: str, failing: list[Finding], limit: int
+) -> FinalResult | None:
     if failing:
-        first = failing[0]
-        headline = (
-            f"{format_location(first)}: {first['title']}"
-            if format_location(first)
-            else first["title"]
-        )
-        more = f" (and {format_count(len(failing) - 1, 'more finding')})" if failing[1:] else ""
-        failure = Failure(_join_lines([headline + more]), code)
-        failure.text = _join_lines(_format_findings(failing, limit, pattern))
-        case.result = [failure]
-    elif state != "judged":
-        case.result = [
-            Error(_join_lines([state]), "not judged")
-            if is_required
-            else Skipped(_join_lines([state]))
-        ]
-    return case
+        message = ": ".join(filter(None, (format_location(failing[0]), failing[0]["title"])))
+        if failing[1:]:
+            message += f" (and {format_count(len(failing) - 1, 'more finding')})"
+        failure = Failure(_join_lines([message]), code)
+        failure.text = _join_lines(_format_findings(summary, failing, limit))
+        return failure
+    state = _join_lines([summary["detectors"][code]])
+    if state == "judged":
+        return None
+    is_required = code in (summary["gate"].get("require") or ())
+    return Error(state, "not judged") if is_required else Skipped(state)
 
 
-def _format_findings(failing: list[Finding], limit: int, pattern: str | None) -> Iterable[str]:
-    chosen = pick_examples(failing, limit)
-    for finding in chosen.shown:
+def _format_findings(summary: Row, failing: list[Finding], limit: int) -> Iterator[str]:
+    examples = pick_examples(failing, limit)
+    for finding in examples.shown:
         yield f"{finding['severity'].upper()} {format_reference(finding)} [{finding['finding_id']}]"
         yield f"  {finding['title']} ({finding['certainty']}, {finding['status']})"
-        if application := describe_application(finding, pattern):
+        if application := name_application(finding, summary.get("application_pattern")):
             yield f"  application: {application}"
         yield f"  {finding['explanation']}"
         if finding["advice"]:
             yield f"  -> {finding['advice']}"
-        yield from (f"  {format_evidence(item)}" for item in finding["evidence"])
-    for (code, name), count in chosen.left_out.items():
+        yield from (f"  {format_evidence(evidence)}" for evidence in finding["evidence"])
+    for (code, name), count in examples.left_out.items():
         yield f"... and {count} more {code}/{name} in findings.jsonl"
 
 
-def _make_expectation_case(expectation: dict[str, Any]) -> TestCase:
-    case = _make_case(expectation["name"], "expectations")
-    message = f"{expectation['promise']}: {format_count(expectation['offences'], 'offence')}"
-    if is_record_check(expectation):
-        message = expectation["evidence"][0]
-    if expectation["outcome"] == "failed":
-        failure = Failure(_join_lines([message]), expectation["name"])
-        failure.text = _join_lines(expectation["evidence"])
-        case.result = [failure]
-    elif expectation["outcome"] == "not_asked":
-        case.result = [Skipped(_join_lines([f"not asked: {expectation['promise']}"]))]
-    elif expectation["outcome"] != "passed":
-        error = Error(
-            _join_lines([f"could not be judged: {expectation['promise']}"]), expectation["name"]
-        )
-        error.text = _join_lines(expectation["evidence"])
-        case.result = [error]
-    return case
+def _judge_expectation(check: Row) -> FinalResult | None:
+    name, promise = sanitise(check["name"]), sanitise(check["promise"])
+    if check["outcome"] == "passed":
+        return None
+    if check["outcome"] == "not_asked":
+        return Skipped(f"not asked: {promise}")
+    if check["outcome"] != "failed":
+        result: FinalResult = Error(f"could not be judged: {promise}", name)
+    elif run_text.is_record_check(check):
+        result = Failure(_join_lines(check["evidence"][:1]), name)
+    else:
+        result = Failure(f"{promise}: {format_count(check['offences'], 'violation')}", name)
+    result.text = _join_lines(check["evidence"])
+    return result
 
 
 def _join_lines(lines: Iterable[str]) -> str:
-    """Lines that any XML reader accepts: each sanitised, together of bounded length."""
-    whole = "\n".join(sanitise(line) for line in lines)
-    return whole if len(whole) <= MAX_TEXT else whole[:MAX_TEXT] + "\n... cut, see findings.jsonl"
+    """Returns a sanitised text of limited length, which any XML reader accepts."""
+    text = "\n".join(map(sanitise, lines))
+    return text if len(text) <= MAX_TEXT else text[:MAX_TEXT] + "\n... cut, see findings.jsonl"

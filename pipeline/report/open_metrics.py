@@ -25,7 +25,7 @@ class _Gauge(NamedTuple):
 
 
 def format_metrics(output: str, summary: dict[str, Any]) -> str:
-    """The text of the file, from the run's summary and its tables in an output root."""
+    """Returns the text of the file, from the run's summary and its tables in an output root."""
     cluster = sanitise(str(summary["cluster_id"])).replace("\\", "\\\\").replace('"', '\\"')
     lines = []
     for gauge in _list_gauges(output, summary):

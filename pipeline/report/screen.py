@@ -1,9 +1,10 @@
-"""Lines on a terminal: wrapped for people, whole for what is copied, and nothing interpreted."""
+"""Prints lines on a terminal. Sentences are wrapped, commands stay whole, and no text is interpreted."""
 
 from __future__ import annotations
 
 import os
 import sys
+import textwrap
 from collections.abc import Iterable
 from typing import TextIO
 
@@ -14,68 +15,49 @@ from pipeline.text import sanitise
 
 WIDTH = 80
 COLOURS = {
-    "passed": "green",
-    "failed": "red",
-    "unknown": "yellow",
-    "critical": "red",
-    "major": "yellow",
+    **dict.fromkeys(("passed", "committed", "clear", "resolved"), "green"),
+    **dict.fromkeys(("failed", "critical", "blocked"), "red"),
+    **dict.fromkeys(("unknown", "major", "aborted", "open", "timeouts", "warning"), "yellow"),
+    **dict.fromkeys(("note", "unchecked", "not read", "gate", "suppress"), "yellow"),
+    **dict.fromkeys(("info", "not tried"), "dim"),
     "minor": "cyan",
-    "info": "dim",
-    "committed": "green",
-    "clear": "green",
-    "blocked": "red",
-    **dict.fromkeys(("aborted", "open", "timeouts", "warning"), "yellow"),
 }
-"""By verdict, severity, and label of an answer."""
+"""The colours of verdicts, severities and labels."""
 
 
 class _Console(Console):
-    """A console that lets the process handle a closed output."""
-
     def on_broken_pipe(self) -> None:
-        """Let the error through; rich would end the process with 1, which means findings here."""
+        """Lets the error through. Rich would end the process with exit code 1, which here means findings."""
         raise BrokenPipeError
 
 
 def make_console(stream: TextIO | None = None) -> Console:
-    """A console that interprets nothing; colours on a terminal only, none with NO_COLOR."""
-    out = stream or sys.stdout
-    width = None if out.isatty() else WIDTH
+    """Returns a console that uses colours only on a terminal, and none with NO_COLOR."""
+    stream = stream or sys.stdout
     return _Console(
-        file=out,
-        width=width,
+        file=stream,
+        width=None if stream.isatty() else WIDTH,
         color_system=None if os.environ.get("NO_COLOR") else "auto",
         markup=False,
         highlight=False,
         emoji=False,
-        soft_wrap=False,
     )
 
 
-def print_line(target: Console, text: str, style: str = "") -> None:
-    """One logical line, wrapped under its own text; words are whole, for copying."""
-    indent = len(text) - len(text.lstrip())
-    hang = indent or (10 if text[9:10] == " " else 0)
-    hang += 2 * text.startswith("  > ")
-    row = " " * indent
-    for word in sanitise(text.strip()).split(" "):
-        if row.strip() and len(row) + len(word) > target.width:
-            _put(target, row, style)
-            row = " " * hang
-        row += word + " "
-    _put(target, row, style)
+def print_line(target: Console, text: str, style: str = "", prefix: str = "") -> None:
+    """Prints a text after a prefix and wraps it to that indent. Words stay whole, so that they can be copied."""
+    width = max(target.width - len(prefix), 1)
+    for row in textwrap.wrap(sanitise(text), width, break_long_words=False, break_on_hyphens=False):
+        print_whole(target, prefix + row, style)
+        prefix = " " * len(prefix)
 
 
 def print_labelled(target: Console, lines: Iterable[tuple[str, str]]) -> None:
     """Prints texts beside their labels."""
     for label, text in lines:
-        print_line(target, f"{label:9} {text}", COLOURS.get(label.lower(), ""))
+        print_line(target, text, COLOURS.get(label.lower(), ""), f"{label:9} ")
 
 
-def print_command(target: Console, text: str) -> None:
-    """One line that is never wrapped: a command is copied whole."""
-    _put(target, sanitise(text), "")
-
-
-def _put(target: Console, row: str, style: str) -> None:
-    target.print(Text(row.rstrip(), style=style), overflow="ignore", no_wrap=True, crop=False)
+def print_whole(target: Console, text: str, style: str = "") -> None:
+    """Prints one line without wrapping it, as a command needs."""
+    target.print(Text(sanitise(text), style=style), overflow="ignore", no_wrap=True, crop=False)

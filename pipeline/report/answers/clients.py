@@ -7,12 +7,11 @@ from typing import Any
 
 import pyarrow.compute as pc
 
-from pipeline.report.answers.copy_tables import CopyTables, Row
+from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.overview import total_timeouts
 from pipeline.report.answers.partitions import MAX_PARTITIONS, find_data_ends, is_partly_read
 from pipeline.report.answers.transactions import (
     OUTCOMES,
-    Line,
     describe_cause,
     describe_end,
     describe_open,
@@ -22,7 +21,7 @@ from pipeline.report.answers.transactions import (
     name_offsets,
     name_owner,
 )
-from pipeline.report.words import MAX_NAMED, join_some, name_partition
+from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
 from pipeline.text import format_count
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType

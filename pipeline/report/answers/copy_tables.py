@@ -12,11 +12,11 @@ import pyarrow.compute as pc
 
 from pipeline.replay.application import Application, find_connect_groups, identify_application
 from pipeline.report.totals import Measure, read_totals
+from pipeline.report.words import Row
 from pipeline.storage import stored
 from schemas import bronze, silver
 from schemas.table import Table
 
-Row = dict[str, Any]
 _COLUMNS = {
     bronze.BATCH: (
         "segment_id", "replica_id", "base_offset", "last_offset", "records_count", "producer_id",

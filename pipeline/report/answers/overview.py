@@ -7,16 +7,15 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import islice
 
 from pipeline.replay.application import FLINK, Application
-from pipeline.report.answers.copy_tables import CopyTables, Row, open_copies
+from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.partitions import describe_blockers, is_partly_read
 from pipeline.report.answers.transactions import (
-    Line,
     describe_timeout_effect,
     index_hanging,
     is_flink,
     name_offsets,
 )
-from pipeline.report.words import join_some, name_partition
+from pipeline.report.words import Line, Row, join_some, name_partition
 from pipeline.text import format_count
 from schemas import gold, silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType

@@ -7,15 +7,14 @@ from itertools import chain
 
 import pyarrow.compute as pc
 
-from pipeline.report.answers.copy_tables import CopyTables, Row
+from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.transactions import (
-    Line,
     describe_end,
     describe_open,
     name_offsets,
     name_owner,
 )
-from pipeline.report.words import MAX_NAMED, join_some, name_partition
+from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
 from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType

@@ -6,14 +6,13 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 
 from pipeline.report.answers.clients import answer_application, answer_group, answer_producer
-from pipeline.report.answers.copy_tables import CopyTables, Row
+from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.mentions import Mentions, parse_place
 from pipeline.report.answers.overview import total_timeouts
 from pipeline.report.answers.partitions import answer_partition, answer_topic
 from pipeline.report.answers.records import answer_record, find_batch, find_partition_txn
-from pipeline.report.answers.transactions import Line
 from pipeline.report.examples import covers, format_location, sort_findings
-from pipeline.report.words import name_partition
+from pipeline.report.words import Line, Row, name_partition
 from schemas import gold, silver
 
 _PRODUCER = re.compile(r"(?:producer )?(\d{1,18})", re.ASCII)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pyarrow.compute as pc
 
-from pipeline.report.answers.copy_tables import CopyTables, Row
+from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.partitions import (
     describe_high_watermark,
     find_contradiction,
@@ -15,14 +15,13 @@ from pipeline.report.answers.partitions import (
 )
 from pipeline.report.answers.transactions import (
     OUTCOMES,
-    Line,
     describe_end,
     describe_open,
     describe_timeout_effect,
     name_offsets,
     name_owner,
 )
-from pipeline.report.words import name_partition
+from pipeline.report.words import Line, Row, name_partition
 from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, ControlType

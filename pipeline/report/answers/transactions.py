@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from pipeline.replay.application import FLINK, Application
-from pipeline.report.answers.copy_tables import CopyTables, Row
-from pipeline.report.words import format_duration, format_utc, name_partition
+from pipeline.report.answers.copy_tables import CopyTables
+from pipeline.report.words import Row, format_duration, format_utc, name_partition
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
 
@@ -23,15 +21,6 @@ _WHY_NO_CAUSE = {
     "context": "the logs are not complete that far back",
     "in_flight": "the copy of the coordinator's log ends earlier",
 }
-
-
-class Line(NamedTuple):
-    """One statement of an answer: a label of at most nine characters, and complete sentences."""
-
-    label: str
-    text: str
-
-
 _LISTED = ("open", "past_deadline", "prepare_stuck")
 """With any other judgement, the producer's unfinished transaction may be a different one."""
 

@@ -11,7 +11,7 @@
     button.textContent = "Copy";
     button.addEventListener("click", async () => {
       const text = block.querySelector("code").textContent;
-      let done = true;
+      let isCopied = true;
       try {
         await navigator.clipboard.writeText(text);
       } catch {
@@ -19,11 +19,11 @@
         area.value = text;
         document.body.append(area);
         area.select();
-        done = document.execCommand("copy");
+        isCopied = document.execCommand("copy");
         area.remove();
         button.focus();
       }
-      button.textContent = done ? "Copied" : "Select it";
+      button.textContent = isCopied ? "Copied" : "Select it";
       setTimeout(() => { button.textContent = "Copy"; }, 1500);
     });
     block.append(button);
@@ -38,7 +38,7 @@
   const rows = Array.from(list.children, (element) => (
     { element, data: element.dataset, findings: [element, ...element.querySelectorAll(".finding")] }));
   const texts = new Map();
-  const words = (finding) => {
+  const readText = (finding) => {
     if (!texts.has(finding)) { texts.set(finding, finding.textContent.toLowerCase()); }
     return texts.get(finding);
   };
@@ -49,7 +49,7 @@
     for (const row of rows) {
       const fits = row.findings.map((finding) => (
         values.every(([name, value]) => !value || finding.dataset[name] === value)
-        && wanted.every((word) => words(finding).includes(word))));
+        && wanted.every((word) => readText(finding).includes(word))));
       // A cause stays visible around a consequence that fits.
       fits[0] = fits.includes(true);
       row.findings.forEach((finding, index) => {
@@ -65,10 +65,10 @@
     topic: (a, b) => a.data.topic.localeCompare(b.data.topic) || a.data.number - b.data.number,
     code: (a, b) => a.data.code.localeCompare(b.data.code) || a.data.number - b.data.number,
   };
-  let waiting = 0;
+  let searchTimer = 0;
   search.addEventListener("input", () => {
-    clearTimeout(waiting);
-    waiting = setTimeout(filter, 120);
+    clearTimeout(searchTimer);
+    searchTimer = setTimeout(filter, 120);
   });
   for (const name of facets) {
     document.getElementById("by-" + name).addEventListener("change", filter);
@@ -85,7 +85,7 @@
     }
     unfold.textContent = open ? "Close all" : "Open all";
   });
-  const named = () => {
+  const openLinkedFinding = () => {
     const target = location.hash.startsWith("#f-") && document.getElementById(location.hash.slice(1));
     if (!target) { return; }
     const entry = target.closest("#list > .finding");
@@ -93,7 +93,7 @@
     entry.open = target.open = true;
     target.scrollIntoView();
   };
-  window.addEventListener("hashchange", named);
+  window.addEventListener("hashchange", openLinkedFinding);
   filter();
-  named();
+  openLinkedFinding();
 })();

@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from pipeline.report.timeline import events
 from pipeline.report.timeline.events import Event
-from pipeline.report.timeline.nearby_rows import Row
 from pipeline.report.timeline.subjects import NEIGHBOURS, Subject, TimelineRows
-from pipeline.report.words import name_partition
+from pipeline.report.words import Row, name_partition
+from pipeline.text import format_count
 from schemas.codes import OFFSETS_TOPIC
 
 CONTEXT = 12
@@ -27,8 +27,12 @@ MAX_EVENTS, MAX_LANES = 48, 12
 class Timeline(NamedTuple):
     """Events in time order, and how many more the tables hold of the same producer, transactional id or group."""
 
-    events: Sequence[Event] = ()
+    events: Sequence[Event]
     left_out: int = 0
+
+    def describe_left_out(self) -> str:
+        count = format_count(self.left_out, "more event")
+        return f"... and {count} of the same producer, transactional id or group, further away"
 
 
 def build_timelines(
@@ -43,8 +47,7 @@ def build_timelines(
         return
     rows = TimelineRows(output, run_id, findings)
     generations = rows.read_generations()
-    for subject, total in zip(rows.subjects, rows.count_events()):
-        finding = subject.finding
+    for finding, subject, total in zip(findings, rows.subjects, rows.count_events()):
         if (offset := subject.lone_offset) is not None:
             yield Timeline(_sort_by_time(_list_neighbours(rows, subject, offset)))
             continue
@@ -53,7 +56,8 @@ def build_timelines(
             for event, is_in_txn in _list_candidates(rows, subject, generations)
             if event.time_ms is not None
         ]
-        chosen = _rank_events(candidates, finding, max_lanes)[:max_events]
+        first_lane = name_partition(finding)
+        chosen = _rank_events(candidates, subject.finding, first_lane, max_lanes)[:max_events]
         left_out = max(total - len(chosen), 0)
         nearest = _sort_by_distance(generations[finding["group_id"]], finding["first_offset"] or 0)
         chosen += map(events.describe_generation, nearest[:CONTEXT])
@@ -119,7 +123,7 @@ def _find_time(finding: Row, nearby: Sequence[Event]) -> int:
 
 
 def _rank_events(
-    candidates: Sequence[tuple[Event, bool]], finding: Row, max_lanes: int
+    candidates: Sequence[tuple[Event, bool]], finding: Row, first_lane: str, max_lanes: int
 ) -> list[Event]:
     """Returns the most important events first. Lanes take turns, so that a busy one does not displace the others."""
     own_lane, own_offset = name_partition(finding), finding["first_offset"]
@@ -141,7 +145,7 @@ def _rank_events(
     for event, is_in_txn in sorted(candidates, key=rank):
         lane = event.lane
         if lane not in by_lane:
-            relevance = lane != own_lane, event.kind != "state", not is_in_txn
+            relevance = lane != first_lane, event.kind != "state", not is_in_txn
             lane_ranks.append((relevance, measure_distance(event), lane))
         if is_in_txn or event.is_subject or context_counts[lane] < CONTEXT:
             by_lane[lane].append(event)

@@ -6,8 +6,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pipeline.report.timeline.nearby_rows import Row
-from pipeline.report.words import name_partition
+from pipeline.report.words import Row, name_partition
 from pipeline.text import format_count
 from schemas.codes import OFFSETS_TOPIC, STATE_NAMES, TXN_TOPIC, ControlType
 

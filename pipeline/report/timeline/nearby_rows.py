@@ -12,10 +12,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.report.words import Row
 from pipeline.storage import stored
 from schemas.table import Table
 
-Row = dict[str, Any]
 Key = tuple[Any, ...]
 _MAX_PENDING_ROWS = 500_000
 """How many rows are collected before the distant ones are dropped."""
@@ -58,7 +58,7 @@ class NearbyRows:
                 values, positions = self._indexes[axis][key]
                 middle = values.searchsorted(centre)
                 is_selected[positions[max(middle - axis.reach, 0) : middle + axis.reach]] = True
-        return self._table.filter(is_selected)
+        return self._table.take(np.flatnonzero(is_selected))
 
     def _build_index(self, axis: Axis) -> dict[Key, tuple[Any, Any]]:
         """Returns for each key its sorted values, and the positions of their rows."""

@@ -17,10 +17,8 @@ _COMMIT, _ABORT, _DATA, _PREPARE = "#2f7d4f", "#b3541e", "#2563a8", "#7a4fa3"
 _STATE_COLOURS = {1: _DATA, 2: _PREPARE, 3: _PREPARE, 4: _COMMIT, 5: _ABORT, 7: "#b42318"}
 
 
-def plot(events: Sequence[Event], code: str) -> Markup | None:
-    """Returns the picture of a timeline, or None if it has no events."""
-    if not events:
-        return None
+def plot(events: Sequence[Event], code: str) -> Markup:
+    """Returns the picture of a timeline that has at least one event."""
     lanes = list(dict.fromkeys(event.lane for event in sorted(events, key=_rank_lane)))
     height = 26 + LANE * len(lanes) + 26
     title = f"Timeline of {code}, {format_count(len(events), 'event')}"

@@ -16,8 +16,10 @@ from itertools import product
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.report.timeline.nearby_rows import Axis, Row, Window, read_nearby
+from pipeline.report.examples import get_offset_topic
+from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
 from pipeline.report.totals import read_totals
+from pipeline.report.words import Row
 from pipeline.storage import stored
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
@@ -122,7 +124,7 @@ class TimelineRows:
         columns = ("replica_id", "topic", "partition", "broker_id", "is_replayed")
         replicas = stored.read_rows(silver.REPLICA, *self._run, columns).to_pylist()
         self.replicas = {row["replica_id"]: row for row in replicas}
-        self.subjects = list(self._read_subjects(findings))
+        self.subjects = list(self._read_subjects(list(self._move_to_decisions(findings))))
         list_txns = self._read(silver.PARTITION_TXN, _locate_partition_txns)
         for subject in self.subjects:
             subject.partition_txn = _find_partition_txn(subject.finding, list_txns(subject))
@@ -178,6 +180,16 @@ class TimelineRows:
         for (group, _), row in sorted(records.items()):
             by_group[group].append(row)
         return by_group
+
+    def _move_to_decisions(self, findings: Sequence[Row]) -> Iterator[Row]:
+        """Places each finding whose offset is that of a coordinator's decision in the coordinator's partition."""
+        moved = [row for row in findings if get_offset_topic(row) == TXN_TOPIC != row["topic"]]
+        keys = ("transactional_id", "coordinator_partition")
+        ids = {row["transactional_id"] for row in moved}
+        partitions = dict(list(read_totals(silver.OWNER, *self._run, keys, transactional_id=ids)))
+        for row in findings:
+            place = {"topic": TXN_TOPIC, "partition": partitions.get(row["transactional_id"])}
+            yield row | place if row in moved else row
 
     def _read_subjects(self, findings: Sequence[Row]) -> Iterator[Subject]:
         producer_ids, ids, replicas = defaultdict(set), defaultdict(set), defaultdict(list)
@@ -265,7 +277,7 @@ def _locate_group_commits(subject: Subject) -> Iterator[Window]:
         yield Window(Axis(_GROUP_PARTITION, "record_offset"), subject.group_partition, offset)
 
 
-def is_same_partition(row: Row, other: Row) -> bool:
+def _is_same_partition(row: Row, other: Row) -> bool:
     return (row["topic"], row["partition"]) == (other["topic"], other["partition"])
 
 
@@ -274,7 +286,7 @@ def _find_partition_txn(finding: Row, partition_txns: Iterable[Row]) -> Row | No
         return None
     for row in partition_txns:
         bounds = {row["first_offset"], row["last_offset"], row["marker_offset"]} - {None}
-        if bounds and is_same_partition(row, finding) and min(bounds) <= offset <= max(bounds):
+        if bounds and _is_same_partition(row, finding) and min(bounds) <= offset <= max(bounds):
             return row
     return None
 
@@ -303,8 +315,8 @@ def _select_nearby_txns(subject: Subject, partition_txns: Sequence[Row]) -> list
         distances = (abs((row["marker_ms"] or time_ms) - time_ms) for time_ms in times)
         return not subject.includes(row), min(distances, default=0), row["replica_id"]
 
-    here = [row for row in partition_txns if is_same_partition(row, subject.finding)]
-    elsewhere = [row for row in partition_txns if not is_same_partition(row, subject.finding)]
+    here = [row for row in partition_txns if _is_same_partition(row, subject.finding)]
+    elsewhere = [row for row in partition_txns if not _is_same_partition(row, subject.finding)]
     return here + sorted(elsewhere, key=rank)[:_MAX_PARTITION_TXNS]
 
 

@@ -1,0 +1,203 @@
+"""What the terminal, the page, `summary.md` and `junit.xml` say about a run. They differ only in layout.
+
+`summary` is the content of `summary.json`. Keys that an earlier version did not write are read with a default.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from pipeline.report.words import (
+    MAX_NAMED,
+    Line,
+    Row,
+    format_period,
+    format_utc,
+    join_numbers,
+    join_some,
+    mention_rest,
+    spell_out,
+)
+from pipeline.settings.sections import Selection
+from pipeline.text import format_count, plural
+from schemas.gold import SEVERITIES
+
+REPORTED_ELSEWHERE = ("gate.findings", "gate.coverage")
+"""The evidence of these expectations is the list of findings, and the list of what could not be judged."""
+_NOT_READ = (
+    ("remote_partitions", "remote_history", "older history in remote storage (tiered storage)"),
+    ("short_logs", "short_logs_named", "what was written or deleted while the copy was taken"),
+)
+
+
+def has_no_log(summary: Row) -> bool:
+    return summary["verdict"] == "unknown" and not summary["coverage"]["replicas"]
+
+
+def describe_verdict(summary: Row) -> str:
+    """Returns the reason for the verdict in one sentence, which holds no name from the logs."""
+    if has_no_log(summary):
+        has_files = summary["coverage"].get("segments")
+        return "No log of the input could be read" if has_files else "The input holds no Kafka log"
+    if summary["verdict"] == "failed":
+        return _describe_failure(summary)
+    text = "Nothing at or above the threshold"
+    if summary["verdict"] == "unknown":
+        text = "Nothing failed, but not everything could be judged"
+    return "; ".join([text, *_describe_excused(summary)])
+
+
+def _describe_excused(summary: Row) -> Iterator[str]:
+    if count := summary["gate"].get("excused"):
+        yield f"rules of the gate let {format_count(count, 'finding')} pass"
+
+
+def _describe_failure(summary: Row) -> str:
+    failing, effects = summary["gate"]["failing"], summary["gate"].get("effects", 0)
+    if failing:
+        text = f"{format_count(failing, 'finding')} {describe_threshold(summary)}"
+        text += f", from {format_count(failing - effects, 'cause')}" if effects else ""
+        return "; ".join([text, *_describe_excused(summary)])
+    if rules := _select_record_checks(summary, "failed"):
+        return f"Committed records break {format_count(len(rules), 'rule')} of gate.records"
+    if {check["name"] for check in _select_checks(summary, "failed")} == {"gate.freshness"}:
+        return "The copy is older than the settings allow"
+    return "What was read and what the tables hold do not agree"
+
+
+def describe_threshold(summary: Row) -> str:
+    return f"at or above {summary['gate']['severity']}, {spell_out(summary['gate']['certainty'])}"
+
+
+def describe_selection(summary: Row, key: str = "selection") -> str:
+    """Describes what was judged, or with the key `shown` what is shown. The text is empty if that is everything."""
+    selection = dict(summary.get(key, {}))
+    if key == "selection" and (read_topics := summary.get("input", {}).get("topics")):
+        topics = selection.setdefault("topics", read_topics)
+        if topics != read_topics:
+            selection["topics"] = f"{topics} within the audit's topics {read_topics}"
+    return ", ".join(
+        f"{spell_out(name.removesuffix('_ms'))} {format_utc(value) if name.endswith('_ms') else value}"
+        for name in Selection.model_fields
+        if (value := selection.get(name)) is not None
+    )
+
+
+def list_first_lines(summary: Row) -> Iterator[Line]:
+    """Yields the lines that follow the verdict: its limits, timeouts, and waiting consumers."""
+    yield from (Line("Note", text) for text in _list_limits(summary))
+    for name in ("timeouts", "waiting"):
+        if text := summary.get("overview", {}).get(name):
+            yield Line(name.title(), text)
+
+
+def _list_limits(summary: Row) -> Iterator[str]:
+    """Yields the reasons why the verdict may cover less, or more, than a reader expects."""
+    if summary.get("has_unfinished_audit"):
+        yield f"a later audit did not finish; this verdict is about the earlier run {summary['run_id']}"
+    if shown := describe_selection(summary, "shown"):
+        judged = describe_selection(summary)
+        scope = f"is about {judged}" if judged else "also covers the others"
+        yield f"only findings of {shown} are shown; the verdict {scope}"
+    if brokers := summary["coverage"].get("missing_brokers"):
+        yield (
+            f"{_name_brokers(brokers)} {plural(len(brokers), 'is', 'are')} not in this copy, but "
+            f"{plural(len(brokers), 'was', 'were')} in run {summary['coverage']['missing_since_run']}"
+        )
+    yield from (f"the gate's {rule}" for rule in summary["gate"].get("idle_rules", ()))
+
+
+def _name_brokers(ids: list[int]) -> str:
+    return f"{plural(len(ids), 'broker')} {join_numbers(ids)}" if ids else "broker unknown"
+
+
+def is_record_check(check: Row) -> bool:
+    """Whether an entry of the summary's `expectations` is a rule of `gate.records`."""
+    return bool(check["name"].startswith("records."))
+
+
+def list_record_answers(summary: Row) -> list[str]:
+    """Returns failed rules with their first place, then undecided ones. A run that passed lists its passed rules."""
+    answers = [tuple(check["evidence"][:2]) for check in _select_record_checks(summary, "failed")]
+    for check in _select_record_checks(summary, "unknown"):
+        answers.append((f"{check['name']} could not be judged: {check['evidence'][0]}",))
+    if summary["verdict"] == "passed":
+        answers = [tuple(check["evidence"]) for check in _select_record_checks(summary, "passed")]
+    answers = list(dict.fromkeys(answers))
+    rest = mention_rest(len(answers) - MAX_NAMED, "report.html, under 'What the gate checked'")
+    return [line for answer in answers[:MAX_NAMED] for line in answer] + rest
+
+
+def _select_checks(summary: Row, *outcomes: str) -> list[Row]:
+    return [check for check in summary.get("expectations", ()) if check["outcome"] in outcomes]
+
+
+def _select_record_checks(summary: Row, outcome: str) -> list[Row]:
+    return list(filter(is_record_check, _select_checks(summary, outcome)))
+
+
+def list_unmet_expectations(summary: Row) -> list[Row]:
+    """Returns the expectations that failed or could not be judged, unless another part of a report says so."""
+    checks = _select_checks(summary, "failed", "unknown")
+    return [check for check in checks if check["name"] not in REPORTED_ELSEWHERE]
+
+
+def describe_counts(summary: Row) -> Iterator[Line]:
+    """Counts the findings by severity, and what changed since the previous run."""
+    counts = summary["counts"]["by_severity"] | summary["counts"]["by_status"]
+    parts = [f"{counts[name]:,} {name}" for name in (*SEVERITIES, "suppressed") if counts.get(name)]
+    yield Line("Findings", ", ".join(parts) or "none")
+    if summary["previous_run"]:
+        statuses = ("new", "open", "resolved", "not_seen")
+        parts = [f"{counts.get(name, 0):,} {spell_out(name)}" for name in statuses]
+        yield Line("Changed", f"since run {summary['previous_run']}: {', '.join(parts)}")
+
+
+def list_not_attempted(summary: Row) -> list[str]:
+    """Names the detectors that judged nothing or not everything, together where they share a reason."""
+    by_reason = defaultdict(list)
+    for code, state in summary["detectors"].items():
+        if state != "judged":
+            by_reason[state.removeprefix("not attempted: ")].append(code)
+    return [f"{', '.join(codes)} ({reason})" for reason, codes in sorted(by_reason.items())]
+
+
+def list_idle_suppressions(summary: Row) -> Iterator[str]:
+    """Describes each suppression that has expired or matched nothing."""
+    for entry in summary.get("suppressions", ()):
+        if entry["state"] != "used":
+            text = "{state}: line {line}, {code} of {owner}, until {expires}".format_map(entry)
+            yield f"{text}; {entry['hint']}" if entry.get("hint") else text
+
+
+def describe_coverage(summary: Row) -> Iterator[Line]:
+    """Says what was read, and what belongs to the logs but is normally not in a copy."""
+    coverage = summary["coverage"]
+    partitions, replicas, segments, size = (
+        format_count(coverage[f"{unit}s"], unit)
+        for unit in ("partition", "replica", "segment", "byte")
+    )
+    batches = format_count(coverage["batches"], "batch", "batches")
+    text = f"{_name_brokers(coverage['brokers'])}: {partitions} ({replicas}), {segments}, {size}, {batches}"
+    if (copies := coverage.get("copies", 1)) > 1:
+        text += f", in {copies} copies taken at different times; a finding's evidence names the files of its copy"
+    yield Line("Read", text)
+    if coverage["last_broker_ms"] is not None:
+        yield Line("Times", format_period(coverage["first_broker_ms"], coverage["last_broker_ms"]))
+    for count_key, names_key, kind in _NOT_READ:
+        if count := coverage.get(count_key):
+            yield Line("Not read", f"{kind}: {join_some(coverage[names_key], total=count)}")
+    if "redaction" in summary:
+        yield Line("Names", summary["redaction"]["text"])
+
+
+def describe_timing(summary: Row) -> str:
+    """Says how long a run took, and what it did not have to read."""
+    timing = summary["timing"]
+    text = f"{timing['elapsed_s']} s"
+    if kept_bytes := timing.get("kept_bytes"):
+        text += f"; {format_count(kept_bytes, 'byte')} unchanged since an earlier run read them"
+    if timing.get("is_repeated"):
+        text += "; it replaces an earlier run of the same copy and settings"
+    return text
