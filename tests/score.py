@@ -1,10 +1,4 @@
-"""Findings against a recording's `expect.json`: what is missed, accused falsely or claimed too much.
-
-`must`: each entry has to match a finding (all its fields equal; a list as value means any of; a
-list as entry means alternatives). `may`: allowed. `never`: no finding may match, at any severity.
-Any other finding above `info` that is not over is a false accusation; statements about health are
-none while they are `minor`. `exit`: allowed exit codes. `max_certainty_by_class`: a ceiling.
-"""
+"""Compares findings with the `expect.json` of a recording, by the rules of `pipeline.report.expectation`."""
 
 from __future__ import annotations
 
@@ -12,10 +6,10 @@ import json
 from pathlib import Path
 from typing import Any
 
+from pipeline.report import expectation
+
 Finding = dict[str, Any]
-HEALTH = ("slow_transaction", "fencing_storm", "id_hygiene")
-OVER = ("resolved", "not_seen", "suppressed")
-CERTAINTIES = ("suspicion", "consistent_with", "proven_if_complete", "proven")
+matches, is_loud = expectation.matches, expectation.is_alarm
 
 
 def expected(recording: Path) -> dict[str, Any]:
@@ -30,48 +24,11 @@ def findings_of(run_folder: Path) -> list[Finding]:
     return [json.loads(line) for line in lines if line.strip()]
 
 
-def matches(finding: Finding, wanted: Any) -> bool:
-    """Whether a finding is what an entry describes."""
-    if isinstance(wanted, list):
-        return any(matches(finding, option) for option in wanted)
-    return all(
-        finding.get(name) in value if isinstance(value, list) else finding.get(name) == value
-        for name, value in wanted.items()
-    )
-
-
-def is_loud(finding: Finding) -> bool:
-    """Whether it accuses anybody."""
-    is_health = finding["severity"] == "minor" and finding["code"] in HEALTH
-    return finding["severity"] != "info" and finding.get("status") not in OVER and not is_health
-
-
 def complaints(
     findings: list[Finding], expect: dict[str, Any], exit_code: int | None = None
 ) -> list[str]:
-    """What is wrong with the findings, one line each; nothing when all is as expected.
-
-    Args:
-        findings: All of a run.
-        expect: Content of `expect.json`.
-        exit_code: The run's; None is not looked at.
-    """
-    must, allowed = expect["must"], [*expect["must"], *expect.get("may", [])]
-    wrong = [
-        f"missed: {json.dumps(wanted)}"
-        for wanted in must
-        if not any(matches(finding, wanted) for finding in findings)
-    ]
-    never = expect.get("never", [])
-    for finding in findings:
-        is_extra = is_loud(finding) and not any(matches(finding, wanted) for wanted in allowed)
-        if is_extra or any(matches(finding, wanted) for wanted in never):
-            wrong.append(f"false: {told(finding)}")
-        ceiling = expect.get("max_certainty_by_class", {}).get(finding["code"])
-        if ceiling is not None:
-            most = ceiling.get(finding["class"], ceiling["*"])
-            if CERTAINTIES.index(finding["certainty"]) > CERTAINTIES.index(most):
-                wrong.append(f"too sure: {told(finding)}")
+    """Returns a line for each mismatch, and one for an exit code that `exit` does not allow."""
+    wrong = expectation.find_mismatches(findings, expect)
     if exit_code is not None and exit_code not in expect.get("exit", [exit_code]):
         wrong.append(f"exit code {exit_code} is none of {expect['exit']}")
     return wrong

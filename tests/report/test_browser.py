@@ -5,15 +5,15 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pipeline.report.files import write_together
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
+from pipeline.storage.store import write_files
 from tests import stored_output
 from tests.report.hostile import corpus
 from tests.stored_output import RUN_ID, finding, summary
@@ -21,7 +21,7 @@ from tests.stored_output import RUN_ID, finding, summary
 webdriver = pytest.importorskip("selenium.webdriver")
 pytestmark = pytest.mark.slow
 CODES = ("hanging_transaction", "duplicate_batch", "zombie_write")
-Open = Callable[[Path], Any]
+OPEN_ALL = "document.querySelectorAll('details').forEach(element => { element.open = true })"
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +49,7 @@ def browser() -> Iterator[Any]:
     opened.quit()
 
 
-def _written(
+def _write_page(
     root: Path,
     findings: list[dict[str, Any]],
     assets: str = "inline",
@@ -58,18 +58,14 @@ def _written(
 ) -> Path:
     stored_output.write(root, rows or stored_output.tables(), summary())
     directory = root / "runs" / RUN_ID
-    by_severity = {
-        name: sum(row["severity"] == name for row in findings) for name in ("critical", "minor")
-    }
-    counts = summary()["counts"] | {"by_severity": by_severity, "by_status": {"new": len(findings)}}
-    about = summary(counts=counts, verdict="failed", **changed)
+    run = summary(verdict="failed", **changed)
     settings = Config.model_validate({"max_examples": 100_000, "report": {"html_assets": assets}})
-    files = render_page_files(str(root), about, findings, settings)
-    write_together(directory, {name: [text] for name, text in files.items()})
+    files = render_page_files(str(root), run, findings, settings)
+    write_files(directory, {name: [text] for name, text in files.items()})
     return directory / "report.html"
 
 
-def _many(count: int) -> list[dict[str, Any]]:
+def _build_findings(count: int) -> list[dict[str, Any]]:
     return [
         finding(
             finding_id=f"{number:064x}",
@@ -85,23 +81,22 @@ def _many(count: int) -> list[dict[str, Any]]:
     ]
 
 
-def _errors(browser: Any) -> list[str]:
+def _list_errors(browser: Any) -> list[str]:
     return [entry["message"] for entry in browser.get_log("browser") if entry["level"] == "SEVERE"]
 
 
-def _visible(browser: Any) -> int:
-    script = "return [...document.querySelectorAll('.finding')].filter(one => !one.hidden).length"
-    return int(browser.execute_script(script))
+def _count(browser: Any, selector: str = ".finding:not([hidden])") -> int:
+    return browser.execute_script("return document.querySelectorAll(arguments[0]).length", selector)
 
 
-def _busy_s(browser: Any) -> float:
+def _read_busy_s(browser: Any) -> float:
     metrics = browser.execute_cdp_cmd("Performance.getMetrics", {})["metrics"]
     return float(next(metric["value"] for metric in metrics if metric["name"] == "TaskDuration"))
 
 
 def _choose(browser: Any, name: str, value: str) -> None:
-    script = "const one = document.getElementById(arguments[0]); one.value = arguments[1]; "
-    script += "one.dispatchEvent(new Event('change'))"
+    script = "const element = document.getElementById(arguments[0]); element.value = arguments[1]; "
+    script += "element.dispatchEvent(new Event('change'))"
     browser.execute_script(script, name, value)
 
 
@@ -109,42 +104,45 @@ def _search(browser: Any, text: str) -> None:
     field = browser.find_element("id", "search")
     field.clear()
     field.send_keys(text)
-    time.sleep(0.4)
+    # A later timer with the same delay runs after the one that starts the search.
+    browser.execute_async_script("setTimeout(arguments[0], 120)")
 
 
 def test_filters_and_order(browser: Any, tmp_path: Path) -> None:
-    browser.get(_written(tmp_path, _many(60)).as_uri())
-    assert _errors(browser) == []
-    assert _visible(browser) == 60
+    browser.get(_write_page(tmp_path, _build_findings(60)).as_uri())
+    assert _list_errors(browser) == []
+    assert _count(browser) == 60
     _choose(browser, "by-code", "zombie_write")
-    assert _visible(browser) == 20
+    assert _count(browser) == 20
     _choose(browser, "by-severity", "minor")
-    assert _visible(browser) == 10
+    assert _count(browser) == 10
     _choose(browser, "by-code", "")
     _choose(browser, "by-severity", "")
     _choose(browser, "by-topic", "topic-3")
-    assert _visible(browser) == 2
+    assert _count(browser) == 2
     _choose(browser, "by-topic", "")
     _search(browser, f"{41:064x}")
-    assert _visible(browser) == 1
+    assert _count(browser) == 1
     assert browser.find_element("id", "count").text == "1 of 60 shown"
     _search(browser, "nothing holds this")
-    assert _visible(browser) == 0
+    assert _count(browser) == 0
     _search(browser, "topic-3 zombie_write")
-    wanted = [row for row in _many(60) if "topic-3" in row["topic"] and row["code"] == CODES[2]]
-    assert _visible(browser) == len(wanted)
+    wanted = [
+        row for row in _build_findings(60) if "topic-3" in row["topic"] and row["code"] == CODES[2]
+    ]
+    assert _count(browser) == len(wanted)
     browser.execute_script("document.getElementById('search').value = ''")
     _choose(browser, "sort", "code")
     first = browser.execute_script("return document.querySelector('.finding').dataset.code")
     assert first == "duplicate_batch"
-    assert _errors(browser) == []
+    assert _list_errors(browser) == []
 
 
 def test_everything_is_reached_by_keyboard(browser: Any, tmp_path: Path) -> None:
     from selenium.webdriver.common.action_chains import ActionChains
     from selenium.webdriver.common.keys import Keys
 
-    browser.get(_written(tmp_path, _many(2)).as_uri())
+    browser.get(_write_page(tmp_path, _build_findings(2)).as_uri())
     reached = []
     for _ in range(40):
         ActionChains(browser).send_keys(Keys.TAB).perform()
@@ -167,115 +165,95 @@ def test_hostile_ids_are_harmless(browser: Any, tmp_path: Path) -> None:
         )
         for number, text in enumerate(texts)
     ]
-    page = _written(tmp_path, findings)
+    page = _write_page(tmp_path, findings)
     browser.get(page.as_uri())
-    browser.execute_script(
-        "document.querySelectorAll('details').forEach(one => { one.open = true })"
-    )
+    browser.execute_script(OPEN_ALL)
     time.sleep(0.5)
-    assert _errors(browser) == []
-    assert browser.execute_script("return document.scripts.length") == 1
-    assert (
-        browser.execute_script(
-            "return document.querySelectorAll('img, iframe, a[href^=java]').length"
-        )
-        == 0
-    )
+    assert _list_errors(browser) == []
+    assert (_count(browser, "script"), _count(browser, "img, iframe, a[href^=java]")) == (1, 0)
     _search(browser, "onerror")
-    assert _visible(browser) > 0
+    assert _count(browser) > 0
     assert browser.current_url == page.as_uri()
 
 
 def test_a_linked_finding_is_open(browser: Any, tmp_path: Path) -> None:
-    page = _written(tmp_path, _many(3))
-    browser.get("about:blank")
+    page = _write_page(tmp_path, _build_findings(3))
+    browser.get("run:blank")
     browser.get(f"{page.as_uri()}#f-{2:064x}"[: len(page.as_uri()) + 15])
-    assert browser.execute_script("return document.querySelectorAll('.finding[open]').length") == 1
+    assert _count(browser, ".finding[open]") == 1
 
 
 def test_a_consequence_is_inside_its_cause_and_can_be_found(browser: Any, tmp_path: Path) -> None:
     pinned = finding(code="lso_pinned")
-    page = _written(tmp_path, [finding(), finding(partition=1), pinned])
+    page = _write_page(tmp_path, [finding(), finding(partition=1), pinned])
     browser.get(f"{page.as_uri()}#f-{pinned['finding_id'][:12]}")
     assert len(browser.find_elements("css selector", ".finding[open] .finding[open]")) == 1
     _choose(browser, "by-code", "lso_pinned")
     assert browser.find_element("id", "count").text == "1 of 2 shown"
     _choose(browser, "by-code", "hanging_transaction")
-    assert _visible(browser) == 2
+    assert _count(browser) == 2
     words = browser.find_elements("css selector", "pre.command span")
     assert "--start-offset" in [word.get_attribute("textContent") for word in words]
 
 
-def test_assets_beside_the_page(browser: Any, tmp_path: Path) -> None:
-    page = _written(tmp_path, _many(3), "dir")
+def test_the_page_works_with_and_without_its_assets(browser: Any, tmp_path: Path) -> None:
+    page = _write_page(tmp_path, _build_findings(3), "dir")
     assert (page.parent / "report.css").exists()
     assert "<style" not in page.read_text(encoding="utf-8")
     browser.get(page.as_uri())
-    assert _errors(browser) == []
+    assert _list_errors(browser) == []
     assert browser.execute_script("return document.getElementById('filters').hidden") is False
-
-
-def test_it_is_readable_without_style_and_script(tmp_path: Path, browser: Any) -> None:
-    page = _written(tmp_path, _many(3), "dir")
     (page.parent / "report.css").unlink()
     (page.parent / "report.js").unlink()
     browser.get(page.as_uri())
     text = browser.find_element("tag name", "main").text
-    for part in (
-        "FAILED",
-        "What changed",
-        "could not be judged",
-        "Findings",
-        "Exactly-once health",
-    ):
+    for part in ("FAILED", "What changed", "could not be judged", "Findings", "once health"):
         assert part in text
     assert browser.execute_script("return document.getElementById('filters').offsetHeight") == 0
-    assert len(_errors(browser)) == 2, "the two files that are gone"
+    assert len(_list_errors(browser)) == 2, "the two files that were removed"
 
 
 @pytest.mark.parametrize("width", [400, 1200])
 def test_nothing_is_wider_than_the_screen(browser: Any, tmp_path: Path, width: int) -> None:
     metrics = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": width < 500}
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
-    browser.get(_written(tmp_path, [finding(topic="t" * 249, title="x" * 300)]).as_uri())
-    browser.execute_script(
-        "document.querySelectorAll('details').forEach(one => { one.open = true })"
-    )
+    browser.get(_write_page(tmp_path, [finding(topic="t" * 249, title="x" * 300)]).as_uri())
+    browser.execute_script(OPEN_ALL)
     wide = browser.execute_script("return document.documentElement.scrollWidth")
-    inner = "const one = document.querySelector('.finding .plot'); return one.scrollWidth - one.clientWidth"
+    inner = "const plot = document.querySelector('.finding .plot'); return plot.scrollWidth - plot.clientWidth"
     beyond = browser.execute_script(inner)
     browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
     assert wide <= width
     assert (beyond > 0) is (width < 500), "a timeline scrolls in its own box"
 
 
-def _opened_in_s(browser: Any, page: Path) -> float:
-    """Processor time of the page's own thread: what else the machine does is not the page's fault."""
+def _measure_opening_s(browser: Any, page: Path) -> float:
+    """Returns the processor time of the page's own thread, which does not depend on the machine's load."""
     browser.execute_cdp_cmd("Performance.enable", {"timeDomain": "threadTicks"})
     times = []
     for _ in range(3):
-        browser.get("about:blank")
-        before = _busy_s(browser)
+        browser.get("run:blank")
+        before = _read_busy_s(browser)
         browser.get(page.as_uri())
-        times.append(_busy_s(browser) - before)
+        times.append(_read_busy_s(browser) - before)
     browser.execute_cdp_cmd("Performance.disable", {})
     print(f"{page.stat().st_size / 1e6:.1f} MB, open in {min(times):.2f} s of processor time")
     return min(times)
 
 
 def test_ten_thousand_findings_open_quickly(browser: Any, tmp_path: Path) -> None:
-    page = _written(tmp_path, _many(10_000))
+    page = _write_page(tmp_path, _build_findings(10_000))
     assert page.stat().st_size < 10_000_000
-    assert 0 < _opened_in_s(browser, page) < 2
+    assert 0 < _measure_opening_s(browser, page) < 2
     before = time.monotonic()
     _choose(browser, "by-code", "zombie_write")
     _search(browser, "topic-3")
-    assert _visible(browser) > 0
+    assert _count(browser) > 0
     assert time.monotonic() - before < 5
 
 
 def test_five_thousand_partitions_open_quickly(browser: Any, tmp_path: Path) -> None:
-    """Each partition a topic of its own with a long name, an open run, doubts and two findings with a timeline."""
+    """Each partition has a long topic name, an open transaction, a doubt, and two findings."""
     rows = stored_output.tables()
     run, replica = rows["partition_history"][0], rows["replica"][0]
     names = [f"orders-by-customer-and-region-{number:04d}" for number in range(5_000)]
@@ -298,11 +276,11 @@ def test_five_thousand_partitions_open_quickly(browser: Any, tmp_path: Path) -> 
         for number in range(10_000)
     ]
     doubts = [f"{name}-0: __transaction_state-3 was not copied" for name in names]
-    page = _written(tmp_path, findings, rows=rows, could_not_judge=doubts)
+    page = _write_page(tmp_path, findings, rows=rows, could_not_judge=doubts)
     text = page.read_text(encoding="utf-8")
     assert "5,000 partitions are behind" in text
     assert page.stat().st_size < 10_000_000
-    assert 0 < _opened_in_s(browser, page) < 2
+    assert 0 < _measure_opening_s(browser, page) < 2
     _choose(browser, "by-topic", names[17])
-    assert _visible(browser) == 2
-    assert _errors(browser) == []
+    assert _count(browser) == 2
+    assert _list_errors(browser) == []

@@ -1,4 +1,4 @@
-"""Findings of one cause, such as a hanging transaction and what it holds up: every output says so."""
+"""Findings that have one cause, such as a hanging transaction and the partition that it blocks."""
 
 from __future__ import annotations
 
@@ -10,26 +10,22 @@ import pytest
 
 from jobs import cli
 from pipeline.report.causes import find_effects
-from pipeline.report.examples import format_location, sort_findings
-from pipeline.report.words import describe_failing
+from pipeline.report.examples import covers, format_location, sort_findings
 from tests import stored_output
 from tests.stored_output import RUN_ID, finding, summary
 
 
-def _pair(partition: int, **changed: Any) -> list[dict[str, Any]]:
-    cause = finding(partition=partition, **changed)
-    held_up = finding(
-        partition=partition,
-        code="lso_pinned",
-        **{"class": "pinned"},
-        title="consumers wait",
-        **changed,
-    )
-    return [held_up, cause]
+def _build_pair(partition: int) -> list[dict[str, Any]]:
+    pinned = finding(partition=partition, code="lso_pinned", **{"class": "pinned"})
+    return [pinned, finding(partition=partition)]
 
 
-def test_an_effect_stands_behind_all_causes_of_its_severity() -> None:
-    findings = [*_pair(0), *_pair(1), finding(code="zombie_write", severity="major", partition=2)]
+def test_an_effect_comes_after_all_causes_of_its_severity() -> None:
+    findings = [
+        *_build_pair(0),
+        *_build_pair(1),
+        finding(code="zombie_write", severity="major", partition=2),
+    ]
     assert [row["code"] for row in sort_findings(findings)] == [
         "hanging_transaction", "hanging_transaction", "lso_pinned", "lso_pinned", "zombie_write",
     ]  # fmt: skip
@@ -43,15 +39,15 @@ def test_an_effect_stands_behind_all_causes_of_its_severity() -> None:
     "other", [{"first_offset": 5}, {"producer_id": 8}, {"partition": 1}, {"status": "resolved"}]
 )
 def test_a_pin_of_another_transaction_is_no_effect(other: dict[str, Any]) -> None:
-    held_up, cause = _pair(0)
-    assert find_effects([held_up, cause | other]) == {}
+    pinned, cause = _build_pair(0)
+    assert find_effects([pinned, cause | other]) == {}
 
 
 HANGING = {"first_offset": 4, "last_offset": 9}
 
 
 @pytest.mark.parametrize(
-    ("other", "is_one"),
+    ("other", "is_effect"),
     [
         ({"code": "write_outside_transaction", "class": "after_completion", "first_offset": 4}, True),
         ({"code": "zombie_write", "class": "after_fence", "first_offset": 7}, True),
@@ -64,12 +60,12 @@ HANGING = {"first_offset": 4, "last_offset": 9}
     ],
 )  # fmt: skip
 def test_what_lies_in_an_open_transaction_has_its_cause(
-    other: dict[str, Any], is_one: bool
+    other: dict[str, Any], is_effect: bool
 ) -> None:
     effect = finding(**other)
     cause = finding(**HANGING)
     assert find_effects([effect, cause]) == (
-        {effect["finding_id"]: cause["finding_id"]} if is_one else {}
+        {effect["finding_id"]: cause["finding_id"]} if is_effect else {}
     )
 
 
@@ -89,10 +85,10 @@ def test_an_old_instance_is_one_cause_wherever_it_wrote() -> None:
 
 def test_a_decision_that_nobody_carried_out_is_one_cause_in_all_partitions() -> None:
     stuck = [finding(partition=number, **{"class": "prepare_stuck"}) for number in (0, 1)]
-    held_up = finding(partition=1, code="lso_pinned", **{"class": "pinned"})
+    pinned = finding(partition=1, code="lso_pinned", **{"class": "pinned"})
     first = stuck[0]["finding_id"]
-    assert find_effects([*stuck, held_up]) == dict.fromkeys(
-        (stuck[1]["finding_id"], held_up["finding_id"]), first
+    assert find_effects([*stuck, pinned]) == dict.fromkeys(
+        (stuck[1]["finding_id"], pinned["finding_id"]), first
     )
     strays = [finding(partition=number, **{"class": "not_in_transaction"}) for number in (0, 1)]
     assert find_effects(strays) == {}
@@ -106,7 +102,7 @@ def test_a_marker_that_is_missing_everywhere_is_one_cause() -> None:
     assert find_effects([*missing, later]) == {missing[1]["finding_id"]: missing[0]["finding_id"]}
 
 
-def test_two_promises_broken_by_the_same_bytes_have_one_cause() -> None:
+def test_two_findings_about_the_same_bytes_have_one_cause() -> None:
     early = [
         finding(code=code, **{"class": "early_completion"})
         for code in ("offset_race", "marker_audit")
@@ -114,16 +110,12 @@ def test_two_promises_broken_by_the_same_bytes_have_one_cause() -> None:
     assert find_effects(early) == {early[0]["finding_id"]: early[1]["finding_id"]}
 
 
-def test_one_cause_alone() -> None:
-    gate = {"severity": "major", "certainty": "proven", "failing": 2, "effects": 1}
-    assert describe_failing(gate) == "2 findings at or above major, proven, from 1 cause"
-    assert describe_failing(gate | {"effects": 0}) == "2 findings at or above major, proven"
-
-
 def test_screen_page_and_summary_count_the_cause_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    stored_output.write(tmp_path, stored_output.tables([*_pair(0), *_pair(1)]), summary())
+    stored_output.write(
+        tmp_path, stored_output.tables([*_build_pair(0), *_build_pair(1)]), summary()
+    )
     assert cli.run(["gate", "--output", str(tmp_path), "--now", "2026-11-26T03:00:00Z"]) == 1
     sentence = "4 findings at or above major, proven, from 2 causes"
     screen = " ".join(capsys.readouterr().out.split())
@@ -138,11 +130,15 @@ def test_screen_page_and_summary_count_the_cause_once(
     assert (directory / "summary.md").read_text().count("- **CRITICAL**") == 2
 
 
-def test_a_commit_is_named_by_where_its_record_lies() -> None:
-    commit = finding(code="committed_offset", group_id="g", topic="in", first_offset=13)
-    assert format_location(commit) == "in-0 (__consumer_offsets offset 13)"
-    assert (
-        format_location(commit | {"topic": "__consumer_offsets"})
-        == "__consumer_offsets-0 offset 13"
-    )
-    assert format_location(commit | {"group_id": None}) == "in-0 offset 13"
+@pytest.mark.parametrize(
+    ("changes", "location"),
+    [
+        ({}, "orders-0 offset 0"),
+        ({"group_id": "g"}, "orders-0 (__consumer_offsets offset 0)"),
+        ({"group_id": "g", "topic": "__consumer_offsets"}, "__consumer_offsets-0 offset 0"),
+        ({"code": "marker_audit", "class": "missing"}, "orders-0 (__transaction_state offset 0)"),
+    ],
+)
+def test_an_offset_of_another_topic_is_marked(changes: dict[str, Any], location: str) -> None:
+    assert format_location(finding(**changes)) == location
+    assert covers(finding(**changes), "orders", 0, 0) == (not changes)

@@ -1,4 +1,4 @@
-"""Fates that no recording has, and pasted texts. Each case changes one committed transaction in orders-0."""
+"""Outcomes that no recording has, and pasted texts. Each case changes one committed transaction in orders-0."""
 
 from __future__ import annotations
 
@@ -88,6 +88,10 @@ def test_an_answer_claims_only_what_the_copy_shows(
     lines = answer(open_copies(_write(tmp_path, changes), summary(), []), f"orders-0{offset}")
     assert lines[0].label == label
     assert part in " ".join(line.text for line in lines)
+
+
+def test_a_question_that_is_not_utf_8_has_no_answer(tmp_path: Path) -> None:
+    assert answer(open_copies(_write(tmp_path, {}), summary(), []), "\udcff") == []
 
 
 def test_neither_a_doubt_nor_a_selection_makes_a_copy_look_unblocked(tmp_path: Path) -> None:

@@ -1,8 +1,7 @@
-"""Files of a run: whole or not at all, the same bytes every time, no secrets, the earlier ones intact."""
+"""The files of a run are written whole or not at all, have the same bytes every time, and hold no secrets."""
 
 from __future__ import annotations
 
-import hashlib
 import os
 import subprocess
 import sys
@@ -12,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from jobs import cli
-from pipeline.report import files
+from pipeline.storage.store import write_files
+from pipeline.text import redact
 from tests import stored_output
 from tests.stored_output import RUN_ID, finding, summary
 
@@ -20,32 +20,29 @@ ROOT = Path(__file__).resolve().parents[2]
 NAMES = ("report.html", "junit.xml", "summary.md")
 
 
-def _digests(root: Path) -> dict[str, str]:
-    return {
-        name: hashlib.sha256((root / "runs" / RUN_ID / name).read_bytes()).hexdigest()
-        for name in NAMES
-    }
+def _read_files(root: Path) -> dict[str, bytes]:
+    return {name: (root / "runs" / RUN_ID / name).read_bytes() for name in NAMES}
 
 
-def _written(root: Path) -> Path:
+def _write_output(root: Path) -> Path:
     findings = [finding(first_offset=number, partition=number % 2) for number in range(3)]
     stored_output.write(root, stored_output.tables(findings), summary())
     return root
 
 
-def test_the_same_bytes_whatever_the_hash_seed_and_the_place_of_a_relative_root(
+def test_hash_seed_time_zone_and_working_folder_change_no_byte(
     tmp_path: Path,
 ) -> None:
-    seen = []
+    contents = []
     for seed, zone in (("0", "UTC"), ("1", "Pacific/Auckland"), ("42", "America/St_Johns")):
-        root = _written(tmp_path / seed / "out")
+        root = _write_output(tmp_path / seed / "out")
         environment = {
             **os.environ, "PYTHONPATH": str(ROOT), "PYTHONHASHSEED": seed, "TZ": zone, "LC_ALL": "C",
         }  # fmt: skip
         command = [sys.executable, "-m", "jobs", "report", "--output", root.name]
         subprocess.run(command, env=environment, cwd=root.parent, check=True, capture_output=True)
-        seen.append(_digests(root))
-    assert seen[0] == seen[1] == seen[2]
+        contents.append(_read_files(root))
+    assert contents[0] == contents[1] == contents[2]
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -59,9 +56,9 @@ def test_a_disk_that_is_full_leaves_the_earlier_files(
     name: str,
     error: OSError,
 ) -> None:
-    root = _written(tmp_path)
+    root = _write_output(tmp_path)
     assert cli.run(["report", "--output", str(root)]) == 0
-    before = _digests(root)
+    before = _read_files(root)
     replaced = os.replace
 
     def replace(source: Path, target: Path) -> None:
@@ -69,32 +66,30 @@ def test_a_disk_that_is_full_leaves_the_earlier_files(
             raise error
         replaced(source, target)
 
-    monkeypatch.setattr(files.os, "replace", replace)
+    monkeypatch.setattr(os, "replace", replace)
     assert cli.run(["report", "--output", str(root), "--html-assets", "dir"]) == 4
     stderr = capsys.readouterr().err
     assert str(error.strerror) in stderr
     assert stderr.count("\n") == 1
-    assert _digests(root)[name] == before[name]
+    assert _read_files(root)[name] == before[name]
     assert not list((root / "runs" / RUN_ID).glob("*.tmp"))
     monkeypatch.undo()
     assert cli.run(["report", "--output", str(root)]) == 0
-    assert _digests(root) == before
+    assert _read_files(root) == before
 
 
 def test_no_secret_in_any_file(tmp_path: Path) -> None:
-    from pipeline.text import redact
-
     secrets = ("hunter2", "AKIAEXAMPLE", "s3cr3t-value")
     typed = [
         f"s3://{secrets[1]}:{secrets[0]}@bucket/copies",
         f"--conf=spark.hadoop.fs.s3a.secret.key={secrets[2]}",
         f"https://host/x?token={secrets[2]}&a=b",
     ]
-    about = summary(
+    run = summary(
         command_line=[redact(argument) for argument in typed],
         input={"paths": [redact(typed[0])], "fingerprint": "f"},
     )
-    stored_output.write(tmp_path, stored_output.tables(), about)
+    stored_output.write(tmp_path, stored_output.tables(), run)
     assert cli.run(["report", "--output", str(tmp_path)]) == 0
     for file in tmp_path.rglob("*"):
         if file.is_file():
@@ -102,14 +97,14 @@ def test_no_secret_in_any_file(tmp_path: Path) -> None:
 
 
 def test_files_of_a_run_change_together_or_not_at_all(tmp_path: Path) -> None:
-    files.write_together(tmp_path, {"junit.xml": ["old"], "report.html": ["old"]})
+    write_files(tmp_path, {"junit.xml": ["old"], "report.html": ["old"]})
 
-    def breaking() -> Iterator[str]:
+    def fail_halfway() -> Iterator[str]:
         yield "half"
         raise OSError(28, "No space left on device")
 
     with pytest.raises(OSError, match="No space"):
-        files.write_together(tmp_path, {"junit.xml": ["new"], "report.html": breaking()})
+        write_files(tmp_path, {"junit.xml": ["new"], "report.html": fail_halfway()})
     assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {
         "junit.xml": "old",
         "report.html": "old",

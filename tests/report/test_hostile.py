@@ -1,6 +1,6 @@
-"""Figure 7 of `docs/reliability.md`: nothing that a log holds is live in anything that people or tools read.
+"""No report interprets text from the logs (figure 7 of `docs/reliability.md`).
 
-What was written is parsed back and compared with the same file about harmless names: the structure must be the same.
+Each report is parsed back. Its structure has to be the same as with harmless names.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ from xml.etree import ElementTree
 import pytest
 from markdown_it import MarkdownIt
 
-from pipeline.report import page, screen, terminal
+from pipeline.report import screen, terminal
 from pipeline.report.advice import extract_commands, split_advice
-from pipeline.report.figures.facts import ReportTables
-from pipeline.report.files import format_finding_lines, write_json, write_together
+from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
-from pipeline.settings.config import Config
+from pipeline.storage.store import write_files
 from pipeline.text import sanitise
 from tests import stored_output
 from tests.report.hostile import corpus
-from tests.stored_output import RUN_ID, Row, finding, summary
+from tests.report.rendered import KAFKA_TOOL, render_page
+from tests.stored_output import Row, finding, summary
 
 TEXTS = ("topic", "transactional_id", "group_id", "title", "explanation", "advice", "refuted_by")
 CORPUS = corpus()
@@ -36,20 +36,20 @@ _CONTROL = re.compile(
 )
 
 
-def _findings(texts: list[str]) -> list[Row]:
-    """One finding a text, which stands in ten of its fields."""
+def _build_findings(texts: list[str]) -> list[Row]:
+    """Returns a finding for each text, with that text in ten of its fields."""
     findings = []
     for number, text in enumerate(texts):
         place = {"broker": 1, "file": text, "position": 0, "offset": number, "what": text}
         fields = dict.fromkeys(TEXTS, text) | {"class": text}
         # No table can hold half a surrogate pair.
         ids = text.encode("utf-8", "backslashreplace").decode()
-        fields |= {"transactional_id": ids, "group_id": ids}
+        fields |= {"topic": ids, "transactional_id": ids, "group_id": ids}
         findings.append(finding(finding_id=f"{number:064x}", evidence=[place], **fields))
     return findings
 
 
-def _summary(texts: list[str]) -> Row:
+def _build_summary(texts: list[str]) -> Row:
     gate = summary()["gate"] | {"failing": len(texts)}
     expectation = {"outcome": "failed", "offences": 1, "promise": "plain", "evidence": texts}
     return summary(
@@ -79,48 +79,34 @@ class _Structure(HTMLParser):
 
     def __init__(self, text: str) -> None:
         super().__init__(convert_charrefs=True)
-        self.found: list[tuple[str, ...]] = []
+        self.tags: list[tuple[str, ...]] = []
         self.links: list[str] = []
         self.feed(text)
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.found.append((tag, *(name for name, _ in attrs)))
+        self.tags.append((tag, *(name for name, _ in attrs)))
         self.links += [value or "" for name, value in attrs if name in ("href", "src")]
 
     def handle_endtag(self, tag: str) -> None:
-        self.found.append(("/" + tag,))
+        self.tags.append(("/" + tag,))
 
     def handle_decl(self, decl: str) -> None:
-        self.found.append(("!" + decl,))
+        self.tags.append(("!" + decl,))
 
     def handle_comment(self, data: str) -> None:
-        self.found.append(("comment",))
+        self.tags.append(("comment",))
 
 
-@pytest.fixture(scope="module")
-def facts(tmp_path_factory: pytest.TempPathFactory) -> ReportTables:
-    """Tables that hold the hostile ids too."""
-    root = tmp_path_factory.mktemp("out")
-    stored_output.write(root, stored_output.tables(), summary())
-    return ReportTables(str(root), RUN_ID)
-
-
-def _page(texts: list[str], facts: ReportTables) -> str:
-    settings = Config(max_examples=1000)
-    return page.render(_summary(texts), _findings(texts), facts, settings, "/* */", "// own")
-
-
-def test_the_page_has_the_same_structure(facts: ReportTables) -> None:
-    hostile, plain = (_Structure(_page(texts, facts)) for texts in (CORPUS, HARMLESS))
-    assert hostile.found == plain.found
-    assert hostile.links == plain.links
-    assert not [
-        names for names in hostile.found if any(name.startswith("on") for name in names[1:])
+def test_the_page_has_the_same_structure_and_no_control_characters(tmp_path: Path) -> None:
+    output = stored_output.write(tmp_path, stored_output.tables(), summary())
+    pages = [
+        render_page(_build_summary(texts), _build_findings(texts), output)
+        for texts in (CORPUS, HARMLESS)
     ]
-
-
-def test_the_page_shows_control_characters(facts: ReportTables) -> None:
-    assert not _CONTROL.search(_page(CORPUS, facts))
+    hostile, plain = map(_Structure, pages)
+    assert (hostile.tags, hostile.links) == (plain.tags, plain.links)
+    assert not [name for _, *names in hostile.tags for name in names if name.startswith("on")]
+    assert not _CONTROL.search(pages[0])
 
 
 def test_tables_of_hostile_ids_make_harmless_plots(tmp_path: Path) -> None:
@@ -131,19 +117,19 @@ def test_tables_of_hostile_ids_make_harmless_plots(tmp_path: Path) -> None:
     for name in ("replica", "partition_history"):
         for row in rows[name]:
             row["topic"] = evil
-    stored_output.write(tmp_path, rows, summary())
-    accused = finding(topic=evil, transactional_id=evil)
-    facts = ReportTables(str(tmp_path), RUN_ID)
-    text = page.render(summary(), [accused], facts, Config(), "/* */", "// own")
+    output = stored_output.write(tmp_path, rows, summary())
+    text = render_page(summary(), [finding(topic=evil, transactional_id=evil)], output)
     assert "<script>alert" not in text
     assert not _CONTROL.search(text)
     assert "Timeline" in text
 
 
-def test_junit_is_read_back(facts: ReportTables) -> None:
-    text = render_junit(_summary(CORPUS), _findings(CORPUS), 1000)
+def test_junit_is_read_back() -> None:
+    text = render_junit(_build_summary(CORPUS), _build_findings(CORPUS), 1000)
     root = ElementTree.fromstring(text)
-    plain = ElementTree.fromstring(render_junit(_summary(HARMLESS), _findings(HARMLESS), 1000))
+    plain = ElementTree.fromstring(
+        render_junit(_build_summary(HARMLESS), _build_findings(HARMLESS), 1000)
+    )
     assert [element.tag for element in root.iter()] == [element.tag for element in plain.iter()]
     failure = next(element for element in root.iter("failure"))
     assert failure.text is not None
@@ -151,15 +137,19 @@ def test_junit_is_read_back(facts: ReportTables) -> None:
     assert not _CONTROL.search(text)
 
 
-def test_markdown_holds_nothing_live() -> None:
-    def kinds(texts: list[str]) -> list[str]:
+def test_markdown_holds_nothing_live(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pipeline.report.markdown.MAX_ITEMS", len(CORPUS))
+
+    def list_kinds(texts: list[str]) -> list[str]:
         parser = MarkdownIt("gfm-like", {"linkify": False, "html": True})
-        tokens = parser.parse(render_markdown(_summary(texts), _findings(texts), 1000, "out"))
+        tokens = parser.parse(
+            render_markdown(_build_summary(texts), _build_findings(texts), 1000, "out")
+        )
         return [part.type for token in tokens for part in (token, *(token.children or ()))]
 
     short = [text for text in CORPUS if len(text) < 1000]
-    token_kinds = kinds(short)
-    assert token_kinds == kinds(HARMLESS[: len(short)])
+    token_kinds = list_kinds(short)
+    assert token_kinds == list_kinds(HARMLESS[: len(short)])
     assert not {"link_open", "image", "html_inline", "html_block"} & set(token_kinds)
 
 
@@ -168,18 +158,18 @@ def test_the_terminal_gets_no_escape(is_terminal: bool, monkeypatch: pytest.Monk
     monkeypatch.setenv("NO_COLOR", "1")
     stream = io.StringIO()
     stream.isatty = lambda: is_terminal  # type: ignore[method-assign]  # a stream that says it is one
-    about, findings = _summary(CORPUS[:-1]), _findings(CORPUS[:-1])
-    result: Any = SimpleNamespace(summary=about, examples=findings, output_dir="out/runs/r1")
+    run, findings = _build_summary(CORPUS[:-1]), _build_findings(CORPUS[:-1])
+    result: Any = SimpleNamespace(summary=run, examples=findings, output_dir="out/runs/r1")
     terminal.render(result, screen.make_console(stream))
     assert not _CONTROL.search(stream.getvalue())
 
 
 def test_json_is_read_back(tmp_path: Path) -> None:
     texts = [sanitise(text) for text in CORPUS]
-    write_together(tmp_path, {"findings.jsonl": format_finding_lines(_findings(texts))})
+    write_files(tmp_path, {"findings.jsonl": format_finding_lines(_build_findings(texts))})
     lines = (tmp_path / "findings.jsonl").read_text(encoding="utf-8").split("\n")[:-1]
     assert [json.loads(line)["title"] for line in lines] == texts
-    write_json(tmp_path / "summary.json", _summary(CORPUS))
+    write_json(tmp_path / "summary.json", _build_summary(CORPUS))
     assert json.loads((tmp_path / "summary.json").read_text(encoding="utf-8"))["command_line"]
 
 
@@ -188,38 +178,34 @@ def test_no_command_with_something_for_a_shell(name: str) -> None:
     for text in map(sanitise, CORPUS):
         if re.fullmatch(r"[A-Za-z0-9._-]*", text):
             continue
-        advice = f"kafka-transactions.sh --bootstrap-server <host:port> abort --topic {text} --partition 0"
+        advice = f"{KAFKA_TOOL} abort --topic {text} --partition 0"
         assert extract_commands(finding(advice=advice, **{name: text})) == []
-    plain = (
-        "kafka-transactions.sh --bootstrap-server <host:port> describe --transactional-id a.b_c-1"
-    )
+    plain = f"{KAFKA_TOOL} describe --transactional-id a.b_c-1"
     extracted = extract_commands(finding(advice=f"First: {plain}; only then"))
     assert extracted == [plain]
 
 
 def test_advice_in_pieces_has_each_word_once() -> None:
-    first = "kafka-transactions.sh --bootstrap-server <host:port> describe --transactional-id a"
-    then = "kafka-transactions.sh --bootstrap-server <host:port> abort --topic t --partition 0"
+    first = f"{KAFKA_TOOL} describe --transactional-id a"
+    then = f"{KAFKA_TOOL} abort --topic t --partition 0"
     old = f"{then} --producer-id 7"
     advised = finding(
         advice=f"First: {first}; only when empty: {then} "
         f"(brokers older than 3.0 cannot: there stop a first, then: {old})"
     )
-    assert split_advice(advised, with_commands=True) == [
+    assert split_advice(advised) == [
         (False, "First:"), (True, first), (False, "only when empty:"), (True, then),
         (False, "brokers older than 3.0 cannot: there stop a first, then:"), (True, old),
     ]  # fmt: skip
-    assert split_advice(advised, with_commands=False) == [(False, advised["advice"])]
+    assert split_advice(advised | {"status": "resolved"}) == [(False, advised["advice"])]
     cause = finding(advice=f"{first}; known cause: KAFKA-9777 (fixed in 2.6.0).")
-    assert split_advice(cause, with_commands=True)[1:] == [
-        (False, "known cause: KAFKA-9777 (fixed in 2.6.0)")
-    ]
+    assert split_advice(cause)[1:] == [(False, "known cause: KAFKA-9777 (fixed in 2.6.0)")]
     hostile = advised | {"topic": "a;rm"}
-    assert split_advice(hostile, with_commands=True) == [(False, advised["advice"])]
+    assert split_advice(hostile) == [(False, advised["advice"])]
 
 
 def test_junit_says_where_its_run_came_from() -> None:
-    root = ElementTree.fromstring(render_junit(_summary(HARMLESS), [], 1000))
+    root = ElementTree.fromstring(render_junit(_build_summary(HARMLESS), [], 1000))
     for suite in root.iter("testsuite"):
         properties = {
             element.get("name"): element.get("value") for element in suite.iter("property")

@@ -50,11 +50,8 @@ def test_latest_leads_to_the_newest_run_and_is_no_run(tmp_path: Path, newest: st
     (page,) = re.findall('url=(.*)"', (latest / "index.html").read_text())
     assert "<title>FAILED" in (latest / page).read_text()
     metrics = parse_metrics((latest / "metrics.prom").read_text())
-    assert (metrics["verdict failed"], metrics["findings critical"], metrics["findings major"]) == (
-        1,
-        1,
-        0,
-    )
+    assert metrics["verdict failed"] == metrics["findings critical"] == 1
+    assert metrics["findings major"] == 0
     for name in ("summary.json", "findings.jsonl", "summary.md", "junit.xml", "report.html"):
         assert len(list(tmp_path.glob(f"runs/*/{name}"))) == 2
 

@@ -11,7 +11,7 @@ from pyspark import cloudpickle
 
 from jobs import show
 from pipeline import workers
-from pipeline.report.page import PLOTS
+from pipeline.report.page import MAX_TIMELINES
 from pipeline.report.timeline import nearby_rows
 from pipeline.report.timeline.build import CONTEXT, MAX_EVENTS, MAX_LANES, Timeline, build_timelines
 from pipeline.report.timeline.plot import plot
@@ -103,7 +103,13 @@ def test_a_large_transaction_is_cut_to_fit_the_page(tmp_path: Path) -> None:
     assert all(41 <= event.offset <= 81 for event in events if event.kind != "state")
     events = [event._replace(text=event.text.replace("t-", "t" * 41)) for event in events]
     text_bytes = sum(len(format_instant(event.time_ms)) + len(event.text) + 25 for event in events)
-    assert (len(plot(events, "lso_pinned") or "") + text_bytes) * PLOTS < 4_500_000
+    assert (len(plot(events, "lso_pinned")) + text_bytes) * MAX_TIMELINES < 4_500_000
+
+
+def test_a_missing_marker_points_at_the_decision(tmp_path: Path) -> None:
+    missing = finding(code="marker_audit", first_offset=1, **{"class": "missing"})
+    (subject,) = [event for event in _build_timeline(tmp_path, missing).events if event.is_subject]
+    assert "PrepareCommit" in subject.text
 
 
 def test_context_is_limited_in_each_lane(tmp_path: Path) -> None:

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from pipeline.coverage_report import describe_skipped, summarise_remote_history
-from pipeline.report.words import PLACES_NAMED, describe_not_read
 from tests import builders, harness, log_layout
 from tests.recordings import recording
 
@@ -78,15 +77,6 @@ def test_leftovers_of_brokers_are_known_and_those_of_people_are_not(tmp_path: Pa
     reasons = {Path(file.name).name: f"{file.reason}: {file.detail}" for file in skipped}
     assert reasons.keys() == names.keys()
     assert [name for name, word in names.items() if word not in reasons[name]] == []
-
-
-def test_few_partitions_are_named_and_all_are_counted() -> None:
-    assert describe_not_read({"partitions": 2}) == ""
-    assert describe_not_read({"remote_partitions": 1, "remote_history": [TOLD]}).endswith(
-        f": {TOLD}"
-    )
-    many = {"remote_partitions": 1_500, "remote_history": [TOLD] * 20}
-    assert describe_not_read(many).endswith(f"{TOLD} and {1_500 - PLACES_NAMED:,} more")
 
 
 def test_what_hangs_is_found_without_its_segments(tmp_path: Path) -> None:

@@ -152,8 +152,7 @@ def _describe_ended(copy: CopyTables, transaction: Row) -> str:
 
 def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
     """Says whether a transaction holds a group up, and what its lag consists of in each partition."""
-    outcomes = copy.total(silver.COMMITTED_OFFSET, ["outcome"], group_id=[group])
-    if not outcomes:
+    if group not in copy.groups:
         return
     commits = _find_commits(copy, group)
     pending = list(copy.read(silver.COMMITTED_OFFSET, group_id=[group], outcome=["pending"]))
@@ -192,6 +191,7 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
         yield Line("Partition", _describe_lag(copy, commits[key], data_ends))
     if len(commits) > len(keys):
         yield Line("", f"... and {len(commits) - len(keys):,} more in silver.committed_offset.")
+    outcomes = copy.total(silver.COMMITTED_OFFSET, ["outcome"], group_id=[group])
     if outcomes["aborted"]:
         yield Line(
             "Aborted",

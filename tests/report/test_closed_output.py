@@ -1,4 +1,4 @@
-"""An output that nobody reads: no trace on the screen, and no exit code that means something else."""
+"""A closed standard output causes no stack trace and no misleading exit code."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ ROOT = Path(__file__).resolve().parents[2]
 _REPORT = ("report", "--now", "2026-11-26T03:00:00Z")
 
 
-def _answer(arguments: tuple[str, ...], stdout: int | None) -> tuple[int, str]:
-    """Exit code and what stands on stderr; without a descriptor the process has no stdout at all."""
-    started = subprocess.run(
+def _run(arguments: tuple[str, ...], stdout: int | None) -> tuple[int, str]:
+    """Returns the exit code and standard error. Without a descriptor, the process has no standard output."""
+    process = subprocess.run(
         [sys.executable, "-P", "-m", "jobs", *arguments],
         stdout=subprocess.DEVNULL if stdout is None else stdout,
         stderr=subprocess.PIPE,
@@ -27,13 +27,7 @@ def _answer(arguments: tuple[str, ...], stdout: int | None) -> tuple[int, str]:
         preexec_fn=(lambda: os.close(1)) if stdout is None else None,
         check=False,
     )
-    return started.returncode, started.stderr.decode()
-
-
-def _pipe_without_reader() -> int:
-    reader, writer = os.pipe()
-    os.close(reader)
-    return writer
+    return process.returncode, process.stderr.decode()
 
 
 @pytest.fixture
@@ -45,28 +39,22 @@ def output(tmp_path: Path) -> str:
     return str(tmp_path)
 
 
-def test_a_reader_who_goes_away_changes_no_verdict(output: str) -> None:
-    writer = _pipe_without_reader()
-    code, stderr = _answer((*_REPORT, "--output", output), writer)
+def test_a_closed_pipe_changes_no_verdict_and_prints_no_trace(output: str) -> None:
+    reader, writer = os.pipe()
+    os.close(reader)
+    assert _run((*_REPORT, "--output", output), writer) == (0, "")
+    assert _run(("explain", "zombie_write"), writer) == (4, "")
     os.close(writer)
-    assert (code, stderr) == (0, "")
-
-
-def test_a_reader_who_goes_away_gets_no_trace() -> None:
-    writer = _pipe_without_reader()
-    code, stderr = _answer(("explain", "zombie_write"), writer)
-    os.close(writer)
-    assert (code, stderr) == (4, "")
 
 
 def test_no_output_at_all(output: str) -> None:
-    assert _answer(("explain", "zombie_write"), None) == (0, "")
-    assert _answer((*_REPORT, "--output", output), None) == (0, "")
+    assert _run(("explain", "zombie_write"), None) == (0, "")
+    assert _run((*_REPORT, "--output", output), None) == (0, "")
 
 
 def test_a_damaged_file_of_findings_is_named_with_its_line(output: str) -> None:
     file = Path(output, "runs", RUN_ID, "findings.jsonl")
     file.write_text('{"finding_id": "0000"}\n{"trunc')
-    code, stderr = _answer(("show", "abcdef12", "--output", output), subprocess.DEVNULL)
+    code, stderr = _run(("show", "abcdef12", "--output", output), subprocess.DEVNULL)
     assert code == 4
     assert stderr.startswith(f"error: {file}:2: not a finding")

@@ -1,4 +1,4 @@
-"""Whether a copy is whole: archives and trees say the same, what cannot be told is never clean."""
+"""What `doctor` finds missing in a copy. Archives and trees give the same result, and unknown is never clean."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.unit.test_archives import KINDS, pack
 DUMPS = Path(__file__).resolve().parent.parent / "dumps"
 
 
-def told(path: Path) -> list[CopyGap]:
+def list_gaps(path: Path) -> list[CopyGap]:
     result = find_gaps(str(path))
     assert isinstance(result, list)
     return result
@@ -41,12 +41,12 @@ def copy(tmp_path: Path) -> Path:
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_archive_says_what_its_tree_says(copy: Path, tmp_path: Path, kind: str) -> None:
-    assert told(pack(tmp_path / f"whole{kind}", copy)) == told(copy) == []
+    assert list_gaps(pack(tmp_path / f"whole{kind}", copy)) == list_gaps(copy) == []
     for partition in copy.rglob("h-topic-1"):
         shutil.rmtree(partition)
     for checkpoint in copy.rglob(PROPERTIES):
         checkpoint.unlink()
-    from_tree, packed = told(copy), told(pack(tmp_path / f"poor{kind}", copy))
+    from_tree, packed = list_gaps(copy), list_gaps(pack(tmp_path / f"poor{kind}", copy))
     assert [gap[1:] for gap in packed] == [gap[1:] for gap in from_tree]
     descriptions = " ".join(gap.what for gap in packed)
     assert "h-topic-1 is absent, its high watermark is" in descriptions
@@ -57,7 +57,7 @@ def test_an_archive_says_what_its_tree_says(copy: Path, tmp_path: Path, kind: st
 def test_what_cannot_be_read_is_named_once(copy: Path) -> None:
     for checkpoint in copy.rglob(CHECKPOINT):
         checkpoint.write_bytes(b"\xff\xff")
-    (only,) = told(copy)
+    (only,) = list_gaps(copy)
     assert only.folder.endswith(CHECKPOINT)
     assert only.what.startswith("it cannot be read (")
 
@@ -65,10 +65,10 @@ def test_what_cannot_be_read_is_named_once(copy: Path) -> None:
 def test_a_copy_without_any_coordinator(copy: Path) -> None:
     for partition in [*copy.rglob("__transaction_state-*")]:
         shutil.rmtree(partition)
-    assert "no partition of __transaction_state" in told(copy)[-1].what
+    assert "no partition of __transaction_state" in list_gaps(copy)[-1].what
 
 
-def export(folder: Path) -> Path:
+def write_export(folder: Path) -> Path:
     folder.mkdir()
     values = {name: pa.array([b"x"]) for name in ("key", "value")}
     values |= {"topic": pa.array(["__transaction_state"]), "partition": pa.array([0], pa.int32())}
@@ -77,10 +77,10 @@ def export(folder: Path) -> Path:
     return folder
 
 
-def test_texts_and_exports_cannot_be_looked_over(
+def test_the_completeness_of_texts_and_exports_is_unknown(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    for path in (DUMPS / "01-commit.txt", export(tmp_path / "export")):
+    for path in (DUMPS / "01-commit.txt", write_export(tmp_path / "export")):
         result = find_gaps(str(path))
         assert isinstance(result, UnknownCompleteness)
         assert doctor.run([str(path)], str(tmp_path / "out")) in (2, 3), "never clean"
@@ -89,7 +89,7 @@ def test_texts_and_exports_cannot_be_looked_over(
         )
 
 
-def test_the_plan_tells_the_bytes_of_each_input(copy: Path, tmp_path: Path) -> None:
+def test_the_plan_counts_the_bytes_of_each_input(copy: Path, tmp_path: Path) -> None:
     small = recording("07") / "logs"
     both = build_plan([str(copy), str(small)])
     assert both.input_bytes == (

@@ -1,0 +1,32 @@
+"""Renders the reports of a made-up run."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Sequence
+from types import SimpleNamespace
+
+from pipeline.report import screen, terminal
+from pipeline.report.page import render_page_files
+from pipeline.settings.config import Config
+from tests.stored_output import Row, summary
+
+KAFKA_TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
+
+
+def change_summary(**changes: object) -> Row:
+    """Returns the standard summary with other values. A dictionary is merged into the one of the same name."""
+    run = summary()
+    for name, value in changes.items():
+        run[name] = run.get(name, {}) | value if isinstance(value, dict) else value
+    return run
+
+
+def render_screen(run: Row, findings: Sequence[Row] = (), output: str = "out") -> str:
+    result = SimpleNamespace(summary=run, examples=findings, output_dir=f"{output}/runs/r1")
+    terminal.render(result, screen.make_console(stream := io.StringIO()))
+    return stream.getvalue()
+
+
+def render_page(run: Row, findings: list[Row], output: str) -> str:
+    return render_page_files(output, run, findings, Config(max_examples=1000))["report.html"]

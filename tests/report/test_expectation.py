@@ -1,0 +1,51 @@
+"""Which findings count as missing, as false alarms, and as too certain."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pipeline.report.expectation import find_mismatches
+
+EXPECT: dict[str, Any] = {
+    "must": [
+        {"code": "hanging_transaction", "partition": 1},
+        [{"code": "a", "partition": 1}, {"code": "b", "partition": 1}],
+    ],
+    "may": [{"code": "lso_pinned", "partition": [1, 2]}],
+    "never": [{"code": "manual_abort"}],
+    "max_certainty_by_class": {"offset_race": {"window": "proven", "*": "consistent_with"}},
+}
+
+
+def _finding(code: str, partition: int = 1, **other: Any) -> dict[str, Any]:
+    plain = {"class": "x", "severity": "critical", "certainty": "proven", "status": "new"}
+    return {"code": code, "partition": partition} | plain | other
+
+
+REQUIRED = [_finding("hanging_transaction"), _finding("b")]
+RACE = _finding("offset_race", severity="info")
+
+
+def test_a_missing_finding_is_named() -> None:
+    assert find_mismatches(REQUIRED[1:], EXPECT) == ["missing hanging_transaction 1"]
+    assert find_mismatches(REQUIRED[:1], EXPECT) == ["missing a 1"]
+
+
+@pytest.mark.parametrize(
+    ("extra", "mismatches"),
+    [
+        (_finding("lso_pinned", 2), []),
+        (_finding("lso_pinned", 3), ["false alarm: lso_pinned x 3"]),
+        (_finding("z", severity="info"), []),
+        (_finding("z", status="resolved"), []),
+        (_finding("slow_transaction", severity="minor"), []),
+        (_finding("slow_transaction", severity="major"), ["false alarm: slow_transaction x 1"]),
+        (_finding("manual_abort", severity="info"), ["must not be reported: manual_abort x 1"]),
+        (RACE, ["more certain than consistent_with: offset_race x 1"]),
+        (RACE | {"class": "window"}, []),
+    ],
+)
+def test_a_further_finding(extra: dict[str, Any], mismatches: list[str]) -> None:
+    assert find_mismatches([*REQUIRED, extra], EXPECT) == mismatches

@@ -1,0 +1,189 @@
+"""What the page, `summary.md`, `junit.xml` and the screen say: where to begin, what changed, and what is unknown."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from xml.etree import ElementTree
+
+import pytest
+from markupsafe import escape
+
+from pipeline.report import finding_text, screen
+from pipeline.report.junit import MAX_CHANGES, render_junit
+from pipeline.report.markdown import MAX_ITEMS, render_markdown
+from pipeline.report.page import render_page_files
+from pipeline.settings.config import Config
+from tests import stored_output
+from tests.report.rendered import change_summary, render_page, render_screen
+from tests.stored_output import RUN_ID, Row, finding, summary
+
+FAILED_CHECK = {"promise": "all rows", "outcome": "failed", "offences": 1, "evidence": ["2 rows"]}
+LOST_ROWS, OLD_COPY = FAILED_CHECK | {"name": "rows"}, FAILED_CHECK | {"name": "gate.freshness"}
+REMOTE = {"remote_partitions": 1, "remote_history": ["pay-0 before offset 9"]}
+STATEMENTS = {
+    "2 findings at or above major, proven, from 1 cause": {
+        "verdict": "failed",
+        "gate": {"failing": 2, "effects": 1},
+    },
+    "what the tables hold do not agree": {"verdict": "failed", "expectations": [LOST_ROWS]},
+    "do not agree": {"verdict": "failed", "expectations": [LOST_ROWS, OLD_COPY]},
+    "copy is older than the settings allow": {"verdict": "failed", "expectations": [OLD_COPY]},
+    "UNKNOWN": {"verdict": "unknown"},
+    "threshold; rules of the gate let 2 findings pass": {"gate": {"excused": 2}},
+    "in 2 copies taken at different times": {"coverage": {"copies": 2}},
+    "12,345 bytes": {"coverage": {"bytes": 12345}},
+    "brokers 1 to 17, 19, 20:": {"coverage": {"brokers": [*range(1, 18), 19, 20]}},
+    "remote storage (tiered storage): pay-0 before offset 9": {"coverage": REMOTE},
+    "offset 9 and 1,497 more": {"coverage": REMOTE | {"remote_partitions": 1500}},
+}
+
+
+@pytest.fixture(scope="module")
+def output(tmp_path_factory: pytest.TempPathFactory) -> str:
+    root = tmp_path_factory.mktemp("customer") / "the night's"
+    return stored_output.write(root, stored_output.tables(), summary())
+
+
+def _render_all(run: Row, output: str) -> list[str]:
+    terminal_text = " ".join(render_screen(run).split())
+    return [terminal_text, render_markdown(run, [], 10, output), render_page(run, [], output)]
+
+
+def _cut(text: str, start: str, end: str = "</section>") -> str:
+    return text.partition(start)[2].partition(end)[0]
+
+
+@pytest.mark.parametrize("statement", STATEMENTS)
+def test_all_reports_say_the_same(output: str, statement: str) -> None:
+    for text in _render_all(change_summary(**STATEMENTS[statement]), output):
+        assert statement in text
+
+
+def test_a_clean_run_has_none_of_these_statements(output: str) -> None:
+    for text in _render_all(summary(), output):
+        assert RUN_ID in text
+        assert not [statement for statement in [*STATEMENTS, "Not read"] if statement in text]
+
+
+def test_a_doubt_about_each_of_15_000_replicas_leaves_the_reports_small(output: str) -> None:
+    doubts = [f"orders-{number} is absent" for number in range(15_000)]
+    texts = _render_all(summary(verdict="unknown", could_not_judge=doubts), output)
+    for text, limit in zip(texts, (1_000, 2_000, 100_000)):
+        assert len(text) < limit
+        assert f"and {15_000 - text.count(' is absent'):,} more in" in text
+
+
+@pytest.mark.parametrize(("failing", "effects", "count"), [(5, 0, 3), (3, 2, 1), (0, 0, 0)])
+def test_the_page_begins_with_the_causes_that_fail(
+    output: str, failing: int, effects: int, count: int
+) -> None:
+    causes = [finding(partition=number, advice=f"do {number}") for number in range(4)]
+    run = change_summary(gate={"failing": failing, "effects": effects})
+    page = render_page(run, [finding(code="lso_pinned", advice="do 9"), *causes], output)
+    begin = _cut(page, "Begin here")
+    assert re.findall(r"do \d", begin) == [cause["advice"] for cause in causes[:count]]
+    assert (f"#f-{causes[0]['finding_id'][:12]}" in begin) == bool(begin) == bool(count)
+
+
+def test_no_finding_is_green_only_where_everything_was_judged(output: str) -> None:
+    page = render_page(summary(verdict="unknown", could_not_judge=["a cut log"]), [], output)
+    assert '<p class="">No finding in what could be judged.' in page
+    assert '<a href="#coverage">1 thing in scope could not be judged</a>' in page
+    assert '<p class="fine">No finding.</p>' in render_page(summary(), [], output)
+
+
+def test_a_failed_check_is_named_beside_the_verdict(output: str) -> None:
+    page = render_page(summary(verdict="failed", expectations=[LOST_ROWS]), [], output)
+    assert "<code>rows</code>" in _cut(page, 'id="verdict"')
+
+
+def test_changes_are_named_everywhere_and_fail_nothing(output: str) -> None:
+    statuses = ("new", "open", "resolved", "not_seen")
+    findings = [
+        finding(first_offset=number, status=status, title=f"it is {status}")
+        for number, status in enumerate(statuses)
+    ]
+    run = change_summary(counts={"by_status": dict.fromkeys(statuses, 1)}, previous_run="r0")
+    markdown = render_markdown(run, findings, 10, output)
+    for text in (markdown, _cut(render_page(run, findings, output), 'id="changes"')):
+        assert tuple(re.findall(r"it is (\w+)", text)) == statuses
+        assert "r0" in text
+    assert re.findall(r"it is (\w+)", _cut(markdown, "### Resolved", "###")) == ["resolved"]
+    root = ElementTree.fromstring(render_junit(run, [], 10, findings))
+    changes = root.findtext(".//testcase[@name='hanging_transaction']/system-out")
+    assert re.findall("(?m)^[^:]+", changes) == ["new", "resolved", "not seen"]
+    assert "it is resolved" in changes
+    assert root.find(".//failure") is None
+    properties = {(element.get("name"), element.get("value")) for element in root.iter("property")}
+    assert properties >= {("previous_run", "r0"), ("resolved", "1"), ("suppressed", "0")}
+    assert "system-out" not in render_junit(summary(), [], 10, findings)
+
+
+def test_many_changes_are_cut_and_counted() -> None:
+    findings = [finding(first_offset=n, status="resolved") for n in range(MAX_CHANGES + 5)]
+    run = summary(previous_run="r0")
+    assert "... and 5 more in findings.jsonl" in render_junit(run, [], 10, findings)
+    markdown = render_markdown(run, findings[: MAX_ITEMS + 5], 10, "out")
+    assert "- ... and 5 more in `findings.jsonl`" in markdown
+
+
+@pytest.mark.parametrize(
+    ("status", "heading"),
+    [("open", "What to do"), ("resolved", "This is resolved. The earlier advice was")],
+)
+def test_only_a_current_finding_has_a_command_to_copy(
+    output: str, capsys: pytest.CaptureFixture[str], status: str, heading: str
+) -> None:
+    page = render_page(summary(), [finding(status=status)], output)
+    assert f"<h3>{heading}</h3>" in page
+    assert ('<pre class="command"><code>kafka' in page) == (status == "open")
+    finding_text.print_list_entry(screen.make_console(), finding(status=status))
+    assert (f"-> {heading}: kafka-t" in capsys.readouterr().out) == (status == "resolved")
+
+
+@pytest.mark.parametrize("redacted", [{}, {"redaction": {"text": "ids are pseudonyms"}}])
+def test_the_show_command_names_the_output_unless_it_is_redacted(
+    output: str, redacted: Row
+) -> None:
+    root = "DIR" if redacted else shlex.quote(output)
+    command = f"./spark-submit.sh show {finding()['finding_id'][:12]} --output {root}"
+    page = render_page(summary(**redacted), [finding()], output)
+    markdown = render_markdown(summary(**redacted), [finding()], 10, output)
+    assert f"<code>{escape(command)}</code>" in page
+    assert f"  ```\n  {command}\n  ```" in markdown
+    assert ("customer" in page + markdown) != bool(redacted)
+
+
+@pytest.mark.parametrize(("verdict", "step"), [("unknown", 1), ("failed", -1)])
+def test_markdown_begins_with_what_decided_the_verdict(verdict: str, step: int) -> None:
+    run = summary(verdict=verdict, could_not_judge=["no owner"])
+    text = render_markdown(run, [finding(topic=None, first_offset=None)], 10, "out")
+    assert re.findall("### (.*)", text)[:-1] == ["Could not be judged", "Findings"][::step]
+    assert "`hanging_transaction/orphan_producer` (proven" in text
+
+
+@pytest.mark.parametrize(
+    ("transactional_id", "pattern", "names"),
+    [
+        ("pay-0_1", None, ["pay (Kafka Streams v1)"]),
+        ("pay/eu/3", r"(?P<application>[^/]+)/.*", ["pay"]),
+        ("pay", None, []),
+        (None, None, []),
+    ],
+)
+def test_the_application_is_named_beside_the_id(
+    output: str,
+    capsys: pytest.CaptureFixture[str],
+    transactional_id: str | None,
+    pattern: str | None,
+    names: list[str],
+) -> None:
+    run, row = summary(application_pattern=pattern), finding(transactional_id=transactional_id)
+    config = Config(health={"application_pattern": pattern})
+    page = render_page_files(output, run, [row], config)["report.html"]
+    finding_text.print_details(screen.make_console(), row, output, None, pattern)
+    assert re.findall("<dt>application</dt><dd>(.*?)</dd>", page) == names
+    assert re.findall("  Application: `(.*)`", render_markdown(run, [row], 10, output)) == names
+    assert re.findall("  application: (.*)", render_junit(run, [row], 10)) == names
+    assert re.findall("  application: (.*)", capsys.readouterr().out) == names
