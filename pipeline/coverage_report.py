@@ -1,36 +1,39 @@
-"""What a run could and could not judge, in words and counts."""
+"""Describes what a run read, and what it could not judge."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from operator import attrgetter, itemgetter
 from typing import Any
 
 from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
 from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece, find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect import BY_CODE, DETECTORS, damaged_log
+from pipeline.detect.common.broker_files import find_log_places
 from pipeline.detect.common.detector import Need
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import EXPORT, LOG, Skipped
 from pipeline.silver.facts import Facts
+from pipeline.silver.joins import Side
 from pipeline.text import format_count, plural
 from pipeline.wire.batch import is_damage
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 NAMED = 20
-"""Files left aside that are named, for each reason."""
+"""How many skipped files or incomplete partitions are named as examples."""
+MAX_DOUBTS = 200
+"""How many doubts of one kind are listed. A large cluster can have one for each replica."""
+_get_partition = attrgetter("copy", "topic", "partition")
 
 
 def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
-    """Detector code -> None when its inputs are there, else what it needs."""
+    """Returns for each detector code why it cannot run, or None if it can."""
     topics = {replica.topic for replica in facts.replicas}
     exported = {replica.replica_id for replica in facts.plan.replicas if replica.source == EXPORT}
     headers = {replica.topic for replica in facts.replicas if replica.replica_id not in exported}
-    replicas = Counter(
-        (replica.copy, replica.topic, replica.partition) for replica in facts.replicas
-    )
     data_logs = "a data partition's .log files"
     needs = {
         Need.BATCHES: (bool(headers - {TXN_TOPIC}), data_logs),
@@ -39,7 +42,7 @@ def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
         Need.TRANSACTION_STATE: (TXN_TOPIC in topics, f"a partition of {TXN_TOPIC}"),
         Need.CONSUMER_OFFSETS: (OFFSETS_TOPIC in topics, f"a partition of {OFFSETS_TOPIC}"),
         Need.TWO_REPLICAS: (
-            len(replicas) < len(facts.replicas),
+            len(set(map(_get_partition, facts.replicas))) < len(facts.replicas),
             "the same partition from two brokers",
         ),
         Need.DEEP: (facts.config.deep, "deep: true"),
@@ -54,61 +57,101 @@ def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
 
 
 def list_doubts(facts: Facts) -> list[str]:
-    """Why a verdict of `passed` would be too much; empty when nothing stands against it."""
+    """Returns the reasons why the verdict cannot be `passed`, even if nothing is found."""
     reasons = []
     not_read = describe_unread(facts.plan, facts.unreadable)
+    missing = _select_missing_pieces(facts)
     if not facts.replicas:
-        reasons += (
-            [] if not_read or _select_missing_pieces(facts) else [describe_missing_logs(facts.plan)]
-        )
-    elif not any(segment["batch_count"] for segment in facts.segments) and any(
-        segment["size_bytes"] for segment in facts.segments
-    ):
+        if not not_read and not missing:
+            reasons.append(describe_missing_logs(facts.plan))
+    elif _sum_segments(facts, "size_bytes") and not _sum_segments(facts, "batch_count"):
         reasons.append("no batch could be read from any file")
-    reasons += [
-        piece.what
-        for piece in _select_missing_pieces(facts)
-        if piece.is_certain
-        and (piece.kind != ABSENT or piece.topic != OFFSETS_TOPIC or _is_listed(facts, piece))
-    ]
-    damages: Counter[tuple[str, int, str]] = Counter()
-    for row in damaged_log.list_damage(facts):
-        label, is_active = row["label"], row["is_active"]
-        if label == "segment_overlap" or (label in damaged_log.TAILS and is_active):
-            continue
-        damages[row["topic"], row["partition"], label] += 1
-    for (topic, partition, label), count in sorted(damages.items()):
-        reasons.append(f"{topic}-{partition}: {count} damaged {plural(count, 'place')} ({label})")
-    reasons += _describe_untimed(facts)
-    return reasons + not_read
-
-
-def _describe_untimed(facts: Facts) -> list[str]:
-    """Name the topics whose markers could not be compared with the coordinator because of clock differences."""
-    untimed = Counter(
-        row["topic"]
-        for row in facts.read_rows(silver.PARTITION_TXN, ["topic"], alignment=["other_clock"])
-    )
     return [
-        f"{format_count(count, 'marker')} of {topic} not judged: "
-        "the brokers' clocks differ by more than clock_skew_ms"
-        for topic, count in sorted(untimed.items())
+        *reasons,
+        *limit_doubts(_describe_missing(facts, missing), "missing parts of logs"),
+        *limit_doubts(_describe_damage(facts), "cases of damage"),
+        *limit_doubts(_describe_untimed(facts), "topics with markers that were not judged"),
+        *limit_doubts(not_read, "problems with input files"),
+        *_describe_unchecked_sidecars(facts),
     ]
+
+
+def limit_doubts(doubts: Iterable[str], kind: str) -> list[str]:
+    """Returns the first doubts of one kind, and a line that counts the others."""
+    lines = list(doubts)
+    if len(lines) > MAX_DOUBTS + 1:
+        lines[MAX_DOUBTS:] = [f"{len(lines) - MAX_DOUBTS:,} more {kind} are not listed"]
+    return lines
+
+
+def _sum_segments(facts: Facts, column: str) -> int:
+    return sum(segment[column] for segment in facts.segments)
+
+
+def _describe_missing(facts: Facts, pieces: list[MissingPiece]) -> list[str]:
+    """Names what is certainly missing. An absent offsets partition matters only if a transaction lists it."""
+    optional = {piece for piece in pieces if (piece.kind, piece.topic) == (ABSENT, OFFSETS_TOPIC)}
+    only = {"topic": {piece.topic for piece in optional}}
+    side = Side(silver.TRANSACTION_PARTITION, ["partition"], only=only)
+    listed = {row["partition"] for row in facts.summarise(side, ["partition"])}
+    return [
+        piece.what
+        for piece in pieces
+        if piece.is_certain and (piece not in optional or piece.partition in listed)
+    ]
+
+
+def _describe_damage(facts: Facts) -> Iterator[str]:
+    damages = Counter(
+        (row["topic"], row["partition"], row["label"])
+        for row in damaged_log.list_damage(facts)
+        if row["label"] != "segment_overlap"
+        and not (row["label"] in damaged_log.TAILS and row["is_active"])
+    )
+    for (topic, partition, label), count in sorted(damages.items()):
+        yield f"{topic}-{partition}: {count} damaged {plural(count, 'place')} ({label})"
+
+
+def _describe_untimed(facts: Facts) -> Iterator[str]:
+    """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
+    side = Side(silver.PARTITION_TXN, ["topic"], only={"alignment": ["other_clock"]})
+    for row in sorted(
+        facts.summarise(side, ["topic"], ("topic", "count")), key=itemgetter("topic")
+    ):
+        yield (
+            f"{format_count(row['topic_count'], 'marker')} of {row['topic']} not judged: "
+            "the brokers' clocks differ by more than clock_skew_ms"
+        )
+
+
+def _describe_unchecked_sidecars(facts: Facts) -> Iterator[str]:
+    """Names one leftover segment of each log directory, if the detectors distrust the broker's sidecars for it."""
+    leftovers = [segment for segment in facts.segments if segment["is_superseded"]]
+    places = find_log_places(facts) if leftovers else {}
+    # Without checkpoints, as in a dump text, no sidecar would have counted anyway.
+    unreported = {log_dir.path for log_dir in facts.plan.log_dirs if log_dir.has_checkpoints}
+    for segment in sorted(leftovers, key=itemgetter("file")):
+        place = places.get(segment["replica_id"])
+        if place is None or place.is_cleaned:
+            continue
+        log_dir = facts.replica_by_id[segment["replica_id"]].log_dir
+        if log_dir in unreported:
+            unreported.remove(log_dir)
+            yield (
+                f"{segment['file']} may be left over from an earlier copy, so the indexes and snapshots of its "
+                "broker were not judged; copy the broker into an empty folder"
+            )
 
 
 def _select_missing_pieces(facts: Facts) -> list[MissingPiece]:
-    """What the copy lacks of the replicas that stand for their partitions, and of partitions without any.
+    """Returns the missing pieces of replayed replicas, and the partitions of which no replica was copied.
 
-    Without any log, and where something altered the files, that is the reason and is reported once.
+    An input without logs and a directory with altered files are each reported once, not piece by piece.
     """
     if not facts.segments:
         return []
     altered = find_altered_dirs(facts.plan, facts.unreadable)
-    copied = {
-        (replica.copy, replica.topic, replica.partition)
-        for replica in facts.plan.replicas
-        if replica.has_log
-    }
+    copied = {_get_partition(replica) for replica in facts.plan.replicas if replica.has_log}
     replayed = {
         (replica.log_dir, replica.topic, replica.partition)
         for replica in facts.replicas
@@ -126,16 +169,8 @@ def _select_missing_pieces(facts: Facts) -> list[MissingPiece]:
     ]
 
 
-def _is_listed(facts: Facts, absent: MissingPiece) -> bool:
-    """Whether transactions name the partition; offsets of plain groups alone are nothing to audit here."""
-    pieces = facts.read_pieces(
-        silver.TRANSACTION_PARTITION, ["topic"], topic=[absent.topic], partition=[absent.partition]
-    )
-    return next(pieces, None) is not None
-
-
 def count_findings(findings: list[dict[str, Any]]) -> dict[str, Any]:
-    """Findings by severity, code, certainty and status."""
+    """Counts findings by severity, class, certainty and status."""
     current = [finding for finding in findings if finding["status"] in ("new", "open")]
     return {
         "by_severity": dict(Counter(finding["severity"] for finding in current)),
@@ -146,7 +181,7 @@ def count_findings(findings: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 def describe_detectors(facts: Facts, attempts: dict[str, str | None]) -> dict[str, str]:
-    """Detector code -> `judged`, or why it was not attempted, or not for all that was read."""
+    """Returns for each detector code `judged`, or why it judged nothing or only a part."""
     return {
         code: reason or BY_CODE[code].explain_unjudged(facts) or "judged"
         for code, reason in attempts.items()
@@ -154,7 +189,7 @@ def describe_detectors(facts: Facts, attempts: dict[str, str | None]) -> dict[st
 
 
 def find_as_of_ms(facts: Facts) -> int | None:
-    """Newest broker-stamped time in any log, or what the user gave."""
+    """Returns the time that the user set, or else the newest time that a broker wrote."""
     if facts.config.as_of_ms is not None:
         return facts.config.as_of_ms
     return max(
@@ -164,34 +199,31 @@ def find_as_of_ms(facts: Facts) -> int | None:
 
 
 def summarise_coverage(facts: Facts) -> dict[str, Any]:
-    """What was read: brokers, partitions, files, bytes, times, and what was left aside."""
-    segments = facts.segments
+    """Counts what was read and what was skipped, for `coverage` in the summary."""
+    short_logs = [piece.what for piece in _select_missing_pieces(facts) if not piece.is_certain]
     return {
         "brokers": sorted(
             {replica.broker_id for replica in facts.replicas if replica.broker_id is not None}
         ),
         "copies": len({replica.copy for replica in facts.replicas}),
-        "partitions": len(
-            {(replica.copy, replica.topic, replica.partition) for replica in facts.replicas}
-        ),
+        "partitions": len(set(map(_get_partition, facts.replicas))),
         "replicas": len(facts.replicas),
         "sources": dict(sorted(Counter(replica.source for replica in facts.plan.replicas).items())),
-        "segments": len(segments),
-        "bytes": sum(segment["size_bytes"] for segment in segments),
-        "readable_bytes": sum(segment["readable_bytes"] for segment in segments),
-        "batches": sum(segment["batch_count"] for segment in segments),
-        "records": sum(segment["record_count"] for segment in segments),
-        "markers": sum(segment["marker_count"] for segment in segments),
+        "segments": len(facts.segments),
+        "bytes": _sum_segments(facts, "size_bytes"),
+        "readable_bytes": _sum_segments(facts, "readable_bytes"),
+        "batches": _sum_segments(facts, "batch_count"),
+        "records": _sum_segments(facts, "record_count"),
+        "markers": _sum_segments(facts, "marker_count"),
         "first_broker_ms": min(
             (replica.first_broker_ms for replica in facts.replicas if replica.first_broker_ms),
             default=None,
         ),
         "last_broker_ms": find_as_of_ms(facts),
         **summarise_remote_history(facts.replicas),
-        **summarise_short_logs(_select_missing_pieces(facts)),
-        "is_one_instant": all(replica.is_one_instant for replica in facts.replicas)
-        if facts.replicas
-        else False,
+        "short_logs": len(short_logs),
+        "short_logs_named": short_logs[:NAMED],
+        "is_one_instant": {replica.is_one_instant for replica in facts.replicas} == {True},
         "coordinator_partitions": {
             str(copy): ("all read" if everything.is_read else "not all read")
             for copy, everything in sorted(facts.coverage.everything.items())
@@ -203,25 +235,17 @@ def summarise_coverage(facts: Facts) -> dict[str, Any]:
 
 
 def summarise_remote_history(replicas: Iterable[ReplicaFacts]) -> dict[str, Any]:
-    """Partitions whose older history only remote storage holds: how many, and the first of them in words."""
+    """Counts the partitions whose older history is only in remote storage, and names the first ones."""
     named = [
         f"{replica.topic}-{replica.partition} before offset {replica.local_log_start_offset}"
-        for replica in sorted(
-            replicas, key=lambda replica: (replica.copy, replica.topic, replica.partition)
-        )
+        for replica in sorted(replicas, key=_get_partition)
         if replica.is_replayed and replica.local_log_start_offset is not None
     ]
     return {"remote_partitions": len(named), "remote_history": named[:NAMED]}
 
 
-def summarise_short_logs(pieces: Iterable[MissingPiece]) -> dict[str, Any]:
-    """What copies of running brokers lack as nearly all do: how many pieces, and the first of them in words."""
-    named = [piece.what for piece in pieces if not piece.is_certain]
-    return {"short_logs": len(named), "short_logs_named": named[:NAMED]}
-
-
 def describe_skipped(skipped: Iterable[Skipped]) -> list[str]:
-    """Files that were not read: a line for each reason, with how many and the first of their names."""
+    """Returns one line for each reason to skip files, with their number and the first names."""
     names: dict[str, list[str]] = defaultdict(list)
     for file in skipped:
         names[f"{file.reason}: {file.detail}"].append(file.name)

@@ -1,98 +1,96 @@
-"""Questions that a copy raises and cannot answer, because a file that would hold the answer is not in it.
+"""Lists the questions that a copy cannot answer, because the file with the answer was not copied.
 
-None of them is a finding. But a run that passed over them in silence would look clean.
+They are not findings, but a run that did not mention them would look clean.
 """
 
 from __future__ import annotations
 
 import json
-from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from operator import itemgetter
 from typing import Any
 
+from pyarrow.compute import field
+
+from pipeline.coverage_report import limit_doubts
 from pipeline.detect import replica_divergence
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.report.examples import format_reference
+from pipeline.report.words import join_some, name_partition
 from pipeline.settings.patterns import fits
+from pipeline.silver.joins import Side
 from pipeline.silver.run import Run
 from pipeline.storage import stored
 from pipeline.text import format_count, plural
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
 
-COMPARES = replica_divergence.CODE
-NAMED = 5
-"""Partitions of a broker that are named."""
-
 
 def list_questions(run: Run, earlier: Sequence[dict[str, Any]], as_of_ms: int | None) -> list[str]:
-    """Return one sentence for each open question.
-
-    Args:
-        run: The run, its silver written.
-        earlier: Completed runs of the same output, oldest first (`stored.read_completed_runs`).
-        as_of_ms: Newest time that a broker stamped.
-    """
+    """Returns one sentence for each open question. `earlier` holds the completed runs, oldest first."""
+    patience_ms = run.config.marker_grace_ms + run.config.clock_skew_ms
+    unowned = _describe_unowned(run, patience_ms)
+    incomplete = _describe_incomplete(run, None if as_of_ms is None else as_of_ms - patience_ms)
     return [
-        *_describe_unowned(run),
-        *_describe_undecided(run, as_of_ms),
+        *limit_doubts(unowned, "partitions with open transactions"),
+        *limit_doubts(incomplete, "absent partitions of incomplete transactions"),
         *_describe_lost_brokers(run, earlier),
     ]
 
 
-def _describe_unowned(run: Run) -> Iterator[str]:
-    """Open transactions whose owner would stand in a coordinator partition that was not copied.
+def _describe_unowned(run: Run, patience_ms: int) -> Iterator[str]:
+    """Names the open transactions whose coordinator partition was not copied.
 
-    In the last moments of a copy from running brokers some transaction is nearly always open; it counts only where the
-    partition went on without its marker for longer than a marker may take.
+    A copy of running brokers nearly always ends with open transactions. There, a transaction counts only if its
+    partition continued for longer than a marker may take.
     """
-    places = {replica.replica_id: replica for replica in run.facts}
-    patience_ms = run.config.marker_grace_ms + run.config.clock_skew_ms
-    columns = ("replica_id", "first_offset", "after_ms")
-    only = {"judgement": ("owner_not_copied", "owner_not_copied_late")}
-    first: dict[str, int] = {}
-    for rows in stored.read_pieces(silver.PARTITION_TXN, run.output, run.run_id, columns, only):
-        for row in rows.to_pylist():
-            replica = places[row["replica_id"]]
-            since, until = row["after_ms"], replica.read_until_ms
-            is_young = None not in (since, until) and until - since <= patience_ms
-            if run.coverage.everything[replica.copy].is_read or (
-                is_young and not replica.is_one_instant
-            ):
-                continue
-            name = f"{replica.topic}-{replica.partition}"
-            first[name] = min(row["first_offset"], first.get(name, row["first_offset"]))
-    for name, offset in sorted(first.items()):
+    facts = run.to_facts()
+    rows = facts.read_rows(
+        silver.PARTITION_TXN,
+        ("replica_id", "first_offset", "after_ms"),
+        copy=[
+            copy
+            for copy, coordinators in run.coverage.everything.items()
+            if not coordinators.is_read
+        ],
+        judgement=("owner_not_copied", "owner_not_copied_late"),
+    )
+    first_offsets: dict[str, int] = {}
+    for row in rows:
+        replica = facts.replica_by_id[row["replica_id"]]
+        since_ms, until_ms = row["after_ms"], replica.read_until_ms
+        is_young = None not in (since_ms, until_ms) and until_ms - since_ms <= patience_ms
+        if replica.is_one_instant or not is_young:
+            name, offset = f"{replica.topic}-{replica.partition}", row["first_offset"]
+            first_offsets[name] = min(offset, first_offsets.get(name, offset))
+    for name, offset in sorted(first_offsets.items()):
         yield (
             f"a transaction is open in {name} from offset {offset} on, and the partition of {TXN_TOPIC} that knows "
             "whether anybody will end it is not in the copy"
         )
 
 
-def _describe_undecided(run: Run, as_of_ms: int | None) -> Iterator[str]:
-    """Transactions that were decided and not completed, whose marker would stand in a partition that no copy has."""
-    patience_ms = run.config.marker_grace_ms + run.config.clock_skew_ms
-    columns = ("topic", "partition", "prepare_ms")
-    only = {"status": ("not_copied",), "state": PREPARE}
-    waiting: Counter[str] = Counter()
-    for rows in stored.read_pieces(
-        silver.TRANSACTION_PARTITION, run.output, run.run_id, columns, only
-    ):
-        for row in rows.to_pylist():
-            since = row["prepare_ms"]
-            if since is None or as_of_ms is None or as_of_ms - since > patience_ms:
-                waiting[f"{row['topic']}-{row['partition']}"] += 1
-    for name, count in sorted(waiting.items()):
+def _describe_incomplete(run: Run, before_ms: int | None) -> Iterator[str]:
+    """Names the absent partitions of transactions that were decided before a time, but never completed."""
+    key, prepare_ms = ("topic", "partition"), field("prepare_ms")
+    side = Side(
+        silver.TRANSACTION_PARTITION,
+        (*key, "prepare_ms"),
+        where=None if before_ms is None else prepare_ms.is_null() | (prepare_ms < before_ms),
+        only={"state": PREPARE, "status": ["not_copied"]},
+    )
+    for row in sorted(run.to_facts().summarise(side, key, ("topic", "count")), key=name_partition):
+        count = row["topic_count"]
         yield (
-            f"{name} is in no copy, and {format_count(count, 'transaction')} that {plural(count, 'lists', 'list')} it "
-            f"{plural(count, 'was', 'were')} decided and never completed"
+            f"{name_partition(row)} is in no copy, and {format_count(count, 'transaction')} that "
+            f"{plural(count, 'lists it was', 'list it were')} decided and never completed"
         )
 
 
 def _describe_lost_brokers(run: Run, earlier: Sequence[dict[str, Any]]) -> Iterator[str]:
-    """Brokers of earlier runs that are not in the copy, where they had partitions that nobody else in it has.
+    """Names the brokers of earlier runs that are absent now, if no other broker in the copy has their partitions.
 
-    A run that looked at some topics only does not tell what its brokers had.
+    A run with `--topics` is ignored, because it does not show all partitions of its brokers.
     """
     brokers = {log_dir.broker_id for log_dir in run.plan.log_dirs if log_dir.broker_id is not None}
     copied = {(replica.topic, replica.partition) for replica in run.plan.replicas}
@@ -100,63 +98,51 @@ def _describe_lost_brokers(run: Run, earlier: Sequence[dict[str, Any]]) -> Itera
         return
     topics = run.config.selection.topics or "*"
     for before in reversed(earlier):
-        about = json.loads(before["summary"])
-        if about["input"].get("only_some_topics"):
+        summary = json.loads(before["summary"])
+        if summary["input"].get("only_some_topics"):
             continue
-        earlier_brokers = set(about["coverage"]["brokers"])
+        earlier_brokers = set(summary["coverage"]["brokers"])
         for broker in sorted(earlier_brokers - brokers):
             brokers.add(broker)
-            had = stored.read_rows(
-                silver.REPLICA, run.output, before["run_id"], ("topic", "partition"), {"broker_id": (broker,)}
-            )  # fmt: skip
-            missing = sorted(
-                (topic, partition)
-                for topic, partition in {
-                    (row["topic"], row["partition"]) for row in had.to_pylist()
-                }
-                - copied
+            columns, only = ("topic", "partition"), {"broker_id": [broker]}
+            replicas = stored.read_rows(silver.REPLICA, run.output, before["run_id"], columns, only)
+            partitions = set(map(itemgetter(*columns), replicas.to_pylist()))
+            missing = [
+                f"{topic}-{partition}"
+                for topic, partition in sorted(partitions - copied)
                 if topic in INTERNAL_TOPICS or fits(topic, topics)
-            )
+            ]
             if missing:
-                names = ", ".join(f"{topic}-{partition}" for topic, partition in missing[:NAMED])
-                more = f" and {len(missing) - NAMED} more" if len(missing) > NAMED else ""
                 yield (
                     f"broker {broker} is not in the copy, as it was in run {before['run_id']}, and nobody else in it "
-                    f"has {names}{more}"
+                    f"has {join_some(missing)}"
                 )
 
 
 def find_lost_proofs(run: Run, findings: Iterable[dict[str, Any]]) -> dict[str, str]:
-    """Findings of earlier runs that cannot be looked for, as the brokers that proved them are not in the copy.
+    """Explains, by finding id, which earlier findings cannot be checked because their brokers are not in the copy.
 
-    Where the others in the copy no longer have the place, retention deleted it, and no broker would tell of it; a
-    partition that none of them has is reported by `list_questions`. Two replicas that differ need both for a proof.
-
-    Args:
-        run: The run.
-        findings: Of this run, with their status.
-
-    Returns:
-        Finding id -> what is missing, in one sentence.
+    If the other brokers no longer have the offset, retention deleted it everywhere. If they lack the whole partition,
+    `list_questions` reports that. A difference between two replicas can only be checked with both.
     """
     brokers = {log_dir.broker_id for log_dir in run.plan.log_dirs if log_dir.broker_id is not None}
-    begins: dict[tuple[str, int], int] = {}
+    start_offsets: dict[tuple[str, int], int] = {}
     for replica in run.facts:
         key, start = (replica.topic, replica.partition), replica.history_start_offset
-        begins[key] = min(start, begins.get(key, start))
-    asked = {}
+        start_offsets[key] = min(start, start_offsets.get(key, start))
+    reasons = {}
     for finding in findings if brokers else ():
-        begin = begins.get((finding["topic"], finding["partition"]))
-        proved = {evidence["broker"] for evidence in finding["evidence"]} - {None}
-        missing_brokers = sorted(proved - brokers)
+        start_offset = start_offsets.get((finding["topic"], finding["partition"]))
+        evidence_brokers = {evidence["broker"] for evidence in finding["evidence"]} - {None}
+        missing_brokers = sorted(evidence_brokers - brokers)
         is_proof_lost = bool(missing_brokers) and (
-            finding["code"] == COMPARES or not proved & brokers
+            finding["code"] == replica_divergence.CODE or not evidence_brokers & brokers
         )
-        is_there = begin is not None and begin <= (finding["first_offset"] or 0)
-        if finding["status"] == "not_seen" and is_proof_lost and is_there:
-            asked[finding["finding_id"]] = (
+        is_retained = start_offset is not None and start_offset <= (finding["first_offset"] or 0)
+        if finding["status"] == "not_seen" and is_proof_lost and is_retained:
+            reasons[finding["finding_id"]] = (
                 f"{format_reference(finding)} was found in an earlier run, "
                 f"and broker {', '.join(map(str, missing_brokers))}, whose log "
                 "proves it, is not in the copy"
             )
-    return asked
+    return reasons

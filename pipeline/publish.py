@@ -12,11 +12,12 @@ from pipeline.coverage_report import count_findings
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
 from pipeline.gate.records.suite import find_dropped_rules
+from pipeline.gate.result import combine_outcomes
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.report import open_metrics
 from pipeline.report.answers.overview import build_overview
 from pipeline.report.causes import find_consequences, find_effects
-from pipeline.report.files import format_finding_lines, write_json, write_together
+from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from pipeline.report.page import render_page_files
@@ -31,7 +32,7 @@ Finding = dict[str, Any]
 
 @dataclass(frozen=True)
 class AuditResult:
-    """What a run found; `summary` is the content of `summary.json`, `examples` what is shown and gated."""
+    """The result of a run. `summary` is the content of `summary.json`, and `examples` are the selected findings."""
 
     run_id: str
     verdict: Verdict
@@ -118,11 +119,11 @@ def conclude(
         config.now_ms,
         facts.get("records"),
     )
-    from pipeline.gate import (
-        checkpoint,  # late, as its import takes seconds: `jobs.run` has begun it
-    )
+    # This import takes seconds, so `jobs.run` starts it in the background.
+    from pipeline.gate import checkpoint
 
-    gated = checkpoint.judge(judged, config.gate)
+    checks = checkpoint.judge(judged, config.gate)
+    verdict = combine_outcomes(check.outcome for check in checks)
     failing = [finding for finding in shown if is_failing(finding, config.gate)]
     policy = config.gate.model_dump(mode="json")
     strict = config.gate.model_copy(update={"rules": []})
@@ -136,19 +137,17 @@ def conclude(
     summary = {
         **facts,
         "selection": config.selection.model_dump(exclude_none=True),
-        "verdict": gated.verdict.value,
-        "exit_code": gated.verdict.exit_code,
+        "verdict": verdict.value,
+        "exit_code": verdict.exit_code,
         "gate": policy,
         "counts": count_findings(shown),
         "could_not_judge": doubts,
-        "expectations": [check.to_dict() for check in gated.checks],
+        "expectations": [check.to_dict() for check in checks],
         "suppressions": suppressions,
     }
     add_overview(summary, findings, config)
     directory = store.join(config.output, "runs", facts["run_id"])
-    return AuditResult(
-        facts["run_id"], gated.verdict, gated.verdict.exit_code, summary, shown, directory
-    )
+    return AuditResult(facts["run_id"], verdict, verdict.exit_code, summary, shown, directory)
 
 
 def add_overview(summary: dict[str, Any], findings: list[Finding], config: Config) -> None:
@@ -168,12 +167,12 @@ def write_files(result: AuditResult, config: Config) -> None:
         "findings.jsonl": format_finding_lines(visible),
         **_render_files(result, config, result.examples),
     }
-    write_together(result.output_dir, files)
+    store.write_files(result.output_dir, files)
 
 
 def render(result: AuditResult, config: Config, judged: list[Finding]) -> None:
     """Writes the reports. `junit.xml` is a verdict, so it holds the judged findings whichever are shown."""
-    write_together(result.output_dir, _render_files(result, config, judged))
+    store.write_files(result.output_dir, _render_files(result, config, judged))
 
 
 def _render_files(

@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+import fnmatch
+import json
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
+
+import pyarrow as pa
 
 from pipeline.errors import UsageError
 from pipeline.findings import Finding, is_selected
@@ -21,7 +28,7 @@ _COLUMNS = {
     "group": "group_id",
     "producer_id": "producer_id",
 }
-"""Part of a selection that names something -> the column of tables and findings that holds such names."""
+"""The column of tables and findings that each option of a selection refers to."""
 _TABLES = (
     silver.REPLICA,
     silver.OWNER,
@@ -29,23 +36,66 @@ _TABLES = (
     silver.PARTITION_TXN,
     silver.TRANSACTION_PARTITION,
     silver.COMMITTED_OFFSET,
+    bronze.GROUP_METADATA,
 )
 _NEEDS = {"transactional_id": TXN_TOPIC, "group": OFFSETS_TOPIC}
-Names = dict[str, str]
+_NAMES_FOR_HINTS = 10_000
+
+
+@dataclass
+class _NameSearch:
+    """Searches rows for the names that a selection asks for. Its size does not depend on the number of rows.
+
+    Attributes:
+        patterns: The patterns of each option that is set.
+        names: For each option, a name that matches each pattern, and some other names to suggest.
+        is_comparable: Some row has a value for every option.
+        is_together: Some row matches all options.
+    """
+
+    patterns: dict[str, str]
+    names: dict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+    is_comparable: bool = False
+    is_together: bool = False
+
+    def add_rows(self, rows: Iterable[Mapping[str, Any]]) -> None:
+        for row in rows:
+            values = {option: row.get(_COLUMNS[option]) for option in self.patterns}
+            names = {option: str(value) for option, value in values.items() if value is not None}
+            for option, name in names.items():
+                self.names[option].add(name)
+            if names.keys() == self.patterns.keys():
+                self.is_comparable = True
+                self.is_together |= all(map(fits, names.values(), self.patterns.values()))
+        self._limit_names()
+
+    def merge(self, other: _NameSearch) -> None:
+        for option, names in other.names.items():
+            self.names[option] |= names
+        self.is_comparable |= other.is_comparable
+        self.is_together |= other.is_together
+        self._limit_names()
+
+    def _limit_names(self) -> None:
+        for option, patterns in self.patterns.items():
+            names = sorted(self.names[option])
+            self.names[option] = set(names[:_NAMES_FOR_HINTS])
+            for pattern in (patterns, *split(patterns)):
+                self.names[option].update(fnmatch.filter(names, pattern)[:1])
+
+    @property
+    def is_finished(self) -> bool:
+        return self.is_together and all(
+            find_unmatched(patterns, self.names[option]) is None
+            for option, patterns in self.patterns.items()
+        )
 
 
 def check_topics(selection: Selection, gate: Gate, topics: Collection[str]) -> None:
-    """Makes sure that a selection fits topics, and that no rule of the gate misses them by a slip.
+    """Refuses a `--topics` pattern that matches no topic, and a misspelt topic in a rule of the gate.
 
-    Settings may be shared by clusters, so a rule for topics that are not there is no mistake.
-
-    Args:
-        selection: The selection.
-        gate: The policy.
-        topics: What is there; without any the input has no log, which is said elsewhere.
-
-    Raises:
-        UsageError: A pattern of the selection fits no topic, or one of a rule is misspelt.
+    Clusters may share their settings, so a rule for an absent topic is no mistake. An input without any topic is
+    reported elsewhere.
     """
     if topics and selection.topics is not None:
         _check_names("topics", selection.topics, topics)
@@ -74,35 +124,29 @@ def check(
     coverage: Mapping[str, Any],
     findings: Collection[Finding] = (),
 ) -> None:
-    """Makes sure that a selection selects something; what has no finding is something too.
-
-    Args:
-        selection: The selection.
-        output: Output root.
-        run_id: The run, its silver written.
-        coverage: `coverage` of its summary.
-        findings: Of the run, also those of earlier runs that it does not see.
+    """Refuses a selection that selects nothing from a replayed run. It need not select a finding.
 
     Raises:
-        UsageError: A name is of nothing in the run, nothing has all the names, or no log reaches that time.
+        UsageError: A name is not in the run, no row has all the names, or no log reaches the selected time.
     """
     if not coverage["replicas"]:
         return
-    wanted = {
-        name: str(value) for name in _COLUMNS if (value := getattr(selection, name)) is not None
-    }
-    names_in_run: dict[str, set[str]] = {name: set() for name in wanted}
-    is_comparable = is_together = False
-    for names in _read_names(wanted, output, run_id, findings):
-        for name, value in names.items():
-            names_in_run[name].add(value)
-        if names.keys() == wanted.keys():
-            is_comparable = True
-            is_together |= all(fits(names[name], patterns) for name, patterns in wanted.items())
-    for name, patterns in wanted.items():
-        _check_names(name, patterns, names_in_run[name])
-    if is_comparable and not is_together:
-        options = ", ".join(f"--{name.replace('_', '-')}" for name in wanted)
+    values = selection.model_dump(exclude_none=True)
+    search = _NameSearch({option: str(values[option]) for option in _COLUMNS if option in values})
+    search.add_rows(findings)
+    for table in _TABLES:
+        columns = [
+            _COLUMNS[option] for option in search.patterns if _COLUMNS[option] in table.names
+        ]
+        if columns and not search.is_finished:
+            columns = ["detail"] if table is bronze.GROUP_METADATA else columns
+            search_share = partial(_search_share, search.patterns)
+            for result in stored.aggregate(search_share, table, output, run_id, columns):
+                search.merge(result)
+    for option, patterns in search.patterns.items():
+        _check_names(option, patterns, search.names[option])
+    if search.is_comparable and not search.is_together:
+        options = ", ".join(f"--{option.replace('_', '-')}" for option in search.patterns)
         raise UsageError(
             f"{options}: each is in the copy, but nothing in it belongs to all of them"
         )
@@ -110,25 +154,14 @@ def check(
         _check_times(selection, coverage["first_broker_ms"], coverage["last_broker_ms"])
 
 
-def _read_names(
-    wanted: Collection[str], output: str, run_id: str, findings: Collection[Finding]
-) -> Iterator[Names]:
-    """Which names of the wanted kinds belong together, from all that tells it; the same ones may come again."""
-    for finding in findings:
-        yield _extract_names(finding, wanted)
-    for table in _TABLES:
-        columns = [_COLUMNS[name] for name in wanted if _COLUMNS[name] in table.names]
-        for piece in stored.read_pieces(table, output, run_id, columns) if columns else ():
-            for row in piece.group_by(columns).aggregate([]).to_pylist():
-                yield _extract_names(row, wanted)
-    if "group" in wanted:
-        for record in stored.read_details(bronze.GROUP_METADATA, output, run_id):
-            yield _extract_names(record, ["group"])
-
-
-def _extract_names(row: Mapping[str, Any], wanted: Collection[str]) -> Names:
-    values = {name: row.get(_COLUMNS[name]) for name in wanted}
-    return {name: str(value) for name, value in values.items() if value is not None}
+def _search_share(patterns: dict[str, str], pieces: Iterator[pa.Table]) -> _NameSearch:
+    search = _NameSearch(patterns)
+    for piece in pieces:
+        rows = piece.group_by(piece.column_names).aggregate([]).to_pylist()
+        search.add_rows(json.loads(row["detail"]) if "detail" in row else row for row in rows)
+        if search.is_finished:
+            break
+    return search
 
 
 def _check_names(name: str, patterns: str, names_in_run: Collection[str]) -> None:
@@ -137,8 +170,8 @@ def _check_names(name: str, patterns: str, names_in_run: Collection[str]) -> Non
         return
     kind = name.removesuffix("s").replace("_", " ")
     if not names_in_run:
-        of_what = _NEEDS.get(name, "a partition")
-        hint = f": none was read; the copy needs partitions of {of_what}"
+        source = _NEEDS.get(name, "a partition")
+        hint = f": none was read; the copy needs partitions of {source}"
     else:
         hint = "" if name == "producer_id" else suggest(unmatched, names_in_run)
     option = name.replace("_", "-")

@@ -12,94 +12,94 @@ os.environ.setdefault("GX_ANALYTICS_ENABLED", "false")
 
 import great_expectations as gx
 import pandas as pd
+from great_expectations.core.batch_definition import BatchDefinition
 from great_expectations.data_context.types.base import (
     DataContextConfig,
     InMemoryStoreBackendDefaults,
 )
-from great_expectations.datasource.fluent.interfaces import Batch
+from great_expectations.expectations import Expectation, ExpectColumnMaxToBeBetween
 
 from pipeline.gate.frames import Judged
 from pipeline.gate.profile import Profile, build_profile
-from pipeline.gate.records.suite import (
-    NumberExpectation,
-    RecordSuite,
-    build_suite,
-    describe_promise,
-)
-from pipeline.gate.result import EVIDENCE_SHOWN, Checked, GateResult, Outcome
+from pipeline.gate.records.suite import NumberExpectation, build_suite, describe_promise
+from pipeline.gate.result import EVIDENCE_SHOWN, Checked, Outcome
 from pipeline.gate.suites import Expected, build_suites
 from pipeline.settings.record_rules import Count, RecordRule
 from pipeline.settings.sections import Gate
 from pipeline.text import sanitise
 
-_FORMAT = {
-    "result_format": "SUMMARY",
-    "unexpected_index_column_names": ["what"],
-    "partial_unexpected_count": EVIDENCE_SHOWN,
-}
-
-_SAID = {"effect", "state", "age_ms"}
-"""Columns of frames whose `what` says everything."""
+_FORMAT = {"result_format": "SUMMARY", "partial_unexpected_count": EVIDENCE_SHOWN}
+_NOT_IN_EVIDENCE = ("what", "effect", "state", "age_ms")
 
 
-def judge(judged: Judged, gate: Gate) -> GateResult:
-    """Judges a run whose tables and findings are written.
-
-    Args:
-        judged: What the run concluded.
-        gate: The policy.
-    """
-    declared = build_suites(gate)
+def judge(run: Judged, gate: Gate) -> list[Checked]:
+    """Judges a run whose tables and findings are written."""
+    suites = build_suites(gate)
     try:
-        counts = build_profile(judged.output, judged.run_id)
-        runner = _Runner()
+        profile = build_profile(run.output, run.run_id)
+        source = _create_source()
     except Exception as error:
-        return GateResult(tuple(_make_unknown(expected, error) for expected in declared))
-    checks = [_check_records(runner, rule, judged) for rule in gate.records.rules]
-    checks += [_check(runner, expected, counts, judged) for expected in declared]
-    return GateResult(tuple(checks))
+        return [_make_unknown(expected, _describe_crash(error)) for expected in suites]
+    checks = [_check_records(source, rule, run) for rule in gate.records.rules]
+    return checks + [_check(source, expected, profile, run) for expected in suites]
 
 
-class _Runner:
-    """An ephemeral context with one pandas source; each frame is a batch of it."""
-
-    def __init__(self) -> None:
-        stores = InMemoryStoreBackendDefaults(init_temp_docs_sites=False)
-        settings = DataContextConfig(store_backend_defaults=stores, analytics_enabled=False)
-        context = gx.get_context(mode="ephemeral", project_config=settings)
-        context.variables.progress_bars = {"globally": False}  # type: ignore[assignment]  # GX takes the mapping, its annotation names the class that it makes of it
-        asset = context.data_sources.add_pandas("audit").add_dataframe_asset("frame")
-        self._definition = asset.add_batch_definition_whole_dataframe("whole")
-
-    def make_batch(self, frame: pd.DataFrame) -> Batch:
-        """A frame as a batch."""
-        return self._definition.get_batch(batch_parameters={"dataframe": frame})
+def _create_source() -> BatchDefinition[Any]:
+    stores = InMemoryStoreBackendDefaults(init_temp_docs_sites=False)
+    settings = DataContextConfig(store_backend_defaults=stores, analytics_enabled=False)
+    context = gx.get_context(mode="ephemeral", project_config=settings)
+    context.variables.progress_bars = {"globally": False}  # type: ignore[assignment]  # GX also accepts a mapping.
+    asset = context.data_sources.add_pandas("audit").add_dataframe_asset("frame")
+    return asset.add_batch_definition_whole_dataframe("whole")
 
 
-def _check(runner: _Runner, expected: Expected, counts: Profile, judged: Judged) -> Checked:
+def _validate(
+    source: BatchDefinition[Any], frame: pd.DataFrame, expectation: Expectation
+) -> dict[str, Any]:
+    """Returns the result of an expectation, and raises any error that Great Expectations caught."""
+    batch = source.get_batch({"dataframe": frame})
+    result: dict[str, Any] = batch.validate(expectation, result_format=_FORMAT).to_json_dict()
+    exception_info = result.get("exception_info") or {}
+    for report in (
+        exception_info,
+        *exception_info.values(),
+    ):  # Each metric can have its own report.
+        if isinstance(report, dict) and report.get("raised_exception"):
+            raise RuntimeError(report.get("exception_message") or "no message")
+    return result
+
+
+def _check(
+    source: BatchDefinition[Any], expected: Expected, profile: Profile, run: Judged
+) -> Checked:
+    if expected.expectation is None:
+        return Checked(expected.name, expected.promise, "not_asked")
     try:
-        expectation = expected.expectation()
-        if expectation is None:
-            return Checked(expected.name, expected.promise, "not_asked")
-        frame = expected.frame(counts, judged)
-        if frame.empty or frame[expected.column].isna().any():
-            return Checked(expected.name, expected.promise, "unknown", 1, ("it was not measured",))
-        result = runner.make_batch(frame).validate(expectation, result_format=_FORMAT)
-        return _read(expected, frame, result.to_json_dict())
+        rows = list(expected.tabulate(profile, run))
+        frame = pd.DataFrame(rows)
+        if frame.empty or frame.isna().any(axis=None):
+            return _make_unknown(expected, "it was not measured")
+        result = _validate(source, frame, expected.expectation)
+        if result["success"] is True:
+            return Checked(expected.name, expected.promise, "passed")
+        count = result["result"]["unexpected_count"]
+        indexes = result["result"]["partial_unexpected_index_list"]
+        evidence = tuple(_describe_offence(rows[index]) for index in indexes)
+        return Checked(expected.name, expected.promise, expected.on_failure, count, evidence)
     except Exception as error:
-        return _make_unknown(expected, error)
+        return _make_unknown(expected, _describe_crash(error))
 
 
-def _check_records(runner: _Runner, rule: RecordRule, judged: Judged) -> Checked:
+def _check_records(source: BatchDefinition[Any], rule: RecordRule, run: Judged) -> Checked:
     """Judges one rule of `gate.records`; the first line of its evidence is the answer in one sentence."""
 
     def answer(outcome: Outcome, offences: int, *lines: str) -> Checked:
         evidence = tuple(map(sanitise, dict.fromkeys(lines)))
         return Checked(rule.name, describe_promise(rule), outcome, offences, evidence)
 
-    suite = build_suite(rule, judged.records or {})
+    suite = build_suite(rule, run.records or {})
     try:
-        broken = _find_broken_bounds(runner, rule.name, suite) if suite.bounds else []
+        broken = [bound for bound in suite.bounds if not _is_within(source, bound)]
     except Exception as error:
         return answer("unknown", 1, _describe_crash(error))
     if proven := [bound for bound in broken if not bound.doubts]:
@@ -113,58 +113,20 @@ def _check_records(runner: _Runner, rule: RecordRule, judged: Judged) -> Checked
     return answer("passed", 0, suite.success)
 
 
-def _find_broken_bounds(runner: _Runner, name: str, suite: RecordSuite) -> list[NumberExpectation]:
-    expectations = [
-        gx.expectations.ExpectColumnMaxToBeBetween(
-            column=column, min_value=bound.min_value, max_value=bound.max_value
-        )
-        for column, bound in suite.bounds.items()
-    ]
-    frame = pd.DataFrame([{column: bound.value for column, bound in suite.bounds.items()}])
-    validation = runner.make_batch(frame).validate(gx.ExpectationSuite(name, expectations))
-    successes = {}
-    for result in validation.results:
-        report: dict[str, Any] = result.to_json_dict()
-        if crash := _find_crash_message(report.get("exception_info") or {}):
-            raise RuntimeError(crash)
-        successes[report["expectation_config"]["kwargs"]["column"]] = report["success"]
-    return [bound for column, bound in suite.bounds.items() if not successes[column]]
+def _is_within(source: BatchDefinition[Any], bound: NumberExpectation) -> bool:
+    expectation = ExpectColumnMaxToBeBetween(
+        column="value", min_value=bound.min_value, max_value=bound.max_value
+    )
+    return _validate(source, pd.DataFrame({"value": [bound.value]}), expectation)["success"] is True
 
 
-def _read(expected: Expected, frame: pd.DataFrame, result: dict[str, Any]) -> Checked:
-    crashed = _find_crash_message(result.get("exception_info") or {})
-    if crashed is not None:
-        return Checked(
-            expected.name, expected.promise, "unknown", 1, (sanitise(f"it crashed: {crashed}"),)
-        )
-    if result.get("success") is True:
-        return Checked(expected.name, expected.promise, "passed")
-    details = result.get("result") or {}
-    count = int(details.get("unexpected_count") or 1)
-    offending = [row["what"] for row in details.get("partial_unexpected_index_list") or ()]
-    evidence = tuple(_describe_offence(frame, what) for what in offending[:EVIDENCE_SHOWN])
-    return Checked(expected.name, expected.promise, expected.on_failure, count, evidence)
+def _describe_offence(row: dict[str, Any]) -> str:
+    figures = [f"{name} {value}" for name, value in row.items() if name not in _NOT_IN_EVIDENCE]
+    return sanitise(f"{row['what']}: {', '.join(figures)}" if figures else row["what"])
 
 
-def _find_crash_message(info: dict[str, Any]) -> str | None:
-    """The message of an exception that Great Expectations caught, of the expectation or of one of its metrics."""
-    reports = [info, *(value for value in info.values() if isinstance(value, dict))]
-    for report in reports:
-        if report.get("raised_exception"):
-            return str(report.get("exception_message") or "no message").splitlines()[0]
-    return None
-
-
-def _describe_offence(frame: pd.DataFrame, what: str) -> str:
-    """What offends, with its figures where it has some."""
-    row = frame[frame["what"] == what].iloc[0].drop("what").to_dict()
-    if _SAID & row.keys():
-        return sanitise(what)
-    return sanitise(what + ": " + ", ".join(f"{name} {value}" for name, value in row.items()))
-
-
-def _make_unknown(expected: Expected, error: Exception) -> Checked:
-    return Checked(expected.name, expected.promise, "unknown", 1, (_describe_crash(error),))
+def _make_unknown(expected: Expected, reason: str) -> Checked:
+    return Checked(expected.name, expected.promise, "unknown", 1, (reason,))
 
 
 def _describe_crash(error: Exception) -> str:

@@ -1,42 +1,33 @@
-"""Small tables that the suites look at, made of the counts, the run's findings and its doubts.
-
-A value that was not measured is no value: it makes the expectation unknown, never passed.
-"""
+"""Builds the rows that the expectations judge. The column `what` names the subject of each row."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from typing import Any, NamedTuple
+from collections import Counter
+from collections.abc import Iterator
+from operator import itemgetter
+from typing import NamedTuple
 
-import pandas as pd
-import pyarrow as pa
-
-from pipeline.gate.policy import CURRENT, Finding, is_failing
-from pipeline.gate.profile import BRONZE, GOLD, SILVER, Profile, list_declared_types, qualify_name
-from pipeline.gate.segments import NOTHING
+from pipeline.gate.policy import Finding, is_failing
+from pipeline.gate.profile import Profile, Row, format_type
 from pipeline.settings.sections import Gate
-from pipeline.storage import stored
+from pipeline.storage.arrow import build_arrow_schema
 from pipeline.text import format_span
-from schemas import bronze, silver
+from schemas import bronze, gold, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from schemas.table import Table
 
-Row = dict[str, Any]
-PIECES = {"bronze": BRONZE, "silver": SILVER, "gold": GOLD}
+_PARTLY_STORED = (TXN_TOPIC, OFFSETS_TOPIC)
+"""`bronze.batch` does not hold all batches of these topics. The ingest checks their offsets while it reads them."""
 
 
 class Judged(NamedTuple):
-    """What a run concluded, as the gate takes it.
+    """The run that the gate judges.
 
     Attributes:
-        output: Output root.
-        run_id: The run.
-        findings: All findings of the run with their status, suppressed ones included.
-        shown: Those of them that the selection shows and gates.
+        findings: All findings, including the suppressed ones.
+        shown: The findings that the selection includes.
         doubts: What could not be judged although it is in scope.
-        as_of_ms: Newest broker-stamped time; None when no log holds one.
-        now_ms: The clock.
-        records: What was measured for `gate.records`; None when the audit had no such rule.
+        as_of_ms: The newest time that a broker wrote, if any log holds one.
+        records: The measurements for `gate.records`, if the audit had such rules.
     """
 
     output: str
@@ -49,235 +40,147 @@ class Judged(NamedTuple):
     records: Row | None = None
 
 
-def tabulate_columns(layer: str, counts: Profile) -> pd.DataFrame:
-    """One row a column of the layer's tables: types declared and stored, nulls, values outside of the accepted ones."""
-    rows = []
-    for table in PIECES[layer]:
-        table_profile = counts.tables[qualify_name(table)]
-        types = list_declared_types(table)
-        for name in dict.fromkeys([*types, *table_profile.types]):
-            rows.append(
-                {
-                    "what": f"{qualify_name(table)}.{name}",
-                    "declared": types.get(name, "not declared"),
-                    "stored": table_profile.types.get(name, "not stored"),
-                    "nulls": table_profile.nulls.get(name, 0),
-                    "outside": table_profile.outside.get(name, 0),
+def tabulate_columns(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:
+    """Yields the types, nulls and invalid values of each column in a layer."""
+    for table, counts in profile.tables.items():
+        if table.layer == layer:
+            for column in build_arrow_schema(table):
+                yield {
+                    "what": f"{layer}.{table.name}.{column.name}",
+                    "declared": format_type(column.type),
+                    "stored": profile.stored_types[table].get(column.name, "not stored"),
+                    "nulls": counts.nulls[column.name],
+                    "outside": counts.outside[column.name],
                 }
-            )
-    return pd.DataFrame(rows)
 
 
-def tabulate_keys(layer: str, counts: Profile) -> pd.DataFrame:
-    """One row a table: rows whose key another row has too."""
-    return pd.DataFrame(
-        [
-            {"what": qualify_name(table), "doubles": counts.tables[qualify_name(table)].doubles}
-            for table in PIECES[layer]
-        ]
-    )
+def tabulate_keys(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:
+    """Yields the number of duplicate keys of each table in a layer."""
+    for table, counts in profile.tables.items():
+        if table.layer == layer:
+            yield {"what": f"{layer}.{table.name}", "duplicates": counts.duplicate_keys}
 
 
-def tabulate_bronze_counts(
-    counts: Profile, segments: list[Row], replicas: list[Row], damage: list[Row]
-) -> pd.DataFrame:
-    """Rows of bronze against what the ingest counted, segment by segment.
+def tabulate_bronze_counts(profile: Profile, run: Judged) -> Iterator[Row]:
+    """Compares the rows of bronze with what the ingest counted in each segment."""
+    batches, states = profile.tables[bronze.BATCH], profile.tables[bronze.TXN_STATE]
+    damaged_ids = {row["segment_id"] for row in profile.damage}
+    for segment in profile.segments:
+        comparisons = []
+        if segment["topic"] not in _PARTLY_STORED:
+            comparisons.append(("batches", batches, "rows", "batch_count"))
+            comparisons.append(("records", batches, "records", "record_count"))
+        if segment["topic"] != TXN_TOPIC:
+            comparisons.append(("markers", batches, "markers", "marker_count"))
+        elif segment["segment_id"] not in damaged_ids:
+            comparisons.append(("records", states, "rows", "record_count"))
+        for noun, counts, count_name, column in comparisons:
+            actual = counts.get_segment_count(segment, count_name)
+            yield _compare(f"{segment['file']}: {noun}", actual, segment[column])
+    stray_ids = batches.by_segment.keys() - {segment["segment_id"] for segment in profile.segments}
+    strays = sum(batches.by_segment[segment_id]["rows"] for segment_id in stray_ids)
+    yield _compare("batches of no segment", strays, 0)
 
-    Of the internal topics not all batches are kept, but all records of `__transaction_state`; where some of
-    those could not be read, `bronze.unreadable` says so and they are not compared.
+
+def tabulate_bytes(profile: Profile, run: Judged) -> Iterator[Row]:
+    """Compares the size of each segment with the bytes that were read, or skipped with a reason.
+
+    Damage without a size covers the rest of a file, which was unreadable or changed during the audit. A whole batch
+    with undecodable records counts both as read and as skipped, and so does a line of a dump text.
     """
-    topics = {replica["replica_id"]: replica["topic"] for replica in replicas}
-    damaged = {damage_row["segment_id"] for damage_row in damage}
-    states = counts.records[bronze.TXN_STATE.name]
-    rows = []
-    for segment in segments:
-        key, topic = segment["segment_id"], topics.get(segment["replica_id"])
-        segment_profile = counts.segments.get(key, NOTHING)
-        if topic not in (TXN_TOPIC, OFFSETS_TOPIC):
-            rows.append(
-                _make_pair(
-                    f"{segment['file']}: batches", segment_profile.rows, segment["batch_count"]
-                )
-            )
-            rows.append(
-                _make_pair(
-                    f"{segment['file']}: records", segment_profile.records, segment["record_count"]
-                )
-            )
-        if topic == TXN_TOPIC and key not in damaged:
-            rows.append(
-                _make_pair(
-                    f"{segment['file']}: records", states.get(key, 0), segment["record_count"]
-                )
-            )
-        elif topic != TXN_TOPIC:
-            rows.append(
-                _make_pair(
-                    f"{segment['file']}: markers", segment_profile.markers, segment["marker_count"]
-                )
-            )
-    segment_ids = {segment["segment_id"] for segment in segments}
-    strays = sum(
-        segment_profile.rows
-        for key, segment_profile in counts.segments.items()
-        if key not in segment_ids
-    )
-    rows.append(_make_pair("batches of no segment", strays, 0))
-    return pd.DataFrame(rows)
-
-
-def tabulate_bytes(segments: list[Row], damage: list[Row]) -> pd.DataFrame:
-    """Every byte of every file: in a whole batch, or skipped with a reason.
-
-    A reason without a size (the file could not be read to its end, or changed meanwhile) is about all the
-    rest. A whole batch whose records make no sense is in both, and so is a line of a text.
-    """
-    skipped: dict[int, int] = defaultdict(int)
-    open_ended = set()
-    for row in damage:
+    skipped: Counter[int] = Counter()
+    for row in profile.damage:
         skipped[row["segment_id"]] += row["size_bytes"]
-        if not row["size_bytes"]:
-            open_ended.add(row["segment_id"])
-    rows = [_make_pair("no segment", 0, 0)]
-    for row in segments:
-        key, size = row["segment_id"], row["size_bytes"]
-        accounted_bytes = (
-            size if key in open_ended else min(row["readable_bytes"] + skipped[key], size)
-        )
-        rows.append(_make_pair(row["file"], accounted_bytes, size))
-    return pd.DataFrame(rows)
+    open_ended_ids = {row["segment_id"] for row in profile.damage if not row["size_bytes"]}
+    yield _compare("no segment", 0, 0)
+    for segment in profile.segments:
+        segment_id, size = segment["segment_id"], segment["size_bytes"]
+        if segment_id not in open_ended_ids:
+            accounted = segment["readable_bytes"] + skipped[segment_id]
+            yield _compare(segment["file"], min(accounted, size), size)
 
 
-def tabulate_offsets(counts: Profile, segments: list[Row], replicas: list[Row]) -> pd.DataFrame:
-    """Offsets inside each segment that no batch spans and that the ingest does not report as a hole.
-
-    Of the internal topics not all batches are kept; their offsets were followed while they were read.
-    """
-    topics = {replica["replica_id"]: replica["topic"] for replica in replicas}
-    rows = [{"what": "no segment", "untold": 0}]
-    for segment in segments:
-        segment_profile = counts.segments.get(segment["segment_id"])
-        if segment_profile is None or topics.get(segment["replica_id"]) in (
-            TXN_TOPIC,
-            OFFSETS_TOPIC,
-        ):
-            continue
-        missing = segment_profile.last - segment_profile.first + 1 - segment_profile.covered
-        is_told = segment["hole_end_offset"] is not None and missing > 0
-        rows.append({"what": segment["file"], "untold": 0 if is_told else missing})
-    return pd.DataFrame(rows)
+def tabulate_offsets(profile: Profile, run: Judged) -> Iterator[Row]:
+    """Counts the offsets of each segment that are in no batch, unless the ingest reported a hole there."""
+    by_segment = profile.tables[bronze.BATCH].by_segment
+    yield {"what": "no segment", "missing": 0}
+    for segment in profile.segments:
+        counts = by_segment.get(segment["segment_id"])
+        if counts and segment["topic"] not in _PARTLY_STORED:
+            missing = counts["last_offset"] - counts["first_offset"] + 1 - counts["offsets"]
+            is_reported = segment["hole_end_offset"] is not None and missing > 0
+            yield {"what": segment["file"], "missing": 0 if is_reported else missing}
 
 
-def tabulate_silver_counts(
-    counts: Profile, segments: list[Row], replicas: list[Row]
-) -> pd.DataFrame:
-    """Rows of silver against the bronze that they were made of."""
-    by_topic: dict[str, set[int]] = defaultdict(set)
-    for replica in replicas:
-        if replica["is_replayed"]:
-            by_topic[replica["topic"]].add(replica["replica_id"])
-    replayed = {replica for members in by_topic.values() for replica in members}
-    replica_of = {segment["segment_id"]: segment["replica_id"] for segment in segments}
-    overlapping = _find_overlapping(segments)
-    rows = [
-        _make_pair(
-            "silver.transaction_partition: partitions that transactions list",
-            counts.tables["silver.transaction_partition"].rows,
-            counts.tables["silver.transaction"].total,
-        )
-    ]
+def tabulate_silver_counts(profile: Profile, run: Judged) -> Iterator[Row]:
+    """Compares the rows of silver with the bronze rows that they were made from."""
+    tables = profile.tables
+    yield _compare(
+        "silver.transaction_partition: partitions that transactions list",
+        tables[silver.TRANSACTION_PARTITION].rows,
+        tables[silver.TRANSACTION].sums["partition_count"],
+    )
+    replayed = [segment for segment in profile.segments if segment["is_replayed"]]
     for table, topic, source in (
         (silver.COORDINATOR_STEP, TXN_TOPIC, bronze.TXN_STATE),
         (silver.COMMITTED_OFFSET, OFFSETS_TOPIC, bronze.OFFSET_COMMIT),
     ):
-        if not by_topic[topic] & overlapping:
-            records_by_segment = counts.records[source.name]
-            replica_ids = by_topic[topic]
-            expected = sum(
-                n for key, n in records_by_segment.items() if replica_of.get(key) in replica_ids
-            )
-            rows.append(
-                _make_pair(
-                    f"{qualify_name(table)}: rows",
-                    counts.tables[qualify_name(table)].rows,
-                    expected,
-                )
-            )
-    if not replayed & overlapping:
-        expected = sum(
-            segment_profile.of_producers
-            for key, segment_profile in counts.segments.items()
-            if replica_of.get(key) in replayed
+        segments = [segment for segment in replayed if segment["topic"] == topic]
+        if not _has_overlap(segments):
+            expected = sum(map(tables[source].get_segment_count, segments))
+            yield _compare(f"silver.{table.name}: rows", tables[table].rows, expected)
+    if not _has_overlap(replayed):
+        batches = tables[bronze.BATCH]
+        yield _compare(
+            "silver.partition_txn: records of producers",
+            tables[silver.PARTITION_TXN].sums["record_count"],
+            sum(batches.get_segment_count(segment, "producer_records") for segment in replayed),
         )
-        actual = counts.tables["silver.partition_txn"].total
-        rows.append(_make_pair("silver.partition_txn: records of producers", actual, expected))
-    return pd.DataFrame(rows)
 
 
-def tabulate_gold_counts(counts: Profile, findings: list[Finding]) -> pd.DataFrame:
-    """Rows of `gold.finding` against the findings that are shown and gated."""
-    return pd.DataFrame(
-        [_make_pair("gold.finding: rows", counts.tables["gold.finding"].rows, len(findings))]
-    )
+def tabulate_gold_counts(profile: Profile, run: Judged) -> Iterator[Row]:
+    """Compares the rows of `gold.finding` with the number of findings."""
+    yield _compare("gold.finding: rows", profile.tables[gold.FINDING].rows, len(run.findings))
 
 
-def tabulate_findings(shown: list[Finding], gate: Gate) -> pd.DataFrame:
-    """One row a finding: what it means to the gate."""
-    rows = [{"what": "no finding", "effect": "passes"}]
-    for finding in shown:
-        current = "fails" if is_failing(finding, gate) else "passes"
+def tabulate_findings(gate: Gate, profile: Profile, run: Judged) -> Iterator[Row]:
+    """Yields the effect of each finding on the gate, which is `fails` or else its status."""
+    yield {"what": "no finding", "effect": "passes"}
+    for finding in run.shown:
         place = "" if finding["topic"] is None else f" {finding['topic']}-{finding['partition']}"
-        at = "" if finding["first_offset"] is None else f" offset {finding['first_offset']}"
-        rows.append(
-            {
-                "what": f"{finding['code']}/{finding['class']}{place}{at}: "
-                f"{finding['title']} [{finding['finding_id'][:12]}]",
-                "effect": current if finding["status"] in CURRENT else finding["status"],
-            }
-        )
-    return pd.DataFrame(rows)
+        offset = "" if finding["first_offset"] is None else f" offset {finding['first_offset']}"
+        yield {
+            "what": f"{finding['code']}/{finding['class']}{place}{offset}: "
+            f"{finding['title']} [{finding['finding_id'][:12]}]",
+            "effect": "fails" if is_failing(finding, gate) else finding["status"],
+        }
 
 
-def tabulate_doubts(reasons: list[str]) -> pd.DataFrame:
-    """One row for everything in scope that could not be judged."""
-    rows = [{"what": "everything else", "state": "judged"}]
-    rows += [{"what": reason, "state": "not judged"} for reason in reasons]
-    return pd.DataFrame(rows)
+def tabulate_doubts(profile: Profile, run: Judged) -> Iterator[Row]:
+    """Yields everything in scope that could not be judged."""
+    yield {"what": "everything else", "state": "judged"}
+    yield from ({"what": reason, "state": "not judged"} for reason in run.doubts)
 
 
-def tabulate_age(as_of_ms: int | None, now_ms: int | None, limit_ms: int) -> pd.DataFrame:
-    """The age of the copy; not a value without a time or a clock, never below 0."""
-    age_ms = None if as_of_ms is None or now_ms is None else max(now_ms - as_of_ms, 0)
-    what = f"the copy is {format_span(age_ms or 0)} old, allowed are {format_span(limit_ms)}"
-    return pd.DataFrame([{"what": what, "age_ms": age_ms}])
+def tabulate_age(limit_ms: int, profile: Profile, run: Judged) -> Iterator[Row]:
+    """Yields the age of the copy, if its time and the present time are known."""
+    if run.as_of_ms is not None and run.now_ms is not None:
+        age_ms = max(run.now_ms - run.as_of_ms, 0)
+        what = f"the copy is {format_span(age_ms)} old, the limit is {format_span(limit_ms)}"
+        yield {"what": what, "age_ms": age_ms}
 
 
-def read_stored_rows(table: Table, judged: Judged) -> list[Row]:
-    """Rows of a small table of the run."""
-    rows: pa.Table = stored.read_rows(table, judged.output, judged.run_id)
-    return list(rows.to_pylist())
-
-
-def read_damage(judged: Judged) -> list[Row]:
-    """Damage of segments: what `bronze.unreadable` says of each."""
-    return stored.read_details(bronze.UNREADABLE, judged.output, judged.run_id)
-
-
-def _make_pair(what: str, actual: int, expected: int) -> Row:
+def _compare(what: str, actual: int, expected: int) -> Row:
     return {"what": what, "found": actual, "expected": expected}
 
 
-def _find_overlapping(segments: list[Row]) -> set[int]:
-    """Replicas in which a segment begins before its predecessor ends, or is none of the log: not every batch counts."""
-    ends: dict[int, int] = {}
-    replica_ids = set()
-    for segment in sorted(
-        segments, key=lambda row: (row["replica_id"], row["base_offset"], row["file"])
-    ):
-        if segment["first_offset"] is None:
-            continue
-        key = segment["replica_id"]
-        if segment["is_superseded"] or segment["first_offset"] <= ends.get(key, -1):
-            replica_ids.add(key)
-        ends[key] = max(ends.get(key, -1), segment["last_offset"])
-    return replica_ids
+def _has_overlap(segments: list[Row]) -> bool:
+    """Whether a segment overlaps an earlier one or is not part of its log. Not all its batches are replayed then."""
+    last_offsets: dict[int, int] = {}
+    for segment in sorted(segments, key=itemgetter("base_offset", "file")):
+        if segment["first_offset"] is not None:
+            last_offset = last_offsets.get(segment["replica_id"], -1)
+            if segment["is_superseded"] or segment["first_offset"] <= last_offset:
+                return True
+            last_offsets[segment["replica_id"]] = segment["last_offset"]
+    return False

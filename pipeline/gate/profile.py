@@ -1,233 +1,247 @@
-"""Counts of a run's tables, which the suites judge: each file is read once, column by column.
+"""Counts the rows, nulls and invalid values of a run's tables, for the suites to judge.
 
-Great Expectations on a Spark frame runs a job a metric; a table of millions of rows is counted
-here in the time that one of those jobs takes to start.
+Great Expectations would run one Spark job for each metric. Here one set of tasks counts all tables, and the driver
+receives totals by table and by segment.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
+import pyarrow.parquet as pq
 
+from pipeline import workers
 from pipeline.gate.accepted import ACCEPTED
-from pipeline.gate.segments import (
-    SegmentProfile,
-    count_batches_by_segment,
-    count_records_by_segment,
-)
-from pipeline.storage import stored
+from pipeline.storage import parquet, stored
 from pipeline.storage.arrow import build_arrow_schema
-from schemas import bronze as bronze_tables
-from schemas import gold as gold_tables
-from schemas import silver as silver_tables
+from pipeline.storage.commits import DataFile
+from pipeline.storage.search import Search
+from schemas import bronze, gold, silver
 from schemas.table import Table
 
 KEYS_CHECKED = 100_000
-"""Rows of a table whose keys are compared with each other; of a larger table the first ones."""
+"""How many rows at the start of each share of a table are searched for duplicate keys."""
 
-BRONZE = (
-    bronze_tables.BATCH,
-    bronze_tables.TXN_STATE,
-    bronze_tables.OFFSET_COMMIT,
-    bronze_tables.SEGMENT,
+_ENTRIES = (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT)
+TABLES = (
+    *_ENTRIES,
+    bronze.SEGMENT,
+    silver.REPLICA,
+    silver.COORDINATOR_STEP,
+    silver.TRANSACTION,
+    silver.OWNER,
+    silver.PARTITION_TXN,
+    silver.TRANSACTION_PARTITION,
+    silver.SEQUENCE_EVENT,
+    silver.COMMITTED_OFFSET,
+    gold.FINDING,
+    gold.METRIC,
 )
-SILVER = (
-    silver_tables.REPLICA,
-    silver_tables.COORDINATOR_STEP,
-    silver_tables.TRANSACTION,
-    silver_tables.OWNER,
-    silver_tables.PARTITION_TXN,
-    silver_tables.TRANSACTION_PARTITION,
-    silver_tables.SEQUENCE_EVENT,
-    silver_tables.COMMITTED_OFFSET,
-)
-GOLD = (gold_tables.FINDING, gold_tables.METRIC)
-_SUMS = {
-    "silver.transaction": "partition_count",
-    "silver.partition_txn": "record_count",
-}
-_ENTRIES = BRONZE[:3]
-"""What is read from segments: told apart by its place there; segments that overlap hold an offset twice."""
-_IN_FOLDERS = ("run_id", "kind")
+_SUMMED = {silver.TRANSACTION: ["partition_count"], silver.PARTITION_TXN: ["record_count"]}
+_BATCH_NUMBERS = ("base_offset", "last_offset", "records_count", "producer_id")
+_IN_FOLDER_NAMES = (parquet.RUN, parquet.KIND)
+_MERGES = {"first_offset": min, "last_offset": max}
+"""How the counts of a segment are merged, if not by their sum."""
+
+Row = dict[str, Any]
 
 
-class TableProfile(NamedTuple):
-    """Counts of one table of a run.
+@dataclass
+class TableCounts:
+    """The counts of a table, or of one share of it.
 
     Attributes:
-        table: Its declaration.
-        types: Column -> type as stored.
-        rows: Rows.
-        nulls: Required column -> nulls in it.
-        outside: Column with accepted values -> values outside of them.
-        doubles: Rows whose key another row has too, as far as keys were compared.
-        total: Sum of the column in `_SUMS`.
+        nulls: The nulls in each required column.
+        outside: The values of each column that are not among its accepted values.
+        sums: The sums of the columns in `_SUMMED`.
+        by_segment: The `rows` of each segment id. Batches have the further counts of `_count_by_segment`.
     """
 
-    table: Table
-    types: dict[str, str]
-    rows: int
-    nulls: dict[str, int]
-    outside: dict[str, int]
-    doubles: int
-    total: int
+    rows: int = 0
+    duplicate_keys: int = 0
+    nulls: Counter[str] = field(default_factory=Counter)
+    outside: Counter[str] = field(default_factory=Counter)
+    sums: Counter[str] = field(default_factory=Counter)
+    by_segment: dict[int, dict[str, int]] = field(default_factory=dict)
+
+    def add(self, other: TableCounts) -> None:
+        """Adds the counts of other rows of the same table."""
+        self.rows += other.rows
+        self.duplicate_keys += other.duplicate_keys
+        self.nulls.update(other.nulls)
+        self.outside.update(other.outside)
+        self.sums.update(other.sums)
+        for segment_id, counts in other.by_segment.items():
+            self.by_segment[segment_id] = counts | {
+                name: _MERGES.get(name, sum)((count, counts[name]))
+                for name, count in self.by_segment.get(segment_id, {}).items()
+            }
+
+    def get_segment_count(self, segment: Row, name: str = "rows") -> int:
+        """Returns one count of a segment, which is 0 if the table has no rows of it."""
+        return self.by_segment.get(segment["segment_id"], {}).get(name, 0)
 
 
 class Profile(NamedTuple):
-    """Counts of one run.
+    """Everything that the suites know about the tables of a run.
 
     Attributes:
-        tables: `layer.table` -> counts.
-        segments: Segment id -> what `bronze.batch` holds of it.
-        records: Table of records -> segment id -> rows.
+        stored_types: The type that each column has in the files.
+        segments: The rows of `bronze.segment`, each with `topic` and `is_replayed` of its replica.
+        damage: The rows of `bronze.unreadable`.
     """
 
-    tables: dict[str, TableProfile]
-    segments: dict[int, SegmentProfile]
-    records: dict[str, dict[int, int]]
-
-
-def qualify_name(table: Table) -> str:
-    """`layer.table`."""
-    return f"{table.layer}.{table.name}"
+    tables: dict[Table, TableCounts]
+    stored_types: dict[Table, dict[str, str]]
+    segments: list[Row]
+    damage: list[Row]
 
 
 def build_profile(output: str, run_id: str) -> Profile:
-    """Counts everything that the suites judge.
-
-    Args:
-        output: Output root.
-        run_id: The run.
-
-    Raises:
-        StorageError: A table's log cannot be read.
-        OSError: A file is gone or cannot be read.
-    """
-    counted = {
-        qualify_name(table): _count(table, output, run_id) for table in (*BRONZE, *SILVER, *GOLD)
+    """Counts the tables of a run. During an audit that has a large table, Spark tasks do the counting."""
+    shares = [
+        (table, files)
+        for table in TABLES
+        for files in stored.divide_files(stored.list_files(table, output, run_id))
+    ]
+    has_large_table = len(shares) > len(dict(shares))
+    results = (workers.run_tasks if has_large_table else map)(_count_share, shares)
+    totals = {table: TableCounts() for table in TABLES}
+    for (table, _), counts in zip(shares, results, strict=True):
+        totals[table].add(counts)
+    stored_types = {
+        table: {
+            name: format_type(kind)
+            for name, kind in stored.read_types(table, output, run_id).items()
+        }
+        for table in TABLES
     }
-    records = {
-        table.name: count_records_by_segment(table, output, run_id)
-        for table in (bronze_tables.TXN_STATE, bronze_tables.OFFSET_COMMIT)
-    }
-    return Profile(counted, count_batches_by_segment(output, run_id), records)
+    columns = ("replica_id", "topic", "is_replayed")
+    replicas = stored.read_rows(silver.REPLICA, output, run_id, columns)
+    replica_by_id = {row["replica_id"]: row for row in replicas.to_pylist()}
+    segments = [
+        replica_by_id.get(row["replica_id"], dict.fromkeys(columns)) | row
+        for row in stored.read_rows(bronze.SEGMENT, output, run_id).to_pylist()
+    ]
+    damage = stored.read_details(bronze.UNREADABLE, output, run_id)
+    return Profile(totals, stored_types, segments, damage)
 
 
-def list_declared_types(table: Table) -> dict[str, str]:
-    """Column -> type as it should be stored."""
-    return {field.name: _format_type(field.type) for field in build_arrow_schema(table)}
-
-
-def _format_type(kind: pa.DataType) -> str:
-    """A type without what Parquet adds to it: names of list elements, nullability of fields."""
+def format_type(kind: pa.DataType) -> str:
+    """Names a type without what Parquet adds to it: the names of list elements and the nullability of fields."""
     if pa.types.is_string_view(kind) or pa.types.is_large_string(kind):
-        return "string"  # Other writers note these forms when they rewrite a file.
+        return "string"  # Other writers record these forms when they rewrite a file.
     if pa.types.is_list(kind):
-        return f"list<{_format_type(kind.value_type)}>"
+        return f"list<{format_type(kind.value_type)}>"
     if pa.types.is_struct(kind):
-        return (
-            "struct<"
-            + ", ".join(f"{field.name}: {_format_type(field.type)}" for field in kind)
-            + ">"
-        )
+        members = ", ".join(f"{member.name}: {format_type(member.type)}" for member in kind)
+        return f"struct<{members}>"
     return str(kind)
 
 
-def _count(table: Table, output: str, run_id: str) -> TableProfile:
-    name = qualify_name(table)
-    required = [
-        column.name
-        for column in table.columns
-        if not column.nullable and column.name not in _IN_FOLDERS
-    ]
-    accepted = ACCEPTED.get(name, {})
-    footer_stats = _summarise_footers(
-        stored.read_footers(table, output, run_id), required, accepted
-    )
-    total = _SUMS.get(name)
-    columns = [column for column in (*required, *accepted) if column not in footer_stats.known]
-    columns = list(dict.fromkeys([*columns, *([total] if total else [])]))
-    count = added = 0
-    nulls, outside = dict(footer_stats.nulls), dict(footer_stats.outside)
-    for piece in stored.read_pieces(table, output, run_id, columns) if columns else ():
-        count += piece.num_rows
-        for column in set(required) - set(footer_stats.nulls):
-            nulls[column] = nulls.get(column, 0) + piece[column].null_count
-        for column in set(accepted) - set(footer_stats.outside):
-            outside[column] = outside.get(column, 0) + _count_outside(
-                piece[column], accepted[column]
-            )
-        added += int(pc.sum(piece[total]).as_py() or 0) if total else 0
-    types = {
-        column: _format_type(kind)
-        for column, kind in stored.read_types(table, output, run_id).items()
-    }
-    doubles = _count_duplicate_keys(table, output, run_id)
-    rows = count if footer_stats.rows is None else footer_stats.rows
-    return TableProfile(table, types, rows, nulls, outside, doubles, added)
+def _count_share(share: tuple[Table, list[DataFile]]) -> TableCounts:
+    table, files = share
+    schema = build_arrow_schema(stored.get_physical_table(table))
+    # Overlapping segments hold an offset twice, so an entry is identified by its position.
+    key_of = bronze.ENTRY if table in _ENTRIES else table
+    key = [name for name in key_of.key if name not in _IN_FOLDER_NAMES]
+    totals = TableCounts(duplicate_keys=_count_duplicate_keys(Search(schema, key).read(files)))
+
+    required, restricted = _find_columns_to_check(table, files)
+    accepted, summed = ACCEPTED.get(table, {}), _SUMMED.get(table, [])
+    columns = {key[0], *required, *restricted, *summed}
+    if table == bronze.BATCH:
+        columns |= {*_BATCH_NUMBERS, "is_control"}
+    for piece in Search(schema, sorted(columns)).read(files):
+        counts = TableCounts(
+            rows=len(piece),
+            nulls=Counter({name: piece[name].null_count for name in required}),
+            outside=Counter(
+                {name: _count_outside(piece[name], accepted[name]) for name in restricted}
+            ),
+            sums=Counter({name: pc.sum(piece[name], min_count=0).as_py() for name in summed}),
+            by_segment=_count_by_segment(table, piece) if table in _ENTRIES else {},
+        )
+        totals.add(counts)
+    return totals
 
 
-class _FooterStats(NamedTuple):
-    """Counts taken from Parquet footers: rows, nulls, and columns that hold only accepted values."""
+def _find_columns_to_check(table: Table, files: list[DataFile]) -> tuple[set[str], set[str]]:
+    """Returns the required columns that may hold nulls, and the columns that may hold values that are not accepted.
 
-    rows: int | None
-    nulls: dict[str, int]
-    outside: dict[str, int]
-
-    @property
-    def known(self) -> set[str]:
-        """Columns of which nothing else is asked."""
-        return set(self.nulls) | set(self.outside)
-
-
-def _summarise_footers(
-    footers: list[stored.Footer] | None,
-    required: list[str],
-    accepted: dict[str, tuple[int | str, ...]],
-) -> _FooterStats:
-    if footers is None:
-        return _FooterStats(None, {}, {})
-    nulls = {
-        column: sum(footer.nulls[column] for footer in footers)
-        for column in required
-        if column not in accepted and all(column in footer.nulls for footer in footers)
-    }
-    outside = {
-        column: 0
-        for column, values in accepted.items()
-        if column not in required and all(_is_within(footer, column, values) for footer in footers)
-    }
-    return _FooterStats(sum(footer.rows for footer in footers), nulls, outside)
+    The Parquet footers prove that all other columns are valid, so those need not be decoded.
+    """
+    required = {column.name for column in table.columns if not column.nullable}
+    required -= set(_IN_FOLDER_NAMES)
+    with_nulls: set[str] = set()
+    with_other_values: set[str] = set()
+    for file in files:
+        footer = parquet.open_file(file.address).metadata
+        for group in map(footer.row_group, range(footer.num_row_groups)):
+            chunks = map(group.column, range(group.num_columns))
+            statistics = {
+                chunk.path_in_schema: chunk.statistics for chunk in chunks if chunk.is_stats_set
+            }
+            with_nulls |= {
+                name
+                for name in required
+                if name not in statistics or statistics[name].null_count != 0
+            }
+            with_other_values |= {
+                name
+                for name, values in ACCEPTED.get(table, {}).items()
+                if not _is_range_accepted(statistics.get(name), values)
+            }
+    return with_nulls, with_other_values
 
 
-def _is_within(footer: stored.Footer, column: str, values: tuple[int | str, ...]) -> bool:
-    """Whether lowest and highest value show that all are accepted: the accepted ones are whole numbers in a row."""
-    value_range = footer.ranges.get(column)
-    if value_range is None or not all(isinstance(value, int) for value in values):
+def _is_range_accepted(statistics: pq.Statistics | None, accepted: Sequence[Any]) -> bool:
+    if statistics is None or not isinstance(statistics.min, int):
         return False
-    numbers = [int(value) for value in values]
-    is_gapless = sorted(numbers) == list(range(min(numbers), max(numbers) + 1))
-    return is_gapless and min(numbers) <= value_range[0] and value_range[1] <= max(numbers)
+    return all(value in accepted for value in range(statistics.min, statistics.max + 1))
 
 
-def _count_outside(values: pa.ChunkedArray, accepted: tuple[int | str, ...]) -> int:
-    is_accepted = pc.is_in(values, value_set=pa.array(accepted, values.type), skip_nulls=False)
-    is_accepted_or_null = pc.or_(is_accepted, pc.is_null(values))
-    return len(values) - int(pc.sum(is_accepted_or_null).as_py() or 0)
+def _count_outside(values: pa.ChunkedArray, accepted: Sequence[Any]) -> int:
+    is_accepted = pc.is_in(values, pa.array([*accepted, None], values.type))
+    return len(values) - int(pc.sum(is_accepted).as_py())
 
 
-def _count_duplicate_keys(table: Table, output: str, run_id: str) -> int:
-    """Count rows that repeat a key, among the first `KEYS_CHECKED` or a few more."""
-    key_pieces: list[pa.Table] = []
-    key = bronze_tables.ENTRY.key if table in _ENTRIES else table.key
-    names = [column for column in key if column not in _IN_FOLDERS]
-    for piece in stored.read_pieces(table, output, run_id, names):
-        key_pieces.append(piece.slice(0, KEYS_CHECKED))
-        if sum(map(len, key_pieces)) >= KEYS_CHECKED:
+def _count_duplicate_keys(pieces: Iterable[pa.Table]) -> int:
+    first_pieces = []
+    for piece in pieces:
+        first_pieces.append(piece)
+        if sum(map(len, first_pieces)) >= KEYS_CHECKED:
             break
-    if not key_pieces:
+    if not first_pieces:
         return 0
-    keys = pa.concat_tables(key_pieces)
-    return int(keys.num_rows - keys.group_by(keys.column_names).aggregate([]).num_rows)
+    keys = pa.concat_tables(first_pieces)
+    return len(keys) - len(keys.group_by(keys.column_names, use_threads=False).aggregate([]))
+
+
+def _count_by_segment(table: Table, piece: pa.Table) -> dict[int, dict[str, int]]:
+    columns = {}
+    if table == bronze.BATCH:
+        first, last, records, producer_id = (
+            piece[name].fill_null(0).to_numpy() for name in _BATCH_NUMBERS
+        )
+        is_control = piece["is_control"].fill_null(False).to_numpy()
+        columns = {
+            "first_offset": first,
+            "last_offset": last,
+            "offsets": last - first + 1,
+            "records": records,
+            "markers": is_control & (producer_id >= 0),
+            "producer_records": records * (~is_control & (producer_id >= 0)),
+        }
+    functions = [(name, _MERGES.get(name, sum).__name__) for name in columns]
+    rows = pa.table({"segment_id": piece["segment_id"], **columns})
+    counts = rows.group_by("segment_id", use_threads=False).aggregate(
+        [([], "count_all"), *functions]
+    )
+    counts = counts.rename_columns(["segment_id", "rows", *columns])
+    return {row.pop("segment_id"): row for row in counts.to_pylist()}

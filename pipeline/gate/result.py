@@ -1,4 +1,4 @@
-"""What the gate says: one outcome an expectation, and the verdict they make together."""
+"""The outcome of each expectation, and the verdict that follows from all of them."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ EVIDENCE_SHOWN = 20
 
 
 class Checked(NamedTuple):
-    """One expectation.
+    """The result of one expectation.
 
     Attributes:
-        name: Stable name.
         promise: What is expected, in one sentence.
-        outcome: passed, failed, unknown (it could not be judged, or it crashed) or not_asked.
-        offences: How many things offend it.
-        evidence: The first of them.
+        outcome: `unknown` means that it could not be judged, or that it crashed.
+        offences: How many rows or records do not meet it.
+        evidence: The first of them, in words.
     """
 
     name: str
@@ -29,23 +28,12 @@ class Checked(NamedTuple):
     evidence: tuple[str, ...] = ()
 
     def to_dict(self) -> dict[str, Any]:
-        """As it stands in `summary.json`."""
+        """Returns its entry in `summary.json`."""
         return {**self._asdict(), "evidence": list(self.evidence)}
 
 
-class GateResult(NamedTuple):
-    """All expectations of a run."""
-
-    checks: tuple[Checked, ...]
-
-    @property
-    def verdict(self) -> Verdict:
-        """Failed when one failed; passed only when all that were asked did."""
-        return combine_outcomes(check.outcome for check in self.checks)
-
-
 def combine_outcomes(outcomes: Iterable[str]) -> Verdict:
-    """Combine outcomes: failed wins over unknown. No outcome, or an unrecognised one, gives unknown."""
+    """Returns the verdict. It is unknown if nothing failed, but something did not pass or nothing was judged."""
     all_outcomes = list(outcomes)
     if "failed" in all_outcomes:
         return Verdict.FAILED

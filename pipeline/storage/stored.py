@@ -9,11 +9,10 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.parquet as pq
 
 from pipeline import workers
 from pipeline.errors import StorageError
@@ -116,54 +115,6 @@ def read_types(table: Table, output: str, run_id: str) -> dict[str, pa.DataType]
     return {name: stored[name] for name in declared if name in stored}
 
 
-class Footer(NamedTuple):
-    """What a file says of its columns without reading them.
-
-    Attributes:
-        rows: Rows.
-        nulls: Column -> nulls, for columns whose every row group counts them.
-        ranges: Column -> lowest and highest value, for columns whose every row group knows them.
-    """
-
-    rows: int
-    nulls: dict[str, int]
-    ranges: dict[str, tuple[Any, Any]]
-
-
-def read_footers(table: Table, output: str, run_id: str) -> list[Footer] | None:
-    """Footers of the files of a logical table; None if they count rows that were deleted."""
-    data_files = list_files(table, output, run_id)
-    if any(file.live_rows is not None for file in data_files):
-        return None
-    return [_summarise_footer(parquet.open_file(file.address).metadata) for file in data_files]
-
-
-def _summarise_footer(about: pq.FileMetaData) -> Footer:
-    nulls: dict[str, list[int]] = {}
-    ranges: dict[str, list[Any]] = {}
-    for group in range(about.num_row_groups):
-        row_group = about.row_group(group)
-        for number in range(row_group.num_columns):
-            column = row_group.column(number)
-            statistics = column.statistics
-            if statistics is not None and statistics.has_null_count:
-                nulls.setdefault(column.path_in_schema, []).append(statistics.null_count)
-            if statistics is not None and statistics.has_min_max:
-                ranges.setdefault(column.path_in_schema, []).extend(
-                    (statistics.min, statistics.max)
-                )
-    groups = about.num_row_groups
-    return Footer(
-        about.num_rows,
-        {name: sum(counts) for name, counts in nulls.items() if len(counts) == groups},
-        {
-            name: (min(bounds), max(bounds))
-            for name, bounds in ranges.items()
-            if len(bounds) == 2 * groups
-        },
-    )
-
-
 def read_pieces(
     table: Table,
     output: str,
@@ -185,7 +136,7 @@ def read_pieces(
         only: The wanted values of any columns.
         where: A condition on the wanted columns. As in SQL, a comparison with null drops the row.
     """
-    shares = _divide(list_files(table, output, run_id))
+    shares = divide_files(list_files(table, output, run_id))
     read = Search(_build_schema(table), columns, only, where).read
     matches: Iterable[list[pa.Table] | None] = [None] * len(shares)
     if (only or where is not None) and workers.is_distributed(shares):
@@ -209,7 +160,7 @@ def aggregate(
     in Spark tasks (`workers.run_tasks`). Rows with the same key may lie in different shares.
     """
     read = Search(_build_schema(table), columns, only, where).read
-    shares = _divide(list_files(table, output, run_id))
+    shares = divide_files(list_files(table, output, run_id))
     return workers.run_tasks(lambda files: function(read(files)), shares)
 
 
@@ -223,10 +174,11 @@ def list_share_readers(
 ) -> list[Callable[[], Iterator[pa.Table]]]:
     """Returns for each share of a table's files a function that reads its matching rows, in any process."""
     read = Search(_build_schema(table), columns, only, where).read
-    return [partial(read, files) for files in _divide(list_files(table, output, run_id))]
+    return [partial(read, files) for files in divide_files(list_files(table, output, run_id))]
 
 
-def _divide(files: Sequence[DataFile]) -> list[list[DataFile]]:
+def divide_files(files: Sequence[DataFile]) -> list[list[DataFile]]:
+    """Divides the files of a table into shares, one for each task."""
     shares: list[list[DataFile]] = []
     rows = SHARE_ROWS
     for file in files:

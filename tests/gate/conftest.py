@@ -1,29 +1,20 @@
-"""Most tests here judge the same small run with one thing changed, so they share the results that are equal."""
-
-from __future__ import annotations
-
-from collections.abc import Iterator
-from typing import Any
+"""Most tests here judge the same small run with one change, so Great Expectations judges equal frames only once."""
 
 import pytest
 
-_RESULTS: dict[tuple[str, ...], Any] = {}
+_RESULTS = {}
 
 
 @pytest.fixture(autouse=True)
-def share_validations() -> Iterator[None]:
-    """Great Expectations judges each pair of a frame and an expectation once."""
-    from great_expectations.datasource.fluent.interfaces import Batch
+def share_validations(monkeypatch):
+    from pipeline.gate import checkpoint
 
-    validate = Batch.validate
+    validate = checkpoint._validate
 
-    def validate_once(batch: Batch, expectation: Any, **options: Any) -> Any:
-        frame = batch.data.dataframe.to_dict("list")
-        key = repr(frame), repr(expectation), repr(options)
+    def validate_once(source, frame, expectation):
+        key = repr(frame.to_dict("list")), repr(expectation)
         if key not in _RESULTS:
-            _RESULTS[key] = validate(batch, expectation, **options)
+            _RESULTS[key] = validate(source, frame, expectation)
         return _RESULTS[key]
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Batch, "validate", validate_once)
-        yield
+    monkeypatch.setattr(checkpoint, "_validate", validate_once)

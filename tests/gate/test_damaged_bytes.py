@@ -1,4 +1,4 @@
-"""Every byte of files that are really damaged is in a whole batch or skipped with a reason."""
+"""Every byte of a damaged file is in a whole batch, or is skipped with a reason."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pipeline.gate.frames import tabulate_bytes
+from pipeline.gate.profile import Profile
 from tests import harness
 from tests.recordings import recording
 
@@ -29,26 +30,18 @@ DAMAGES: dict[str, Damage] = {
 }
 
 
-def _read(root: Path, damage: Damage) -> tuple[harness.Audit, Path]:
-    shutil.copytree(recording("02") / "logs", root)
-    file = next(root.glob(f"*/{SEGMENT}"))
-    file.write_bytes(damage(file.read_bytes()))
-    return harness.read(root), file
-
-
 @pytest.mark.parametrize("name", DAMAGES)
 def test_every_byte_is_accounted_for(name: str, tmp_path: Path) -> None:
-    ingested, file = _read(tmp_path / "in", DAMAGES[name])
-    frame = tabulate_bytes(ingested.segments, ingested.unreadable)
-    assert (frame["found"] == frame["expected"]).all(), frame[frame["found"] != frame["expected"]]
-    sizes = {segment["file"]: segment["size_bytes"] for segment in ingested.segments}
-    assert sizes[str(file.relative_to(tmp_path / "in"))] == file.stat().st_size
+    root = shutil.copytree(recording("02") / "logs", tmp_path / "in")
+    file = next(root.glob(f"*/{SEGMENT}"))
+    file.write_bytes(DAMAGES[name](file.read_bytes()))
+    audit, file_name = harness.read(root), str(file.relative_to(root))
 
+    def list_unaccounted(damage):
+        rows = tabulate_bytes(Profile({}, {}, audit.segments, damage), None)
+        return [row["what"] for row in rows if row["found"] != row["expected"]]
 
-@pytest.mark.parametrize("name", ["a bit flipped in a batch", "zeroes at the end", "noise alone"])
-def test_damage_that_nobody_tells_is_missed(name: str, tmp_path: Path) -> None:
-    ingested, file = _read(tmp_path / "in", DAMAGES[name])
-    frame = tabulate_bytes(ingested.segments, [])
-    assert list(frame[frame["found"] != frame["expected"]]["what"]) == [
-        str(file.relative_to(tmp_path / "in"))
-    ]
+    sizes = {segment["file"]: segment["size_bytes"] for segment in audit.segments}
+    assert sizes[file_name] == file.stat().st_size
+    assert list_unaccounted(audit.unreadable) == []
+    assert list_unaccounted([]) == ([] if name == "empty" else [file_name])

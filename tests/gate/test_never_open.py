@@ -121,30 +121,8 @@ def _about(**changed: Any) -> Fault:
     return lambda world: world.about.update(changed)
 
 
-def _unmeasured(world: World) -> None:
-    plain = frames.tabulate_offsets
-
-    def without(*overrides: Any) -> Any:
-        frame = plain(*overrides).astype({"untold": "float"})
-        frame.loc[0, "untold"] = float("nan")
-        return frame
-
-    world.patch.setattr(frames, "tabulate_offsets", without)
-
-
-def _no_expectation(world: World) -> None:
-    world.patch.setattr(checkpoint, "build_suites", lambda gate: ())
-
-
-def _no_result(world: World) -> None:
-    class Empty:
-        def validate(self, *_: Any, **__: Any) -> Any:
-            return self
-
-        def to_json_dict(self) -> dict[str, Any]:
-            return {"success": None, "result": {}}
-
-    world.patch.setattr(checkpoint._Runner, "make_batch", lambda *_: Empty())
+def _returns(place: Any, name: str, result: Any) -> Fault:
+    return lambda world: world.patch.setattr(place, name, lambda *_: result)
 
 
 def _batches(world: World) -> list[Row]:
@@ -213,9 +191,11 @@ FAULTS: dict[str, Fault] = {
     "no context": _raises(checkpoint.gx, "get_context", RuntimeError("no context")),
     "a frame that crashes": _raises(frames, "tabulate_keys", KeyError("doubles")),
     "counts that crash": _raises(checkpoint, "build_profile", MemoryError()),
-    "a value that was not measured": _unmeasured,
-    "a result without success": _no_result,
-    "no expectation at all": _no_expectation,
+    "a value that was not measured": _returns(
+        frames, "tabulate_offsets", [{"missing": 0}, {"missing": None}]
+    ),
+    "a result without success": _returns(checkpoint, "_validate", {"success": None, "result": {}}),
+    "no expectation at all": _returns(checkpoint, "build_suites", ()),
     # the process
     "junit.xml cannot be written": _raises(
         publish, "render_junit", OSError(28, "No space left on device")

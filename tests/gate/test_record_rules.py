@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -69,10 +68,10 @@ def test_a_suite_that_crashes_is_unknown(tmp_path: Path, monkeypatch: pytest.Mon
     )
     arguments = ["gate", "--output", output, "--conf", str(tmp_path / "audit.yaml")]
     assert cli.run(arguments) == 0
-    make_batch = checkpoint._Runner.make_batch
+    validate = checkpoint._validate
 
-    def lose_column(runner: Any, frame: Any) -> Any:
-        return make_batch(runner, frame.drop(columns="at_most", errors="ignore"))
+    def lose_column(source, frame, expectation):
+        return validate(source, frame.rename(columns={"value": "other"}), expectation)
 
-    monkeypatch.setattr(checkpoint._Runner, "make_batch", lose_column)
+    monkeypatch.setattr(checkpoint, "_validate", lose_column)
     assert cli.run(arguments) == 3

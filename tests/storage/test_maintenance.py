@@ -112,7 +112,7 @@ def test_deletion_vectors_of_spark(
     assert 0 < len(expected) < len(before)
     assert read_rows(table, output) == expected
     assert sort_rows(tables.read(spark, table, output, RUN).toArrow()) == expected
-    assert build_profile(output, RUN).tables["bronze.batch"].rows == len(
+    assert build_profile(output, RUN).tables[bronze.BATCH].rows == len(
         read_rows(bronze.BATCH, output)
     )
     stored.replace_rows([], table, output, RUN)

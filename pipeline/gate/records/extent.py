@@ -6,12 +6,14 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+import pyarrow.compute as pc
+
 from pipeline.coverage.missing_pieces import find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts, is_left
 from pipeline.inputs.inventory import LOG
 from pipeline.settings.patterns import fits, suggest
+from pipeline.silver.joins import Side
 from pipeline.silver.run import Run
-from pipeline.storage import stored
 from schemas import silver
 
 
@@ -153,12 +155,10 @@ def _list_partitions(run: Run) -> dict[str, set[int]]:
     for log_dir in run.plan.log_dirs:
         named.update(log_dir.high_watermarks)
     topics = {topic for topic, _ in named}.intersection(run.config.gate.records.topics)
-    columns, only = ["topic", "partition"], {"status": ["not_copied"]}
-    for piece in stored.read_pieces(
-        silver.TRANSACTION_PARTITION, run.output, run.run_id, columns, only
-    ):
-        rows = piece.group_by(columns).aggregate([]).to_pylist()
-        named.update((row["topic"], row["partition"]) for row in rows if row["topic"] in topics)
+    columns = ("topic", "partition")
+    only = {"status": {"not_copied"}, "topic": topics}
+    rows = run.to_facts().summarise(Side(silver.TRANSACTION_PARTITION, columns, only=only), columns)
+    named.update((row["topic"], row["partition"]) for row in rows)
     partitions = defaultdict(set)
     for topic, number in named:
         partitions[topic].add(number)
@@ -166,10 +166,10 @@ def _list_partitions(run: Run) -> dict[str, set[int]]:
 
 
 def _read_last_stable_offsets(run: Run) -> dict[int, int]:
-    """Replica id -> first offset of its oldest open transaction."""
-    columns = ("replica_id", "first_offset")
-    rows = stored.read_rows(
-        silver.PARTITION_TXN, run.output, run.run_id, columns, {"is_open": [True]}
+    """Returns for each replica id the first offset of its oldest open transaction."""
+    columns = ("replica_id", "first_offset", "is_open")
+    side = Side(
+        silver.PARTITION_TXN, columns, pc.field("is_open") & pc.field("first_offset").is_valid()
     )
-    oldest = rows.drop_null().group_by("replica_id").aggregate([("first_offset", "min")])
-    return {row["replica_id"]: row["first_offset_min"] for row in oldest.to_pylist()}
+    rows = run.to_facts().summarise(side, ["replica_id"], ("first_offset", "min"))
+    return {row["replica_id"]: row["first_offset_min"] for row in rows}

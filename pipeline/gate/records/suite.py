@@ -40,12 +40,11 @@ class RecordSuite(NamedTuple):
     """The expectations of one rule.
 
     Attributes:
-        bounds: By name.
         doubts: Why the rule does not pass even when all numbers are within bounds.
         success: What to say when it passes.
     """
 
-    bounds: Mapping[str, NumberExpectation]
+    bounds: Sequence[NumberExpectation]
     doubts: Sequence[str]
     success: str = ""
 
@@ -66,7 +65,7 @@ def build_suite(rule: RecordRule, measured: Measured) -> RecordSuite:
             return _build_count(rule, measured["topics"][rule.topic])
     elif rule.name in measured.get("comparisons", ()):
         return _build_comparison(rule, measured["topics"], measured["comparisons"][rule.name])
-    return RecordSuite({}, [_NOT_MEASURED])
+    return RecordSuite([], [_NOT_MEASURED])
 
 
 def find_dropped_rules(rules: RecordRules, measured: Measured) -> list[str]:
@@ -85,12 +84,10 @@ def _build_count(rule: Count, topic: Measured) -> RecordSuite:
         f"{rule.topic}: {format_count(count, 'committed record')}, expected {_describe_range(rule)}"
     )
     doubts = gaps or _doubt_finality(topic)
-    bounds = {
-        "at_least": NumberExpectation(
-            count, sentence, doubts=doubts, min_value=rule.min or 0, max_value=None
-        ),
-        "at_most": NumberExpectation(count, sentence, max_value=rule.max),
-    }
+    bounds = [
+        NumberExpectation(count, sentence, doubts=doubts, min_value=rule.min or 0, max_value=None),
+        NumberExpectation(count, sentence, max_value=rule.max),
+    ]
     # Records that the copy lacks cannot undo a minimum that is reached.
     return RecordSuite(bounds, [] if rule.max is None and count else gaps, sentence)
 
@@ -103,23 +100,18 @@ def _build_comparison(rule: Unique | SameKeys, topics: Measured, offences: Measu
         doubts = [
             f"no committed record with a value is in {' or '.join(rule.topics)}, so nothing was compared"
         ]
-    bounds = {"repeated": _bound_repeats(rule, offences.get("repeated"))}
+    bounds = [_bound_repeats(rule, offences.get("repeated"))]
     success = f"{rule.topic}: no {rule.by} stands twice in {format_count(compared[rule.topic], 'committed record')}"
     if isinstance(rule, SameKeys):
         success = f"{rule.topic}: each {rule.by} of {rule.source} stands once, and no other"
-        for kind, holder, lacker in (("missing", *rule.topics), ("extra", rule.topic, rule.source)):
+        for kind, topic, other in (("missing", *rule.topics), ("extra", rule.topic, rule.source)):
             offence = offences.get(kind, {"keys": 0, "examples": []})
             count = offence["keys"]
-            keys = f"{format_count(count, rule.by)} of {holder} {plural(count, 'is', 'are')}"
-            bounds[kind] = NumberExpectation(
-                count,
-                f"{keys} not in {lacker}",
-                [
-                    f"not in {lacker}: {_describe_place(row['place'])}"
-                    for row in offence["examples"]
-                ],
-                gaps[lacker] or _doubt_finality(topics[lacker]),
-            )
+            keys = f"{format_count(count, rule.by)} of {topic} {plural(count, 'is', 'are')}"
+            places = [_describe_place(row["place"]) for row in offence["examples"]]
+            examples = [f"not in {other}: {place}" for place in places]
+            reasons = gaps[other] or _doubt_finality(topics[other])
+            bounds.append(NumberExpectation(count, f"{keys} not in {other}", examples, reasons))
     return RecordSuite(bounds, doubts, success)
 
 

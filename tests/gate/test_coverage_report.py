@@ -1,0 +1,51 @@
+"""The summary names what was not read or judged, and stays short."""
+
+from __future__ import annotations
+
+from pipeline.coverage_report import NAMED, describe_skipped, list_doubts
+from pipeline.inputs.inventory import Skipped
+from tests import builders, harness, log_layout
+
+
+def test_each_reason_names_its_files() -> None:
+    skipped = [
+        Skipped("b/notes.txt", "foreign", "not a file of a log", 5),
+        Skipped("b/orders-0.bak/0.log", "not_replayed", "a copy made by hand", 9),
+        Skipped("a/core.1", "foreign", "not a file of a log", 7),
+    ]
+    assert describe_skipped(skipped) == [
+        "foreign: not a file of a log (2 files): a/core.1, b/notes.txt",
+        "not_replayed: a copy made by hand (1 file): b/orders-0.bak/0.log",
+    ]
+    assert describe_skipped([]) == []
+
+
+def test_many_files_are_cut_and_counted() -> None:
+    skipped = [Skipped(f"{n:04}", "foreign", "not a file of a log") for n in range(NAMED + 1_500)]
+    (line,) = describe_skipped(reversed(skipped))
+    assert line.startswith("foreign: not a file of a log (1,520 files): 0000, 0001,")
+    assert line.endswith("0019, ... and 1,500 more")
+
+
+def test_a_leftover_segment_is_a_doubt_unless_the_topic_is_compacted(tmp_path):
+    log_dir = log_layout.LogDir(tmp_path)
+    log_dir.segment("orders", 0, [builders.batch(offset) for offset in range(3)])
+    folder = log_dir.finish()
+    assert list_doubts(harness.read(tmp_path)) == []
+    for offset in (1, 2):
+        (folder / "orders-0" / log_layout.segment_name(offset)).write_bytes(builders.batch(offset))
+    (doubt,) = list_doubts(harness.read(tmp_path))
+    assert "01.log may be left over from an earlier copy, so the indexes and snapshots" in doubt
+    cleaned = log_layout.offset_checkpoint({("orders", 0): 3})
+    (folder / "cleaner-offset-checkpoint").write_bytes(cleaned)
+    assert list_doubts(harness.read(tmp_path)) == []
+
+
+def test_thousands_of_absent_partitions_are_counted(tmp_path):
+    log_dir = log_layout.LogDir(tmp_path)
+    log_dir.segment("orders", 0, [builders.batch(0)])
+    watermarks = log_layout.offset_checkpoint({("orders", number): 1 for number in range(5001)})
+    (log_dir.finish() / "replication-offset-checkpoint").write_bytes(watermarks)
+    doubts = list_doubts(harness.read(tmp_path))
+    assert doubts[0].startswith("orders-1 is absent")
+    assert doubts[200:] == ["4,800 more missing parts of logs are not listed"]
