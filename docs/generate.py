@@ -98,7 +98,6 @@ def render_detector_page(code: str, text: str) -> str:
     if title.strip("`") != code:
         raise ValueError(f"the docstring of {code} does not begin with its name and a colon")
     parts = {name: _find_part(name, paragraphs, code) for name in (*PARTS, "Fixed in")}
-    parts["Fixed in"] = parts["Fixed in"].replace(" * ", "\n* ")
     lines = [f"# {code}", "", _capitalise(_join_lines(summary)), ""]
     for name in PARTS:
         lines += [f"## {name}", "", parts[name], ""]
@@ -117,7 +116,8 @@ def _find_part(name: str, paragraphs: list[str], code: str) -> str:
     for paragraph in paragraphs:
         match = re.match(rf"{name}(, [^:]*)?: ", paragraph)
         if match:
-            rest = _join_lines(paragraph[match.end() :])
+            opening, *items = map(_join_lines, paragraph[match.end() :].split("\n* "))
+            rest = "\n* ".join([opening + "\n", *items]).strip()
             return _capitalise(f"{match[1][2:]}: {rest}" if match[1] else rest)
     raise ValueError(f"the docstring of {code} has no paragraph that begins with {name}:")
 

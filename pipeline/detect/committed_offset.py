@@ -1,20 +1,25 @@
-"""`committed_offset`: what a group had committed, and where that went wrong.
+"""`committed_offset`: committed offsets of a consumer group that went back, are blocked or were lost.
 
-Promise: a group's committed offset moves forward with what it has processed (KIP-98 for transactional commits; Kafka:
+Promise: A group's committed offset moves forward with what it has processed (KIP-98 for transactional commits; Kafka:
 `OffsetMetadataManager`).
 
-Rule: a materialised commit below the one that it replaces (`regressed`); offsets that wait for a transaction's end
-(`blocked`: OffsetFetch with requireStable fails), as severe as that transaction; plain and transactional commits in
-turn (`mixed`); a committed offset past every replica's log end in a copy of one instant (`beyond_end`); a group that
-was deleted while its transactional commit waited for the marker, and that did not come back (`no_group`: the new group
-coordinator answers with offsets of groups that exist, KAFKA-19163); an offset older than a day that was deleted in the
-five minutes before a briefly empty group got members again (`deleted_at_join`: old brokers let offsets expire during
-that rebalance, KAFKA-13636; it is info because an administrator's deletion looks the same).
+Rule: The audit replays `__consumer_offsets` for each group and partition.
+* `regressed`: A commit took effect and is lower than the one that it replaces.
+* `blocked`: A commit waits for the end of its transaction, so OffsetFetch with requireStable fails. It is as severe as
+  that transaction.
+* `mixed`: Plain and transactional commits take turns.
+* `beyond_end`: The committed offset lies past the log end of every replica, in a copy whose files all show the same
+  moment.
+* `no_group`: The group was deleted while its transactional commit waited for the marker, and it did not come back. The
+  new group coordinator returns offsets only for groups that exist (KAFKA-19163).
+* `deleted_at_join`: An offset older than a day was deleted in the five minutes before a briefly empty group got members
+  again. Old brokers let offsets expire during that rebalance (KAFKA-13636). It is info, because a deletion by an
+  administrator looks the same.
 
-Normal: a plain commit that rewinds (a reset tool does that: info); a topic deleted and made again, whose offsets were
-removed in between; a pending commit that a later plain one overtook.
+Normal: Reset tools go back with a plain commit, so that is only info. Offsets may begin again after they were removed
+together with their topic. A later plain commit may overtake a pending one.
 
-Refuted by: a tombstone between the two commits that is not in the copy.
+Refuted by: A tombstone between the two commits that is not in the copy.
 """
 
 from __future__ import annotations
@@ -113,13 +118,13 @@ def _describe_no_group(row: Row) -> Finding:
         explanation="Producer {producer_id} committed offset {committed_offset} for group {group_id}. The group was "
         "deleted before the marker came, and nothing shows that it exists again. The new group coordinator then says "
         "that there is no committed offset, also after a restart; the older one does so until it reads the log again.",
-        advice="Before a consumer of this group starts, commit the offset again; else it may begin where "
+        advice="Before a consumer of this group starts, commit the offset again; otherwise it may begin where "
         "auto.offset.reset says: kafka-consumer-groups.sh --bootstrap-server <host:port> --group {group_id:shell} "
         "--topic {topic:shell}:{partition} --reset-offsets --to-offset {committed_offset} --execute",
         refuted_by="a later commit or generation of the group that is not in the copy",
         places=[
             in_offsets(row, "record_offset", "commit"),
-            in_offsets(row, "marker_offset", "its marker, behind the group's deletion"),
+            in_offsets(row, "marker_offset", "its marker, after the group's deletion"),
         ],
         **on_commit(row),
     )
@@ -281,7 +286,7 @@ def _find_beyond_end(facts: Facts) -> list[Finding]:
                 label="beyond_end",
                 title="{group_id} committed {committed_offset} on {topic}-{partition}, which ends at {log_end_offset}",
                 explanation="The committed offset {committed_offset} lies past the log end {log_end_offset} of every "
-                "replica: the log lost its tail or was made again.",
+                "replica: the log lost its tail or was recreated.",
                 advice="Look for an unclean leader election or a deleted topic; reset the group before it reads again.",
                 refuted_by="a replica with a later end that is not in the copy",
                 places=[in_offsets(row, "record_offset", "commit")],

@@ -1,20 +1,20 @@
-"""`content_duplicate`: records whose key, value and headers stand in their partition before, under other sequences.
+"""`content_duplicate`: records whose key, value and headers were written before, under other sequence numbers.
 
-Promise: an idempotent producer's record is written once (KIP-98); the broker keeps it by sequence number, within one
-producer epoch only (Kafka: `ProducerStateEntry`, `ProducerAppendInfo`).
+Promise: An idempotent producer's record is written once (KIP-98). The broker ensures that by sequence numbers, and only
+within one producer epoch (Kafka: `ProducerStateEntry`, `ProducerAppendInfo`).
 
-Rule: with `deep: true`, records of one partition that can be read, compared by a keyed hash of key, value and headers.
-`resent`: equal CreateTime, and another producer id or epoch (without producer id: another batch; minor, nothing was
-promised); one finding a batch. `repeated`: three records or more that stand there exactly twice, next to each other and
-in the same order, written by two sessions at two times; info where the earlier session began with them. Transactions of
-one producer id are one session, whatever their epochs.
+Rule: With `deep: true`, the readable records of each partition are compared by a keyed hash of key, value and headers.
+All transactions of one producer id count as one session, whatever their epochs.
+* `resent`: Two records also have the same CreateTime, but another producer id or epoch. Records without a producer id
+  have to be in different batches; that is minor, because nothing was promised. Each batch gives one finding.
+* `repeated`: Three or more consecutive records occur exactly twice, in the same order, written by two sessions at
+  different times. It is info if the earlier session began with them.
 
-Normal: values that come again, such as prices, readings of sensors, heartbeats and counters: one alone at another time
-says nothing, nor does equal CreateTime where several producers write at the same times; results that Kafka Streams
-writes again with the time of their event; records of an aborted transaction that are sent again (not compared);
-tombstones (not compared).
+Normal: Prices, sensor readings, heartbeats and counters repeat their values, so a single repetition at another time
+proves nothing. Neither does the same CreateTime, if several producers write at the same times. Kafka Streams writes
+results again with the time of their event. Aborted records and tombstones are not compared.
 
-Refuted by: the application's own account that it meant both records.
+Refuted by: The application's owners confirming that it meant to write both records.
 """
 
 from __future__ import annotations
@@ -36,16 +36,16 @@ CLASSES = {
         "resent": "equal CreateTime, other producer id or epoch; minor where a producer has no id"
     },
     ("major, or info", "suspicion"): {
-        "repeated": "a row of records twice in the same order, by two sessions at two times; info where the earlier "
+        "repeated": "consecutive records twice in the same order, by two sessions at two times; info where the earlier "
         "session began with them"
     },
 }
 FIXED_IN = "depends on the client: librdkafka #4953 is open; the Java client raises its epoch too (KIP-360)"
 _ADVICE = {
     "resent": "Look for an epoch bump, an expired batch or a restart in the producer's log at that time. "
-    "Idempotence ends with the session: delivery.timeout.ms above the longest failover, or transactions where a "
+    "Idempotence ends with the session. Set delivery.timeout.ms above the longest failover, or use transactions if a "
     "record must not come twice.",
-    "repeated": "Ask the application whether it sent the record again after a restart. Where it must not: commit what "
+    "repeated": "Ask the application whether it sent the record again after a restart. If it must not, commit what "
     "it read together with what it writes (transactional.id, sendOffsetsToTransaction; Kafka Streams: "
     "processing.guarantee=exactly_once_v2).",
 }
@@ -71,33 +71,33 @@ def find(facts: Facts) -> Iterator[Finding]:
 def find_in_partition(
     copy: int, topic: str, partition: int, pairs: Iterable[Repeat]
 ) -> Iterator[Finding]:
-    """One for each batch that holds records with equal CreateTime, and for each series of others."""
+    """Yields one finding for each batch with resent records, and one for each series of repeated records."""
     batches: dict[tuple[str, int], list[Repeat]] = {}
     for series in select(pairs):
         for pair in series:
             start = series[0] if pair.label == REPEATED else pair
             batches.setdefault((pair.label, start.later.batch_offset), []).append(pair)
-    for (label, batch_offset), same in sorted(batches.items()):
-        yield _describe_batch(copy, topic, partition, label, batch_offset, same)
+    for (label, batch_offset), repeats in sorted(batches.items()):
+        yield _describe_batch(copy, topic, partition, label, batch_offset, repeats)
 
 
 def _describe_batch(
-    copy: int, topic: str, partition: int, label: str, batch_offset: int, same: list[Repeat]
+    copy: int, topic: str, partition: int, label: str, batch_offset: int, pairs: list[Repeat]
 ) -> Finding:
-    same = sorted(same, key=lambda pair: pair.later.offset)
-    later, earlier = same[0].later, same[0].earlier
-    times = [pair.later.create_ms for pair in same if pair.later.create_ms is not None]
-    many = format_count(len(same), "record")
-    stand = plural(len(same), "stands", "stand")
+    pairs = sorted(pairs, key=lambda pair: pair.later.offset)
+    later, earlier = pairs[0].later, pairs[0].earlier
+    times = [pair.later.create_ms for pair in pairs if pair.later.create_ms is not None]
+    records = format_count(len(pairs), "record")
+    verb = plural(len(pairs), "was", "were")
     if label == RESENT:
         has_ids = NO_PRODUCER_ID not in (later.producer_id, earlier.producer_id)
         severity, certainty = "major" if has_ids else "minor", "consistent_with"
-        title = f"{many} of the batch at offset {batch_offset} of {topic}-{partition} {stand} there before"
+        title = f"{records} of the batch at offset {batch_offset} of {topic}-{partition} {verb} written before"
         when, order = "with equal CreateTime", ""
     else:
         # A session that began with these records may have counted, or read its input, from the beginning.
         severity, certainty = "info" if earlier.sequence == 0 else "major", "suspicion"
-        title = f"{many} from offset {later.offset} of {topic}-{partition} on {stand} there before, in the same order"
+        title = f"{records} from offset {later.offset} of {topic}-{partition} {verb} written before in the same order"
         when = "at another time" if times else "at times that are not known"
         order = " An application that starts again from the beginning writes the same without any error."
     return Finding(
@@ -106,25 +106,20 @@ def _describe_batch(
         severity=severity,
         certainty=certainty,
         title=title,
-        explanation=f"{_name_writer(later)} wrote {many} whose key, value and headers were written before, "
+        explanation=f"{_name_writer(later)} wrote {records} whose key, value and headers were written before, "
         f"{when}: first offset {later.offset}, which repeats offset {earlier.offset} by "
-        f"{_name_writer(earlier).lower()}. The broker tells a retry by its sequence number, and that begins anew with "
-        f"another session. All of them can be read: none belongs to an aborted transaction.{order}",
+        f"{_name_writer(earlier).lower()}. The broker recognises a retry by its sequence number, which restarts in "
+        f"each session. All of them can be read: none belongs to an aborted transaction.{order}",
         topic=topic,
         partition=partition,
         producer_id=later.producer_id if later.producer_id >= 0 else None,
         producer_epoch=later.producer_epoch if later.producer_id >= 0 else None,
         first_offset=batch_offset,
-        last_offset=same[-1].later.offset,
+        last_offset=pairs[-1].later.offset,
         first_timestamp_ms=min(times, default=None),
         last_timestamp_ms=max(times, default=None),
         places=(
-            Place(
-                topic,
-                partition,
-                earlier.batch_offset,
-                "batch with the first of the earlier records",
-            ),
+            Place(topic, partition, earlier.batch_offset, "batch with the first earlier record"),
             Place(topic, partition, batch_offset, "batch that repeats them"),
         ),
     )
@@ -142,5 +137,5 @@ DETECTOR = Detector(
     find,
     classes=CLASSES,
     advice=_ADVICE,
-    refuted_by="the application's own account that it meant both records",
+    refuted_by="the application's owners confirming that it meant to write both records",
 )

@@ -1,21 +1,23 @@
 """`damaged_log`: bytes that cannot be what a broker wrote.
 
-Promise: a log holds whole batches whose CRC is right, in offset order (Kafka: `DefaultRecordBatch.ensureValid`,
-`LogValidator`).
+Promise: A log holds whole batches with correct checksums, in the order of their offsets (Kafka:
+`DefaultRecordBatch.ensureValid`, `LogValidator`).
 
-Rule: a wrong CRC (`crc`), bytes that are no batch (`unreadable`), a cut last batch (`torn_tail`), a zeroed tail
-(`zero_tail`), a segment whose offsets lie in the one before it (`segment_overlap`), a segment that is missing between
-two others although nothing of its topic was ever cleaned (`gap_between_segments`). Sidecars that do not fit the log: an
-entry of `.index` that points into a batch or behind its offset (`index_mismatch`), of `.timeindex` whose time is not
-the largest of its batch (`timeindex_mismatch`), of `.snapshot` that the batches before it contradict
-(`snapshot_mismatch`), a leader epoch that `leader-epoch-checkpoint` does not start (`leader_epoch_mismatch`).
+Rule: Every batch is checked, and the files beside the log are compared with it.
+* `crc`, `unreadable`: A checksum is wrong, or bytes do not form a batch.
+* `torn_tail`, `zero_tail`: A segment ends inside a batch, or with zeroes.
+* `segment_overlap`: The offsets of a segment are also in the segment before it.
+* `gap_between_segments`: A segment is missing between two others, although the topic was never compacted.
+* `index_mismatch`: An entry of `.index` points into a batch, or at a batch after its offset.
+* `timeindex_mismatch`: An entry of `.timeindex` differs from the largest timestamp of its batch.
+* `snapshot_mismatch`: The batches before a `.snapshot` contradict one of its entries.
+* `leader_epoch_mismatch`: The log begins a leader epoch that `leader-epoch-checkpoint` lacks or begins later.
 
-Normal: a torn or zeroed tail at the end of the newest segment of a copy taken from a running or killed broker; a
-segment that the cleaner merged into another, or that retention removed, while the copy was taken. A sidecar of a
-running or killed broker may be older or newer than its log; what brokers of different versions write differently is
-accepted.
+Normal: In a copy of a running or killed broker, the newest segment may have a torn or zeroed tail, and the other files
+may be older or newer than their log. While the copy is taken, the cleaner may merge segments and retention may remove
+them. What brokers of different versions write differently is accepted.
 
-Refuted by: another copy of the same file that reads well.
+Refuted by: Another copy of the same file that is not damaged.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ CODE = "damaged_log"
 CLASSES = {
     ("major", "proven"): {
         "crc": "a batch whose checksum is wrong",
-        "unreadable": "bytes that are no batch, or a file that cannot be read",
+        "unreadable": "bytes that do not form a batch, or a file that cannot be read",
     },
     ("info, or major", "proven"): {
         "torn_tail": "the last batch is cut; info in the newest segment",
@@ -56,12 +58,12 @@ CLASSES = {
     },
     ("info", "proven"): {"segment_overlap": "its offsets lie in the segment before it"},
     ("major, or info", "proven"): {
-        "index_mismatch": "an entry of .index is no batch; info where the broker ran or crashed",
-        "snapshot_mismatch": "a producer's state differs from the batches before it; likewise",
-        "leader_epoch_mismatch": "the log begins an epoch that the file does not; likewise",
+        "index_mismatch": "an entry of .index points at no batch; info if the broker was running or crashed",
+        "snapshot_mismatch": "a producer's state differs from the batches before it; info in the same cases",
+        "leader_epoch_mismatch": "the log begins an epoch that the file does not; info in the same cases",
     },
     ("minor, or info", "proven"): {
-        "timeindex_mismatch": "an entry of .timeindex is not its batch's time; likewise"
+        "timeindex_mismatch": "an entry of .timeindex is not its batch's time; info in the same cases"
     },
 }
 FIXED_IN = "no single cause: disk, copy, or a crash"
@@ -143,8 +145,7 @@ def list_damage(facts: Facts) -> Iterator[Row]:
         yield locate(
             pick(gap.segment, "replica_id", "file", next_offset="base_offset"),
             label="gap_between_segments",
-            explanation=f"the segment in front of it ends at offset {gap.last_offset}",
-            size_bytes=0,
+            explanation=f"the previous one ends at offset {gap.last_offset}",
             after_offset=gap.last_offset,
             is_active=gap.is_running_copy,
         )
@@ -175,18 +176,25 @@ def _classify(row: Row, is_active: bool) -> str:
 
 def _describe_damage(row: Row) -> Finding:
     is_normal = row["is_active"] and row["label"] not in ("crc", "unreadable")
+    detail = (
+        "The audit skipped {size_bytes:byte|bytes} of {file} ({topic}-{partition}) from byte {position} on: "
+        "{explanation}."
+    )
+    if row["label"] == "gap_between_segments":
+        detail = "A segment is missing before {file} ({topic}-{partition}): {explanation}."
+    if row["broker_id"] is not None:
+        detail += " The file is from broker {broker_id}."
     return describe(
         row,
         label=row["label"],
         severity="info" if is_normal else "major",
         title="{label} in {file} at byte {position}",
-        explanation="{size_bytes:byte|bytes} of {file} ({topic}-{partition}) from byte {position} on were not "
-        "used: {explanation}. The file is from broker {broker_id}.",
+        explanation=detail,
         advice="Nothing to do: this is normal in a copy of a running broker."
         if is_normal
         else "Copy the file again and compare. If the file on broker {broker_id} is damaged too: "
         + FETCH_AGAIN,
-        refuted_by="another copy of the same file that reads well",
+        refuted_by="another copy of the same file that is not damaged",
         first_offset=row["base_offset"] if row["after_offset"] is None else row["after_offset"] + 1,
         last_offset=None if row["next_offset"] is None else row["next_offset"] - 1,
         **pick(row, "topic", "partition"),

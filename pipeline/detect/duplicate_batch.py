@@ -1,19 +1,22 @@
-"""`duplicate_batch`: an idempotent producer's batch stands twice in one partition.
+"""`duplicate_batch`: an idempotent producer's batch was written twice to one partition.
 
-Promise: with enable.idempotence a record is written exactly once per partition (KIP-98; Kafka: `ProducerStateManager`).
+Promise: With enable.idempotence, a record is written exactly once to its partition (KIP-98; Kafka:
+`ProducerStateManager`).
 
-Rule: two batches of one producer id and epoch at different offsets whose sequence ranges are equal (`exact`) or
-intersect (`overlap`), sequences unwrapped to 64 bits, both at or above the start of complete history, with no start
-from 0 anew between them. Offsets of an overlap whose sequences no earlier batch holds are new where the log holds the
-epoch from its first batch on; else nobody can tell.
+Rule: Two batches of one producer id and epoch have sequence ranges that are equal (`exact`) or intersect (`overlap`).
+Both lie in the complete part of the log, and the sequences did not restart from 0 between them. In an overlap, the
+records that no earlier batch holds are called new only if the log holds the epoch from its first batch on.
 
-Normal: a batch that was aborted before its sequences came again, or was aborted when they did; sequences that restart
-after an epoch bump or wrap at 2147483647, or in the same epoch when DeleteRecords or retention had left a broker up to
-2.3 no batch of the producer (KAFKA-7190): a batch at sequence 0 whose checksum is not that of the first one is such a
-start, also under LogAppendTime, where no two checksums are equal; `__consumer_offsets`, whose batches always carry base
-sequence 0; an application that sends the same value twice.
+Normal: None of these is reported.
+* One of the two batches was aborted.
+* Sequences restart after an epoch bump, or wrap at 2147483647.
+* Sequences restart in the same epoch, because DeleteRecords or retention made a broker up to 2.3 forget the producer
+  (KAFKA-7190). A batch at sequence 0 counts as such a restart if its checksum differs from that of the first one. Under
+  LogAppendTime it always differs.
+* The batches of `__consumer_offsets` always have base sequence 0.
+* An application sends the same value twice.
 
-Refuted by: only a damaged header; both batches are in the log.
+Refuted by: Only a damaged header, because both batches are in the log.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ CLASSES = {
 }
 FIXED_IN = "not a broker defect by itself; seen after producer.id.expiration.ms (KIP-854, 3.4) or lost producer state"
 EARLIER_NAMED = 10
-"""Earlier batches that the evidence of one finding names."""
+"""The evidence of a finding names at most this many earlier batches."""
 _KEEP = (
     "Keep producer.id.expiration.ms longer than delivery.timeout.ms of every producer, and look for a retry "
     "after the broker had lost the producer's state."
@@ -88,7 +91,7 @@ def _describe_exact(row: Row) -> Finding:
     return describe(
         row,
         label="exact",
-        title="sequences {first_sequence}..{last_sequence} stand twice in {topic}-{partition}",
+        title="sequences {first_sequence}..{last_sequence} were written twice to {topic}-{partition}",
         explanation="Producer {producer_id} epoch {producer_epoch} wrote sequences "
         "{first_sequence}..{last_sequence} at offsets {offset}..{last_offset}; they were written before, "
         "at offset {other_offset}. Consumers read these records twice.",
@@ -110,22 +113,21 @@ def _describe_overlap(row: Row) -> Finding:
     )
     explanation = (
         "Producer {producer_id} epoch {producer_epoch} wrote sequences "
-        "{first_sequence}..{last_sequence} at offsets {offset}..{last_offset}. Those of {again} stand in "
-        "{earlier_count:batch|batches} before it, at offset {named}{more}: consumers read these records "
-        "twice."
+        "{first_sequence}..{last_sequence} at offsets {offset}..{last_offset}. The sequences of {again} are also in "
+        "{earlier_count:earlier batch|earlier batches}, at offset {named}{more}. Consumers read these records twice."
     )
     advice = "Skip {again} when reprocessing"
     if others and row["unknown_below"] is None:
         title += ", {rest} is new" if _is_single(others) else ", {rest} are new"
-        explanation += " Those of {rest} were not delivered before."
+        explanation += " The records at {rest} were not delivered before."
         advice += ", but not {rest}"
     elif others:
-        title += ", of {rest} the log cannot tell"
+        title += ", {rest} could not be judged"
         explanation += (
-            " No earlier batch that is left holds those of {rest}, but history below offset {unknown_below} is "
-            "not complete."
+            " No remaining batch holds the sequences of {rest}, but the log is incomplete"
         )
-        advice += ". Compare {rest} with what was processed before: nothing tells whether they are duplicates"
+        explanation += " below offset {unknown_below}."
+        advice += ". Compare {rest} with what was processed before: they may be duplicates too"
     words = {
         "again": _format_offsets(duplicates),
         "rest": _format_offsets(others),
@@ -163,7 +165,7 @@ def _is_single(ranges: Ranges) -> bool:
 
 
 def _format_offsets(ranges: Ranges) -> str:
-    """For example `offset 3`, or `offsets 3..5, 9`."""
+    """Returns for example `offset 3`, or `offsets 3..5, 9`."""
     parts = (str(first) if first == last else f"{first}..{last}" for first, last in ranges)
     return ("offset " if _is_single(ranges) else "offsets ") + ", ".join(parts)
 

@@ -1,21 +1,24 @@
 """`hanging_transaction`: an open transaction that nobody will end.
 
-Promise: every transaction is ended by a marker within its timeout (KIP-98); until then read_committed consumers stop at
-its first offset and the partition is not compacted (KIP-664).
+Promise: A marker ends every transaction within its timeout (KIP-98). Until then, read_committed consumers stop at its
+first offset, and the partition is not compacted (KIP-664).
 
-Rule: a series of transactional batches without a marker, whose producer id no transactional id holds
-(`orphan_producer`), whose owner does not list the partition or is done (`not_in_transaction`), whose owner moved to a
-later epoch (`epoch_mismatch`), whose coordinator decided and sent no marker (`prepare_stuck`), or whose coordinator let
-the deadline pass (`past_deadline`); `snapshot_only` when no batch is left, only the producer snapshot holds it open and
-no coordinator owns it (info where not all coordinators were read).
+Rule: Transactional batches have no marker, and the coordinator's log shows that none will come. That log has to
+continue past the time at which the batches were written. This time is known from a later marker, the timestamp of an
+offset commit, LogAppendTime, or an earlier copy that holds the batches. In a quiet partition, a checkpoint that names
+both logs shows the order too. The owner is the transactional id that holds the producer id.
+* `orphan_producer`: The producer id has no owner.
+* `not_in_transaction`: The owner's transaction does not list the partition, or it is complete.
+* `epoch_mismatch`: The owner has moved to a later epoch.
+* `prepare_stuck`: The coordinator decided, but it sent no marker.
+* `past_deadline`: The coordinator let the deadline pass.
+* `snapshot_only`: No batch is left, no coordinator owns the transaction, and only the producer snapshot holds it open.
+  This is info unless all coordinators were read.
 
-Normal: a transaction whose owner lists the partition and whose deadline is not over; two-phase-commit transactions of
-any age; whatever may have been in flight while running brokers were copied. A marker behind its data, an offset
-commit's own time, LogAppendTime or an earlier copy that holds the data shows when it was written; the coordinator's log
-has to go on behind that.
-In a quiet partition, a checkpoint that names both logs shows that order too.
+Normal: A transaction may be open while its owner lists the partition and its deadline has not passed. A two-phase
+commit may be open for any time. Nothing is reported that may have been in flight while running brokers were copied.
 
-Refuted by: a record of `__transaction_state` that lists the partition at that time, or the marker, in a file that was
+Refuted by: The marker, or a record of `__transaction_state` that lists the partition at that time, in a file that was
 not copied or was copied too early.
 """
 
@@ -96,9 +99,9 @@ _OLD_ABORT = (
 )
 _CURRENT_EPOCH = "; if the broker refuses coordinator epoch 0, its log names the current one)"
 """The broker takes no epoch below that of the producer's last marker in the partition, which may not be in the copy."""
-_INSTEAD = " (on brokers older than 3.0 instead, with the tools of Kafka 3.9: "
+_ON_OLD_BROKERS = " (on brokers older than 3.0 instead, with the tools of Kafka 3.9: "
 """Brokers before 3.0 came without the tool, those before 2.8 refuse the one of Kafka 4."""
-_UNDESCRIBED = (
+_CHECK_ON_OLD_BROKERS = (
     " (brokers older than 3.0 cannot describe it: there stop the producer of {transactional_id} first, wait until its "
     "transaction timeout is over, then, with the tools of Kafka 3.9: "
 )
@@ -110,12 +113,12 @@ _COST_OF_COMMITS = (
     "An abort drops its offset commits, no record is lost: consumer group {groups} goes on from its last commit and "
     "reads again what follows, {places}. "
 )
-_COST_OF_SOME = (
+_COST_OF_UNNAMED_COMMITS = (
     "An abort drops its offset commits, no record is lost: the consumer group goes on from its last commit and reads "
     "again what follows. "
 )
-_PLACES = 3
-"""Pending commits that are named."""
+_COMMITS_NAMED = 3
+"""The advice names at most this many pending commits."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]+")
 _COORDINATOR = (
     "CoordinatorId in the output of this command is that broker: kafka-transactions.sh --bootstrap-server "
@@ -125,7 +128,7 @@ _DO_NOT_ABORT = (
     "Do not abort: it could tear a live transaction. Copy every partition of __transaction_state "
     "and audit again."
 )
-_DECIDES = (
+_NEXT_MARKER_DECIDES = (
     "The next marker of {transactional_id} in {topic}-{partition} decides them as well: a COMMIT shows them, an ABORT "
     "hides them for good. "
 )
@@ -138,21 +141,29 @@ _MAYBE_APPLIED = (
     "These offsets may have been committed: the copy does not show that every commit of {transactional_id} got its "
     "marker here. If they were, the group processes records twice after an abort. "
 )
-_SHOW = (
+_KEEP_COMMITTED = (
+    "Do not abort by hand: these records were committed, an abort hides them for good. "
+    + _NEXT_MARKER_DECIDES
+)
+_KEEP_RUNNING = (
+    "Do not stop or restart the application before it has committed a transaction with a record to "
+    "{topic}-{partition}. " + SKIPPED_PARTITION
+)
+_NEVER_SHOWN = (
     "These records were committed, and no marker will ever show them: {transactional_id} has another producer id now. "
     + _SAVE
     + "Then end the transaction and have them sent again: "
 )
-_APPLY = (
-    "They were committed, and no marker will ever apply them: {transactional_id} has another producer id now. Set the "
-    "group's offsets to the later ones before it starts, or it processes records twice. Run: "
+_NEVER_APPLIED = (
+    "These offsets were committed, and no marker will ever apply them: {transactional_id} has another producer id now. "
+    "Set the group's offsets to the later ones before it starts, or it processes records twice. Run: "
 )
 _LOST_ABORT = (
     "These records were aborted. "
-    + _DECIDES
+    + _NEXT_MARKER_DECIDES
     + "Stop its application before it commits there, and end them first: "
 )
-_USED_UP = (
+_EPOCH_EXHAUSTED = (
     "Restarting the coordinator does not help: brokers from 4.0.0 to 4.2.2 can neither end nor abort a transaction of "
     "epoch 32767 (KAFKA-20090), and may leave others open that are over their timeout. Upgrade all brokers to 4.3.0 or "
     "later: the coordinator then aborts it, and its {record_count:record|records} have to be sent again. Where "
@@ -188,7 +199,7 @@ def _explain_cost(row: Row, commits: list[Row]) -> str:
         return fill(_COST, row)
     names = [commit[column] for commit in commits for column in ("group_id", "topic")]
     if not names or not all(map(_PLAIN_NAME.fullmatch, names)):
-        return _COST_OF_SOME
+        return _COST_OF_UNNAMED_COMMITS
     places = set()
     for commit in commits:
         template = (
@@ -197,10 +208,10 @@ def _explain_cost(row: Row, commits: list[Row]) -> str:
         if commit["previous_committed_offset"] is None:
             template = "{topic}-{partition} as auto.offset.reset says"
         places.add((commit["topic"], commit["partition"], fill(template, commit)))
-    more = f" and {len(places) - _PLACES} more" if len(places) > _PLACES else ""
+    more = f" and {len(places) - _COMMITS_NAMED} more" if len(places) > _COMMITS_NAMED else ""
     return _COST_OF_COMMITS.format(
         groups=", ".join(sorted({commit["group_id"] for commit in commits})),
-        places=", ".join(words for *_, words in sorted(places)[:_PLACES]) + more,
+        places=", ".join(words for *_, words in sorted(places)[:_COMMITS_NAMED]) + more,
     )
 
 
@@ -226,7 +237,7 @@ def _describe_hanging(row: Row) -> Finding:
     )
 
 
-def _choose_abort(row: Row, otherwise: str = _INSTEAD) -> str:
+def _choose_abort(row: Row, otherwise: str = _ON_OLD_BROKERS) -> str:
     """Chooses the template of the command. Unless all brokers are new, `otherwise` and the old command follow it."""
     if row["finds_offset"]:
         return _ABORT
@@ -238,46 +249,28 @@ def _choose_abort(row: Row, otherwise: str = _INSTEAD) -> str:
 def _choose_advice(row: Row, label: str) -> str:
     """Chooses the template of the advice, by the reason of the judgement or else by the class."""
     is_offsets = row["topic"] == OFFSETS_TOPIC
-    abort, checked_abort = _choose_abort(row), _DESCRIBE + _choose_abort(row, _UNDESCRIBED)
+    abort, checked_abort = _choose_abort(row), _DESCRIBE + _choose_abort(row, _CHECK_ON_OLD_BROKERS)
     by_reason = {
-        LOST_COMMIT: (
-            "Do not abort by hand: these records were committed, an abort hides them for good. "
-        )
-        + _DECIDES
-        + ("" if is_offsets else _SAVE)
-        + (
-            "Do not stop or restart the application before it has committed a transaction with a record to "
-            "{topic}-{partition}. "
-        )
-        + SKIPPED_PARTITION,
-        LOST_COMMIT + SUCCEEDED: ("{cost}" + _APPLY if is_offsets else _SHOW) + abort,
-        LOST_ABORT: _LOST_ABORT + checked_abort,
-        LOST_ABORT + SUCCEEDED: (
-            "These records were aborted, and no marker will come: {transactional_id} has another producer id "
-            "now. Run: "
-        )
+        LOST_COMMIT: _KEEP_COMMITTED + ("" if is_offsets else _SAVE) + _KEEP_RUNNING,
+        LOST_COMMIT + SUCCEEDED: ("{cost}" + _NEVER_APPLIED if is_offsets else _NEVER_SHOWN)
         + abort,
-        LAST_EPOCH: _USED_UP + _ABORT,
+        LOST_ABORT: _LOST_ABORT + checked_abort,
+        LOST_ABORT
+        + SUCCEEDED: "These records were aborted, and no marker will come: {transactional_id} has "
+        "another producer id now. Run: " + abort,
+        LAST_EPOCH: _EPOCH_EXHAUSTED + _ABORT,
     }
     by_class = {
         "orphan_producer": "{cost}Run: " + abort,
         "not_in_transaction": "{cost}First: " + checked_abort,
         "owner_not_copied": _DO_NOT_ABORT,
-        "epoch_mismatch": (
-            "{cost}End the old client first: it is a zombie, and find-hanging misses it while the id lists this "
-            "partition. Then: "
-        )
-        + checked_abort,
-        "prepare_stuck": (
-            "Do not abort by hand: the outcome is decided. Bring the partition's leader back, then restart the "
-            "broker that leads the coordinator's partition: it resends the markers on loading. "
-        )
+        "epoch_mismatch": "{cost}End the old client first: it is a zombie, and find-hanging misses it while the id "
+        "lists this partition. Then: " + checked_abort,
+        "prepare_stuck": "Do not abort by hand: the outcome is decided. Bring the partition's leader back, then "
+        "restart the broker that leads the coordinator's partition: it resends the markers on loading. "
         + _COORDINATOR,
-        "past_deadline": (
-            "Look at the coordinator: its abort scan does not run or its appends fail. Restart the leader of its "
-            "__transaction_state partition. "
-        )
-        + _COORDINATOR,
+        "past_deadline": "Look at the coordinator: its abort scan does not run or its appends fail. Restart the "
+        "leader of its __transaction_state partition. " + _COORDINATOR,
     }
     if (row["reason"] or "").endswith(MAYBE_COMMITTED):
         return (_MAYBE_APPLIED if is_offsets else _MAYBE_COMMITTED) + by_class[label]

@@ -1,12 +1,12 @@
-"""`manual_abort`: an ABORT marker that no coordinator decided: an operator's `kafka-transactions abort`.
+"""`manual_abort`: an ABORT marker that an operator wrote with `kafka-transactions abort`.
 
-Promise: none broken; the marker is reported so that nobody takes it for a defect (KIP-664).
+Promise: No promise is broken. The marker is reported so that nobody takes it for a defect (KIP-664).
 
-Rule: an ABORT marker for which the complete history of the coordinator holds no transaction.
+Rule: The coordinator's log is complete at the time of an ABORT marker, and it holds no transaction for that marker.
 
-Normal: always.
+Normal: This is the usual way to end a hanging transaction.
 
-Refuted by: a Prepare* record at that time in a part of `__transaction_state` that is not in the copy.
+Refuted by: A Prepare* record at that time in a part of `__transaction_state` that is not in the copy.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def find(facts: Facts) -> Iterator[Finding]:
                 explanation="The ABORT marker of producer {producer_id} epoch {marker_epoch} (coordinator epoch "
                 "{marker_coordinator_epoch}) has no record in __transaction_state: kafka-transactions abort "
                 "wrote it. It ended the transaction that began at offset {first_offset}.",
-                advice="Nothing to do; check that the abort was meant.",
+                advice="Nothing to do; check that the abort was intended.",
                 refuted_by="a Prepare* record at that time that is not in the copy",
                 places=[here(row, "marker_offset", "ABORT marker")],
                 **on_marker(row),

@@ -1,27 +1,31 @@
-"""`marker_audit`: what the coordinator decided against the markers in the partitions.
+"""`marker_audit`: markers that are missing, or that differ from what the coordinator decided.
 
-Promise: every partition of a transaction gets one marker with the decided outcome (KIP-98; Kafka:
+Promise: Every partition of a transaction gets one marker with the decided outcome (KIP-98; Kafka:
 `TransactionMarkerChannelManager`).
 
-Rule: a listed partition without a marker although Complete* was written (`missing`); a COMMIT without any transaction
-(`unexpected`); an outcome other than decided, alone (`wrong_outcome`) or beside partitions that have the decided one
-(`torn`); a marker that ended records of another transaction, decided otherwise (`torn`): one that was sent again and
-came when the next transaction had begun to write, or the producer's next one where a transaction's own never came; an
-epoch other than decided (`wrong_epoch`); a first marker behind Complete* (`early_completion`; where the broker ran on,
-only behind the marker of a transaction that was decided later). The first marker of a transaction in a partition
-counts; resends are `duplicate`, info. Clocks further apart than `clock_skew_ms` leave markers unjudged (`other_clock`,
-info; the verdict says so), as does a marker that fits two transactions (`ambiguous`, info). A crash can do it without a
-defect in the client: a coordinator loads its log to the end, not to the high watermark
-(`TransactionStateManager.loadTransactionMetadata`), and writes markers for a Prepare* that no other replica has; when
-another one leads later, that record is cut off and the transaction is decided anew. The records were exposed all the
-same.
+Rule: Each decision is compared with its first marker in each partition.
+* `missing`: Complete* was written, but a listed partition has no marker.
+* `unexpected`: A COMMIT belongs to no transaction.
+* `wrong_outcome`: The marker has another outcome than the decision. A crash can cause this without any defect in the
+  client. A coordinator loads its log beyond the high watermark (`TransactionStateManager.loadTransactionMetadata`) and
+  writes markers for a Prepare* that no other replica has. A later leader truncates that record and decides again. The
+  records were exposed all the same.
+* `torn`: The outcome is wrong here and right in another partition. Or the marker ended records of another transaction
+  that was decided the other way: it was resent after the next transaction had begun to write, or the marker of the
+  previous transaction never came.
+* `wrong_epoch`: The marker has another epoch than the decision.
+* `early_completion`: The first marker came after Complete*. If the broker was running, it also has to follow the marker
+  of a transaction that was decided later.
+* `duplicate`: The marker was sent again.
+* `other_clock`: Markers are not judged, because the clocks differ by more than `clock_skew_ms`. The verdict says so.
+* `ambiguous`: A marker is not judged, because it fits two transactions.
 
-Normal: a second marker after a retry or a coordinator failover; markers without data; whatever lies before the
-coordinator's complete history or in flight at the end of the copy. Before transaction.version 2, a late EndTxn request
-can end the producer's next transaction early and so split it in two (KAFKA-17754): the logs then hold what a producer
-leaves that commits twice in a row, so it is not reported.
+Normal: A retry or a coordinator failover may send a marker twice, and a marker need not have data. Nothing is judged
+that is older than the complete part of the coordinator's log, or in flight at the end of the copy. Before
+transaction.version 2, a late EndTxn request can end the producer's next transaction early and split it in two
+(KAFKA-17754). That looks like two ordinary commits, so it is not reported.
 
-Refuted by: a record of `__transaction_state`, or a marker, in a file that is not in the copy.
+Refuted by: A record of `__transaction_state`, or a marker, in a file that is not in the copy.
 """
 
 from __future__ import annotations
@@ -84,19 +88,19 @@ _UNJUDGED = {
     "ambiguous": "two transactions fit",
 }
 _EARLY = "marker in the middle of a transaction that is still open"
-_LEGAL = "Nothing to do: legal after a retry or a coordinator failover."
+_LEGAL = "Nothing to do: this is normal after a retry or a coordinator failover."
 _COMPARE = (
     "Compare what read_committed consumers read here with the other partitions of the transaction; find out who wrote "
     "the marker (kafka-transactions abort, a delayed WriteTxnMarkers)."
 )
 _LATE = " Under transaction.version 2 brokers from 4.2.0 on refuse a marker that comes so late (KAFKA-19446)."
 _CLOCKS = (
-    "by their time they fit no transaction, nor do their neighbours: the clocks of this partition's leader and of the "
+    "their times and those of their neighbours fit no transaction. The clocks of this partition's leader and of the "
     "transaction coordinator differ by more than clock_skew_ms, or one of them jumped"
 )
 _TWO_FIT = (
-    "each fits two transactions of its producer, one right behind the other, within what the clocks allow; "
-    "its owner is unknown, so neither transaction is reported as missing its marker"
+    "each fits two transactions of its producer, one right after the other, within the tolerance of the clocks. "
+    "Therefore neither transaction is reported as missing its marker"
 )
 _TRANSACTION = ("copy", "coordinator_partition", "transactional_id", "transaction_offset")
 
@@ -129,7 +133,7 @@ def find(facts: Facts) -> Iterator[Finding]:
 def _describe_missing(row: Row) -> Finding:
     is_commit = row["outcome"] == CONTROL_COMMIT
     advice = (
-        "If they are still open (hanging_transaction, lso_pinned), the next marker of {transactional_id} in "
+        "If its records are still open (hanging_transaction, lso_pinned), the next marker of {transactional_id} in "
         "{topic}-{partition} decides them too: "
     )
     if is_commit:
@@ -143,8 +147,8 @@ def _describe_missing(row: Row) -> Finding:
             "them as hanging_transaction says. "
         )
     advice += (
-        "The marker is missing where the partition had no leader at that time (KAFKA-20734: from 4.3.0 on, open in "
-        "4.4.0) or where the cleaner removed it."
+        "A marker is lost if the partition had no leader at that time (KAFKA-20734: from 4.3.0 on, open in "
+        "4.4.0) or if the cleaner removed it."
     )
     return describe(
         row | {"decided": "COMMIT" if is_commit else "ABORT"},
@@ -152,7 +156,7 @@ def _describe_missing(row: Row) -> Finding:
         title="no {decided} marker in {topic}-{partition}",
         explanation="Transactional id {transactional_id} decided {decided} at offset {prepare_offset} of "
         "__transaction_state-{coordinator_partition} and declared the transaction complete; "
-        "{topic}-{partition} lists no marker of it.",
+        "{topic}-{partition} has no marker for it.",
         advice=advice,
         refuted_by="the marker, in a segment that is not in the copy",
         places=[in_coordinator(row, "prepare_offset", "decision")],
@@ -167,6 +171,15 @@ def _describe_missing(row: Row) -> Finding:
 def _describe_marker(row: Row, label: str) -> Finding:
     is_foreign = row["reason"] in (LATE_COPY, SKIPPED)
     advice = _choose_foreign_advice(row, label) if is_foreign else _COMPARE
+    explanation = (
+        "{kind} marker of producer {producer_id} epoch {marker_epoch} at offset {marker_offset} of "
+        "{topic}-{partition}: {what}"
+    )
+    if row["transaction_offset"] is not None:
+        explanation += (
+            ". The transaction of {transactional_id} began at offset {transaction_offset} of "
+            "__transaction_state-{coordinator_partition}"
+        )
     words = {
         "kind": "COMMIT" if row["marker_type"] == CONTROL_COMMIT else "ABORT",
         "what": _EARLY if (label, row["reason"]) == ("unexpected", LATE_COPY) else _TITLES[label],
@@ -175,12 +188,7 @@ def _describe_marker(row: Row, label: str) -> Finding:
         row | words,
         label=label,
         title="{what} ({topic}-{partition} offset {marker_offset})",
-        explanation=(
-            "{kind} marker of producer {producer_id} epoch {marker_epoch} at offset {marker_offset} of "
-            "{topic}-{partition}: {what}. Transactional id {transactional_id}, transaction begun at "
-            "offset {transaction_offset} of its coordinator partition"
-        )
-        + (": {reason}." if is_foreign else "."),
+        explanation=explanation + (": {reason}." if is_foreign else "."),
         advice=_LEGAL if label == "duplicate" else advice,
         refuted_by="a record of __transaction_state that is not in the copy and decided otherwise",
         places=[
@@ -196,22 +204,18 @@ def _choose_foreign_advice(row: Row, label: str) -> str:
     is_open = label == "unexpected"
     if row["marker_type"] == CONTROL_COMMIT:
         fate = " are committed for good. "
-        effect_on_groups = "Their groups may go on behind records that were never processed: "
-        action = (
-            ("Let the application commit the rest.")
-            if is_open
-            else ("Correct what consumers made of them: no marker hides them any more.")
-        )
+        effect_on_groups = "Their groups may skip records that were never processed: "
+        action = "Correct what consumers did with them: no marker can hide them any more."
+        if is_open:
+            action = "Let the application commit the rest."
     else:
         fate = " are hidden from read_committed consumers for good. "
         effect_on_groups = "Their groups go on from older offsets and process records again: "
-        action = (
-            ("Let the application abort the rest, and send all of it again.")
-            if is_open
-            else ("Have them sent again; a read_uncommitted consumer still gets them.")
-        )
+        action = "Have them sent again; a read_uncommitted consumer still gets them."
+        if is_open:
+            action = "Let the application abort the rest, and send all of it again."
     if row["topic"] == OFFSETS_TOPIC:
-        action = effect_on_groups + "compare where the groups of this application stand."
+        action = effect_on_groups + "check the committed offsets of this application's groups."
     if row["reason"] == LATE_COPY:
         return "The records at offsets {first_offset}..{last_offset}" + fate + action + _LATE
     return (

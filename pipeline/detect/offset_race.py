@@ -1,23 +1,25 @@
 """`offset_race`: offset commits that were exposed to the race of KAFKA-17507, and signs that it happened.
 
-Promise: a transactional offset commit is materialised by its own transaction's marker (KIP-98). In the old group
-coordinator a marker's completion ran asynchronously, so that the next transaction of the same producer could be mixed
-up with it (KAFKA-17507).
+Promise: A transactional offset commit takes effect with the marker of its own transaction (KIP-98). The old group
+coordinator applied a marker asynchronously, so it could mix up two consecutive transactions of one producer
+(KAFKA-17507).
 
-Rule, one class for each kind of evidence: a marker and the producer's next transactional offset batch within
-`race_window_ms` under one leader epoch (`window`: one finding per group and producer with the distribution); a commit
-stamped before that marker (`bypass`); a marker behind its transaction's Complete*, so that the next transaction could
-begin before the group coordinator had read the end of this one (`early_completion`); a transactional commit that goes
-back behind one that stood in a window, with a new generation of the group between the two, under the same leader
-(`regression`: a consumer that was answered the stale offset leaves this) or under a later one that had read the log
-again (`healed`). A window is not an event: the log is always right, only the broker's memory was wrong until it read
-the log again.
+Rule: The log cannot prove the race: only the broker's memory was wrong, until it read the log again. Each class is one
+kind of sign.
+* `window`: The producer's next transactional commit followed its marker within `race_window_ms`, under the same leader
+  epoch. One finding sums this up for each group and producer.
+* `bypass`: A commit has an earlier timestamp than that marker.
+* `early_completion`: A marker came after its transaction's Complete*, so the next transaction could begin before the
+  group coordinator had read the end of this one.
+* `regression`: A commit was in a window, the group got a new generation, and its next transactional commit is lower. A
+  consumer that received the stale offset leaves these records.
+* `healed`: The same happened under a later leader, which had read the log again.
 
-Normal: windows of a few milliseconds on any busy group, on immune brokers too; a client that seeks back leaves the same
-records as a stale answer does; an offset that an administrator or the reset tool of Kafka Streams set back: that is a
-plain commit.
+Normal: Every busy group has windows of a few milliseconds, also on brokers with the fix. A client that seeks back
+leaves the same records as a stale offset does. Administrators and the reset tool of Kafka Streams go back with a plain
+commit, which is not reported here.
 
-Refuted by: brokers at 3.9.1, 4.0.0 or later (`--kafka-version`), or the new group coordinator.
+Refuted by: Brokers at 3.9.1, 4.0.0 or later (`--kafka-version`), or the new group coordinator.
 """
 
 from __future__ import annotations
@@ -59,7 +61,7 @@ CLASSES = {
         "early_completion": "offsets whose marker came after the transaction was declared complete",
     },
     ("info", "consistent_with"): {
-        "regression": "a lower commit and a new generation behind a commit that stood in a window"
+        "regression": "a lower commit and a new generation after a commit that was in a window"
     },
     ("info", "suspicion"): {"healed": "the same, under a leader that had read the log again"},
 }
@@ -68,9 +70,9 @@ FIXED_IN = {
     "*": "KAFKA-17507 in 3.9.1, 4.0.0",
 }
 _ADVICE = (
-    "Upgrade to 3.9.1 or 4.0.0 where the brokers are older. Where a group seems to have resumed too early or too "
-    "late, compare with the committed offsets "
-    "of this audit: the log is right, and a restart of the group's coordinator makes the broker read it again."
+    "If the brokers are older, upgrade to 3.9.1 or 4.0.0. If a group seems to have resumed too early or too late, "
+    "compare its position with the committed offsets of this audit. The log is correct, and a restart of the group's "
+    "coordinator makes the broker read it again."
 )
 _COMMIT = ("copy", "offsets_partition", "leader_epoch", "record_offset", "append_ms")
 _MARKER = ("copy", "partition", "marker_leader_epoch", "marker_offset", "marker_ms")
@@ -112,7 +114,7 @@ def _make_version_filter(
     """Makes a filter that drops rows whose broker is proven to have the fix, or for which the proof may be gone.
 
     A proof covers all brokers for some time, or one leader for its leader epoch. An exported topic has no leader
-    epochs: there a proof covers the offsets behind it.
+    epochs: there a proof covers the offsets after it.
     """
     if is_fixed(CODE, label, parse_version(facts.config.kafka_version)):
         return lambda piece: piece[:0]
@@ -197,9 +199,9 @@ def _describe_early(row: Row) -> Finding:
         explanation="The coordinator wrote Complete* of the transaction begun at offset {transaction_offset} "
         "of __transaction_state-{coordinator_partition} before the marker at offset {marker_offset} was "
         "appended: the producer could commit the next offsets while these were still pending. The two "
-        "times are of two brokers.",
-        advice="Compare the clocks of the two brokers. Where they agree and the brokers of 3.7 to 3.9 run the new "
-        "group coordinator: upgrade to 4.0.0 (KAFKA-17877: it could answer a marker too early).",
+        "times come from different brokers.",
+        advice="Compare the clocks of the two brokers. If they agree and brokers from 3.7 to 3.9 run the new "
+        "group coordinator, upgrade to 4.0.0 (KAFKA-17877: it could answer a marker too early).",
         refuted_by="clocks that differ by more than clock_skew_ms",
         places=[
             here(row, "marker_offset", "marker"),
@@ -251,14 +253,14 @@ def _describe_regression(row: Row) -> Finding:
     return describe(
         row,
         label="healed" if is_reloaded else "regression",
-        title="{group_id} went back on {topic}-{partition} behind a race window: "
+        title="{group_id} went back on {topic}-{partition} after a race window: "
         "{previous_committed_offset} -> {committed_offset}",
         explanation="The commit of {previous_committed_offset} (offset {previous_record_offset} of "
         "__consumer_offsets-{offsets_partition}) came {window_ms} ms after its producer's previous marker, under "
         "leader epoch {window_leader_epoch}. Then the group had a new generation (offset {generation_offset}), and the "
         "next commit, at offset {record_offset} under leader epoch {leader_epoch}, is {committed_offset}. A consumer "
-        "that was answered a stale offset leaves this; so does a client that seeks back. A later leader epoch "
-        "has read the log again and answers right.",
+        "that received a stale offset leaves these records, and so does a client that seeks back. A later leader "
+        "has read the log again and answers correctly.",
         advice=_ADVICE,
         refuted_by="brokers at 3.9.1, 4.0.0 or later, the new group coordinator, or a client that sought back",
         places=[

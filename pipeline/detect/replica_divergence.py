@@ -1,17 +1,18 @@
 """`replica_divergence`: two replicas of one partition hold different histories.
 
-Promise: what lies below the high watermark is the same on every replica and is never lost (Kafka replication protocol,
+Promise: What lies below the high watermark is the same on every replica and is never lost (Kafka replication protocol,
 KIP-101, KIP-279).
 
-Rule: the same offset with another CRC or leader epoch (`same_offset_other_bytes`), or a tail that the replica of the
-newer leader epoch does not have (`lost_tail`), at or above every replica's cleaner offset. Critical where the offset
-lies below the high watermark of the replica with the older leader epoch, or its tail was acknowledged otherwise.
+Rule: Replicas are compared at and above their cleaner offsets. They differ if one offset has another CRC or leader
+epoch (`same_offset_other_bytes`), or if the replica with the newer leader epoch lacks the other's tail (`lost_tail`).
+That is critical if the offset lies below the high watermark of the older replica, or if a COMMIT shows that the tail
+was acknowledged.
 
-Normal: a follower that lags; a tail above the high watermark that a clean election truncated (`uncommitted_tail`,
-info). Without topic ids (brokers before 2.8), a directory that was left of a deleted topic of the same name
-(`other_incarnation`, info): no batch is in both replicas, and their leader epochs do not follow each other.
+Normal: A follower may lag. A clean election may truncate a tail above the high watermark (`uncommitted_tail`, info).
+Brokers before 2.8 have no topic ids, so a directory may be left over from a deleted topic of the same name
+(`other_incarnation`, info). Then the replicas share no batch, and their leader epochs do not follow each other.
 
-Refuted by: a copy of the older replica that was taken before it truncated its tail.
+Refuted by: A copy of the older replica that was taken before it truncated its tail.
 """
 
 from __future__ import annotations
@@ -35,12 +36,12 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 CODE = "replica_divergence"
 CLASSES = {
     ("critical", "proven"): {
-        "same_offset_other_bytes": "one offset, other bytes or another leader epoch",
+        "same_offset_other_bytes": "the same offset has other bytes or another leader epoch",
         "lost_tail": "the replica of the newer leader epoch lacks an acknowledged tail",
     },
     ("info", "proven"): {"uncommitted_tail": "the difference was never acknowledged"},
     ("info", "consistent_with"): {
-        "other_incarnation": "without topic ids: perhaps left of a deleted topic of the same name"
+        "other_incarnation": "without topic ids: perhaps left over from a deleted topic of the same name"
     },
 }
 FIXED_IN = {
@@ -49,7 +50,7 @@ FIXED_IN = {
     "*": "unclean.leader.election.enable=false",
 }
 WRITERS_NAMED = 3
-"""Writers of lost records that one finding names."""
+"""A finding names at most this many writers of lost records."""
 _SAVE = (
     "Save {topic}-{partition} of broker {other_broker_id} before that broker runs again: as a follower it "
     "truncates what differs. These files hold acknowledged records that the leader lost. From them, write again the "

@@ -1,17 +1,17 @@
-"""`sequence_gap`: sequence numbers that are missing inside one epoch, or that start anew.
+"""`sequence_gap`: sequence numbers that are missing inside one epoch, or that restart.
 
-Promise: a producer's sequence numbers follow one another in a partition (KIP-98; Kafka:
+Promise: A producer's sequence numbers follow one another in a partition (KIP-98; Kafka:
 `ProducerAppendInfo.checkSequence`).
 
-Rule: a batch of the same producer epoch that begins above the number after the last one (`lost`), in history that is
-complete there; a restart that repeats no batch (`reset`). Each with its probable cause: epoch bump, producer expiry (a
-snapshot in between does not name the producer), leader change, the first request of a new partition, or unexplained. A
-gap at a leader change, after an expiry or without explanation is `major`.
+Rule: In the complete part of a log, a batch skips sequence numbers of its producer epoch (`lost`), or it restarts them
+without repeating a batch (`reset`). The finding names the probable cause: an epoch bump, a leader change, the first
+request to a new partition, or the expiry of the producer, which a snapshot between the two batches shows. A gap is
+major at a leader change, after an expiry, and if nothing explains it.
 
-Normal: wraparound at 2147483647; a new epoch that begins at 0; the first batch of a producer in retained history;
-whatever the cleaner, retention or DeleteRecords removed: history begins behind it.
+Normal: Sequences wrap at 2147483647, and a new epoch begins at 0. If the cleaner, retention or DeleteRecords removed
+batches, the producer's next batch may have any sequence.
 
-Refuted by: a batch with the missing numbers in a segment that is not in the copy.
+Refuted by: A batch with the missing numbers in a segment that is not in the copy.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ CLASSES = {
     ("major, or info", "proven"): {
         "lost": "sequence numbers are missing; info for the first batch in a partition (consistent_with)"
     },
-    ("info", "proven"): {"reset": "sequences start anew at another number"},
+    ("info", "proven"): {"reset": "sequences restart at another number"},
 }
 FIXED_IN = (
     "depends on the cause: producer expiry (KIP-854, 3.4), unclean election (configuration), a batch in the wrong "
@@ -42,16 +42,16 @@ _ADVICE = {
 }
 CAUSES = {
     "epoch bump": "a new producer epoch that does not begin at 0",
-    "producer expiry": "a snapshot in between no longer knows the producer: the broker had forgotten it, and then "
-    "takes any number",
+    "producer expiry": "a snapshot in between no longer lists the producer. The broker forgot it, so it "
+    "accepted any sequence",
     "leader change": "the partition's leader changed in between: what was not replicated may be lost",
     "first batch": "the first batch of the producer in a log that is complete from offset 0: requests before it "
-    "were refused, the topic was made anew (KAFKA-15591), or a Java client from 2.8.0 on sent here what was meant for "
+    "were refused, the topic was recreated (KAFKA-15591), or a Java client from 2.8.0 on sent here what was meant for "
     "another topic (KAFKA-19012, fixed in 4.0.2, 4.1.2, 4.2.0)",
-    "unexplained": "the log does not show it; a broker takes such a number only when it has lost the producer's state",
+    "unexplained": "the log does not show it; a broker accepts such a sequence only if it has lost the producer's state",
 }
 """The short name of each probable cause, and its explanation."""
-_RESET = "sequences of producer {producer_id} start anew in {topic}-{partition}: {cause}"
+_RESET = "sequences of producer {producer_id} restart in {topic}-{partition}: {cause}"
 _TITLES = {
     "gap": "sequences {first_missing}..{last_missing} are missing in {topic}-{partition}: {cause}",
     "first": "the first batch of producer {producer_id} in {topic}-{partition} begins at sequence {first_sequence}",

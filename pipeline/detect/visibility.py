@@ -1,18 +1,19 @@
 """`visibility`: aborted records that are shown to read_committed consumers, or committed ones that are hidden.
 
-Promise: isolation.level=read_committed shows what was committed and nothing that was aborted (KIP-98; Kafka:
-`TransactionIndex`).
+Promise: A consumer with isolation.level=read_committed gets all that was committed and nothing that was aborted
+(KIP-98; Kafka: `TransactionIndex`).
 
-Rule: an ABORT marker of a transaction with data that `.txnindex` does not list (`aborted_exposed`); an entry of
-`.txnindex` whose transaction ends with COMMIT (`committed_hidden`); an entry whose first offset or marker the log does
-not have, or that ends in front of its file's segment (`index_wrong`, then minor: a broker that starts makes such a file
-anew, `TransactionIndex.sanityCheck`). Only below the recovery point or after a clean stop, above the cleaner's offset,
-for transactions that begin in retained history, and for missing entries only where their `.txnindex` has others.
+Rule: The `.txnindex` files are compared with the markers. A transaction is judged if it begins in the retained log,
+above the cleaner's offset, and if it ends below the recovery point or the broker stopped cleanly.
+* `aborted_exposed`: An ABORT marker ends data, and the segment's `.txnindex` has other entries but none for it.
+* `committed_hidden`: An entry covers a transaction that ends with COMMIT.
+* `index_wrong`: The log does not have the first offset or the marker of an entry. It is minor if the entry is right but
+  ends before its file's segment, because a broker rebuilds such a file when it starts (`TransactionIndex.sanityCheck`).
 
-Normal: entries of empty transactions up to 2.7, entries of transactions that the cleaner removed, a file that is older
-or newer than its log in a copy of a running broker.
+Normal: Brokers up to 2.7 write entries for empty transactions. An entry may remain after the cleaner removed its
+transaction. In a copy of a running broker, the file may be older or newer than its log.
 
-Refuted by: the `.txnindex` of the same segment in another copy that lists it right.
+Refuted by: Another copy of the same `.txnindex` that is correct.
 """
 
 from __future__ import annotations

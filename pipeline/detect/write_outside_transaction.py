@@ -1,16 +1,18 @@
 """`write_outside_transaction`: transactional data that no transaction of its producer covers.
 
-Promise: a transactional batch is written only to a partition that the coordinator has added to the running transaction
-(KIP-98; verified by the broker since KIP-890, 3.6).
+Promise: A transactional batch is written only to a partition that the coordinator has added to the running transaction
+(KIP-98). Brokers verify this from 3.6 on (KIP-890).
 
-Rule: transactional data that no transaction of the coordinator can own: its partition was never added
-(`partition_not_added`), or it came behind the marker of its transaction and no new one was begun (`after_completion`).
-`swallowed`, on LogAppendTime topics only: appended before the transaction that ended it had added the partition.
+Rule: The coordinator's log has no transaction that can own the data.
+* `partition_not_added`: The partition was never added.
+* `after_completion`: The data came after the marker of its transaction, and no new transaction had begun.
+* `swallowed`: A transaction ended the data, but added the partition only after the data was appended. Only topics with
+  LogAppendTime can show this.
 
-Normal: CreateTime earlier than the previous marker or than AddPartitions (the client's clock); anything earlier than
-the coordinator's complete history.
+Normal: CreateTime comes from the client's clock, so it may be earlier than the previous marker or than AddPartitions.
+Data that is older than the complete part of the coordinator's log is not judged.
 
-Refuted by: an Ongoing record that lists the partition, in a part of `__transaction_state` that is not in the copy.
+Refuted by: An Ongoing record that lists the partition, in a part of `__transaction_state` that is not in the copy.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ CODE = "write_outside_transaction"
 CLASSES = {
     ("critical", "proven"): {
         "partition_not_added": "the partition was never added to the transaction",
-        "after_completion": "data behind the marker, and no new transaction was begun",
+        "after_completion": "the data came after the marker, and no new transaction had begun",
     },
     ("major", "suspicion"): {
         "swallowed": "the producer's next transaction ended late data; LogAppendTime topics only"

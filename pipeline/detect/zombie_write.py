@@ -1,17 +1,19 @@
 """`zombie_write`: data or a marker of an epoch or coordinator that had been fenced.
 
-Promise: once a newer instance has called InitProducerId, nothing of an older epoch enters the log (KIP-98, KIP-588);
-once a newer coordinator wrote a marker, none of an older one follows (Kafka: `ProducerAppendInfo`).
+Promise: Once a newer instance has called InitProducerId, nothing of an older epoch enters the log (KIP-98, KIP-588).
+Once a newer coordinator has written a marker, no marker of an older one follows (Kafka: `ProducerAppendInfo`).
 
-Rule, by order alone: data below an epoch already seen for that producer in the partition, markers included
-(`epoch_regressed`); two epochs with no marker between them, data that the marker of a later epoch's transaction closed,
-or an owner that moved on while no transaction of the old epoch is left (`after_fence`); a marker whose coordinator
-epoch goes back (`stale_coordinator`).
+Rule: Only the order in the logs counts, never a timestamp.
+* `epoch_regressed`: A data batch has a lower epoch than an earlier batch or marker of its producer in the partition.
+* `after_fence`: Two epochs have no marker between them; or the marker of a later epoch's transaction ended the data; or
+  the transactional id has moved on, and no transaction of the old epoch is left.
+* `stale_coordinator`: A marker has a lower coordinator epoch than an earlier one.
 
-Normal: ABORT with epoch + 1 right after data (the fence itself); any CreateTime; a new producer id that starts at 0;
-data whose own transaction never got its marker here (`marker_audit`), before those of a later epoch.
+Normal: An ABORT with the next epoch right after the data is the fence itself. A new producer id starts at epoch 0.
+CreateTime may have any value. If a transaction never got its marker here, data of a later epoch may follow it;
+`marker_audit` reports that.
 
-Refuted by: a marker between the two epochs that was removed from the copy.
+Refuted by: A marker between the two epochs that was removed from the copy.
 """
 
 from __future__ import annotations
@@ -47,8 +49,8 @@ FIXED_IN = {
     "stale_coordinator": "KAFKA-9144 in 2.4.1, 2.5.0",
 }
 _ADVICE = (
-    "Find the old instance and stop it; treat its records at these offsets as not written by the application. Unique "
-    "transactional ids per instance and transaction.version 2 (4.0) close the hole."
+    "Find the old instance and stop it; treat its records at these offsets as not written by the application. To "
+    "prevent this, give each instance its own transactional id and use transaction.version 2 (4.0)."
 )
 
 
@@ -101,12 +103,12 @@ def _describe_fenced(row: Row) -> Finding:
         label=row["zombie"],
         title="epoch {min_epoch} wrote to {topic}-{partition} after it was fenced",
         explanation="Producer {producer_id} wrote from offset {first_offset} on with epoch {min_epoch}, {how}: the "
-        "newer instance had been started before.",
+        "newer instance had already started.",
         advice=_ADVICE,
         refuted_by="a marker between the two epochs that is missing from the copy",
         places=[
             here(row, "first_offset", "write of the fenced epoch"),
-            here(row, "marker_offset", "marker that closed the run"),
+            here(row, "marker_offset", "marker that ended it"),
         ],
         producer_epoch=row["min_epoch"],
         last_timestamp_ms=row["marker_ms"],

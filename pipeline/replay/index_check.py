@@ -1,24 +1,23 @@
-"""Offset and time index of a segment against the batches that it points at.
+"""Compares the offset index and the time index of a segment with the batches that they point at.
 
-The index is sparse and may be older or newer than a log that was copied from a running broker: an entry that points
-behind the last batch, or into bytes that could not be read, says nothing.
+An index is sparse, and it may be older or newer than a log that was copied from a running broker. So an entry that
+points past the last batch, or into unreadable bytes, is not judged.
 
-A truncation only counts the entries anew: an index that was not trimmed since keeps the old ones behind the new end,
-until others are written over them. The broker trims it when the next segment begins and when it stops cleanly.
+A truncation only lowers the count of entries. The old entries stay in the file until they are overwritten, or until the
+broker trims the file, which it does when the next segment begins and when it stops cleanly.
 
 Source: `OffsetIndex`, `TimeIndex`, `AbstractIndex.truncateToEntries0` and `trimToValidSize`, `LogSegment.append`.
 """
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
+from pipeline.replay.columns import Longs, Mask
 from pipeline.wire.arrays import BatchArrays
 
-Longs = np.ndarray[Any, np.dtype[np.int64]]
-Mask = np.ndarray[Any, np.dtype[np.bool_]]
 _OFFSET_ENTRY = np.dtype([("relative", ">i4"), ("value", ">i4")])
 _TIME_ENTRY = np.dtype([("value", ">i8"), ("relative", ">i4")])
 _NEW_FORMAT = 2
@@ -41,7 +40,7 @@ class IndexEntries(NamedTuple):
 
 
 class IndexProblem(NamedTuple):
-    """Entries that point at something else; the first of them stands for all.
+    """The wrong entries of an index, described by the first of them.
 
     Attributes:
         kind: index or timeindex.
@@ -59,13 +58,7 @@ class IndexProblem(NamedTuple):
 
 
 def read_entries(kind: str, data: bytes, base_offset: int) -> IndexEntries:
-    """Reads an index; a torn last entry is left out.
-
-    Args:
-        kind: index or timeindex.
-        data: The file.
-        base_offset: Offset in its name.
-    """
+    """Reads a file of the kind `index` or `timeindex`. A torn last entry is left out."""
     form = _OFFSET_ENTRY if kind == "index" else _TIME_ENTRY
     raw_entries = np.frombuffer(data, form, len(data) // form.itemsize)
     is_zero = raw_entries["relative"] == 0
@@ -81,13 +74,10 @@ def read_entries(kind: str, data: bytes, base_offset: int) -> IndexEntries:
 
 
 class IndexCheck:
-    """Holds an index against its log, chunk by chunk.
+    """Compares an index with its log, chunk by chunk.
 
     An entry of `.index` is the position of a batch, and its offset is not below the batch's first. One of `.timeindex`
-    is the largest timestamp of the batch that holds its offset. Message sets older than version 2 are passed over.
-
-    Args:
-        index: The whole index.
+    is the largest timestamp of the batch that holds its offset. Message sets older than version 2 are skipped.
     """
 
     def __init__(self, index: IndexEntries) -> None:
@@ -109,7 +99,7 @@ class IndexCheck:
         self._last_right = int(places[~is_wrong].max(initial=self._last_right))
 
     def find_problem(self) -> IndexProblem | None:
-        """What the log contradicts; old entries behind the end of a truncated index are none.
+        """Returns the entries that the log contradicts, except for those that a truncation may have left.
 
         A log is truncated only for a leader of a later epoch (KIP-101).
         """
@@ -123,19 +113,19 @@ class IndexCheck:
 
 
 def _compare_positions(index: IndexEntries, batches: BatchArrays) -> tuple[Longs, Mask, Longs]:
-    """Entries within the batches; whether each points into one, or at one behind its offset; where that begins."""
+    """Returns the entries that point at these batches, whether each is wrong, and the position of its batch."""
     at = np.searchsorted(batches.position, index.value, side="right") - 1
     entries = np.flatnonzero(at >= 0)
     batch = at[entries]
     start = batches.position[batch]
     within = index.value[entries] < start + batches.size_bytes[batch]
     is_start = index.value[entries] == start
-    is_behind = index.offset[entries] >= batches.base_offset[batch]
-    return entries[within], ~(is_start & is_behind)[within], start[within]
+    is_in_order = index.offset[entries] >= batches.base_offset[batch]
+    return entries[within], ~(is_start & is_in_order)[within], start[within]
 
 
 def _compare_times(index: IndexEntries, batches: BatchArrays) -> tuple[Longs, Mask, Longs]:
-    """Entries within the batches; whether the time of each is not the largest of its batch; that time."""
+    """Returns the entries that point at these batches, whether each is wrong, and the timestamp of its batch."""
     at = np.searchsorted(batches.base_offset, index.offset, side="right") - 1
     entries = np.flatnonzero(at >= 0)
     batch = at[entries]
@@ -145,12 +135,7 @@ def _compare_times(index: IndexEntries, batches: BatchArrays) -> tuple[Longs, Ma
 
 
 def find_epoch_changes(batches: BatchArrays, before: int | None) -> list[tuple[int, int]]:
-    """(leader epoch, first offset) wherever the epoch of a chunk is not that of the batch before it.
-
-    Args:
-        batches: Batches of the chunk in file order.
-        before: Leader epoch of the batch in front of the chunk; None for the first.
-    """
+    """Returns the leader epoch and the offset wherever the epoch changes. `before` is that of the previous chunk."""
     is_new = (batches.magic == _NEW_FORMAT) & (batches.partition_leader_epoch >= 0)
     epochs, offsets = batches.partition_leader_epoch[is_new], batches.base_offset[is_new]
     if not len(epochs):

@@ -40,7 +40,7 @@ def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(tmp_path: 
         "known": "offsets 10..11 of known-0 are duplicates, offset 12 is new",
         "all-of-it": "offsets 3..4 of all-of-it-0 are duplicates",
         "one-of-each": "offset 2 of one-of-each-0 is a duplicate, offset 3 is new",
-        "cut": "offset 101 of cut-0 is a duplicate, of offsets 102..103 the log cannot tell",
+        "cut": "offset 101 of cut-0 is a duplicate, offsets 102..103 could not be judged",
         "cut-before-the-epoch": "offset 102 of cut-before-the-epoch-0 is a duplicate, offset 103 is new",
         "many": "offsets 12..22 of many-0 are duplicates, offset 23 is new",
     }
@@ -62,7 +62,7 @@ def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(tmp_path: 
     assert advice["all-of-it"] == "Skip offsets 3..4 when reprocessing."
     assert advice["cut"] == (
         "Skip offset 101 when reprocessing. Compare offsets 102..103 with what was processed before: "
-        "nothing tells whether they are duplicates."
+        "they may be duplicates too."
     )
 
 
