@@ -42,13 +42,13 @@ _ADVICE = {
 }
 CAUSES = {
     "epoch bump": "a new producer epoch that does not begin at 0",
-    "producer expiry": "a snapshot in between no longer lists the producer. The broker forgot it, so it "
+    "producer expiry": "a snapshot in between does not list the producer. The broker forgot it and "
     "accepted any sequence",
     "leader change": "the partition's leader changed in between: what was not replicated may be lost",
-    "first batch": "the first batch of the producer in a log that is complete from offset 0: requests before it "
-    "were refused, the topic was recreated (KAFKA-15591), or a Java client from 2.8.0 on sent here what was meant for "
+    "first batch": "the first batch of the producer in a log that is complete from offset 0: earlier requests "
+    "were refused, the topic was recreated (KAFKA-15591), or a Java client from 2.8.0 on sent a batch meant for "
     "another topic (KAFKA-19012, fixed in 4.0.2, 4.1.2, 4.2.0)",
-    "unexplained": "the log does not show it; a broker accepts such a sequence only if it has lost the producer's state",
+    "unexplained": "the log does not show it; a broker accepts this only if it has lost the producer's state",
 }
 """The short name of each probable cause, and its explanation."""
 _RESET = "sequences of producer {producer_id} restart in {topic}-{partition}: {cause}"

@@ -11,13 +11,14 @@ from pyspark.sql import SparkSession
 from tests import harness
 from tests.score import is_loud, told
 from tests.spark.audited import audited, found
-from tests.unit.detect.two_clocks import CLOCKS, TOPIC, life
+from tests.unit.detect.small import TOPIC
+from tests.unit.detect.two_clocks import CLOCKS, write_history
 
 pytestmark = pytest.mark.spark
 
 
 def test_clocks_too_far_apart_are_no_pass(spark: SparkSession, tmp_path: Path) -> None:
-    life(tmp_path / "in", CLOCKS["ahead-beyond-tolerance"])
+    write_history(tmp_path / "in", CLOCKS["ahead-beyond-tolerance"])
     result = audited(spark, tmp_path / "in", tmp_path / "out")
     findings = found(result)
     assert [told(finding) for finding in findings if is_loud(finding)] == []
@@ -31,7 +32,7 @@ def test_clocks_too_far_apart_are_no_pass(spark: SparkSession, tmp_path: Path) -
 
 
 def test_a_step_of_the_clock_and_a_marker_of_nobody(tmp_path: Path) -> None:
-    life(tmp_path / "in", CLOCKS["ntp-step"], stray_at=40)
+    write_history(tmp_path / "in", CLOCKS["ntp-step"], stray_at=40)
     findings = harness.find(tmp_path / "in")
     assert [(finding["code"], finding["class"]) for finding in findings if is_loud(finding)] == [
         ("marker_audit", "unexpected")

@@ -1,140 +1,131 @@
-"""Small histories: one data partition, one partition of `__transaction_state`, times in ms after `NOW_MS`."""
+"""Small histories of one data partition and one partition of `__transaction_state`. Times are ms after `NOW_MS`."""
 
-from __future__ import annotations
+from collections import Counter
 
-from collections.abc import Sequence
-from pathlib import Path
-from typing import Any
-
+from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
-from tests.builders import COMMIT, NOW_MS
+from tests.builders import ABORT, COMMIT, EMPTY, NOW_MS, ONGOING
 
 TOPIC, STATE_TOPIC = "orders", "__transaction_state"
-HERE = ((TOPIC, 0),)
+HERE, ELSEWHERE = ((TOPIC, 0),), (("other", 0),)
 HOUR_MS = 3_600_000
+OTHER = 7
+"""A second producer id. The default one is 1."""
+PREPARE = {COMMIT: builders.PREPARE_COMMIT, ABORT: builders.PREPARE_ABORT}
+COMPLETE = {COMMIT: builders.COMPLETE_COMMIT, ABORT: builders.COMPLETE_ABORT}
+TAGS = {0: {}, 2: {"version": 1, "client_transaction_version": 2}}
+"""The fields of a coordinator record under each transaction.version."""
 
 
 class Small:
-    """Batches of both logs so far; `data_start` and `state_start` are the offsets of the first."""
+    """The batches of both logs so far."""
 
-    def __init__(self, id_prefix: str = "writer") -> None:
+    def __init__(self, id_prefix="writer"):
         self.id_prefix = id_prefix
-        self.data: list[bytes] = []
-        self.states: list[bytes] = []
-        self.data_end = 0
+        self.data, self.states = [], []
         self.state_end = 0
-        self._sent: dict[tuple[int, int], int] = {}
+        self._sequences = Counter()
 
-    def write(self, at: int, producer_id: int = 1, *, epoch: int = 0, **batch: Any) -> None:
-        """One record in the data partition."""
-        sequence = self._sent.get((producer_id, epoch), 0)
-        self._sent[producer_id, epoch] = sequence + 1
-        self.data.append(
-            builders.batch(
-                self.data_end, producer_id=producer_id, producer_epoch=epoch,
-                **({"base_sequence": sequence, "transactional": True, "timestamp_ms": NOW_MS + at} | batch),
-            )
-        )  # fmt: skip
-        self.data_end += 1
+    def write(self, at, producer_id=1, *, epoch=0, **batch):
+        """Appends one record to the data partition."""
+        fields = {"producer_id": producer_id, "producer_epoch": epoch, "transactional": True}
+        fields |= {
+            "base_sequence": self._sequences[producer_id, epoch],
+            "timestamp_ms": NOW_MS + at,
+        }
+        self._sequences[producer_id, epoch] += 1
+        self.data.append(builders.batch(len(self.data), **fields | batch))
 
-    def mark(
-        self, at: int, producer_id: int = 1, kind: int = COMMIT, *, epoch: int = 0, **marker: Any
-    ) -> None:
-        """One marker in the data partition."""
-        self.data.append(
-            builders.marker(
-                self.data_end, kind, producer_id=producer_id, producer_epoch=epoch,
-                timestamp_ms=NOW_MS + at, **marker,
-            )
-        )  # fmt: skip
-        self.data_end += 1
+    def mark(self, at, producer_id=1, kind=COMMIT, *, epoch=0, **marker):
+        """Appends one marker to the data partition."""
+        marker |= {"producer_id": producer_id, "producer_epoch": epoch, "timestamp_ms": NOW_MS + at}
+        self.data.append(builders.marker(len(self.data), kind, **marker))
 
-    def state(
-        self,
-        at: int,
-        kind: int,
-        producer_id: int = 1,
-        *,
-        epoch: int = 0,
-        lists: Sequence[tuple[str, int]] = HERE,
-        is_cleaned: bool = False,
-        **value: Any,
-    ) -> None:
-        """One record of the producer's transactional id; `is_cleaned` leaves a hole in its place."""
+    def state(self, at, kind, producer_id=1, *, epoch=0, lists=HERE, is_cleaned=False, **value):
+        """Appends one record of the producer's transactional id. `is_cleaned` leaves a hole in its place."""
         if not is_cleaned:
-            text = builders.txn_value(
-                kind, producer_id=producer_id, producer_epoch=epoch,
-                partitions=lists if kind in (1, 2, 3) else (), **({"start_ms": NOW_MS + at} | value),
-            )  # fmt: skip
-            self.states.append(
-                builders.txn_entry(
-                    self.state_end,
-                    f"{self.id_prefix}-{producer_id}",
-                    text,
-                    timestamp_ms=NOW_MS + at,
-                )
-            )
+            fields = {"producer_id": producer_id, "producer_epoch": epoch, "start_ms": NOW_MS + at}
+            fields["partitions"] = lists if kind in (ONGOING, *PREPARE.values()) else ()
+            entry = f"{self.id_prefix}-{producer_id}", builders.txn_value(kind, **fields | value)
+            self.states.append(builders.txn_entry(self.state_end, *entry, timestamp_ms=NOW_MS + at))
         self.state_end += 1
 
-    def transaction(self, at: int, producer_id: int = 1) -> None:
-        """Begun, written, committed and completed within 20 ms."""
-        self.state(at, builders.ONGOING, producer_id)
-        self.write(at + 2, producer_id)
-        self.state(at + 10, builders.PREPARE_COMMIT, producer_id)
-        self.mark(at + 15, producer_id)
-        self.state(at + 20, builders.COMPLETE_COMMIT, producer_id)
+    def transaction(self, at, producer_id=1, kind=COMMIT, *, epoch=0, version=0, has_marker=True):
+        """Appends a whole transaction of 20 ms. Under version 2 its end raises the epoch."""
+        self.state(at, ONGOING, producer_id, epoch=epoch, **TAGS[version])
+        self.write(at + 2, producer_id, epoch=epoch)
+        epoch += version == 2
+        self.state(at + 10, PREPARE[kind], producer_id, epoch=epoch, **TAGS[version])
+        if has_marker:
+            self.mark(at + 15, producer_id, kind, epoch=epoch)
+        self.state(at + 20, COMPLETE[kind], producer_id, epoch=epoch, **TAGS[version])
 
-    def said(
-        self,
-        root: Path,
-        *,
-        data: int | None = None,
-        states: int | None = None,
-        is_clean: bool = True,
-        unacknowledged: int = 0,
-    ) -> set[str]:
-        """What an audit of two brokers says above `info`: `code/class`.
+    def commit_regularly(self, from_ms, until_ms, producer_id=1, every_ms=5_000):
+        for at in range(from_ms, until_ms, every_ms):
+            self.transaction(at, producer_id)
+        return self
 
-        Args:
-            root: where their directories are made.
-            data: so many batches of the data partition are in the copy; None for all.
-            states: likewise of the coordinator's.
-            is_clean: they were stopped before.
-            unacknowledged: so many offsets at the end of each log lie above its high watermark.
+    def decide(self, at, producer_id=1, lists=ELSEWHERE):
+        """Appends only the coordinator's records of a commit."""
+        for step, kind in enumerate((ONGOING, PREPARE[COMMIT], COMPLETE[COMMIT])):
+            self.state(at + 10 * step, kind, producer_id, lists=lists)
+
+    def write_to(self, root, *, data=None, states=None, is_clean=True, unacknowledged=0):
+        """Writes each log to a broker of its own.
+
+        `data` and `states` limit how many batches are copied. `unacknowledged` offsets at the end of each log lie above
+        its high watermark.
         """
-        self.write_to(
-            root, data=data, states=states, is_clean=is_clean, unacknowledged=unacknowledged
-        )
-        findings = [row for row in harness.find(root) if row["severity"] != "info"]
-        return {f"{row['code']}/{row['class']}" for row in findings}
-
-    def write_to(
-        self,
-        root: Path,
-        *,
-        data: int | None = None,
-        states: int | None = None,
-        is_clean: bool = True,
-        unacknowledged: int = 0,
-    ) -> None:
-        """The directories of the two brokers, as `said` takes them."""
         logs = ((1, TOPIC, self.data[:data]), (2, STATE_TOPIC, self.states[:states]))
-        for node, topic, rows in logs:
-            log = log_layout.LogDir(root, node)
-            log.segment(topic, 0, rows, base_offset=0)
+        for broker_id, topic, batches in logs:
+            log = log_layout.LogDir(root, broker_id)
+            log.segment(topic, 0, batches, base_offset=0)
             marks = {place: end - unacknowledged for place, end in log.log_ends.items()}
             log.finish(clean=is_clean, high_watermarks=marks)
 
+    def write_one_broker(self, root, topic=TOPIC):
+        """Writes both logs to one log directory, and returns it for the caller to finish."""
+        log = log_layout.LogDir(root)
+        log.segment(topic, 0, self.data)
+        if self.states:
+            log.segment(STATE_TOPIC, 0, self.states)
+        return log
 
-def late_write(*, until_ms: int = HOUR_MS, **batch: Any) -> Small:
-    """Producer 1 writes once more behind its transaction, and nobody else does; the coordinator goes on elsewhere."""
-    logs, other = Small(), 7
-    for producer_id in (1, other):
-        logs.state(-6_000, builders.EMPTY, producer_id)
+    def said(self, root, **copy):
+        """Writes the logs as `write_to` does, and returns their alarms."""
+        self.write_to(root, **copy)
+        return find_alarms(root)
+
+
+def start(*producer_ids, at=-5_000, **value):
+    """Returns a history in which these producers have called InitProducerId."""
+    logs = Small()
+    for producer_id in producer_ids:
+        logs.state(at, EMPTY, producer_id, **value)
+    return logs
+
+
+def late_write(*, until_ms=HOUR_MS, **batch):
+    """Producer 1 writes once more after its transaction. After that only the coordinator's log goes on."""
+    logs = start(1, OTHER, at=-6_000)
     logs.transaction(0)
     logs.write(5_000, **batch)
-    steps = (builders.ONGOING, builders.PREPARE_COMMIT, builders.COMPLETE_COMMIT)
     for at in range(10_000, until_ms, 20_000):
-        for number, step in enumerate(steps):
-            logs.state(at + 10 * number, step, other, lists=(("other", 0),))
+        logs.decide(at, OTHER)
     return logs
+
+
+def find_alarms(root, **config):
+    """Returns `code/class` of the findings above `info`."""
+    findings = harness.find(root, Config(**config))
+    return {f"{row['code']}/{row['class']}" for row in findings if row["severity"] != "info"}
+
+
+def list_faults(root, **config):
+    """Returns `code/class` of each finding that healthy logs do not have, whatever its severity."""
+    return [f"{row['code']}/{row['class']}" for row in harness.find_faults(root, Config(**config))]
+
+
+def list_findings(root, code, *columns):
+    """Returns some columns of each finding of one detector."""
+    return [tuple(map(row.get, columns)) for row in harness.find(root) if row["code"] == code]

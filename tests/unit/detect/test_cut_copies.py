@@ -1,4 +1,4 @@
-"""Copies of clean recordings, cut at random moments: nobody may be accused. AUDIT_CUTS sets how many.
+"""Copies of clean recordings, cut at random moments: they must cause no alarm. AUDIT_CUTS sets how many.
 
 Every file ends at its own moment, clean-shutdown files are gone, half of the checkpoints are old;
 some copies lack a coordinator partition, a broker or a segment, or hold an old segment beside a
@@ -46,7 +46,7 @@ def _duration(source: Path) -> tuple[int, int]:
 _measured = cuts.duration
 
 
-def config(number: str) -> Config:
+def make_config(number: str) -> Config:
     """Tolerances of 150 ms and 20 ms in place of 30 s and 1 s."""
     return Config(
         marker_grace_ms=GRACE_MS.get(number, 150), clock_skew_ms=20,
@@ -54,7 +54,7 @@ def config(number: str) -> Config:
     )  # fmt: skip
 
 
-def how_to_cut(source: Path, rng: random.Random) -> cuts.How:
+def choose_cut(source: Path, rng: random.Random) -> cuts.How:
     """What is cut, and what is left out."""
     coordinator = sorted({path.name for path in source.glob("broker-*/__transaction_state-*")})
     brokers = sorted(path.name for path in source.glob("broker-*"))
@@ -73,14 +73,14 @@ def how_to_cut(source: Path, rng: random.Random) -> cuts.How:
 
 
 @pytest.mark.parametrize("seed", range(CUTS))
-def test_a_cut_copy_accuses_nobody(seed: int, tmp_path: Path) -> None:
+def test_a_cut_copy_causes_no_alarm(seed: int, tmp_path: Path) -> None:
     rng = random.Random(seed)
     number = rng.choice(CLEAN)
     source = recording(number) / "logs"
-    how = how_to_cut(source, rng)
+    how = choose_cut(source, rng)
     print(number, how)
     cuts.cut(source, tmp_path / "cut", seed, how)
-    findings = harness.find(tmp_path / "cut", config(number))
+    findings = harness.find(tmp_path / "cut", make_config(number))
     assert [told(finding) for finding in findings if is_loud(finding)] == []
 
 
@@ -117,7 +117,7 @@ def test_a_late_cut_keeps_what_it_must_show(number: str, seed: int, tmp_path: Pa
 
 
 @pytest.mark.parametrize("number", ["14a", "23", "26a"])
-def test_a_broker_that_was_not_copied_refutes_nothing(number: str, tmp_path: Path) -> None:
+def test_a_broker_that_was_not_copied_causes_no_alarm(number: str, tmp_path: Path) -> None:
     """All others were stopped cleanly, at instants of their own."""
     folder = recording(number)
     for name in sorted(broker_dir.name for broker_dir in (folder / "logs").glob("broker-*")):
@@ -141,7 +141,7 @@ def _segments(source: Path, *, last: bool) -> list[Path]:
     return segments
 
 
-def _accused_without(segment: Path, source: Path, target: Path) -> list[str]:
+def _find_alarms_without(segment: Path, source: Path, target: Path) -> list[str]:
     shutil.copytree(source, target)
     for file in (target / segment.parent.relative_to(source)).glob(f"{segment.stem}.*"):
         file.unlink()
@@ -161,17 +161,19 @@ def _accused_without(segment: Path, source: Path, target: Path) -> list[str]:
         *((number, True) for number in ("01", "02", "10c", "40b")),
     ],
 )
-def test_a_segment_that_was_not_copied_refutes_nothing(
+def test_a_segment_that_was_not_copied_causes_no_alarm(
     number: str, last: bool, tmp_path: Path
 ) -> None:
-    """All brokers were stopped cleanly; checkpoints say where each log ends. That it is missing may be told."""
+    """All brokers were stopped cleanly; checkpoints say where each log ends. That it is missing may be reported."""
     source = recording(number) / "logs"
     segments = _segments(source, last=last)
     chosen = random.Random(0).sample(segments, min(10, len(segments)))
-    accused = [
-        finding for file in chosen for finding in _accused_without(file, source, tmp_path / "in")
+    alarms = [
+        finding
+        for file in chosen
+        for finding in _find_alarms_without(file, source, tmp_path / "in")
     ]
-    assert accused == []
+    assert alarms == []
 
 
 @pytest.mark.parametrize("number", ["20a", "20b"])

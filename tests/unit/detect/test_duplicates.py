@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pipeline.replay.markers.alignment import ABORT, COMMIT
-from tests import builders, harness
-from tests.log_layout import LogDir
+import pytest
 
+from tests import builders, harness
+from tests.builders import ABORT, COMMIT
+from tests.log_layout import LogDir
+from tests.unit.detect.small import Small, find_alarms, list_findings
+
+PRODUCER = {"producer_id": 1, "producer_epoch": 0}
 LOGS = {
     "known": [(0, 3), (3, 3), (3, 3), (6, 1), (5, 3)],
     "all-of-it": [(0, 1), (1, 1), (2, 1), (1, 2)],
@@ -26,11 +30,7 @@ def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(tmp_path: 
         start = offset = 100 if topic.startswith("cut") else 0
         rows = []
         for sequence, records in batches:
-            rows.append(
-                builders.batch(
-                    offset, records, producer_id=1, producer_epoch=0, base_sequence=sequence
-                )
-            )
+            rows.append(builders.batch(offset, records, base_sequence=sequence, **PRODUCER))
             offset += records
         log.segment(topic, 0, rows, base_offset=start)
     log.finish()
@@ -75,21 +75,31 @@ def test_records_that_were_aborted_once_are_read_once(tmp_path: Path) -> None:
         "second-aborted": ((0, 3, COMMIT), (1, 3, ABORT)),
     }
     log = LogDir(tmp_path / "in", 1)
-    who = {"producer_id": 1, "producer_epoch": 0}
     for topic, batches in histories.items():
         rows, offset = [], 0
         for sequence, records, kind in batches:
             rows += [
-                builders.batch(offset, records, base_sequence=sequence, transactional=True, **who),
-                builders.marker(offset + records, kind, **who),
+                builders.batch(
+                    offset, records, base_sequence=sequence, transactional=True, **PRODUCER
+                ),
+                builders.marker(offset + records, kind, **PRODUCER),
             ]
             offset += records + 1
         log.segment(topic, 0, rows)
     log.finish()
-    findings = harness.find(tmp_path / "in")
-    by_topic = {
-        finding["topic"]: finding["class"]
-        for finding in findings
-        if finding["code"] == "duplicate_batch"
-    }
+    by_topic = dict(list_findings(tmp_path, "duplicate_batch", "topic", "class"))
     assert by_topic == {"both": "overlap", "both-whole": "exact"}
+
+
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_a_restart_from_sequence_0_is_no_duplicate(is_repeated, tmp_path):
+    """KAFKA-7190: an old broker forgets a producer after DeleteRecords, although the file still holds its batches."""
+    logs = Small()
+    for restart in range(4):
+        for sequence in range(3 + restart):
+            logs.write(10_000 * restart + sequence, base_sequence=sequence)
+        logs.mark(10_000 * restart + 100)
+    if is_repeated:
+        logs.write(30_005, base_sequence=5)
+    logs.write_one_broker(tmp_path)
+    assert find_alarms(tmp_path) == ({"duplicate_batch/exact"} if is_repeated else set())

@@ -1,4 +1,4 @@
-"""Each cause of missing sequence numbers, planted into a real recording; the untouched recording tells none."""
+"""Each cause of missing sequence numbers, planted into a real recording; the untouched recording has none."""
 
 from __future__ import annotations
 
@@ -18,32 +18,19 @@ from tests.recordings import recording
 pytestmark = pytest.mark.slow
 
 
-def _cause(explanation: str) -> str:
-    return next(why for why, words in CAUSES.items() if f"Probable cause: {words}." in explanation)
-
-
 @pytest.mark.parametrize("edit", in_gaps.CAUSES, ids=lambda edit: edit.__name__)
-def test_a_cause_is_told(edit: in_gaps.Edit, tmp_path: Path) -> None:
+def test_a_cause_is_named(edit: in_gaps.Edit, tmp_path: Path) -> None:
     logs = CopiedLogs(recording(OLD) / "logs", tmp_path / "logs")
     wanted = edit(logs).must
     findings = list(sequence_gap.find(harness.read(logs.path)))
-    reported = [
-        (
-            finding.label,
-            finding.severity,
-            finding.producer_id,
-            finding.first_offset,
-            _cause(finding.explanation),
-        )
-        for finding in findings
-        if finding.producer_id == in_gaps.PRODUCER_ID
-    ]
-    place = (wanted["producer_id"], wanted["first_offset"])
-    assert reported == [(wanted["class"], wanted["severity"], *place, in_gaps.CAUSES[edit])]
+    (finding,) = [row for row in findings if row.producer_id == in_gaps.PRODUCER_ID]
+    assert (finding.label, finding.severity) == (wanted["class"], wanted["severity"])
+    assert finding.first_offset == wanted["first_offset"]
+    assert f"Probable cause: {CAUSES[in_gaps.CAUSES[edit]]}." in finding.explanation
 
 
 @pytest.mark.parametrize("edit", in_gaps.TWINS, ids=lambda edit: edit.__name__)
-def test_a_twin_tells_none(edit: Callable[[CopiedLogs], None], tmp_path: Path) -> None:
+def test_a_twin_has_no_gap(edit: Callable[[CopiedLogs], None], tmp_path: Path) -> None:
     logs = CopiedLogs(recording(OLD) / "logs", tmp_path / "logs")
     edit(logs)
     assert list(sequence_gap.find(harness.read(logs.path))) == []
@@ -61,5 +48,5 @@ def test_a_late_first_sequence_counts_only_in_a_complete_log(offset, expected, t
     assert [(row.label, row.severity, row.certainty) for row in findings] == expected
 
 
-def test_the_recording_tells_none() -> None:
+def test_the_recording_has_no_gap() -> None:
     assert list(sequence_gap.find(harness.read(recording(OLD) / "logs"))) == []

@@ -1,36 +1,73 @@
 """Clocks that are set right before a running broker's file is copied, and faults beside them."""
 
-from __future__ import annotations
-
+import math
 import random
-from pathlib import Path
 
 import pytest
 
-from pipeline.settings.config import Config
-from tests import builders, harness
-from tests.unit.detect.jumping_clocks import life
-from tests.unit.detect.small import Small
+from tests.builders import ABORT, EMPTY, NOW_MS, ONGOING
+from tests.unit.detect.small import COMPLETE, PREPARE, TAGS, Small, find_alarms, list_faults, start
 
-ONE = Config(transaction_state_partitions=1)
+JUMPS_MS = (800, 5_000, 60_000, 200_000, 3_600_000)
+GAPS_MS = ((100, 900), (3_000, 3_000), (2_000, 9_000), (20_000, 40_000))
+
+
+def make_clock(rng, ahead_ms, copy_times):
+    jump_ms = rng.choice([-1, 1]) * rng.choice(JUMPS_MS) if rng.random() < 0.6 else 0
+    from_ms = rng.choice(copy_times) - rng.uniform(0, 40_000)
+    return lambda now: math.floor(now + ahead_ms + (jump_ms if now > from_ms else 0))
+
+
+def generate_events(rng, version, until_ms):
+    """Yields the time, what is appended, the producer id, the state or outcome, and the producer epoch."""
+    gap_ms = rng.choice(GAPS_MS)
+    for producer_id in range(1, rng.choice([1, 2, 5]) + 1):
+        now, epoch = 7 * producer_id, 0
+        yield now, "state", producer_id, EMPTY, epoch
+        while now < until_ms:
+            now += rng.uniform(*gap_ms)
+            outcome = int(rng.random() > 0.15)
+            yield now, "state", producer_id, ONGOING, epoch
+            yield now + 1, "data", producer_id, None, epoch
+            epoch += version == 2
+            now += rng.uniform(2, 400)
+            yield now, "state", producer_id, PREPARE[outcome], epoch
+            now += rng.uniform(0.3, 5)
+            yield now, "marker", producer_id, outcome, epoch
+            now += rng.uniform(0.3, 5)
+            yield now, "state", producer_id, COMPLETE[outcome], epoch
+
+
+def audit_history(seed, root, *, lacks_marker=False):
+    rng, logs = random.Random(seed), Small("id")
+    data_ms = rng.uniform(150_000, 400_000)
+    states_ms = data_ms + rng.choice([0, rng.uniform(-100_000, 120_000)])
+    leader_clock = make_clock(rng, rng.choice([0, 0, 300, -300]), [data_ms, states_ms])
+    coordinator_clock = make_clock(rng, 0, [data_ms, states_ms])
+    version = rng.choice([0, 2])
+    events = sorted(generate_events(rng, version, max(data_ms, states_ms)))
+    if lacks_marker:
+        # Markers of later decisions certainly follow this one, so the clocks do not matter.
+        events.remove(max(event for event in events if event[1] == "marker" and event[0] < 40_000))
+    for now, what, producer_id, kind, epoch in events:
+        if what == "state" and now <= states_ms:
+            logs.state(coordinator_clock(now), kind, producer_id, epoch=epoch, **TAGS[version])
+        elif what == "data" and now <= data_ms:
+            logs.write(0, producer_id, epoch=epoch)
+        elif what == "marker" and now <= data_ms:
+            logs.mark(leader_clock(now), producer_id, kind, epoch=epoch)
+    logs.write_to(root, is_clean=False)
+    return find_alarms(root, transaction_state_partitions=1)
 
 
 @pytest.mark.parametrize("seed", [*range(36), 56])
-def test_a_clock_that_jumps_before_the_copy_accuses_nobody(seed: int, tmp_path: Path) -> None:
-    life(random.Random(seed), tmp_path)
-    findings = [
-        finding for finding in harness.find_faults(tmp_path, ONE) if finding["severity"] != "info"
-    ]
-    assert findings == []
+def test_a_clock_that_jumps_before_the_copy_causes_no_alarm(seed, tmp_path):
+    assert audit_history(seed, tmp_path) == set()
 
 
 @pytest.mark.parametrize("seed", [0, 1, 4, 7, 9])
-def test_a_marker_that_is_missing_is_found_by_order(seed: int, tmp_path: Path) -> None:
-    life(random.Random(seed), tmp_path, lacks_marker=True)
-    findings = {
-        (finding["code"], finding["class"]) for finding in harness.find_faults(tmp_path, ONE)
-    }
-    assert ("marker_audit", "missing") in findings
+def test_a_missing_marker_is_found_by_order(seed, tmp_path):
+    assert "marker_audit/missing" in audit_history(seed, tmp_path, lacks_marker=True)
 
 
 @pytest.mark.parametrize(
@@ -42,57 +79,33 @@ def test_a_marker_that_is_missing_is_found_by_order(seed: int, tmp_path: Path) -
     ],
     ids=["brokers stopped", "order tells", "only clocks tell"],
 )
-def test_a_marker_behind_complete(
-    is_clean: bool, is_overtaken: bool, wanted: set[str], tmp_path: Path
-) -> None:
-    """Five seconds late, the last one of a partition: had the leader's clock been set, a copy would look like that."""
-    logs = Small()
-    for producer_id in (1, 2, 9):
-        logs.state(-5_000, builders.EMPTY, producer_id)
-    for at in range(0, 60_000, 5_000):
-        logs.transaction(at)
-    logs.state(60_000, builders.ONGOING)
-    logs.write(60_002)
-    logs.state(60_010, builders.PREPARE_COMMIT)
-    logs.state(60_020, builders.COMPLETE_COMMIT)
+def test_a_marker_after_complete(is_clean, is_overtaken, wanted, tmp_path):
+    """The last marker of a partition is five seconds late. A jump of the leader's clock would look the same."""
+    logs = start(1, 2, 9).commit_regularly(0, 60_000)
+    logs.transaction(60_000, has_marker=False)
     if is_overtaken:
         logs.transaction(63_000, 2)
     logs.mark(65_020)
     for at in range(70_000, 130_000, 5_000):
-        logs.state(at, builders.ONGOING, 9, lists=(("other", 0),))
-        logs.state(at + 10, builders.PREPARE_COMMIT, 9, lists=(("other", 0),))
-        logs.state(at + 20, builders.COMPLETE_COMMIT, 9)
+        logs.decide(at, 9)
     assert logs.said(tmp_path, is_clean=is_clean) == wanted
 
 
-@pytest.mark.parametrize("is_late_copy", [True, False])
-@pytest.mark.parametrize("has_other", [True, False])
-def test_an_abort_by_hand_is_told_by_clocks_too(
-    has_other: bool, is_late_copy: bool, tmp_path: Path
-) -> None:
-    """Data outside any transaction, and an abort of them; a partition without any other marker proves nothing by order.
-
-    That they are data outside needs order, or a copy that began long after.
-    """
-    logs = Small()
-    logs.state(-5_000, builders.EMPTY)
-    logs.state(-4_000, builders.EMPTY, 2)
-    if has_other:
-        for at in range(0, 20_000, 5_000):
-            logs.transaction(at, 2)
+@pytest.mark.parametrize("started_ms", [NOW_MS + 121_000, None])
+@pytest.mark.parametrize("has_other_markers", [True, False])
+def test_clocks_alone_show_a_manual_abort(has_other_markers, started_ms, tmp_path):
+    """To show that its data was outside any transaction takes other markers, or a copy that began long after."""
+    logs = start(1, 2)
+    if has_other_markers:
+        logs.commit_regularly(0, 20_000, 2)
     for at in range(20_000, 120_000, 5_000):
-        for kind in (builders.ONGOING, builders.PREPARE_COMMIT, builders.COMPLETE_COMMIT):
-            logs.state(at + kind, kind, lists=(("other", 0),))
+        logs.decide(at)
     logs.write(41_000)
-    logs.mark(45_000, kind=builders.ABORT)
-    if has_other:
-        for at in range(50_000, 70_000, 5_000):
-            logs.transaction(at, 2)
+    logs.mark(45_000, kind=ABORT)
+    if has_other_markers:
+        logs.commit_regularly(50_000, 70_000, 2)
     logs.write_to(tmp_path, is_clean=False)
-    started_ms = builders.NOW_MS + 121_000 if is_late_copy else None
-    findings = harness.find_faults(tmp_path, Config(copy_started_ms=started_ms))
-    labels = {f"{finding['code']}/{finding['class']}" for finding in findings}
-    outside = {"write_outside_transaction/partition_not_added"}
-    assert labels == {"manual_abort/manual_abort"} | (
-        outside if has_other or is_late_copy else set()
-    )
+    expected = {"manual_abort/manual_abort"}
+    if has_other_markers or started_ms:
+        expected.add("write_outside_transaction/partition_not_added")
+    assert set(list_faults(tmp_path, copy_started_ms=started_ms)) == expected

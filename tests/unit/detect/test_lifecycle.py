@@ -13,7 +13,7 @@ from tests.unit.detect.handmade import make_facts
 JUDGED = {"hanging_transaction": None, "duplicate_batch": None}
 
 
-def _finding(name: str, code: str = "hanging_transaction", **fields: Any) -> dict[str, Any]:
+def make_finding(name: str, code: str = "hanging_transaction", **fields: Any) -> dict[str, Any]:
     plain = {
         "finding_id": name, "code": code, "class": "orphan_producer", "severity": "critical",
         "certainty": "proven", "topic": "t", "partition": 0, "producer_id": 7, "first_offset": 5,
@@ -22,7 +22,9 @@ def _finding(name: str, code: str = "hanging_transaction", **fields: Any) -> dic
     return plain | fields
 
 
-def _statuses(previous: list[dict[str, Any]], attempts: dict[str, str | None]) -> dict[str, str]:
+def list_statuses(
+    previous: list[dict[str, Any]], attempts: dict[str, str | None]
+) -> dict[str, str]:
     transaction = {"topic": "t", "producer_id": 7, "first_offset": 5}
     facts = make_facts(
         partition_txn=[
@@ -36,14 +38,14 @@ def _statuses(previous: list[dict[str, Any]], attempts: dict[str, str | None]) -
     return {finding["finding_id"]: finding["status"] for finding in findings}
 
 
-def test_only_a_run_that_is_closed_now_is_resolved() -> None:
+def test_only_a_transaction_that_has_its_marker_now_is_resolved() -> None:
     previous = [
-        _finding("closed"),
-        _finding("still open, in flight", partition=1),
-        _finding("not copied", partition=2),
-        _finding("a fact that never ends", code="duplicate_batch", **{"class": "exact"}),
+        make_finding("closed"),
+        make_finding("still open, in flight", partition=1),
+        make_finding("not copied", partition=2),
+        make_finding("a fact that never ends", code="duplicate_batch", **{"class": "exact"}),
     ]
-    assert _statuses(previous, JUDGED) == {
+    assert list_statuses(previous, JUDGED) == {
         "closed": "resolved",
         "still open, in flight": "not_seen",
         "not copied": "not_seen",
@@ -53,12 +55,12 @@ def test_only_a_run_that_is_closed_now_is_resolved() -> None:
 
 def test_nothing_is_resolved_by_a_detector_that_was_not_attempted() -> None:
     attempts = {"hanging_transaction": "not attempted: needs .log files"}
-    assert _statuses([_finding("closed")], attempts) == {"closed": "not_seen"}
+    assert list_statuses([make_finding("closed")], attempts) == {"closed": "not_seen"}
 
 
 def test_what_is_found_again_is_open() -> None:
     findings = assign_statuses(
-        [_finding("again"), _finding("fresh")], [_finding("again")], pytest.fail
+        [make_finding("again"), make_finding("fresh")], [make_finding("again")], pytest.fail
     )
     assert {finding["finding_id"]: finding["status"] for finding in findings} == {
         "again": "open",

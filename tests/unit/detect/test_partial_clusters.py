@@ -1,89 +1,99 @@
-"""One broker of several was copied, and its first partitions of `__transaction_state` look like all."""
-
-from __future__ import annotations
-
-from pathlib import Path
+"""Copies that hold only some brokers, or brokers of different moments. What they lack is no fault."""
 
 import pytest
 
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
-from tests import builders, harness, log_layout
-from tests.unit.detect.small import STATE_TOPIC, TOPIC, Small
+from tests import builders
+from tests.unit.detect.small import HERE, HOUR_MS, OTHER, TOPIC, find_alarms, list_findings, start
+
+ORPHAN = {"hanging_transaction/orphan_producer", "lso_pinned/pinned"}
+HANGING, MISSING = "hanging_transaction/not_in_transaction", "marker_audit/missing"
 
 
 @pytest.mark.parametrize(
-    ("others", "found"),
-    [((0, 3), {"owner_not_copied"}), ((0, 1), {"orphan_producer"})],
-    ids=["partitions-elsewhere", "all-here"],
+    ("partitions", "until_ms", "timeout_ms", "expected"),
+    [
+        ((0, 1), 200_000, 60_000, ("orphan_producer", "critical")),
+        ((0, 3), 200_000, 60_000, ("owner_not_copied", "info")),
+        # After 25 minutes it is late, unless a coordinator granted a longer timeout to another producer.
+        ((1,), 1_500_000, 60_000, ("owner_not_copied", "major")),
+        ((1,), 1_500_000, HOUR_MS, ("owner_not_copied", "info")),
+        ((1,), 1_500_000, TWO_PHASE_TIMEOUT_MS, ("owner_not_copied", "info")),
+    ],
 )
-def test_an_owner_may_be_on_a_broker_that_was_not_copied(
-    others: tuple[int, ...], found: set[str], tmp_path: Path
-) -> None:
-    """`__transaction_state` of three partitions on three brokers: one holds partition 0 alone."""
-    logs = Small()
-    logs.state(-5_000, builders.EMPTY)
-    for at in range(0, 200_000, 5_000):
-        logs.transaction(at)
-        if at == 50_000:
-            logs.write(at + 100, 7)
-    log = log_layout.LogDir(tmp_path)
-    log.segment(TOPIC, 0, logs.data)
-    log.segment(STATE_TOPIC, 0, logs.states)
-    for partition in others:
+def test_an_owner_may_be_on_another_broker(partitions, until_ms, timeout_ms, expected, tmp_path):
+    """Missing partitions of any topic show that the cluster has more brokers."""
+    logs = start(1, timeout_ms=timeout_ms).commit_regularly(0, 55_000)
+    logs.write(50_100, OTHER)
+    log = logs.commit_regularly(55_000, until_ms).write_one_broker(tmp_path)
+    for partition in partitions:
         log.segment("payments", partition, [builders.batch()])
     log.finish()
-    findings = harness.find(tmp_path)
-    assert {
-        finding["class"] for finding in findings if finding["code"] == "hanging_transaction"
-    } == found
-    assert all(
-        finding["severity"] == "info"
-        for finding in findings
-        if finding["class"] == "owner_not_copied"
+    assert list_findings(tmp_path, "hanging_transaction", "class", "severity") == [expected]
+
+
+@pytest.mark.parametrize("has_commits", [False, True])
+def test_commits_of_an_unknown_producer_show_a_coordinator_elsewhere(has_commits, tmp_path):
+    logs = start(1)
+    for at in range(0, 200_000, 5_000):
+        logs.transaction(at)
+        if has_commits:
+            logs.write(at + 1_000, OTHER)
+            logs.mark(at + 1_020, OTHER)
+    logs.write(200_000, 8)
+    logs.write_one_broker(tmp_path).finish()
+    assert find_alarms(tmp_path) == (set() if has_commits else ORPHAN)
+
+
+@pytest.mark.parametrize("fault", [MISSING, HANGING])
+def test_a_stopped_follower_may_lag_in_one_partition(fault, tmp_path):
+    """A follower fetches each partition at its own pace. A high watermark below a log end shows that it followed."""
+    logs = start(1).commit_regularly(0, 60_000)
+    if fault == HANGING:
+        logs.write(60_000)
+    else:
+        logs.data.pop()
+    assert logs.said(tmp_path / "followers", unacknowledged=1) == set()
+    assert fault in logs.said(tmp_path / "stopped last")
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+def test_a_partition_that_no_checkpoint_lists_is_from_an_earlier_copy(is_listed, tmp_path):
+    logs = start(1).commit_regularly(0, 60_000)
+    del logs.data[-5:]
+    log = logs.write_one_broker(tmp_path)
+    log.segment("payments", 0, [builders.batch()])
+    if not is_listed:
+        del log.log_ends[TOPIC, 0]
+    log.finish()
+    assert find_alarms(tmp_path) == (
+        {MISSING, HANGING, "lso_pinned/pinned"} if is_listed else set()
     )
 
 
-@pytest.mark.parametrize("is_elsewhere", [False, True], ids=["nobody's", "of-another-broker"])
-def test_a_commit_of_an_unknown_producer_shows_a_coordinator_elsewhere(
-    is_elsewhere: bool, tmp_path: Path
-) -> None:
-    """Of two brokers one was copied, and only first partitions are there."""
-    logs = Small()
-    logs.state(-5_000, builders.EMPTY)
-    for at in range(0, 200_000, 5_000):
+@pytest.fixture
+def ten_minutes():
+    """A second producer joins after three minutes."""
+    logs = start(1).commit_regularly(0, 180_000)
+    logs.state(179_990, builders.EMPTY, OTHER)
+    for at in range(180_000, 600_000, 5_000):
         logs.transaction(at)
-        if is_elsewhere:
-            logs.write(at + 1_000, 7)
-            logs.mark(at + 1_020, 7)
-    logs.write(200_000, 8)
-    log = log_layout.LogDir(tmp_path)
-    log.segment(TOPIC, 0, logs.data)
-    log.segment(STATE_TOPIC, 0, logs.states)
-    log.finish()
-    loud = {finding["class"] for finding in harness.find(tmp_path) if finding["severity"] != "info"}
-    assert loud == (set() if is_elsewhere else {"orphan_producer", "pinned"})
+        logs.transaction(at + 500, OTHER)
+    return logs
 
 
-@pytest.mark.parametrize(
-    ("timeout_ms", "severity"),
-    [(60_000, {"major"}), (3_600_000, {"info"}), (TWO_PHASE_TIMEOUT_MS, {"info"})],
-    ids=["a-minute", "an-hour", "two-phase"],
-)
-def test_brokers_allow_what_they_granted_another(
-    timeout_ms: int, severity: set[str], tmp_path: Path
-) -> None:
-    """Open for 25 minutes, its owner not copied: late by the default maximum, not by what a coordinator allowed."""
-    logs = Small()
-    logs.state(-5_000, builders.EMPTY, timeout_ms=timeout_ms)
-    for at in range(0, 1_500_000, 5_000):
-        logs.transaction(at)
-        if at == 0:
-            logs.write(at + 100, 7)
-    log = log_layout.LogDir(tmp_path)
-    log.segment(TOPIC, 0, logs.data)
-    log.segment(STATE_TOPIC, 0, logs.states)
-    log.segment("payments", 1, [builders.batch()])
-    log.finish()
-    findings = harness.find(tmp_path)
-    late = [finding for finding in findings if finding["class"] == "owner_not_copied"]
-    assert {finding["severity"] for finding in late} == severity
+@pytest.mark.parametrize("two_minutes", [{"data": 48}, {"states": 73}], ids=str)
+def test_a_broker_that_stopped_minutes_earlier_causes_no_alarm(two_minutes, ten_minutes, tmp_path):
+    ten_minutes.write(600_000, OTHER)
+    assert ten_minutes.said(tmp_path, **two_minutes) == set()
+
+
+def test_brokers_that_stopped_together_prove_a_missing_owner(ten_minutes, tmp_path):
+    ten_minutes.write(600_000, 3)
+    assert ten_minutes.said(tmp_path) == ORPHAN
+
+
+def test_brokers_that_stopped_together_prove_a_missing_marker(ten_minutes, tmp_path):
+    ten_minutes.decide(600_000, OTHER, HERE)
+    ten_minutes.transaction(605_000)
+    assert MISSING in ten_minutes.said(tmp_path)

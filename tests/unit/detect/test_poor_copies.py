@@ -1,4 +1,4 @@
-"""Copies as people make them: a piece is left out, or an older copy lies below. The piece is named, nobody accused."""
+"""Copies that lack a piece or were made over an older copy. The audit names the piece and raises no alarm."""
 
 from __future__ import annotations
 
@@ -15,18 +15,14 @@ from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
 from tests.recordings import recording
-from tests.unit.detect.small import STATE_TOPIC, TOPIC, Small
+from tests.unit.detect.small import HOUR_MS, STATE_TOPIC, TOPIC, find_alarms, start
 
-HOUR = 3_600_000
 FIRST, SECOND = log_layout.segment_name(0), log_layout.segment_name(12)
 
 
 def _copy(root: Path, *, is_clean: bool) -> Path:
     """Twelve transactions, the data in two segments with their indexes."""
-    logs = Small()
-    logs.state(-5_000, builders.EMPTY)
-    for at in range(0, 12 * 60_000, 60_000):
-        logs.transaction(at)
+    logs = start(1).commit_regularly(0, 12 * 60_000, every_ms=60_000)
     log = log_layout.LogDir(root)
     log.segment(TOPIC, 0, logs.data[:12])
     log.segment(TOPIC, 0, logs.data[12:])
@@ -93,27 +89,18 @@ def test_what_a_copy_lacks_is_named_and_proves_nothing(
     folder = _copy(tmp_path, is_clean=is_clean)
     leave_out(folder)
     wanted = of_stopped if is_clean else of_running
-    config = Config(copy_started_ms=None if is_clean else NOW_MS + 5 * HOUR)
+    config = Config(copy_started_ms=None if is_clean else NOW_MS + 5 * HOUR_MS)
     read = harness.read(tmp_path, config)
     certain = [
         piece.what for piece in find_missing_pieces(read.plan, read.segments) if piece.is_certain
     ]
     assert certain == ([] if wanted is None else [wanted])
-    assert _loud(tmp_path, config) == []
+    assert not find_alarms(tmp_path, copy_started_ms=config.copy_started_ms)
     copy_gaps = find_gaps(str(tmp_path))
     assert isinstance(copy_gaps, list)
     descriptions = {gap.what for gap in copy_gaps if gap.is_certain}
     assert descriptions >= set(certain), "doctor says the same"
     assert all("no partition of" in description for description in descriptions - set(certain))
-
-
-def _loud(root: Path, config: Config) -> list[str]:
-    findings = harness.find(root, config)
-    return [
-        f"{finding['code']}/{finding['class']}"
-        for finding in findings
-        if finding["severity"] != "info"
-    ]
 
 
 @pytest.mark.parametrize("is_clean", [False, True], ids=["running", "stopped"])
@@ -141,12 +128,12 @@ def test_the_file_of_an_earlier_clean_stop_says_nothing(tmp_path: Path) -> None:
     folder = _copy(tmp_path, is_clean=True)
     log = folder / f"{TOPIC}-0" / SECOND
     log.write_bytes(log.read_bytes()[:-78])
-    assert "hanging_transaction/not_in_transaction" in _loud(_with_end(tmp_path, 23), Config())
-    assert _loud(_with_end(tmp_path, 12), Config()) == []
+    assert "hanging_transaction/not_in_transaction" in find_alarms(_move_checkpoints(tmp_path, 23))
+    assert not find_alarms(_move_checkpoints(tmp_path, 12))
 
 
-def _with_end(root: Path, offset: int) -> Path:
-    """The data partition's recovery point and high watermark."""
+def _move_checkpoints(root: Path, offset: int) -> Path:
+    """Sets the data partition's recovery point and high watermark."""
     for name in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint"):
         (file,) = root.rglob(name)
         lines = file.read_text().splitlines()
@@ -164,15 +151,12 @@ def test_segments_of_a_deleted_topic_are_no_part_of_the_new_one(base: int, tmp_p
     (place,) = read.list_replayed(TOPIC)
     assert (place.log_end_offset, place.is_one_instant, place.is_complete) == (24, True, True)
     assert find_missing_pieces(read.plan, read.segments) == []
-    assert _loud(tmp_path, Config()) == []
+    assert not find_alarms(tmp_path)
 
 
 def test_an_old_folder_of_one_broker_is_a_copy_of_its_own(tmp_path: Path) -> None:
     """Beside it lie two brokers of one moment."""
-    logs = Small()
-    logs.state(-5_000, builders.EMPTY)
-    for at in range(0, 600_000, 5_000):
-        logs.transaction(at)
+    logs = start(1).commit_regularly(0, 600_000)
     logs.write_to(tmp_path / "new")
     logs.write_to(tmp_path / "older", data=40, states=40)
     for number, old in enumerate(("new/broker-1", "new/broker-2", "older/broker-1")):
@@ -185,7 +169,7 @@ def test_an_old_folder_of_one_broker_is_a_copy_of_its_own(tmp_path: Path) -> Non
         "1": 0,
         "2": 1,
     }
-    assert _loud(tmp_path, Config()) == []
+    assert not find_alarms(tmp_path)
 
 
 @pytest.mark.parametrize(("epoch", "is_clean"), [(6, True), (5, False)], ids=["one-stop", "two"])
@@ -211,7 +195,7 @@ def test_a_disk_that_was_full_damages_no_log(tmp_path: Path) -> None:
         piece for piece in find_missing_pieces(read.plan, read.segments) if piece.is_certain
     )
     assert piece.what.startswith(f"{TOPIC}-0 ends at ")
-    assert _loud(tmp_path, Config()) == []
+    assert not find_alarms(tmp_path)
 
 
 def test_a_deleted_topic_that_only_old_recovery_points_name_is_not_missing(tmp_path):

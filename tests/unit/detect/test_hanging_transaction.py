@@ -1,0 +1,144 @@
+"""Transactions that hang past their deadline, in a quiet partition, or only in a producer snapshot."""
+
+import shutil
+
+import pytest
+
+from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
+from pipeline.replay.markers.txn_judgement import LAST_EPOCH
+from pipeline.settings.config import Config
+from tests import builders, harness, log_layout
+from tests.builders import EMPTY, NOW_MS, ONGOING
+from tests.unit.detect.small import (
+    HOUR_MS,
+    OTHER,
+    STATE_TOPIC,
+    TOPIC,
+    find_alarms,
+    late_write,
+    list_findings,
+    start,
+)
+
+HANGING = {"hanging_transaction/not_in_transaction", "lso_pinned/pinned"}
+COMMIT = builders.Rec(builders.offset_key("group", TOPIC, 0), builders.offset_value(5))
+GRACE_MS = 31_000
+
+
+def judge_overdue(root, config, overdue_ms, version, epoch=0):
+    """Returns the open transaction of a coordinator that kept running for so long past its deadline."""
+    logs = start(1, at=-90_000)
+    logs.state(-90_000, EMPTY, OTHER, epoch=epoch, version=version)
+    logs.state(0, ONGOING, OTHER, epoch=epoch, version=version)
+    logs.write(2, OTHER, epoch=epoch)
+    logs.commit_regularly(1_000, 60_000 + overdue_ms, every_ms=1_000).write_to(root, is_clean=False)
+    (transaction,) = [row for row in harness.read(root, config).runs if row["is_open"]]
+    return transaction
+
+
+@pytest.mark.parametrize(
+    ("config", "version", "scan_ms"),
+    [
+        (Config(), 0, 60_000),
+        (Config(kafka_version="2.4.1"), 0, 60_000),
+        (Config(kafka_version="2.5.0"), 0, 10_000),
+        (Config(), 1, 10_000),  # This record version proves 4.0.
+        (Config(abort_scan_ms=500), 0, 500),
+        (Config(abort_scan_ms=60_000, kafka_version="3.9.1"), 0, 60_000),
+    ],
+)
+def test_a_transaction_is_late_after_the_next_abort_scan(config, version, scan_ms, tmp_path):
+    early = judge_overdue(tmp_path / "early", config, scan_ms + GRACE_MS - 5_000, version)
+    late = judge_overdue(tmp_path / "late", config, scan_ms + GRACE_MS + 5_000, version)
+    assert (early["judgement"], late["judgement"]) == ("open", "past_deadline")
+
+
+@pytest.mark.parametrize("epoch", [MAX_EPOCH, MAX_EPOCH - 1])
+def test_the_last_epoch_is_named_as_the_reason(epoch, tmp_path):
+    """KAFKA-20090: restarting the coordinator does not help."""
+    transaction = judge_overdue(tmp_path, Config(), 200_000, version=1, epoch=epoch)
+    assert transaction["judgement"] == "past_deadline"
+    assert (transaction["reason"] == LAST_EPOCH) == (epoch == MAX_EPOCH)
+
+
+@pytest.mark.parametrize("unacknowledged", [0, 2])
+def test_an_earlier_copy_shows_how_old_data_is(unacknowledged, tmp_path):
+    monday = late_write(until_ms=60_000)
+    assert monday.said(tmp_path / "monday", is_clean=False, unacknowledged=unacknowledged) == set()
+    late_write().write_to(tmp_path / "tuesday", is_clean=False)
+    assert find_alarms(tmp_path) == HANGING | {"write_outside_transaction/after_completion"}
+
+
+def test_a_part_of_the_same_files_is_no_earlier_copy(tmp_path):
+    """The newest time in the partition is old, but its open transaction may have begun just now."""
+    late_write().write_to(tmp_path / "part", states=1, is_clean=False)
+    late_write().write_to(tmp_path / "whole", is_clean=False)
+    shutil.rmtree(tmp_path / "part" / "broker-2" / f"{STATE_TOPIC}-0")
+    assert find_alarms(tmp_path) == set()
+
+
+@pytest.mark.parametrize(
+    ("written_ms", "marks", "hangs"),
+    [
+        pytest.param(5_000, {}, True, id="hangs"),
+        pytest.param(HOUR_MS, {}, False, id="just written"),
+        pytest.param(5_000, {(TOPIC, 0): 2}, False, id="newer than the checkpoint"),
+        pytest.param(5_000, {(TOPIC, 0): 4}, False, id="a marker may follow"),
+        pytest.param(5_000, {(STATE_TOPIC, 0): 10**6}, False, id="coordinator copied earlier"),
+    ],
+)
+def test_a_checkpoint_orders_the_data_and_the_coordinator(written_ms, marks, hangs, tmp_path):
+    log = late_write(timestamp_ms=NOW_MS + written_ms).write_one_broker(tmp_path)
+    log.finish(clean=False, high_watermarks=marks)
+    assert find_alarms(tmp_path) >= HANGING if hangs else not find_alarms(tmp_path)
+
+
+@pytest.mark.parametrize(("until_ms", "hangs"), [(20_000, False), (HOUR_MS, True)])
+@pytest.mark.parametrize(
+    ("topic", "batch"),
+    [("__consumer_offsets", {"records": [COMMIT]}), (TOPIC, {"log_append_time": True})],
+)
+def test_a_timestamp_of_the_broker_shows_how_old_data_is(topic, batch, until_ms, hangs, tmp_path):
+    logs = late_write(until_ms=until_ms, **batch)
+    del logs.data[:2]
+    logs.write_one_broker(tmp_path, topic).finish(clean=False)
+    assert find_alarms(tmp_path) >= HANGING if hangs else not find_alarms(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("has_old_checkpoint", "copy_started_ms", "label"),
+    [
+        (False, None, "orphan_producer"),
+        (True, None, "owner_not_copied"),
+        (True, NOW_MS + HOUR_MS, "orphan_producer"),
+        (True, NOW_MS + 5_000, "owner_not_copied"),
+    ],
+)
+def test_an_empty_coordinator_log_owns_nobody(has_old_checkpoint, copy_started_ms, label, tmp_path):
+    logs = start(1).commit_regularly(0, 5_000)
+    logs.write(5_000, OTHER)
+    log = logs.commit_regularly(10_000, HOUR_MS, every_ms=20_000).write_one_broker(tmp_path)
+    log.segment(STATE_TOPIC, 1, [])
+    marks = {(TOPIC, 0): 2, (STATE_TOPIC, 0): 2} if has_old_checkpoint else {}
+    log.finish(clean=False, high_watermarks=marks)
+    alarms = find_alarms(tmp_path, copy_started_ms=copy_started_ms)
+    assert alarms == {f"hanging_transaction/{label}", "lso_pinned/pinned"}
+
+
+@pytest.mark.parametrize(
+    ("owner", "severity"), [("idle", "critical"), ("ongoing", None), ("not copied", "info")]
+)
+def test_a_transaction_that_only_a_snapshot_holds_open(owner, severity, tmp_path):
+    """DeleteRecords removed all below offset 4. The transaction began at offset 2."""
+    logs = start(OTHER).commit_regularly(0, 50_000, every_ms=10_000)
+    if owner == "ongoing":
+        logs.state(5_000, ONGOING, OTHER)
+    elif owner == "not copied":
+        logs.states.clear()
+    del logs.data[:4]
+    log = logs.write_one_broker(tmp_path)
+    log.log_starts[TOPIC, 0] = 4
+    log.sidecar(TOPIC, 0, 10, "snapshot", log_layout.snapshot([(OTHER, 0, 0, 2, 0, NOW_MS, -1, 2)]))
+    log.finish()
+    findings = list_findings(tmp_path, "hanging_transaction", "class", "severity")
+    assert findings == ([("snapshot_only", severity)] if severity else [])

@@ -1,0 +1,123 @@
+"""Replicas that differ because records were lost, because one was cleaned, or because the topic was recreated."""
+
+import pytest
+
+from pipeline.detect import replica_divergence
+from pipeline.detect.replica_divergence import Lineage, is_continuation
+from tests import builders, harness, log_layout
+from tests.builders import NOW_MS
+from tests.unit.detect.small import TOPIC, list_faults, list_findings, start
+
+DAY_MS = 86_400_000
+CODE = "replica_divergence"
+LOSS = ("same_offset_other_bytes", "critical", "proven")
+RECREATED = ("other_incarnation", "info", "consistent_with")
+
+
+def write_replica(root, broker_id, batches, incarnation=0):
+    """Writes a replica of a running broker. Without an incarnation it has no topic id."""
+    log = log_layout.LogDir(root, broker_id)
+    metadata = log.segment(TOPIC, 0, batches).with_name("partition.metadata")
+    metadata.unlink()
+    if incarnation is not None:
+        metadata.write_bytes(log_layout.partition_metadata(TOPIC, incarnation))
+    log.finish(clean=False)
+
+
+def test_each_replica_names_its_own_lost_records_without_those_that_were_resent(tmp_path):
+    for broker_id, sequences in {1: [0, 1, 2], 2: [0, 1], 3: [0]}.items():
+        writer = {"producer_id": 7, "producer_epoch": 0, "partition_leader_epoch": broker_id // 3}
+        batches = [builders.batch(number, base_sequence=number, **writer) for number in sequences]
+        write_replica(tmp_path, broker_id, batches)
+    findings = replica_divergence.find(harness.read(tmp_path))
+    assert sorted(finding.explanation.partition(". ")[2] for finding in findings) == [
+        "Broker 3 lacks 1 record that broker 2 has at offset 1, written by producer 7.",
+        "Broker 3 lacks 2 records that broker 1 has at offsets 1..2, written by producer 7.",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("field", "expected"), [("delete_horizon_ms", []), ("timestamp_ms", [(LOSS[0], 2)])]
+)
+def test_a_delete_horizon_on_one_replica_is_no_difference(field, expected, tmp_path):
+    """Each replica's cleaner writes the horizon into the batch (KIP-534), and its checkpoint only afterwards."""
+    data = builders.batch(
+        0, 2, producer_id=1, producer_epoch=0, base_sequence=0, transactional=True
+    )
+    for broker_id, marker in ((1, {}), (2, {field: NOW_MS + DAY_MS})):
+        batches = [data, builders.marker(2, **marker), builders.batch(3, 3)]
+        write_replica(tmp_path, broker_id, batches)
+    assert list_findings(tmp_path, CODE, "class", "first_offset") == expected
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "incarnation", "expected"),
+    [
+        pytest.param([2, 2, 3], [0, 0, 1, 1], None, RECREATED, id="leader epochs went back"),
+        pytest.param([2, 2, 3, 3, 3], [0, 0], None, RECREATED, id="the old log is longer"),
+        pytest.param([0, 0, 0], [0, 0, 0], 0, LOSS, id="same topic id"),
+        pytest.param([2, 2, 3], [0, 0, 1, 1], 0, LOSS, id="same topic id, leader epochs went back"),
+        pytest.param([0, 0, 0], [0, 0, 0], None, LOSS, id="same first batch"),
+        pytest.param([2, 2, 3], [4, 4, 4, 4], None, LOSS, id="an emptied replica led"),
+    ],
+)
+def test_a_recreated_topic_is_no_loss(old, new, incarnation, expected, tmp_path):
+    old_batches, new_batches = (
+        [
+            builders.batch(offset, partition_leader_epoch=epoch, timestamp_ms=time_ms)
+            for offset, epoch in enumerate(leader_epochs)
+        ]
+        for leader_epochs, time_ms in ((old, NOW_MS), (new, NOW_MS + DAY_MS))
+    )
+    if old[0] == new[0]:
+        new_batches[0] = old_batches[0]
+    write_replica(tmp_path, 1, old_batches, incarnation)
+    write_replica(tmp_path, 2, new_batches, incarnation)
+    findings = harness.find(tmp_path)
+    assert [(row["class"], row["severity"], row["certainty"]) for row in findings] == [expected]
+
+
+def replay_recreated(root, old_epoch, *, lacks_marker=False, has_time=True, incarnation=1):
+    """Broker 2 was down and kept the directory of the deleted topic. Returns the broker that is replayed."""
+    logs = start(1)
+    for at in range(0, 60_000, 5_000):
+        logs.transaction(at, has_marker=not (lacks_marker and at == 10_000))
+    logs.write_one_broker(root).finish()
+    writer = {"producer_id": 7, "partition_leader_epoch": old_epoch}
+    batches = [builders.batch(transactional=has_time, **writer)]
+    if has_time:
+        batches.append(builders.marker(1, timestamp_ms=NOW_MS - DAY_MS, **writer))
+    write_replica(root, 2, batches, incarnation)
+    (replica,) = harness.read(root).list_replayed(TOPIC)
+    return replica.broker_id
+
+
+@pytest.mark.parametrize("old_epoch", [0, 57])
+@pytest.mark.parametrize("lacks_marker", [False, True])
+def test_the_recreated_topic_is_replayed(lacks_marker, old_epoch, tmp_path):
+    assert replay_recreated(tmp_path, old_epoch, lacks_marker=lacks_marker) == 1
+    assert list_faults(tmp_path) == (["marker_audit/missing"] if lacks_marker else [])
+
+
+@pytest.mark.parametrize("lack", [{"has_time": False}, {"incarnation": None}], ids=str)
+@pytest.mark.parametrize(("old_epoch", "broker_id"), [(0, 1), (57, 2)])
+def test_without_times_or_topic_ids_the_leader_epochs_decide(old_epoch, broker_id, lack, tmp_path):
+    assert replay_recreated(tmp_path, old_epoch, **lack) == broker_id
+
+
+@pytest.mark.parametrize(
+    ("other", "expected"),
+    [
+        (Lineage(0, 4, 5, 9), True),
+        (Lineage(0, 0, 5, 9), False),
+        (Lineage(0, 4, 5, 0), False),
+        (Lineage(7, 4, 5, 9), False),
+    ],
+)
+def test_a_log_continues_another_from_offset_0_with_later_leaders_and_times(other, expected):
+    older = Lineage(0, 0, 3, 5)
+    assert is_continuation(older, other) is is_continuation(other, older) is expected
+
+
+def test_logs_without_leader_epochs_show_no_continuation():
+    assert not is_continuation(Lineage(0, -1, -1, 0), Lineage(0, -1, -1, 9))
