@@ -5,40 +5,20 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass, field
 
+from schemas.codes import OFFSETS_TOPIC
 from tests import builders
-from tests.property.broker_model import Model
-from tests.property.model_types import (
-    CONCURRENT,
-    FENCED,
-    INVALID_STATE,
-    OFFSETS_TOPIC,
-    OK,
-    OUT_OF_ORDER,
-    TopicPartition,
-)
+from tests.property.broker_model import CONCURRENT, FENCED, INVALID_STATE, OK, OUT_OF_ORDER, Model
+from tests.property.model_types import TopicPartition
 
 Steps = Generator[int, None, str]
 
-
-@dataclass
-class Habits:
-    """How often things go wrong, each a probability for one transaction.
-
-    Attributes:
-        abort: the application aborts.
-        pause: it sleeps past its timeout and tries to go on.
-        crash: it dies inside the transaction and starts again with the same id.
-        retry: a batch is sent twice.
-        offsets: it commits a group's offsets with its transaction.
-        empty: a transaction that adds a partition and sends nothing to it.
-    """
-
-    abort: float = 0.15
-    pause: float = 0.03
-    crash: float = 0.06
-    retry: float = 0.1
-    offsets: float = 0.4
-    empty: float = 0.05
+# How likely each event is in one transaction.
+ABORT = 0.15
+PAUSE = 0.03  # The application sleeps past its timeout and tries to go on.
+CRASH = 0.06  # It dies inside the transaction and starts again with the same id.
+RETRY = 0.1  # A batch is sent twice.
+OFFSETS = 0.4  # A group's offsets are committed with the transaction.
+EMPTY = 0.05  # A partition is added, and nothing is sent to it.
 
 
 @dataclass
@@ -46,7 +26,6 @@ class Session:
     """One life of a producer: its id, epoch and next sequences."""
 
     owner: str
-    version: int
     producer_id: int
     epoch: int
     sequences: dict[TopicPartition, int] = field(default_factory=dict)
@@ -63,7 +42,6 @@ def transactional(
     *,
     version: int,
     transactions: int,
-    habits: Habits | None = None,
     event_time: bool = False,
     follows: bool = False,
 ) -> Iterator[int]:
@@ -74,7 +52,7 @@ def transactional(
         version: the client's transaction version; 2 needs a cluster of version 2.
         event_time: CreateTime is the event's time, far from any clock, as Kafka Streams has it.
     """
-    rng, habits = model.rng, habits or Habits()
+    rng = model.rng
     timeout = rng.choice([3_000, 20_000, 60_000])
     done, position = 0, 0
     while done < transactions:
@@ -85,11 +63,11 @@ def transactional(
                 owner, version=version, timeout_ms=timeout
             )
             yield rng.randint(5, 40)
-        session = Session(owner, version, producer_id, epoch)
+        session = Session(owner, producer_id, epoch)
         alive = True
         while alive and done < transactions:
             yield rng.randint(1, 400)
-            result = yield from _transaction(model, session, habits, event_time, position, timeout)
+            result = yield from _transaction(model, session, event_time, position, timeout)
             done += 1
             position += 10 if result == "commit" else 0
             alive = result in ("commit", "abort")
@@ -97,12 +75,12 @@ def transactional(
 
 
 def _transaction(
-    model: Model, session: Session, habits: Habits, event_time: bool, position: int, timeout_ms: int
+    model: Model, session: Session, event_time: bool, position: int, timeout_ms: int
 ) -> Steps:
     rng = model.rng
-    names = sorted(name for name in model.partitions if not name[0].startswith("__"))
+    names = model.data_partitions
     chosen = rng.sample(names, k=rng.randint(1, min(3, len(names))))
-    if rng.random() < habits.empty:
+    if rng.random() < EMPTY:
         error = yield from _add(model, session, rng.choice(names))
         if error != OK:
             return error
@@ -110,10 +88,10 @@ def _transaction(
         error = yield from _add(model, session, name)
         if error != OK:
             return error
-        error = yield from _send(model, session, name, habits, event_time)
+        error = yield from _send(model, session, name, event_time)
         if error != OK:
             return error
-    if rng.random() < habits.offsets:
+    if rng.random() < OFFSETS:
         group = f"group-{session.owner}"
         error = yield from _add(model, session, (OFFSETS_TOPIC, model.home(group)))
         if error != OK:
@@ -124,11 +102,11 @@ def _transaction(
             return FENCED
         yield rng.randint(1, 20)
     fate = rng.random()
-    if fate < habits.crash:
+    if fate < CRASH:
         return "crash"
-    if fate < habits.crash + habits.pause:
+    if fate < CRASH + PAUSE:
         yield timeout_ms + rng.randint(500, 25_000)
-    outcome = builders.ABORT if rng.random() < habits.abort else builders.COMMIT
+    outcome = builders.ABORT if rng.random() < ABORT else builders.COMMIT
     error = CONCURRENT
     while error == CONCURRENT:
         error, producer_id, epoch = model.end(
@@ -149,9 +127,7 @@ def _add(model: Model, session: Session, name: TopicPartition) -> Steps:
             return error
 
 
-def _send(
-    model: Model, session: Session, name: TopicPartition, habits: Habits, event_time: bool
-) -> Steps:
+def _send(model: Model, session: Session, name: TopicPartition, event_time: bool) -> Steps:
     rng = model.rng
     count = rng.randint(1, 4)
     sequence = session.sequences.get(name, 0)
@@ -159,7 +135,7 @@ def _send(
     if event_time:
         create_ms += rng.randint(-2 * 86_400_000, 3_000_000)
     yield rng.randint(1, 25)
-    tries = 2 if rng.random() < habits.retry else 1
+    tries = 2 if rng.random() < RETRY else 1
     for _ in range(tries):
         error = model.produce(
             name, session.producer_id, session.epoch, sequence, count, create_ms,
@@ -167,8 +143,7 @@ def _send(
         )  # fmt: skip
         if error in (FENCED, INVALID_STATE) or (error == OUT_OF_ORDER and model.has_lost):
             return error
-        if error != OK:
-            raise AssertionError(f"the model's client lost its sequence: {error}")
+        assert error == OK, f"the model's client lost its sequence: {error}"
         yield rng.randint(1, 10)
     session.sequences[name] = sequence + count
     return OK
@@ -177,9 +152,8 @@ def _send(
 def idempotent(model: Model, batches: int) -> Iterator[int]:
     """An idempotent producer without transactions; now and then it bumps its epoch (KIP-360)."""
     rng = model.rng
-    model.next_producer_id += 1
-    producer_id, epoch = model.next_producer_id, 0
-    names = sorted(name for name in model.partitions if not name[0].startswith("__"))
+    producer_id, epoch = model.allocate_id(), 0
+    names = model.data_partitions
     sequences: dict[TopicPartition, int] = {}
     for _ in range(batches):
         name, count = rng.choice(names), rng.randint(1, 3)
@@ -190,15 +164,14 @@ def idempotent(model: Model, batches: int) -> Iterator[int]:
         if error == OUT_OF_ORDER and model.has_lost:  # KIP-360: the epoch rises, all starts at 0
             epoch, sequences, sequence = epoch + 1, {}, 0
             error = model.produce(name, producer_id, epoch, sequence, count, model.now)
-        if error != OK:
-            raise AssertionError(f"the model's idempotent producer was refused: {error}")
+        assert error == OK, f"the model's idempotent producer was refused: {error}"
         sequences[name] = sequence + count
         yield rng.randint(1, 300)
 
 
 def consumer(model: Model, group: str, commits: int) -> Iterator[int]:
     """A plain consumer that commits rising offsets."""
-    names = sorted(name for name in model.partitions if not name[0].startswith("__"))
+    names = model.data_partitions
     for number in range(commits):
         for name in names[:2]:
             end = sum(entry.count for entry in model.partitions[name].entries)
@@ -215,31 +188,20 @@ def elections(model: Model, count: int) -> Iterator[int]:
         model.elect(model.rng.choice(internal if model.rng.random() < 0.6 else names))
 
 
-def life(
-    seed: int,
-    *,
-    version: int | None = None,
-    brokers: int | None = None,
-    transactions: int = 12,
-    duration_ms: int = 120_000,
-    moving: bool = False,
-) -> Model:
-    """Return a cluster after a rough but correct life; the seed decides all that is not given."""
-    pick = Model(seed).rng
-    version = pick.choice([0, 1, 2]) if version is None else version
-    model = Model(
-        seed, version=version, brokers=pick.choice([1, 1, 2, 3]) if brokers is None else brokers,
-        moving=moving,
-    )  # fmt: skip
+def life(seed: int, *, moving: bool = False) -> Model:
+    """Return a cluster after a rough but correct life, which the seed decides."""
+    choose = Model(seed).rng.choice
+    version = choose([0, 1, 2])
+    model = Model(seed, version=version, brokers=choose([1, 1, 2, 3]), moving=moving)
     for number in range(model.rng.randint(2, 6)):
         client = version if model.rng.random() < 0.7 else min(version, 1)
         steps = transactional(
-            model, f"app-{number}", version=client, transactions=transactions,
+            model, f"app-{number}", version=client, transactions=12,
             event_time=model.rng.random() < 0.3,
         )  # fmt: skip
         model.spawn(steps, model.rng.randint(0, 2_000))
     model.spawn(idempotent(model, 40))
     model.spawn(consumer(model, "plain", 30))
     model.spawn(elections(model, model.rng.randint(0, 6)))
-    model.run(duration_ms)
+    model.run(120_000)
     return model

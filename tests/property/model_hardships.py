@@ -1,7 +1,8 @@
-"""What befalls a cluster over months, in minutes: upgrades, expiry, exhausted epochs, cleaning, dead leaders.
+"""What happens to a cluster over months: upgrades, expiry, exhausted epochs, cleaning and dead leaders.
 
-All of it is legal (`TransactionStateManager.removeExpiredTransactionalIds`, `Cleaner`, KIP-664, KIP-890,
-`ProducerStateManager.removeExpiredProducers`, `TransactionMetadata.prepareProducerIdRotation`): nobody may be accused.
+All of it is legal, so the audit must report no fault (`TransactionStateManager.removeExpiredTransactionalIds`,
+`Cleaner`, `ProducerStateManager.removeExpiredProducers`, `TransactionMetadata.prepareProducerIdRotation`; KIP-664,
+KIP-890).
 """
 
 from __future__ import annotations
@@ -10,23 +11,12 @@ import random
 from collections.abc import Iterator
 
 from tests import builders
-from tests.property.broker_model import Model
+from tests.property.broker_model import IDLE, LIFE_MS, OUT_OF_ORDER, Model
 from tests.property.model_clients import consumer, elections, idempotent, transactional
-from tests.property.model_types import (
-    OUT_OF_ORDER,
-    Entry,
-    Partition,
-    ProducerState,
-    TopicPartition,
-)
+from tests.property.model_types import Entry, Partition, ProducerState
 
 WRAP = 1 << 31
 LAST_EPOCHS = 32_761
-
-
-def users(model: Model) -> list[TopicPartition]:
-    """Return the partitions of applications."""
-    return sorted(name for name in model.partitions if not name[0].startswith("__"))
 
 
 def upgrade(model: Model, after_ms: int) -> Iterator[int]:
@@ -37,19 +27,14 @@ def upgrade(model: Model, after_ms: int) -> Iterator[int]:
 
 def expiry(model: Model, count: int) -> Iterator[int]:
     """Idle ids get a tombstone; partitions forget idle producers."""
-    done = (builders.EMPTY, builders.COMPLETE_COMMIT, builders.COMPLETE_ABORT)
     for _ in range(count):
         yield model.rng.randint(2_000, 12_000)
-        idle = [txn for txn in model.transactions.values() if txn.state in done]
+        idle = [txn for txn in model.transactions.values() if txn.state in IDLE]
         if idle:
             txn = model.rng.choice(idle)
             del model.transactions[txn.transactional_id]
-            model.append(txn.home, Entry(
-                model.now, model.clock(txn.home), txn.home.leader_epoch, "txn",
-                key=builders.txn_key(txn.transactional_id), transactional=False,
-                transactional_id=txn.transactional_id,
-            ))  # fmt: skip
-        for name in users(model):
+            model.append_record(txn)
+        for name in model.data_partitions:
             producers = model.partitions[name].producers
             for producer_id in [p for p, state in producers.items() if not state.is_open]:
                 if model.rng.random() < 0.2:
@@ -59,8 +44,7 @@ def expiry(model: Model, count: int) -> Iterator[int]:
 def wrapping(model: Model, batches: int) -> Iterator[int]:
     """An idempotent producer near the greatest sequence, whose earlier life is gone; it sends batches again."""
     rng = model.rng
-    model.next_producer_id += 1
-    producer_id, name = model.next_producer_id, rng.choice(users(model))
+    producer_id, name = model.allocate_id(), rng.choice(model.data_partitions)
     sequence, sent = WRAP - rng.randint(1, 8), []
     for _ in range(batches):
         count = rng.randint(1, 4)
@@ -70,7 +54,7 @@ def wrapping(model: Model, batches: int) -> Iterator[int]:
             raise AssertionError("the model's wrapping producer was refused")
         sent.append((sequence, count))
         sequence = (sequence + count) % WRAP
-        if rng.random() < 0.3:  # within the last five it is known, before that out of order
+        if rng.random() < 0.3:  # The broker recognises the last five and refuses older ones.
             model.produce(name, producer_id, 0, *rng.choice(sent), model.now)
         yield rng.randint(1, 300)
 
@@ -79,7 +63,7 @@ def operator(model: Model, count: int) -> Iterator[int]:
     """`kafka-transactions.sh abort` of something that had just ended: an ABORT marker of coordinator epoch 0."""
     for _ in range(count):
         yield model.rng.randint(3_000, 30_000)
-        partition = model.partitions[model.rng.choice(users(model))]
+        partition = model.partitions[model.rng.choice(model.data_partitions)]
         idle = [
             (producer_id, state)
             for producer_id, state in sorted(partition.producers.items())
@@ -87,17 +71,15 @@ def operator(model: Model, count: int) -> Iterator[int]:
         ]
         if idle:
             producer_id, state = model.rng.choice(idle)
-            model.append(partition, Entry(
-                model.now, model.clock(partition), partition.leader_epoch, "marker", producer_id,
-                state.epoch, outcome=builders.ABORT, coordinator_epoch=0,
-            ))  # fmt: skip
+            marker = {"outcome": builders.ABORT, "coordinator_epoch": 0}
+            model.append(partition, "marker", producer_id, state.epoch, **marker)
 
 
 def deaths(model: Model, count: int) -> Iterator[int]:
     """A leader dies for good; its last batches reached nobody else and their client sends them to the next leader."""
     for _ in range(count):
         yield model.rng.randint(5_000, 40_000)
-        partition = model.partitions[model.rng.choice(users(model))]
+        partition = model.partitions[model.rng.choice(model.data_partitions)]
         others = [replica for replica in partition.replicas if replica != partition.leader]
         if not others or partition.tails:
             continue
@@ -118,7 +100,7 @@ def unclean(model: Model, count: int) -> Iterator[int]:
     """
     for _ in range(count):
         yield model.rng.randint(3_000, 30_000)
-        names = users(model)
+        names = model.data_partitions
         for name in model.rng.sample(names, k=len(names)):
             if lose_tail(model, model.partitions[name], model.rng.randint(1, 3)):
                 break
@@ -143,7 +125,7 @@ def after_truncation(partition: Partition, keep: int) -> dict[int, ProducerState
     """Return what the broker knows of the producers of lost batches; None where the loss would be silent or hang.
 
     A lost marker leaves a transaction hanging, and a producer that nothing is left of is taken as new: both are
-    faults that an audit tells, not the clean life that this model writes.
+    faults that an audit reports, not the clean life that this model writes.
     """
     lost = partition.entries[keep:]
     if any(entry.kind != "data" for entry in lost):
@@ -170,9 +152,7 @@ def cut_history(model: Model) -> None:
     model.first_epoch = model.rng.randint(LAST_EPOCHS, LAST_EPOCHS + 4)
 
 
-def hard_life(
-    seed: int, *, transactions: int = 10, duration_ms: int = 90_000, moving: bool = False
-) -> Model:
+def hard_life(seed: int, *, moving: bool = False) -> Model:
     """Return a cluster after a hard but correct life; `model.cleaning` and `model.deleting` tell how to write it."""
     rng = random.Random(seed)
     version = rng.choice([0, 1, 2])
@@ -183,7 +163,7 @@ def hard_life(
     model.deleting = rng.choice([0.0, 0.0, 0.6])
     for number in range(rng.randint(2, 4)):
         steps = transactional(
-            model, f"app-{number}", version=version, transactions=transactions,
+            model, f"app-{number}", version=version, transactions=10,
             event_time=rng.random() < 0.3, follows=True,
         )  # fmt: skip
         model.spawn(steps, rng.randint(0, 2_000))
@@ -191,7 +171,7 @@ def hard_life(
     model.spawn(consumer(model, "plain", 20))
     hardships = (
         (0.5, elections(model, rng.randint(1, 5))),
-        (0.4, upgrade(model, rng.randint(1, duration_ms // 2))),
+        (0.4, upgrade(model, rng.randint(1, LIFE_MS // 2))),
         (0.4, expiry(model, rng.randint(1, 6))),
         (0.4, wrapping(model, 25)),
         (0.3, operator(model, rng.randint(1, 3))),
@@ -201,5 +181,5 @@ def hard_life(
     for chance, steps in hardships:
         if rng.random() < chance:
             model.spawn(steps)
-    model.run(duration_ms)
+    model.run(LIFE_MS)
     return model

@@ -1,4 +1,4 @@
-"""What a copy of the model's cluster holds: files, or the tuples that decoding them gives.
+"""Writes a copy of the model's cluster as log directories.
 
 A copy has a moment for each broker and partition: one for all after a clean stop or a crash, as
 many as there are files when it is taken while the brokers run.
@@ -7,15 +7,14 @@ many as there are files when it is taken while the brokers run.
 from __future__ import annotations
 
 import random
-import struct
+from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from pipeline.wire.batch import Batch, increment_sequence
+from pipeline.wire.batch import increment_sequence
 from tests import builders, log_layout
 from tests.property.broker_model import Model
-from tests.property.model_cleaning import cleanable, cleaned
 from tests.property.model_types import Entry, TopicPartition
 
 Place = tuple[int, TopicPartition]
@@ -94,41 +93,6 @@ def encode(offset: int, entry: Entry) -> bytes:
     )  # fmt: skip
 
 
-def batches(model: Model, copy: Copy, place: Place) -> list[Batch]:
-    """Return what decoding the replica's one segment has to give."""
-    out, position = [], 0
-    for offset, entry in entries(model, copy, place):
-        data = encode(offset, entry)
-        attributes = struct.unpack_from(">h", data, 21)[0]
-        crc = struct.unpack_from(">I", data, 17)[0]
-        is_marker = entry.kind == "marker"
-        has_producer = entry.kind != "txn"
-        last = entry.sequence
-        if last >= 0:
-            last = increment_sequence(entry.sequence, entry.count - 1)
-        out.append(Batch(
-            position=position, size_bytes=len(data), base_offset=offset,
-            last_offset=offset + entry.count - 1,
-            partition_leader_epoch=entry.leader_epoch, magic=2,
-            crc=crc, attributes=attributes, codec=attributes & 7, timestamp_type=0,
-            is_transactional=bool(attributes & 16), is_control=is_marker, delete_horizon_ms=None,
-            base_timestamp_ms=entry.time_ms, max_timestamp_ms=entry.time_ms,
-            producer_id=entry.producer_id if has_producer else -1,
-            producer_epoch=entry.epoch if has_producer else -1, base_sequence=entry.sequence,
-            last_sequence=last, records_count=entry.count,
-            control_type=entry.outcome if is_marker else None,
-            coordinator_epoch=entry.coordinator_epoch if is_marker else None,
-        ))  # fmt: skip
-        position += len(data)
-    return out
-
-
-def records(model: Model, copy: Copy, place: Place) -> list[tuple[int, bytes, bytes | None]]:
-    """Return (offset, key, value) of every record of an internal topic, markers left out."""
-    rows = entries(model, copy, place)
-    return [(offset, e.key, e.value) for offset, e in rows if e.key is not None]
-
-
 def producer_state(
     rows: list[tuple[int, Entry]],
 ) -> tuple[list[tuple[int, ...]], list[tuple[int, ...]]]:
@@ -161,12 +125,11 @@ def producer_state(
     return [tuple(producer) for producer in state.values()], aborted
 
 
-def write(model: Model, copy: Copy, root: Path, *, rng: random.Random | None = None) -> Path:
+def write(model: Model, copy: Copy, root: Path, *, rng: random.Random) -> Path:
     """Write the copy's log directories under `root`.
 
-    Args:
-        rng: rolls segments at random places, those of the internal topics often shortly before their end, and leaves
-            torn tails and old checkpoints in copies that are not clean; None writes one whole segment a partition.
+    Segments roll at random places, those of the internal topics often shortly before their end. A copy that is not
+    clean gets torn tails and old checkpoints.
     """
     dirs = {number: log_layout.LogDir(root, number) for number in range(1, model.brokers + 1)}
     for place in places(model):
@@ -175,7 +138,7 @@ def write(model: Model, copy: Copy, root: Path, *, rng: random.Random | None = N
         log_dir.partition(topic, partition)
         log_dir.log_ends.setdefault((topic, partition), 0)
         rolls = [0, len(rows)]
-        if rng is not None and len(rows) > 8:
+        if len(rows) > 8:
             rolls[1:1] = sorted(rng.sample(range(1, len(rows)), k=rng.randint(0, 2)))
             if topic.startswith("__") and rng.random() < 0.3:
                 rolls = sorted({*rolls, max(1, len(rows) - rng.randint(2, 12))})
@@ -184,10 +147,10 @@ def write(model: Model, copy: Copy, root: Path, *, rng: random.Random | None = N
             data = log_layout.snapshot(producer_state(rows)[0])
             end_offset = rows[-1][0] + rows[-1][1].count
             log_dir.sidecar(topic, partition, end_offset, "snapshot", data)
-        if rng is not None and not copy.is_clean and rows and rng.random() < 0.5:
+        if not copy.is_clean and rows and rng.random() < 0.5:
             _tear(log_dir, place[1], rows[rolls[-2]][0], encode(*rows[-1]), rng)
     for log_dir in dirs.values():
-        old = {} if copy.is_clean or rng is None else {
+        old = {} if copy.is_clean else {
             name: rng.randint(0, end) for name, end in log_dir.log_ends.items()
         }  # fmt: skip
         acknowledged = {
@@ -222,42 +185,53 @@ def _write_segments(
     rng = random.Random(f"{place}{len(rows)}")
     kept, lost = dict(rows), range(0)
     if topic.startswith("__") and rng.random() < model.cleaning:
-        dirty = min(closed, cleanable(rows, topic))
+        dirty = min(closed, _count_stable(rows))
         if is_live and dirty == closed and len(rolls) > 3 and rng.random() < 0.4:
             dirty, lost = rolls[1], range(rolls[1], closed)
-        kept = dict(cleaned(rows, topic, dirty))
+        kept = dict([*_compact(rows[:dirty]), *rows[dirty:]])
         if dirty:
-            cleaner_offset = rng.choice([dirty, lost.stop or dirty])
-            end = (
-                rows[cleaner_offset][0]
-                if cleaner_offset < len(rows)
-                else rows[-1][0] + rows[-1][1].count
-            )
-            log_dir.cleaner_offsets[topic, partition] = end
+            first_dirty = rng.choice([dirty, lost.stop or dirty])
+            log_dir.cleaner_offsets[topic, partition] = rows[first_dirty][0]
     elif closed and not topic.startswith("__") and rng.random() < model.deleting:
         log_dir.log_starts[topic, partition] = rows[rng.randint(1, closed)][0]
     for start, end in pairwise(rolls):
-        if start not in lost:
-            part = [(offset, kept[offset]) for offset, _ in rows[start:end] if offset in kept]
-            _write_segment(log_dir, place[1], rows, start, end, part)
+        if start in lost:
+            continue
+        base = rows[start][0] if rows else 0
+        batches = [encode(offset, kept[offset]) for offset, _ in rows[start:end] if offset in kept]
+        log_dir.segment(topic, partition, batches, base_offset=base)
+        if start:
+            snapshot = log_layout.snapshot(producer_state(rows[:start])[0])
+            log_dir.sidecar(topic, partition, base, "snapshot", snapshot)
+        if aborted := [entry for entry in producer_state(rows[:end])[1] if entry[2] >= base]:
+            log_dir.sidecar(topic, partition, base, "txnindex", log_layout.txn_index(aborted))
 
 
-def _write_segment(
-    log_dir: log_layout.LogDir,
-    name: TopicPartition,
-    rows: list[tuple[int, Entry]],
-    start: int,
-    end: int,
-    part: list[tuple[int, Entry]],
-) -> None:
-    base = rows[start][0] if rows else 0
-    log_dir.segment(*name, [encode(offset, entry) for offset, entry in part], base_offset=base)
-    if start:
-        data = log_layout.snapshot(producer_state(rows[:start])[0])
-        log_dir.sidecar(*name, base, "snapshot", data)
-    aborted = [entry for entry in producer_state(rows[:end])[1] if entry[2] >= base]
-    if aborted:
-        log_dir.sidecar(*name, base, "txnindex", log_layout.txn_index(aborted))
+def _count_stable(rows: list[tuple[int, Entry]]) -> int:
+    """Return how many rows lie before the last stable offset."""
+    open_offsets = [first for *_, first in producer_state(rows)[0] if first >= 0]
+    return sum(all(offset < first for first in open_offsets) for offset, _ in rows)
+
+
+def _compact(rows: list[tuple[int, Entry]]) -> Iterator[tuple[int, Entry]]:
+    """Yield what the cleaner leaves of rows of an internal topic (`Cleaner.cleanInto`).
+
+    Aborted data are removed. Markers and the newest record of each key stay. A producer's last batch stays, emptied.
+    """
+    aborted = {
+        (producer_id, offset)
+        for producer_id, first, last, _ in producer_state(rows)[1]
+        for offset in range(first, last)
+    }
+    newest = {
+        entry.key: offset for offset, entry in rows if (entry.producer_id, offset) not in aborted
+    }
+    last_commits = {entry.producer_id: offset for offset, entry in rows if entry.kind == "commit"}
+    for offset, entry in rows:
+        if entry.kind == "marker" or newest.get(entry.key) == offset:
+            yield offset, entry
+        elif entry.producer_id >= 0 and last_commits.get(entry.producer_id) == offset:
+            yield offset, entry._replace(is_emptied=True)
 
 
 def _tear(

@@ -8,10 +8,6 @@ from typing import NamedTuple
 from tests import builders
 
 TopicPartition = tuple[str, int]
-TXN_TOPIC, OFFSETS_TOPIC = "__transaction_state", "__consumer_offsets"
-OK, FENCED, CONCURRENT, INVALID_STATE, OUT_OF_ORDER = "ok", "fenced", "concurrent", "state", "order"
-ABORT_SCAN_MS = 10_000
-START_MS = builders.NOW_MS
 
 
 class Entry(NamedTuple):
@@ -55,7 +51,7 @@ class Partition:
 
     Attributes:
         base: offset of the first entry; above 0 earlier history is gone.
-        tails: a dead broker -> entries that it had of all, and what only it had behind them.
+        tails: for each dead broker, the number of entries that it shares with the others, and those only it had.
     """
 
     name: TopicPartition

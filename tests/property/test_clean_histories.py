@@ -1,4 +1,4 @@
-"""Clean lives of the model, copied in every way, accuse nobody; minor words on health are allowed.
+"""Clean lives of the model, copied in every way, raise no false alarm. Minor health findings are allowed.
 
 AUDIT_HISTORIES sets how many (200).
 """
@@ -25,17 +25,14 @@ AFTER_LOSS = [
     {"code": "committed_offset", "class": ["beyond_end", "regressed"]},
     {"code": "sequence_gap", "class": "lost"},
 ]
-"""True after an unclean election: the group had read what is lost, or begins before it again; batches are gone, and a
-broker that has forgotten their producer takes what comes next."""
+"""These are true after an unclean election. A group has read records that are lost, or starts again before them, and
+a broker that has forgotten a producer accepts its next batch."""
 AT_ONCE = 20
-"""Histories of one test case: enough to name the culprit, few enough for a report."""
+"""The number of histories in one test case."""
 
 
-def accused(seed: int, root: Path, *, moving: bool = False) -> list[str]:
-    """What an audit says against a clean history; every fourth one is easy.
-
-    Of every second one the audit is told when its copy began.
-    """
+def find_false_alarms(seed: int, root: Path, *, moving: bool = False) -> list[str]:
+    """Audits a clean history. Every fourth one is easy, and for every second one the start of the copy is set."""
     model = life(seed, moving=moving) if seed % 4 == 0 else hard_life(seed, moving=moving)
     rng = random.Random(seed)
     copies = (
@@ -54,37 +51,26 @@ def accused(seed: int, root: Path, *, moving: bool = False) -> list[str]:
     return [f"seed {seed}: {finding}" for finding in findings]
 
 
-def batches(first: int, last: int) -> list[range]:
+def divide_seeds(first: int, last: int) -> list[range]:
     return [range(at, min(at + AT_ONCE, last)) for at in range(first, last, AT_ONCE)]
 
 
-@pytest.mark.parametrize("seed", [1458, 1575, 1827])
-def test_a_marker_that_came_in_time_speaks_for_a_late_one_like_it(
-    seed: int, tmp_path: Path
-) -> None:
-    """Compaction took what the late ABORT ended; order alone gave it to an earlier transaction."""
-    assert accused(seed, tmp_path) == []
-
-
-def test_an_abort_that_ends_nothing_is_no_marker_of_a_commit(tmp_path: Path) -> None:
-    """An operator's, 817 ms behind Complete*, where few markers tell the clocks: it was `torn`, critical."""
-    assert accused(12_027, tmp_path) == []
-
-
-@pytest.mark.parametrize("seeds", batches(0, HISTORIES), ids=str)
-def test_a_clean_history_accuses_nobody(seeds: range, tmp_path: Path) -> None:
-    assert [finding for seed in seeds for finding in accused(seed, tmp_path / str(seed))] == []
-
-
-@pytest.mark.parametrize("seeds", batches(0, HISTORIES // 2), ids=str)
-def test_clocks_that_move_accuse_nobody(seeds: range, tmp_path: Path) -> None:
-    findings = [
-        finding for seed in seeds for finding in accused(seed, tmp_path / str(seed), moving=True)
-    ]
-    assert findings == []
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("seeds", batches(HISTORIES, FULL), ids=str)
-def test_ten_thousand_clean_histories_accuse_nobody(seeds: range, tmp_path: Path) -> None:
-    assert [finding for seed in seeds for finding in accused(seed, tmp_path / str(seed))] == []
+@pytest.mark.parametrize(
+    ("seeds", "moving"),
+    [
+        # Compaction removed what a late ABORT ended. Order alone would assign it to an earlier transaction.
+        ([1458, 1575, 1827], False),
+        # An operator's ABORT follows Complete* by 817 ms, and few markers compare the clocks. It is not `torn`.
+        ([12_027], False),
+        *((seeds, False) for seeds in divide_seeds(0, HISTORIES)),
+        *((seeds, True) for seeds in divide_seeds(0, HISTORIES // 2)),
+        *(
+            pytest.param(seeds, False, marks=pytest.mark.full)
+            for seeds in divide_seeds(HISTORIES, FULL)
+        ),
+    ],
+    ids=str,
+)
+def test_a_clean_history_raises_no_false_alarm(seeds, moving, tmp_path):
+    for seed in seeds:
+        assert find_false_alarms(seed, tmp_path / str(seed), moving=moving) == []

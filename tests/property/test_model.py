@@ -11,10 +11,10 @@ import pytest
 from tests import builders
 from tests.property import model_output
 from tests.property.model_clients import life
-from tests.property.model_faults import FAULTS
+from tests.property.model_faults import FAULTS, plant
 
 
-def _files(root: Path) -> dict[str, bytes]:
+def _read_files(root: Path) -> dict[str, bytes]:
     return {
         str(f.relative_to(root)): f.read_bytes() for f in sorted(root.rglob("*")) if f.is_file()
     }
@@ -25,7 +25,7 @@ def test_a_seed_decides_every_byte(tmp_path: Path) -> None:
         model, rng = life(7), random.Random(7)
         copy = model_output.while_running(model, rng)
         model_output.write(model, copy, tmp_path / name, rng=rng)
-    assert _files(tmp_path / "first") == _files(tmp_path / "second")
+    assert _read_files(tmp_path / "first") == _read_files(tmp_path / "second")
 
 
 def test_lives_hold_everything_that_happens_to_transactions() -> None:
@@ -57,27 +57,6 @@ def test_lives_hold_everything_that_happens_to_transactions() -> None:
 
 @pytest.mark.parametrize("name", sorted(FAULTS))
 def test_a_fault_changes_one_partition(name: str) -> None:
-    for seed in range(20):
-        twin, model = life(seed), life(seed)
-        if FAULTS[name](model) is None:
-            continue
-        changed = [
-            key
-            for key, part in model.partitions.items()
-            if part.entries != twin.partitions[key].entries
-        ]
-        assert len(changed) == 1
-        return
-    pytest.fail("no life of twenty had a place for this fault")
-
-
-def test_tuples_and_files_agree(tmp_path: Path) -> None:
-    model = life(3, brokers=1)
-    copy = model_output.at_once(model)
-    model_output.write(model, copy, tmp_path)
-    for place in model_output.places(model):
-        rows = model_output.batches(model, copy, place)
-        topic, partition = place[1]
-        folder = tmp_path / f"broker-{place[0]}" / f"{topic}-{partition}"
-        size = sum(log.stat().st_size for log in folder.glob("*.log"))
-        assert size == sum(row.size_bytes for row in rows)
+    seed, model, _ = next(plant(name))
+    clean = life(seed).partitions
+    assert sum(log.entries != clean[key].entries for key, log in model.partitions.items()) == 1
