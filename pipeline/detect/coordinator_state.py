@@ -54,11 +54,7 @@ FIXED_IN = {
     "group coordinator)",
     "*": "no defect known",
 }
-_BROKEN = {
-    "illegal_transition": "a state that may not follow the one before",
-    "partition_set_shrank": "a listed partition disappeared before the end",
-    "epoch_rule": "an epoch or producer id that may not follow",
-    "impossible_state_on_disk": "a state that is never written",
+_BROKEN = CLASSES["major", "proven"] | {
     "wrong_partition": "a record stands in a partition that its hash does not belong to",
     "timeout_changed": "its timeout changed outside InitProducerId",
     "double_epoch_bump": "its epoch was raised twice at once",

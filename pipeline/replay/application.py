@@ -28,12 +28,7 @@ _RULES = (
 
 
 class Application(NamedTuple):
-    """The application and framework that a transactional id belongs to.
-
-    Attributes:
-        name: The application; the whole id where nothing tells more.
-        framework: Kafka Streams v1 or v2, Connect worker, Connect source, Flink; empty where nothing tells.
-    """
+    """An application. If an id follows no rule, the name is the whole id and the framework is empty."""
 
     name: str
     framework: str = ""
@@ -46,25 +41,29 @@ class Application(NamedTuple):
 def identify_application(
     transactional_id: str, pattern: str | None = None, connect_groups: frozenset[str] = frozenset()
 ) -> Application:
-    """Recognises the application.
+    """Recognises the application of an id.
 
-    Args:
-        transactional_id: The id.
-        pattern: Regular expression of the configuration with a group `application`, tried first on the whole id.
-        connect_groups: The result of `find_connect_groups`.
+    The configured pattern has a group `application` and is tried first. The groups come from `find_connect_groups`.
     """
-    if pattern is not None:
-        match = re.fullmatch(pattern, transactional_id)
-        if match is not None and match["application"]:
-            return Application(match["application"])
+    span = _match_rules(transactional_id, pattern)
+    start, end, framework = span or (0, len(transactional_id), "")
     connector, _, task = transactional_id.rpartition("-")
-    if task.isdecimal() and any(connector.startswith(f"{group}-") for group in connect_groups):
+    is_task = task.isdecimal() and any(
+        connector.startswith(f"{group}-") for group in connect_groups
+    )
+    if is_task and framework is not None:
         return Application(connector, "Connect source")
-    for framework, rule in _RULES:
+    return Application(transactional_id[start:end], framework or "")
+
+
+def _match_rules(transactional_id: str, pattern: str | None) -> tuple[int, int, str | None] | None:
+    """Returns the span of the application in an id, and the framework. That is None for the configured pattern."""
+    rules = _RULES if pattern is None else ((None, re.compile(pattern)), *_RULES)
+    for framework, rule in rules:
         match = rule.fullmatch(transactional_id)
-        if match is not None:
-            return Application(match["application"], framework)
-    return Application(transactional_id)
+        if match is not None and match["application"]:
+            return *match.span("application"), framework
+    return None
 
 
 def find_connect_groups(transactional_ids: Iterable[str]) -> frozenset[str]:
@@ -74,28 +73,12 @@ def find_connect_groups(transactional_ids: Iterable[str]) -> frozenset[str]:
 
 
 def application_name(transactional_id: str, pattern: str | None = None) -> str:
-    """Return the application of an id with its framework; empty if the id shows none.
-
-    Args:
-        transactional_id: The id.
-        pattern: As for `application`.
-    """
+    """Returns the application of an id with its framework, or an empty text if the id shows none."""
     recognised = identify_application(transactional_id, pattern)
     return "" if recognised.name == transactional_id else str(recognised)
 
 
 def locate_application(transactional_id: str, pattern: str | None) -> tuple[int, int, bool] | None:
-    """Where the application stands in an id.
-
-    Returns:
-        Start, end, and whether the configured pattern found it; None where nothing tells an application.
-    """
-    if pattern is not None:
-        match = re.fullmatch(pattern, transactional_id)
-        if match is not None and match["application"]:
-            return *match.span("application"), True
-    for _, rule in _RULES:
-        match = rule.fullmatch(transactional_id)
-        if match is not None:
-            return *match.span("application"), False
-    return None
+    """Returns the span of the application in an id, if any, and whether the configured pattern matched."""
+    span = _match_rules(transactional_id, pattern)
+    return None if span is None else (span[0], span[1], span[2] is None)

@@ -1,9 +1,9 @@
-"""Which Kafka versions can have written what a log holds: lower bounds, proven by formats and feature levels.
+"""The lowest Kafka version that can have written a record format.
 
-A value is written by the broker that leads its partition, and one leader epoch has one leader: what a value proves of
-that broker holds for all that this leader epoch wrote there, before and behind it, and for no other, because clusters
-are upgraded and downgraded a broker at a time. Only what needs the whole cluster bounds every broker, and only for its
-time (`pipeline.replay.version_times`). An old format proves nothing.
+A record is written by the broker that leads its partition, and a leader epoch has one leader. So a format proves a
+version for everything in that leader epoch. It proves nothing about other epochs, because brokers are upgraded and
+downgraded one at a time. Only a feature that needs the whole cluster bounds every broker, and only while it is enabled
+(`pipeline.replay.version_times`). An old format proves nothing.
 
 Source: `TransactionLogValue` (KIP-890, KIP-1022; its PreviousProducerId: KAFKA-20310), `OffsetCommitValue` (KIP-320;
 its TopicId: KAFKA-19141), `GroupCoordinatorRecordHelpers.offsetCommitValueVersion`; `CoordinatorRecordType`, whose
@@ -13,14 +13,13 @@ types from 3 on (KIP-848, KIP-932, KIP-1071) only the newer group coordinator wr
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 Version = tuple[int, ...]
 Leader = tuple[int, str, int, int]
 """Copy, topic, partition, leader epoch."""
-Key = TypeVar("Key")
 ALL_NEW: Version = (4, 0)
 """What a value of version 1 in `__transaction_state` proves of every broker."""
 NAMES_PREVIOUS_ID = "a value with PreviousProducerId"
@@ -29,12 +28,12 @@ NEWER_GROUP_TYPES = range(3, 24)
 
 
 def name_value_format(version: int) -> str:
-    """The format of a record whose value has this version."""
+    """Names the format of a record whose value has this version."""
     return f"a value of version {version}"
 
 
 def name_record_format(record_type: int) -> str:
-    """The format of a group record of this type."""
+    """Names the format of a group record of this type."""
     return f"a record of type {record_type}"
 
 
@@ -42,8 +41,8 @@ class Format(NamedTuple):
     """What a format proves.
 
     Attributes:
-        leader: First version of which a broker writes it.
-        every: First version of which all brokers have to be before one does; None where each decides for itself.
+        leader: The first version that writes it.
+        every: The version that all brokers must have before any writes it, or None if each decides for itself.
         is_newer_coordinator: Only the group coordinator of KIP-848 writes it.
     """
 
@@ -53,7 +52,7 @@ class Format(NamedTuple):
 
 
 def _find_first_release(record_type: int) -> Version:
-    """First release that holds the type: consumer groups, the first share groups, all of them, streams groups."""
+    """Types came in four steps: consumer groups, the first share groups, all share groups, and streams groups."""
     firsts = ((17, (4, 1)), (12, (4, 0)), (9, (3, 9)), (3, (3, 6)))
     return next(version for first, version in firsts if record_type >= first)
 
@@ -80,7 +79,7 @@ FIXES: Mapping[tuple[str, str], tuple[str, Version]] = {
     ("offset_race", "bypass"): (OF_THE_OLDER_COORDINATOR, (3, 9, 1)),
     ("offset_race", "early_completion"): ("KAFKA-17877", (4, 0)),
 }
-"""Class that names one defect -> the defect and the release that has the fix, as all later ones do."""
+"""For each class that stands for one defect: that defect, and the release from which on it is fixed."""
 
 
 SHORT_SCAN_SINCE: Version = (2, 5)
@@ -103,6 +102,16 @@ class Evidence(NamedTuple):
     offset: int
     timestamp_ms: int | None
 
+    @property
+    def proves(self) -> Format:
+        """What the format proves. For an old format, the version is empty."""
+        return FORMATS.get((self.topic, self.format), Format(()))
+
+    @property
+    def leader(self) -> Leader:
+        """The leader that wrote the record."""
+        return self.copy, self.topic, self.partition, self.leader_epoch
+
 
 class Bound(NamedTuple):
     """A version that brokers have at least, and what proves it."""
@@ -118,61 +127,39 @@ def is_fixed(code: str, label: str, bound: Version | None) -> bool:
 
 
 def parse_version(version: str | None) -> Version | None:
-    """A version that the user gave, for instance 3.9.1."""
+    """Parses a version such as 3.9.1."""
     return None if version is None else tuple(int(part) for part in version.split("."))
 
 
-def find_leader_bounds(all_evidence: Iterable[Evidence]) -> dict[Leader, Bound]:
-    """The greatest lower bound of each leader of an internal topic's partition, where anything proves one."""
-    best: dict[Leader, Bound] = {}
-    for evidence in all_evidence:
-        proven = FORMATS.get((evidence.topic, evidence.format))
-        if proven is not None:
-            leader = (evidence.copy, evidence.topic, evidence.partition, evidence.leader_epoch)
-            _keep(best, leader, Bound(proven.leader, evidence))
-    return best
-
-
-def find_fixed_leaders(
-    all_evidence: Iterable[Evidence], topic: str, defect: tuple[str, str]
-) -> dict[Leader, int]:
-    """Leaders of an internal topic's partitions that are proven to lack a defect -> first offset of a proof.
-
-    Args:
-        all_evidence: First records of each format.
-        topic: The internal topic that they led.
-        defect: Code and class that name it.
-    """
-    name, since = FIXES[defect]
-    fixed: dict[Leader, int] = {}
-    for evidence in all_evidence:
-        proven = FORMATS.get((evidence.topic, evidence.format))
-        if evidence.topic != topic or proven is None:
-            continue
-        is_other = name == OF_THE_OLDER_COORDINATOR and proven.is_newer_coordinator
-        if is_other or proven.leader >= since:
-            leader = (evidence.copy, topic, evidence.partition, evidence.leader_epoch)
-            fixed[leader] = min(evidence.offset, fixed.get(leader, evidence.offset))
-    return fixed
-
-
-def _keep(best: dict[Key, Bound], key: Key, bound: Bound) -> None:
-    """Keeps the greater one; of equals the one that was proven first."""
-    best[key] = max(bound, best.get(key, bound), key=_rank_bound)
-
-
-def _rank_bound(bound: Bound) -> tuple[Version, int]:
-    return bound.version, -(bound.evidence.timestamp_ms or 2**62)
+def find_leader_bounds(formats: Iterable[Evidence]) -> dict[Leader, Bound]:
+    """Returns the greatest lower bound of each leader for which a version is proven."""
+    bounds = [Bound(record.proves.leader, record) for record in formats if record.proves.leader]
+    return {bound.evidence.leader: bound for bound in sorted(bounds, key=_rank_bound)}
 
 
 def find_greatest(leaders: Mapping[Leader, Bound]) -> dict[int, Bound]:
-    """Copy -> the greatest of its leaders' bounds."""
-    best: dict[int, Bound] = {}
-    for (copy, *_), bound in leaders.items():
-        _keep(best, copy, bound)
-    return best
+    """Returns the greatest bound of any leader in each copy."""
+    return {bound.evidence.copy: bound for bound in sorted(leaders.values(), key=_rank_bound)}
+
+
+def _rank_bound(bound: Bound) -> tuple[Version, int]:
+    """A higher version ranks higher. Of equal versions, the one that was proven first does."""
+    return bound.version, -(bound.evidence.timestamp_ms or 2**62)
+
+
+def find_fixed_leaders(
+    formats: Iterable[Evidence], topic: str, defect: tuple[str, str]
+) -> dict[Leader, int]:
+    """Returns the leaders of a topic that are proven free of a defect of `FIXES`, with the first offset of a proof."""
+    name, since = FIXES[defect]
+    fixed: dict[Leader, int] = {}
+    for record in formats:
+        never_had_it = name == OF_THE_OLDER_COORDINATOR and record.proves.is_newer_coordinator
+        if record.topic == topic and (never_had_it or record.proves.leader >= since):
+            fixed[record.leader] = min(record.offset, fixed.get(record.leader, record.offset))
+    return fixed
 
 
 def format_version(version: Version) -> str:
-    """A version as people write it."""
+    """Formats a version as 3.9.1."""
     return ".".join(str(part) for part in version)

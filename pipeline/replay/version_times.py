@@ -1,10 +1,9 @@
-"""From when to when all brokers of a cluster were of which version at least.
+"""The lowest version of all brokers of a cluster, over time.
 
-The controller sets a feature level only where every registered broker supports it, and registers none that does not;
-so does a coordinator write values of version 1 only under transaction.version 1. Either holds from its record on, until
-the level is taken back: then brokers can be downgraded too. In a migration from ZooKeeper a broker counts once it is
-registered. `bootstrap.checkpoint` tells what a directory was formatted with, and `meta.properties` who owns it: neither
-proves anything of the other brokers.
+The controller sets a feature level only if every registered broker supports it, and then registers no broker that does
+not. Likewise, a coordinator writes values of version 1 only under transaction.version 1. Such a proof holds until the
+level is lowered, because brokers can then be downgraded too. During a migration from ZooKeeper, a broker counts once it
+is registered. `bootstrap.checkpoint` and `meta.properties` describe one directory and prove nothing of other brokers.
 
 Source: `FeatureControlManager.reasonNotSupported`, `ClusterControlManager.processRegistrationFeature` (KIP-584,
 KIP-778), `MetadataVersion`, `Feature`.
@@ -12,17 +11,11 @@ KIP-778), `MetadataVersion`, `Feature`.
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from pipeline.replay.coverage import ALWAYS, NEVER
-from pipeline.replay.version_bounds import (
-    ALL_NEW,
-    FORMATS,
-    Evidence,
-    Version,
-)
+from pipeline.replay.version_bounds import ALL_NEW, Evidence, Version
 from schemas.codes import METADATA_TOPIC
 
 METADATA_VERSION, TRANSACTION_VERSION = "metadata.version", "transaction.version"
@@ -37,22 +30,17 @@ RELEASES: Mapping[str, tuple[tuple[int, Version], ...]] = {
     "share.version": ((1, (4, 1)), (2, (4, 4))),
     "streams.version": ((1, (4, 1)),),
 }  # fmt: skip
-"""Feature -> the first release that knows a level, for each level from which that changes.
+"""For each feature, the first release that knows a level. A level that is not listed counts as the one below it.
 
-A release knows levels of later ones for tests (`unstable.feature.versions.enable`): 4.2 holds the 30 of 4.3, and 30
-proves no more than 4.2. Only transaction.version counts as what it is meant for, as its values do in the log.
+A release knows some later levels for tests (`unstable.feature.versions.enable`). For example, 4.2 knows level 30 of
+4.3, so that level proves only 4.2. The exception is transaction.version, which counts as the release it is meant for.
 """
 
 
 class Level(NamedTuple):
-    """A feature level that was set, or that a snapshot holds.
+    """A feature level from a record or a snapshot of the controller. Level 0 turns the feature off.
 
-    Attributes:
-        feature: Its name.
-        level: 0 turns it off.
-        offset: Of its record; of a snapshot the offset behind it.
-        timestamp_ms: Time of its record; of a snapshot that of the last record in it.
-        leader_epoch: Of the controller.
+    For a snapshot, the offset is the one after it, and the time is that of its last record.
     """
 
     feature: str
@@ -76,22 +64,22 @@ class ClusterVersions(NamedTuple):
 
     Attributes:
         proofs: They may overlap: the greatest version counts.
-        unknown_until_ms: Before it the records are gone that would tell whether the brokers were 4.0 already; `NEVER`
-            where nothing of that kind is missing.
+        unknown_until_ms: Before this time, the records are missing that would show whether the brokers already had
+            version 4.0. It is `NEVER` if no such record is missing.
     """
 
     proofs: tuple[Proof, ...] = ()
     unknown_until_ms: int = NEVER
 
     def at(self, ms: int | None) -> Version | None:
-        """The greatest lower bound at a time; None where nothing is proven, or the time is not known."""
+        """Returns the greatest lower bound at a time, or None if nothing is proven or the time is unknown."""
         if ms is None:
             return None
         versions = (proof.version for proof in self.proofs if proof.from_ms <= ms < proof.until_ms)
         return max(versions, default=None)
 
     def spans(self, version: Version) -> list[tuple[int, int]]:
-        """Times for which a version is proven: few, whatever the number of proofs."""
+        """Returns the spans of time for which a version is proven. Overlapping spans are merged."""
         spans: list[tuple[int, int]] = []
         for first, until in sorted(
             (proof.from_ms, proof.until_ms) for proof in self.proofs if proof.version >= version
@@ -108,39 +96,32 @@ def prove_versions(
     levels: Sequence[Level],
     formats: Iterable[Evidence],
     *,
-    is_told: bool,
-    is_whole: bool,
+    has_all_levels: bool,
+    has_all_states: bool,
     skew_ms: int,
 ) -> ClusterVersions:
-    """What feature levels and formats prove together.
+    """Combines what the feature levels of a copy, sorted by offset, and its record formats prove.
 
-    Args:
-        copy: The copy.
-        levels: Of its `__cluster_metadata`, by offset.
-        formats: First records of each format.
-        is_told: That log is there from its first record on.
-        is_whole: So are all partitions of `__transaction_state`.
-        skew_ms: How far the clocks of two brokers may differ.
+    The two flags say whether `__cluster_metadata` and all of `__transaction_state` are there from their first record.
     """
     proofs = _prove_by_levels(copy, levels, skew_ms)
-    off = [
+    disabled_ms = [
         level.timestamp_ms
         for level in levels
         if level.feature == TRANSACTION_VERSION and level.level == 0
     ]
     for evidence in formats:
-        proven = FORMATS.get((evidence.topic, evidence.format))
-        if evidence.copy == copy and proven is not None and proven.every is not None:
+        if evidence.copy == copy and (version := evidence.proves.every):
             ms = ALWAYS if evidence.timestamp_ms is None else evidence.timestamp_ms
-            until = min((end + skew_ms for end in off if end > ms), default=ALWAYS)
-            proofs.append(Proof(proven.every, ms - skew_ms, until, evidence))
+            until = min((end + skew_ms for end in disabled_ms if end > ms), default=ALWAYS)
+            proofs.append(Proof(version, ms - skew_ms, until, evidence))
     first_ms = min((proof.from_ms for proof in proofs if proof.version >= ALL_NEW), default=NEVER)
-    is_decided = is_told or _was_old(levels, proofs) or (is_whole and not levels)
+    is_decided = has_all_levels or _was_old(levels, proofs) or (has_all_states and not levels)
     return ClusterVersions(tuple(proofs), NEVER if is_decided else first_ms)
 
 
 def _prove_by_levels(copy: int, levels: Sequence[Level], skew_ms: int) -> list[Proof]:
-    """Each level proves a release until the next other one of its feature."""
+    """Each level proves a release until its feature is set to another level."""
     proofs = []
     following: dict[str, int] = {}
     for level in reversed(_keep_changes(levels)):
@@ -148,10 +129,10 @@ def _prove_by_levels(copy: int, levels: Sequence[Level], skew_ms: int) -> list[P
         following[level.feature] = level.timestamp_ms + skew_ms
         version = find_release(level.feature, level.level)
         if version is not None:
+            name = f"{level.feature} {level.level}"
             evidence = Evidence(
-                copy, METADATA_TOPIC, 0, level.leader_epoch, f"{level.feature} {level.level}", level.offset,
-                level.timestamp_ms,
-            )  # fmt: skip
+                copy, METADATA_TOPIC, 0, level.leader_epoch, name, level.offset, level.timestamp_ms
+            )
             proofs.append(Proof(version, level.timestamp_ms - skew_ms, until, evidence))
     return proofs[::-1]
 
@@ -168,7 +149,7 @@ def _keep_changes(levels: Iterable[Level]) -> list[Level]:
 
 
 def _was_old(levels: Sequence[Level], proofs: Iterable[Proof]) -> bool:
-    """The first metadata.version that is left is of old brokers: what is missing before it proves nothing newer."""
+    """Whether the oldest retained metadata.version is below 4.0, so that earlier records cannot prove more."""
     first = next((level for level in levels if level.feature == METADATA_VERSION), None)
     return first is not None and not any(
         proof.version >= ALL_NEW and proof.from_ms < first.timestamp_ms for proof in proofs
@@ -176,14 +157,13 @@ def _was_old(levels: Sequence[Level], proofs: Iterable[Proof]) -> bool:
 
 
 def find_release(feature: str, level: int) -> Version | None:
-    """The first release that knows a feature level; None where none is known to need it."""
+    """Returns the first release that knows a feature level, or None if the level proves nothing."""
     steps = RELEASES.get(feature, ())
-    index = bisect_right([first for first, _ in steps], level)
-    return steps[index - 1][1] if index else None
+    return max((version for first, version in steps if first <= level), default=None)
 
 
 def find_strongest(versions: ClusterVersions) -> Proof | None:
-    """The greatest lower bound of all brokers that still holds, by the record that proved it first."""
+    """Returns the earliest proof of the greatest lower bound that still holds at the end of the copy."""
     return max(
         (proof for proof in versions.proofs if proof.until_ms == ALWAYS),
         key=lambda proof: (proof.version, -proof.from_ms, -proof.evidence.offset),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import pairwise, zip_longest
+from itertools import cycle, pairwise, zip_longest
 from typing import NamedTuple
 
 from markupsafe import Markup
@@ -82,7 +82,7 @@ class _Frame:
                 last = at + (3.2 * len(words) if anchor == "start" else 0)
 
     def finish(self) -> Markup:
-        """Threshold on top of the data, legend below; the picture."""
+        """Draws the threshold and the legend, and returns the picture."""
         if self._alert is not None:
             self._draw_threshold(self._alert, self._is_far)
         for number, (at, row, shown) in enumerate(self._names):
@@ -102,7 +102,7 @@ class _Frame:
 
 
 def _lay_out_legend(names: Sequence[str]) -> list[tuple[float, int, str]]:
-    """Where each name stands: its place from the left, its row, and the name as it is shown."""
+    """Returns the x position, the row and the shortened text of each name."""
     entries, at, row = [], LEFT, 0
     for name in names:
         shown = clip_name(name, 26)
@@ -117,29 +117,16 @@ def _lay_out_legend(names: Sequence[str]) -> list[tuple[float, int, str]]:
 def lines(
     label: str, unit: str, series: Series, alert: Alert | None = None, is_level: bool = False
 ) -> Markup | None:
-    """Lines over time; None without a point.
+    """Draws a line for each series of (time in ms, value), or returns None if there is no point.
 
-    Args:
-        label: What the picture shows.
-        unit: Of the values.
-        series: Name -> (time in ms, value).
-        alert: Drawn as a dashed line.
-        is_level: A value holds until the next one.
+    The label describes the picture for screen readers. With `is_level`, a value holds until the next one.
     """
     points = [point for series_points in series.values() for point in series_points]
     if not points:
         return None
-    times = [time for time, _ in points]
-    frame = _Frame(
-        label,
-        unit,
-        (min(times), max(times)),
-        max(value for _, value in points),
-        alert,
-        list(series),
-    )
-    for number, (name, series_points) in enumerate(series.items()):
-        colour = PALETTE[number % len(PALETTE)]
+    times, values = zip(*points, strict=True)
+    frame = _Frame(label, unit, (min(times), max(times)), max(values), alert, list(series))
+    for colour, (name, series_points) in zip(cycle(PALETTE), series.items()):
         placed = [(frame.x.at(time), frame.y(value)) for time, value in series_points]
         if is_level:
             corners = [(later[0], now[1]) for now, later in pairwise(placed)]
@@ -161,38 +148,20 @@ def stacked(
     series: Mapping[str, Sequence[float]],
     colours: Sequence[str] = PALETTE,
 ) -> Markup | None:
-    """Bars over time, one part a series on top of the other; None without a bar.
-
-    Args:
-        label: What the picture shows.
-        unit: Of the values.
-        bucket_ms: Width of a bar in time.
-        starts: Begin of each bar.
-        series: Name -> value in each bar.
-        colours: The colour of each series, in their order.
-    """
+    """Draws a bar at each start time, with one part for each series. Returns None if there is no bar."""
     if not starts:
         return None
     totals = [sum(heights[number] for heights in series.values()) for number in range(len(starts))]
-    frame = _Frame(
-        label,
-        unit,
-        (starts[0], starts[-1] + bucket_ms),
-        max(totals),
-        None,
-        list(series),
-        colours=colours,
-    )
+    span = (starts[0], starts[-1] + bucket_ms)
+    frame = _Frame(label, unit, span, max(totals), None, list(series), colours)
     wide = max(frame.x.at(starts[0] + bucket_ms) - frame.x.at(starts[0]) - 1.5, 1.0)
     for number, start in enumerate(starts):
-        base = 0.0
-        for colour, (name, heights) in enumerate(series.items()):
+        base, left = 0.0, frame.x.at(start) + 0.75
+        for colour, (name, heights) in zip(cycle(colours), series.items()):
             if heights[number]:
                 top = frame.y(base + heights[number])
-                frame.canvas.rect(
-                    frame.x.at(start) + 0.75, top, wide, frame.y(base) - top,
-                    colours[colour % len(colours)], hint=f"{name}: {abbreviate(heights[number])}",
-                )  # fmt: skip
+                hint = f"{name}: {abbreviate(heights[number])}"
+                frame.canvas.rect(left, top, wide, frame.y(base) - top, colour, hint)
                 base += heights[number]
     return frame.finish()
 
@@ -203,13 +172,9 @@ def ranking(
     alert: Alert | None = None,
     whole: float | None = None,
 ) -> Markup | None:
-    """Horizontal bars by name; None without a row.
+    """Draws a horizontal bar for each (name, value, value in words), or returns None if there is no row.
 
-    Args:
-        label: What the picture shows.
-        rows: Name, value, and the value in words.
-        alert: Drawn as a dashed line with its words; at the end of the bars where it is far beyond all of them.
-        whole: What a full bar stands for, drawn as a thin line behind each; None: the highest value.
+    `whole` is the value of a full bar, which is drawn as a thin line. By default the highest value fills the width.
     """
     if not rows:
         return None
@@ -223,15 +188,9 @@ def ranking(
         canvas.text(name_width - 8, y + 14, shown, fill=INK, anchor="end")
         if whole is not None:
             canvas.line(name_width, y + 10, name_width + room, y + 10, class_="grid")
-        canvas.rect(
-            name_width,
-            y + 3,
-            max(room * value / top, 1.5),
-            high - 8,
-            PALETTE[0],
-            hint=f"{name}: {words}",
-        )
-        end = room * value / top if whole is None else room
+        length = room * value / top
+        canvas.rect(name_width, y + 3, max(length, 1.5), high - 8, PALETTE[0], f"{name}: {words}")
+        end = length if whole is None else room
         canvas.text(name_width + end + 6, y + 14, words)
     if alert is not None:
         is_far = alert.value > top
@@ -246,14 +205,7 @@ def ranking(
 def dots(
     label: str, rows: Sequence[str], columns: Sequence[str], values: Mapping[tuple[int, int], float]
 ) -> Markup | None:
-    """A map: a dot where a row has to do with a column, larger for more; None when it is empty.
-
-    Args:
-        label: What the picture shows.
-        rows: Names on the left.
-        columns: Names above.
-        values: (row, column) -> amount.
-    """
+    """Draws a dot for each (row, column), larger for a higher value. Returns None if there is no value."""
     if not values:
         return None
     cell, name_width, name_height = 22.0, 200.0, 120.0
@@ -264,28 +216,14 @@ def dots(
     for number, name in enumerate(columns):
         x = name_width + cell * number + cell / 2
         canvas.line(x, name_height, x, name_height + cell * len(rows), stroke=GRID, class_="grid")
-        shown = clip_name(name, 22)
-        canvas.text(
-            0,
-            0,
-            shown,
-            fill=SOFT,
-            transform=f"translate({x + 3:g} {name_height - 6:g}) rotate(-50)",
-        )
+        slant = f"translate({x + 3:g} {name_height - 6:g}) rotate(-50)"
+        canvas.text(0, 0, clip_name(name, 22), transform=slant)
     for number, name in enumerate(rows):
         y = name_height + cell * number + cell / 2
         canvas.line(name_width, y, name_width + cell * len(columns), y, stroke=GRID, class_="grid")
-        canvas.text(
-            name_width - 8,
-            y + 4,
-            clip_name(name, 30),
-            fill=INK,
-            anchor="end",
-        )
+        canvas.text(name_width - 8, y + 4, clip_name(name, 30), fill=INK, anchor="end")
     for (row, column), value in values.items():
         hint = f"{rows[row]} wrote {abbreviate(value)} {plural(int(value), 'record')} to {columns[column]}"
-        canvas.circle(
-            name_width + cell * column + cell / 2, name_height + cell * row + cell / 2,
-            2.5 + 6.5 * (value / top) ** 0.5, PALETTE[0], hint=hint,
-        )  # fmt: skip
+        x, y = name_width + cell * (column + 0.5), name_height + cell * (row + 0.5)
+        canvas.circle(x, y, 2.5 + 6.5 * (value / top) ** 0.5, PALETTE[0], hint)
     return canvas.markup()

@@ -23,56 +23,38 @@ Proven = Callable[[int, int | None], Version | None]
 
 
 def find_formats(facts: Facts) -> list[Evidence]:
-    """First records of each format of the internal topics, of the replicas that are replayed."""
-    replicas = {replica.replica_id: replica for replica in facts.replicas if replica.is_replayed}
-    first: dict[tuple[int, int, str], tuple[int, int]] = {}
-    for segment in facts.segments:
-        for leader_epoch, name, offset, ms in segment["formats"]:
-            key = (segment["replica_id"], leader_epoch, name)
-            first[key] = min((offset, ms), first.get(key, (offset, ms)))
-    return [
-        Evidence(
-            replicas[replica_id].copy, replicas[replica_id].topic, replicas[replica_id].partition, leader_epoch, name,
-            offset, None if ms < 0 else ms,
-        )
-        for (replica_id, leader_epoch, name), (offset, ms) in sorted(first.items())
-        if replica_id in replicas
-    ]  # fmt: skip
+    """Returns the first record of each format that each leader of an internal topic wrote."""
+    records = [(row["replica_id"], *record) for row in facts.segments for record in row["formats"]]
+    first: dict[tuple[int, int, str], Evidence] = {}
+    for replica_id, leader_epoch, name, offset, time_ms in sorted(records):
+        replica = facts.replica_by_id.get(replica_id)
+        if replica is not None and replica.is_replayed:
+            leader = (replica.copy, replica.topic, replica.partition, leader_epoch)
+            record = Evidence(*leader, name, offset, None if time_ms < 0 else time_ms)
+            first.setdefault((replica_id, leader_epoch, name), record)
+    return list(first.values())
 
 
 def find_known(facts: Facts) -> dict[int, ClusterVersions]:
-    """Copy -> what is known of all its brokers; where the user gave their version, no time is unknown."""
+    """Returns what is known of all brokers of each copy. If the user gave their version, no time is unknown."""
     formats = find_formats(facts)
     levels: dict[int, list[Level]] = defaultdict(list)
-    copy_of = {
-        replica.replica_id: replica.copy
-        for replica in facts.replicas
-        if replica.is_replayed and replica.topic == METADATA_TOPIC
-    }
-    begun = set()
+    with_all_levels = set()
     for segment in facts.segments:
-        if segment["replica_id"] in copy_of:
-            stored_levels = [Level(*level) for level in segment["feature_levels"]]
-            levels[copy_of[segment["replica_id"]]] += stored_levels
-            # A log that began with a snapshot may be empty, and lack nothing behind it.
-            begun |= {segment["replica_id"]} if segment["first_offset"] == 0 else set()
-    with_whole_metadata = {
-        replica.copy
-        for replica in facts.replicas
-        if replica.replica_id in begun and replica.is_complete
-    }
-    is_cut = {
-        replica.copy
-        for replica in facts.replicas
-        if replica.topic == TXN_TOPIC and not replica.is_complete
-    }
+        replica = facts.replica_by_id.get(segment["replica_id"])
+        if replica is not None and replica.is_replayed and replica.topic == METADATA_TOPIC:
+            levels[replica.copy] += [Level(*level) for level in segment["feature_levels"]]
+            # A log that began with a snapshot may be empty and still count as complete, so offset 0 is needed too.
+            if segment["first_offset"] == 0 and replica.is_complete:
+                with_all_levels.add(replica.copy)
+    cut = {log.copy for log in facts.replicas if log.topic == TXN_TOPIC and not log.is_complete}
     return {
         copy: version_times.prove_versions(
             copy,
             sorted(levels[copy], key=lambda level: level.offset),
             formats,
-            is_told=copy in with_whole_metadata or facts.config.kafka_version is not None,
-            is_whole=copy not in is_cut and facts.coverage.everything[copy].is_read,
+            has_all_levels=copy in with_all_levels or facts.config.kafka_version is not None,
+            has_all_states=copy not in cut and facts.coverage.everything[copy].is_read,
             skew_ms=facts.config.clock_skew_ms,
         )
         for copy in sorted({replica.copy for replica in facts.replicas})
@@ -80,7 +62,7 @@ def find_known(facts: Facts) -> dict[int, ClusterVersions]:
 
 
 def find_copies_at_least(facts: Facts, version: Version) -> list[int]:
-    """Copies whose brokers are all proven, or said, to be of a version at least when the copy ends."""
+    """Returns the copies whose brokers are all proven or configured to have at least this version at the end."""
     configured = parse_version(facts.config.kafka_version) or ()
     strongest = {
         copy: version_times.find_strongest(brokers) for copy, brokers in find_known(facts).items()
@@ -93,7 +75,7 @@ def find_copies_at_least(facts: Facts, version: Version) -> list[int]:
 
 
 def set_abort_scan(facts: Facts) -> Coverage:
-    """The run's coverage with the time after which its brokers notice a timeout at the latest."""
+    """Returns the run's coverage, with the longest time that its brokers need to notice a timeout."""
     tolerances = facts.coverage.tolerances
     copies = {replica.copy for replica in facts.replicas}
     if facts.config.abort_scan_ms is None and copies <= set(
@@ -104,17 +86,12 @@ def set_abort_scan(facts: Facts) -> Coverage:
 
 
 def find_proven(facts: Facts) -> Proven:
-    """What is known of all brokers' version at a time: what the user said, or what is proven."""
+    """Returns a function that gives the configured or proven version of all brokers at a time."""
     return bound_at(parse_version(facts.config.kafka_version), find_known(facts))
 
 
 def bound_at(configured: Version | None, brokers: Mapping[int, ClusterVersions]) -> Proven:
-    """The lower bound at a time.
-
-    Args:
-        configured: The version that the user gave; it holds for all times.
-        brokers: Copy -> what is known of all its brokers.
-    """
+    """Combines the configured version, which holds at all times, with what is proven of each copy."""
 
     def bound(copy: int, ms: int | None) -> Version | None:
         return max(

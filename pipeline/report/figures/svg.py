@@ -26,13 +26,7 @@ _STEPS_MS = (
 
 
 class Canvas:
-    """An SVG image.
-
-    Args:
-        width: In units; the page scales it.
-        height: In units.
-        label: What the picture shows, for those who do not see it.
-    """
+    """An SVG image, which the page scales. The label describes it for screen readers."""
 
     def __init__(self, width: float, height: float, label: str) -> None:
         self.width, self.height = width, height
@@ -48,7 +42,6 @@ class Canvas:
                 "font-size": "11",
             },
         )
-        self._into = self.root
 
     def _add(self, name: str, hint: str = "", **attributes: object) -> ElementTree.Element:
         svg_attributes = {
@@ -57,7 +50,7 @@ class Canvas:
             else str(value)
             for key, value in attributes.items()
         }
-        element = ElementTree.SubElement(self._into, name, svg_attributes)
+        element = ElementTree.SubElement(self.root, name, svg_attributes)
         if hint:
             ElementTree.SubElement(element, "title").text = sanitise(hint)
         return element
@@ -72,45 +65,30 @@ class Canvas:
         hint: str = "",
         **more: object,
     ) -> None:
-        """A filled rectangle."""
-        self._add(
-            "rect",
-            hint,
-            x=x,
-            y=y,
-            width=max(width, 0.0),
-            height=max(height, 0.0),
-            fill=fill,
-            **more,
-        )
+        """Draws a filled rectangle."""
+        width, height = max(width, 0.0), max(height, 0.0)
+        self._add("rect", hint, x=x, y=y, width=width, height=height, fill=fill, **more)
 
     def line(
         self, x1: float, y1: float, x2: float, y2: float, stroke: str = GRID, **more: object
     ) -> None:
-        """A straight line."""
+        """Draws a straight line."""
         self._add("line", "", x1=x1, y1=y1, x2=x2, y2=y2, stroke=stroke, **more)
 
     def polyline(self, points: Iterable[tuple[float, float]], stroke: str, hint: str = "") -> None:
-        """A line through points."""
+        """Draws a line through points."""
         joined = " ".join(f"{x:.1f},{y:.1f}" for x, y in points)
-        self._add(
-            "polyline",
-            hint,
-            points=joined,
-            fill="none",
-            stroke=stroke,
-            stroke_width="1.6",
-            stroke_linejoin="round",
-        )
+        style = {"fill": "none", "stroke": stroke, "stroke_width": "1.6"}
+        self._add("polyline", hint, points=joined, **style, stroke_linejoin="round")
 
     def circle(
         self, x: float, y: float, radius: float, fill: str, hint: str = "", **more: object
     ) -> None:
-        """A dot."""
+        """Draws a dot."""
         self._add("circle", hint, cx=x, cy=y, r=radius, fill=fill, **more)
 
     def polygon(self, points: Sequence[tuple[float, float]], fill: str, hint: str = "") -> None:
-        """A filled shape."""
+        """Draws a filled shape."""
         joined = " ".join(f"{x:.1f},{y:.1f}" for x, y in points)
         self._add("polygon", hint, points=joined, fill=fill)
 
@@ -123,7 +101,7 @@ class Canvas:
         anchor: str = "start",
         **more: object,
     ) -> None:
-        """A line of text."""
+        """Draws a line of text."""
         name = "ink" if fill in (INK, SOFT) else "tint"
         if anchor != "start":  # The default of SVG; a page has thousands of labels.
             more["text_anchor"] = anchor
@@ -131,7 +109,7 @@ class Canvas:
         element.text = sanitise(content)
 
     def markup(self) -> Markup:
-        """The image, ready for the page."""
+        """Returns the image as markup for the page."""
         return Markup(ElementTree.tostring(self.root, encoding="unicode"))
 
 
@@ -144,12 +122,12 @@ class TimeScale:
         self.left, self.right = left, right
 
     def at(self, time_ms: float) -> float:
-        """Its place on the axis."""
+        """Returns the position of a time on the axis."""
         share = (time_ms - self.first) / (self.last - self.first)
         return self.left + min(max(share, 0.0), 1.0) * (self.right - self.left)
 
     def choose_ticks(self, count: int = 6) -> list[tuple[int, str]]:
-        """Round times with their words; the day is written where it changes."""
+        """Returns round times with their labels. The day is written where it changes."""
         span = self.last - self.first
         longest = _STEPS_MS[-1] * math.ceil(span / count / _STEPS_MS[-1])
         step = next((step_ms for step_ms in _STEPS_MS if span / step_ms <= count), longest)
@@ -171,7 +149,7 @@ class TimeScale:
 
 
 def choose_value_ticks(highest: float, count: int = 4) -> list[float]:
-    """Round values from 0 to at least `highest`."""
+    """Returns round values from 0 to at least `highest`."""
     if highest <= 0:
         return [0.0, 1.0]
     raw = highest / count
@@ -181,7 +159,7 @@ def choose_value_ticks(highest: float, count: int = 4) -> list[float]:
 
 
 def clip_name(name: str, length: int) -> str:
-    """A name in at most `length` characters: its middle is left out, for its end tells partitions apart."""
+    """Shortens a name by leaving out its middle, because the end holds the partition number."""
     if len(name) <= length:
         return name
     tail = (length - 1) // 2
@@ -189,7 +167,7 @@ def clip_name(name: str, length: int) -> str:
 
 
 def abbreviate(value: float) -> str:
-    """A figure for an axis: 1.5k, 20M."""
+    """Formats a number for an axis, such as 15k or 20M."""
     for limit, unit in ((1e9, "G"), (1e6, "M"), (1e4, "k")):
         if abs(value) >= limit:
             return f"{value / (1e3 if unit == 'k' else limit):.3g}{unit}"

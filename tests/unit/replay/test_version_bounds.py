@@ -1,4 +1,4 @@
-"""What formats prove of which broker, and what a proof frees of which suspicion."""
+"""Which version a format proves of which broker, and which defects that excludes."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ NOW = 1_795_000_000_000
 BUMP = ("coordinator_state", "double_epoch_bump")
 
 
-def _evidence(topic: str, name: str, leader_epoch: int = 0, offset: int = 9) -> Evidence:
+def _make_evidence(topic: str, name: str, leader_epoch: int = 0, offset: int = 9) -> Evidence:
     return Evidence(0, topic, 1, leader_epoch, name, offset, NOW + offset)
 
 
-def _said(*evidence: Evidence) -> list[tuple[str, str]]:
-    brokers = prove_versions(0, (), evidence, is_told=False, is_whole=True, skew_ms=0)
-    findings = version_inferred.describe_versions({}, evidence, {0: brokers})
+def _list_titles(*evidence: Evidence) -> list[tuple[str, str]]:
+    brokers = prove_versions(0, (), evidence, has_all_levels=False, has_all_states=True, skew_ms=0)
+    findings = version_inferred.describe_versions(evidence, {0: brokers})
     return [(finding.label, finding.title) for finding in findings]
 
 
@@ -43,7 +43,7 @@ def _said(*evidence: Evidence) -> list[tuple[str, str]]:
         (("offset_race", "early_completion"), "4.0.0", "3.9.2"),
     ],
 )
-def test_a_version_frees_of_what_it_has_fixed(
+def test_a_version_excludes_the_defects_that_it_fixed(
     defect: tuple[str, str], fixed: str, unfixed: str
 ) -> None:
     assert is_fixed(*defect, parse_version(fixed))
@@ -62,23 +62,23 @@ def test_every_class_that_names_a_defect_knows_its_fix() -> None:
 
 def test_a_commit_of_version_4_proves_the_one_broker_that_wrote_it() -> None:
     evidence = [
-        _evidence(OFFSETS_TOPIC, name_value_format(4), 5),
-        _evidence(OFFSETS_TOPIC, name_value_format(3), 6),
+        _make_evidence(OFFSETS_TOPIC, name_value_format(4), 5),
+        _make_evidence(OFFSETS_TOPIC, name_value_format(3), 6),
     ]
     leaders = version_bounds.find_leader_bounds(evidence)
     assert {leader[3]: bound.version for leader, bound in leaders.items()} == {5: (4, 1), 6: (2, 1)}
-    assert _said(*evidence) == [
+    assert _list_titles(*evidence) == [
         ("broker_version", "a broker is of Kafka 4.1 or later"),
         ("group_coordinator", "the new group coordinator was in use"),
     ]
 
 
 def test_a_transaction_version_proves_every_broker() -> None:
-    assert _said(_evidence(TXN_TOPIC, name_value_format(1))) == [
+    assert _list_titles(_make_evidence(TXN_TOPIC, name_value_format(1))) == [
         ("broker_version", "brokers are of Kafka 4.0 or later")
     ]
-    assert _said(_evidence(TXN_TOPIC, name_value_format(0))) == []
-    assert _said(_evidence(TXN_TOPIC, NAMES_PREVIOUS_ID)) == [
+    assert _list_titles(_make_evidence(TXN_TOPIC, name_value_format(0))) == []
+    assert _list_titles(_make_evidence(TXN_TOPIC, NAMES_PREVIOUS_ID)) == [
         ("broker_version", "brokers are of Kafka 4.0 or later"),
         ("broker_version", "a broker is of Kafka 4.3 or later"),
     ]
@@ -92,7 +92,7 @@ def test_a_record_of_a_newer_group_proves_the_release_that_first_held_it(
     record_type: int, version: Version
 ) -> None:
     (bound,) = version_bounds.find_leader_bounds(
-        [_evidence(OFFSETS_TOPIC, name_record_format(record_type))]
+        [_make_evidence(OFFSETS_TOPIC, name_record_format(record_type))]
     ).values()
     assert bound.version == version
 
@@ -111,7 +111,7 @@ def test_a_preview_of_the_newer_coordinator_has_no_race_but_a_defect_of_its_own(
     name: str, lacks_the_race: bool, answers_in_time: bool
 ) -> None:
     """KAFKA-17507 is the older one's; KAFKA-17877, fixed in 4.0, the newer one's."""
-    evidence = [_evidence(OFFSETS_TOPIC, name, leader_epoch=7)]
+    evidence = [_make_evidence(OFFSETS_TOPIC, name, leader_epoch=7)]
     for label, is_fixed_there in (
         ("window", lacks_the_race),
         ("early_completion", answers_in_time),
@@ -133,9 +133,9 @@ def test_only_a_coordinator_that_shows_the_fix_is_free_of_the_defect(
 ) -> None:
     """Its neighbours may still be 4.0.0, and so may whoever led the partition before or after it."""
     evidence = [
-        _evidence(topic, name, 3),
-        _evidence(TXN_TOPIC, name_value_format(1), 2),
-        _evidence(TXN_TOPIC, name_value_format(1), 4),
+        _make_evidence(topic, name, 3),
+        _make_evidence(TXN_TOPIC, name_value_format(1), 2),
+        _make_evidence(TXN_TOPIC, name_value_format(1), 4),
     ]
     fixed = version_bounds.find_fixed_leaders(evidence, TXN_TOPIC, BUMP)
     assert [leader[3] for leader in fixed] == leader_epochs

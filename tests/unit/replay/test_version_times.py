@@ -22,21 +22,31 @@ HOUR = 3_600_000
 SKEW = 1_000
 
 
-def _level(hour: int, level: int, feature: str = METADATA_VERSION) -> Level:
+def _make_level(hour: int, level: int, feature: str = METADATA_VERSION) -> Level:
     return Level(feature, level, hour, NOW + hour * HOUR, 1)
 
 
-def _value(hour: int) -> Evidence:
+def _make_value(hour: int) -> Evidence:
     return Evidence(0, TXN_TOPIC, 3, 0, name_value_format(1), 7, NOW + hour * HOUR)
 
 
-def _known(
-    *levels: Level, values: tuple[Evidence, ...] = (), is_told: bool = True, is_whole: bool = True
+def _prove(
+    *levels: Level,
+    values: tuple[Evidence, ...] = (),
+    has_all_levels: bool = True,
+    has_all_states: bool = True,
 ) -> ClusterVersions:
-    return prove_versions(0, levels, values, is_told=is_told, is_whole=is_whole, skew_ms=SKEW)
+    return prove_versions(
+        0,
+        levels,
+        values,
+        has_all_levels=has_all_levels,
+        has_all_states=has_all_states,
+        skew_ms=SKEW,
+    )
 
 
-def _at(versions: ClusterVersions, hour: int) -> Version | None:
+def _get_bound(versions: ClusterVersions, hour: int) -> Version | None:
     return versions.at(NOW + hour * HOUR)
 
 
@@ -54,12 +64,12 @@ def test_a_level_proves_the_first_release_that_knows_it(level: int, version: Ver
 
 def test_an_unknown_feature_proves_nothing() -> None:
     assert find_release("vendor.version", 5) is None
-    assert _known(_level(1, 5, "vendor.version")).proofs == ()
+    assert _prove(_make_level(1, 5, "vendor.version")).proofs == ()
 
 
 def test_a_level_holds_from_its_record_on() -> None:
-    versions = _known(_level(1, 21), _level(5, 25))
-    assert [_at(versions, hour) for hour in (0, 1, 4, 5, 9)] == [
+    versions = _prove(_make_level(1, 21), _make_level(5, 25))
+    assert [_get_bound(versions, hour) for hour in (0, 1, 4, 5, 9)] == [
         None,
         (3, 8),
         (3, 8),
@@ -72,42 +82,48 @@ def test_a_level_holds_from_its_record_on() -> None:
     assert versions.at(None) is None
 
 
-def test_behind_a_downgrade_only_the_lower_level_counts() -> None:
+def test_after_a_downgrade_only_the_lower_level_counts() -> None:
     """The brokers may have been taken back too."""
-    versions = _known(_level(1, 29), _level(5, 24))
-    assert [_at(versions, hour) for hour in (1, 4, 6)] == [(4, 1), (4, 1), (4, 0)]
+    versions = _prove(_make_level(1, 29), _make_level(5, 24))
+    assert [_get_bound(versions, hour) for hour in (1, 4, 6)] == [(4, 1), (4, 1), (4, 0)]
     best = find_strongest(versions)
     assert best is not None
     assert best.version == (4, 0)
 
 
 def test_a_snapshot_that_repeats_a_level_is_no_other_proof() -> None:
-    versions = _known(_level(1, 27), _level(5, 27))
+    versions = _prove(_make_level(1, 27), _make_level(5, 27))
     assert [proof.evidence.offset for proof in versions.proofs] == [1]
 
 
 def test_values_of_version_1_count_until_the_transaction_version_is_taken_back() -> None:
-    levels = _level(1, 21), _level(2, 1, TRANSACTION_VERSION), _level(6, 0, TRANSACTION_VERSION)
-    versions = _known(*levels, values=(_value(3),))
-    assert [_at(versions, hour) for hour in (1, 2, 5, 7)] == [(3, 8), (4, 0), (4, 0), (3, 8)]
-    assert _at(_known(values=(_value(3),)), 7) == (4, 0)
+    levels = (
+        _make_level(1, 21),
+        _make_level(2, 1, TRANSACTION_VERSION),
+        _make_level(6, 0, TRANSACTION_VERSION),
+    )
+    versions = _prove(*levels, values=(_make_value(3),))
+    assert [_get_bound(versions, hour) for hour in (1, 2, 5, 7)] == [(3, 8), (4, 0), (4, 0), (3, 8)]
+    assert _get_bound(_prove(values=(_make_value(3),)), 7) == (4, 0)
 
 
 def test_a_cut_coordinator_leaves_the_time_before_its_first_value_unknown() -> None:
-    versions = _known(values=(_value(3),), is_told=False, is_whole=False)
+    versions = _prove(values=(_make_value(3),), has_all_levels=False, has_all_states=False)
     assert versions.unknown_until_ms == NOW + 3 * HOUR - SKEW
-    assert _known(values=(_value(3),), is_told=False).unknown_until_ms == NEVER
+    assert _prove(values=(_make_value(3),), has_all_levels=False).unknown_until_ms == NEVER
 
 
 def test_the_metadata_log_decides_what_a_cut_coordinator_leaves_open() -> None:
-    upgrade = _level(1, 21), _level(2, 25)
-    cut = _known(*upgrade, values=(_value(3),), is_whole=False)
+    upgrade = _make_level(1, 21), _make_level(2, 25)
+    cut = _prove(*upgrade, values=(_make_value(3),), has_all_states=False)
     assert cut.unknown_until_ms == NEVER
-    assert [_at(cut, hour) for hour in (1, 2)] == [(3, 8), (4, 0)]
+    assert [_get_bound(cut, hour) for hour in (1, 2)] == [(3, 8), (4, 0)]
 
 
 @pytest.mark.parametrize(("first_level", "is_decided"), [(21, True), (25, False)])
 def test_a_snapshot_decides_where_its_brokers_were_old(first_level: int, is_decided: bool) -> None:
-    """What is gone from before it can only have been older still; of new brokers it may have been either."""
-    versions = _known(_level(2, first_level), _level(4, 27), is_told=False, is_whole=False)
+    """Before a snapshot of old brokers they were old too. Before one of new brokers they may have been either."""
+    versions = _prove(
+        _make_level(2, first_level), _make_level(4, 27), has_all_levels=False, has_all_states=False
+    )
     assert (versions.unknown_until_ms == NEVER) == is_decided
