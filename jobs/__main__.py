@@ -37,10 +37,10 @@ def main() -> int:
         code = run(sys.argv[1:])
         sys.stdout.flush()
     except BrokenPipeError:
-        # Whoever read the output went away: no fault to tell about, and the verdict, if there is one, stands.
+        # The reader closed the pipe. That is not an error, and a verdict that was reached remains the exit code.
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
     except (Exception, SystemExit):
-        # A library that ends the process has no say in the verdict either.
+        # A library that ends the process must not decide the exit code.
         import traceback
 
         traceback.print_exc()
@@ -52,7 +52,7 @@ def _open_streams() -> None:
     """Point closed standard streams at the null device, so that output never lands in a file opened later."""
     for name in ("stdout", "stderr"):
         if getattr(sys, name) is None:
-            setattr(sys, name, open(os.devnull, "w", encoding="utf-8"))  # noqa: SIM115 - of the whole process
+            setattr(sys, name, open(os.devnull, "w", encoding="utf-8"))  # noqa: SIM115 - stays open until exit
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The command line: checked completely before Spark, or anything else that is slow, is imported."""
+"""The command line. It is checked completely before Spark, or anything else that is slow, is imported."""
 
 from __future__ import annotations
 
@@ -13,22 +13,23 @@ from jobs import run as job
 from jobs.options import COMMON, PAGE, POLICY, READING, SELECTION, Options, refuse_empty
 from pipeline.errors import AuditError
 from pipeline.installation import PROGRAM
-from pipeline.settings.config import Stage
 from pipeline.text import sanitise, suggest_nearest
 from pipeline.version import VERSION
 
 SPARK = "--spark"
-STAGES: tuple[Stage, ...] = ("ingest", "replay", "detect", "audit")
-_HELP_OF_STAGE = {
-    "ingest": "Read the files into the bronze tables and stop.",
-    "replay": "Read and replay producers, coordinators and offsets, and stop.",
-    "detect": "Read, replay and look for faults.",
-    "audit": "All of it, with a verdict (the default).",
+_AUDIT_JOBS = {
+    "ingest": "Read the files into the bronze tables, then stop.",
+    "replay": "Replay producers, coordinators and offsets, then stop.",
+    "detect": "Read and replay the logs, and look for faults.",
+    "audit": "Run all steps and give a verdict (the default).",
 }
-_FINISHED = {
-    "gate": "Judge a finished run again with other settings; no log is read.",
-    "report": "Write page, junit.xml and summary.md of a finished run again.",
-}
+_OUTPUT = click.option(
+    "--output",
+    default="./audit-output",
+    metavar="DIR",
+    help="The folder or address of the audit's output.",
+    show_default=True,
+)
 
 
 class OutputClosed(Exception):
@@ -39,7 +40,6 @@ class Job(click.Command):
     """A command whose options have no empty values."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """See `jobs.options.refuse_empty`."""
         rest = super().parse_args(ctx, args)
         for param in self.get_params(ctx):
             value = ctx.params.get(param.name or "")
@@ -53,7 +53,7 @@ class Jobs(click.Group):
     command_class = Job
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Put `audit` where no job is named."""
+        """Inserts `audit` if no job is named."""
         wants_help = bool(args) and args[0] in ("--help", "-h", "--version")
         if not wants_help and (not args or args[0].startswith("-")):
             args = ["audit", *args]
@@ -88,111 +88,91 @@ class Jobs(click.Group):
     cls=Jobs,
     options_metavar="",
     subcommand_metavar="[JOB] [OPTIONS] [--spark OPTIONS OF SPARK-SUBMIT]",
-    epilog="Behind --spark, options of spark-submit: --spark --master spark://host:7077 --conf k=v",
+    epilog="Everything after --spark goes to spark-submit: --spark --master spark://host:7077 --conf k=v",
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 def cli() -> None:
     """Audit copied Kafka log directories: duplicates, zombies, hanging transactions, torn markers.
 
-    Without a job: audit. Without --input: the bundled sample.
+    The default job is audit. Without --input, it audits the bundled sample.
 
     Exit codes: 0 passed, 1 findings, 2 wrong usage, 3 could not tell, 4 could not finish.
     """
 
 
-def _collect_overrides(values: dict[str, Any]) -> dict[str, Any]:
-    """Settings by their dotted name, without those that were not given."""
-    return {
-        key.replace("__", "."): value for key, value in values.items() if value not in (None, ())
-    }
+def _add_job(name: str, description: str, options: Options) -> None:
+    """Adds a job whose options override settings: the parameter `gate__severity` sets `gate.severity`."""
 
-
-def _add_stage_command(name: Stage) -> None:
     def command(conf: str | None, style: str, wait: float, **values: Any) -> int:
-        overrides = _collect_overrides(values) | {"stage": name}
-        return job.run(overrides, conf, style, wait, click.get_current_context().obj)
+        overrides = {
+            key.replace("__", "."): value
+            for key, value in values.items()
+            if value not in (None, ())
+        }
+        spark = click.get_current_context().obj
+        if name in _AUDIT_JOBS:
+            return job.run(job.load_config(overrides | {"stage": name}, conf), style, wait, spark)
+        return job.revisit(name, job.load_config(overrides, conf), style, wait, spark)
 
-    for option in reversed((*READING, *SELECTION, *POLICY, *PAGE, *COMMON)):
+    for option in reversed(options + PAGE + COMMON):
         command = option(command)
-    cli.command(name, help=_HELP_OF_STAGE[name])(command)
+    cli.command(name, help=description)(command)
 
 
-for _name in STAGES:
-    _add_stage_command(_name)
+for _name, _description in _AUDIT_JOBS.items():
+    _add_job(_name, _description, READING + SELECTION + POLICY)
+_add_job("gate", "Judge a finished run again, without reading the logs.", SELECTION + POLICY)
+_add_job("report", "Write a run's page, junit.xml and summary.md again.", SELECTION)
 
 
-def _add_finished_run_command(name: str, own: Options) -> None:
-    def command(conf: str | None, style: str, wait: float, **values: Any) -> int:
-        overrides = _collect_overrides(values)
-        if name == "report":
-            return job.report(overrides, conf, style, wait)
-        return job.gate(overrides, conf, style, wait, click.get_current_context().obj)
-
-    for option in reversed((*SELECTION, *own, *COMMON)):
-        command = option(command)
-    cli.command(name, help=_FINISHED[name])(command)
-
-
-_add_finished_run_command("gate", (*POLICY, *PAGE))
-_add_finished_run_command("report", PAGE)
-
-
-@cli.command(
-    "doctor",
-    help="Check Java, Python, Spark, JARs, disk and lock; with --input the completeness of a copy.",
-)
-@click.option("--input", "inputs", multiple=True, metavar="PATH", help="A copy to look over.")
-@click.option(
-    "--output",
-    default="./audit-output",
-    metavar="DIR",
-    help="The output to look over.",
-    show_default=True,
-)
+@cli.command("doctor")
+@click.option("--input", "inputs", multiple=True, metavar="PATH", help="A copy to check.")
+@_OUTPUT
 def _run_doctor(inputs: tuple[str, ...], output: str) -> int:
+    """Check the installation, and whether a copy is complete.
+
+    It checks Java, Python, Spark, JARs, disk space and the lock of the output.
+    """
     return doctor.run(inputs, output)
 
 
-@cli.command(
-    "set-up",
-    help="Optional after pip install: make Spark start faster, and fetch the JARs for Delta's own SQL commands.",
-)
+@cli.command("set-up")
 def _set_up() -> None:
+    """Make Spark start faster (optional after pip install).
+
+    It also fetches the JARs for Delta's own SQL commands.
+    """
     set_up.complete_environment()
 
 
-@cli.command(
-    "explain",
-    help="A detector, or a class of its findings: promise, rule, when the same picture is normal, what refutes it. "
-    "An exception of a client, alone or in a line of its log: what it means for the records. Without a name: all "
-    "detectors.",
-)
+@cli.command("explain")
 @click.argument("name", nargs=-1)
 def _explain(name: tuple[str, ...]) -> int:
+    """Explain a detector, a class of findings or an exception.
+
+    For a detector or class, it prints Kafka's promise, the rule, when the same pattern is normal, and what refutes a
+    finding. For a client's exception, or a log line that holds one, it says what that means for the records.
+    Without a name, it lists all detectors.
+    """
     return explain.run(" ".join(name) or None)
 
 
-@cli.command(
-    "show",
-    help="What became of a record (orders-3@1200), and whether a partition, topic, group, transactional id, "
-    "application or producer id is blocked. With the first characters of a finding's id: its evidence. Alone: lists "
-    "the findings.",
-)
+@cli.command("show")
 @click.argument("what", nargs=-1)
 @click.option(
     "--from",
     "file",
     metavar="FILE",
-    help="Answer for what a log, a ticket or a find-hanging table names; - is standard input.",
+    help="Look up everything that a log, a ticket or a find-hanging table names; - is standard input.",
 )
-@click.option(
-    "--output",
-    default="./audit-output",
-    metavar="DIR",
-    help="Where it was found.",
-    show_default=True,
-)
+@_OUTPUT
 def _show(what: tuple[str, ...], file: str | None, output: str) -> int:
+    """Show a finding, or what became of your data.
+
+    For a record (orders-3@1200), it says whether it was committed. For a partition, topic, group, transactional id,
+    application or producer id, it says whether it is blocked. For the first characters of a finding's id, it prints
+    the evidence. Without an argument, it lists the findings.
+    """
     if what and file:
         raise click.UsageError("show takes either a question or --from FILE, not both")
 
@@ -202,19 +182,11 @@ def _show(what: tuple[str, ...], file: str | None, output: str) -> int:
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Answer one command line.
-
-    Returns:
-        The exit code; see the help text.
-    """
+    """Runs one command line and returns its exit code."""
     at = arguments.index(SPARK) if SPARK in arguments else len(arguments)
     try:
-        code = cli.main(
-            list(arguments[:at]),
-            PROGRAM,
-            standalone_mode=False,
-            obj=tuple(arguments[at + 1 :]),
-        )
+        spark = tuple(arguments[at + 1 :])
+        code = cli.main(list(arguments[:at]), PROGRAM, standalone_mode=False, obj=spark)
         return code if isinstance(code, int) else 0
     except click.ClickException as error:
         return _fail(error.format_message(), 2)
@@ -223,7 +195,7 @@ def run(arguments: Sequence[str]) -> int:
     except OutputClosed:
         raise BrokenPipeError from None
     except (click.Abort, KeyboardInterrupt):
-        return _fail("interrupted; the same command goes on where it matters", 4)
+        return _fail("interrupted; run the same command again to continue", 4)
 
 
 def _fail(message: str, code: int) -> int:

@@ -1,4 +1,4 @@
-"""`doctor`: what a run needs, each line with its fix; with an input, whether the copy is whole."""
+"""`doctor` checks what a run needs and whether a copy is complete, and says how to fix each problem."""
 
 from __future__ import annotations
 
@@ -14,19 +14,18 @@ from pipeline.errors import AuditError, UsageError
 from pipeline.installation import DISTRIBUTION, IS_WHEEL, get_launcher
 from pipeline.spark import java, options
 from pipeline.storage import store
-from pipeline.text import redact, sanitise
+from pipeline.text import format_count, redact, sanitise
 
 LEAST_FREE_BYTES = 1 << 30
 SHOWN = 3
-"""Differences that are normal in the copy of a running broker and are named."""
+"""How many differences are printed of those that are normal in the copy of a running broker."""
 
 
 def run(inputs: Sequence[str], output: str) -> int:
-    """Print one line a check.
+    """Prints one line for each check.
 
     Returns:
-        0 when a run can be started and the inputs are whole, 3 when a copy lacks something or
-        nothing tells whether it does, 2 when a run cannot start.
+        0 if all is well, 2 if a run cannot start, and 3 if a copy is incomplete or cannot be checked.
     """
     checks = (
         _check_java,
@@ -37,11 +36,9 @@ def run(inputs: Sequence[str], output: str) -> int:
         lambda: _check_disk(output),
         lambda: _check_lock(output),
     )
-    is_fit = not [check for check in checks if not _print_check(check)]
-    missing = 0
-    for path in inputs:
-        missing += _check_copy(path)
-    return 2 if not is_fit else 3 if missing else 0
+    results = [_print_check(check) for check in checks]
+    gap_count = sum(map(_check_copy, inputs))
+    return 2 if not all(results) else 3 if gap_count else 0
 
 
 def _print_check(check: Callable[[], str]) -> bool:
@@ -110,7 +107,7 @@ def _check_disk(output: str) -> str:
     free = shutil.disk_usage(place).free
     if free < LEAST_FREE_BYTES:
         raise UsageError(
-            f"{free >> 20} MiB free at {place}; at least {LEAST_FREE_BYTES >> 20} MiB are wise"
+            f"{free >> 20} MiB free at {place}; at least {LEAST_FREE_BYTES >> 20} MiB are recommended"
         )
     return f"output {output}: can be written, {free >> 30} GiB free"
 
@@ -126,20 +123,18 @@ def _check_lock(output: str) -> str:
 def _check_copy(path: str) -> int:
     from pipeline.report.completeness import UnknownCompleteness, find_gaps
 
-    looked_over = find_gaps(path)
+    gaps = find_gaps(path)
     shown = sanitise(redact(path))
-    if isinstance(looked_over, UnknownCompleteness):
-        why = sanitise(looked_over.why)
+    if isinstance(gaps, UnknownCompleteness):
+        why = sanitise(gaps.why)
         print(f"unsure copy {shown}: cannot be looked over before the run: {why}")
         return 1
-    certain_gaps = [gap for gap in looked_over if gap.is_certain]
-    normal = [gap for gap in looked_over if not gap.is_certain]
-    state, words = (
-        ("wrong", f"{len(certain_gaps)} gap{'s' * (len(certain_gaps) > 1)}")
-        if certain_gaps
-        else ("ok   ", "holds all it names")
-    )
-    print(f"{state}  copy {shown}: {words}")
+    certain_gaps = [gap for gap in gaps if gap.is_certain]
+    normal = [gap for gap in gaps if not gap.is_certain]
+    if certain_gaps:
+        print(f"wrong  copy {shown}: {format_count(len(certain_gaps), 'gap')}")
+    else:
+        print(f"ok     copy {shown}: holds everything that its files refer to")
     for gap in certain_gaps:
         print(sanitise(f"       {gap.folder}: {gap.what}; {gap.fix}"))
     for gap in normal[:SHOWN]:

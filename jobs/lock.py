@@ -10,7 +10,7 @@ import json
 import os
 import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -28,11 +28,7 @@ _HOLDER = "process {pid} on {host} since {since}"
 
 @contextmanager
 def hold(output: str, wait_s: float = 0.0) -> Iterator[None]:
-    """Hold an output root while the block runs.
-
-    Args:
-        output: the root; made when it is not there.
-        wait_s: how long to wait for another run to end, in seconds.
+    """Locks an output root while the block runs, after waiting up to `wait_s` for another run. Creates the root.
 
     Raises:
         OutputLocked: another run holds it, or the folder cannot be made.
@@ -45,29 +41,21 @@ def hold(output: str, wait_s: float = 0.0) -> Iterator[None]:
             yield
         return
     root = Path(store.normalise(output))
-    try:
-        root.mkdir(parents=True, exist_ok=True)
-        lock = FileLock(root / LOCK_NAME)
-        lock.acquire(timeout=max(wait_s, 0.0))
-    except Timeout:
-        raise OutputLocked(
-            f"{sanitise(output)} is in use by {describe_holder(output)}; --wait SECONDS waits for it"
-        ) from None
-    except OSError as error:
-        raise OutputLocked(
-            f"{sanitise(output)} cannot be written: {error.strerror or error}"
-        ) from None
-    try:
+    with ExitStack() as stack:
         try:
-            _write_holder(root / HOLDER_NAME)
+            root.mkdir(parents=True, exist_ok=True)
+            stack.enter_context(FileLock(root / LOCK_NAME, timeout=max(wait_s, 0.0)))
+            stack.callback((root / HOLDER_NAME).unlink, missing_ok=True)
+            store.write_files(root, {HOLDER_NAME: [json.dumps(_describe_process())]})
+        except Timeout:
+            raise OutputLocked(
+                f"{sanitise(output)} is in use by {describe_holder(output)}; --wait SECONDS waits for it"
+            ) from None
         except OSError as error:
             raise OutputLocked(
                 f"{sanitise(output)} cannot be written: {error.strerror or error}"
             ) from None
         yield
-    finally:
-        (root / HOLDER_NAME).unlink(missing_ok=True)
-        lock.release()
 
 
 def is_held(output: str) -> bool:
@@ -77,17 +65,15 @@ def is_held(output: str) -> bool:
     path = Path(store.join(output, LOCK_NAME))
     if not path.exists():
         return False
-    lock = FileLock(path)
     try:
-        lock.acquire(timeout=0)
+        with FileLock(path, timeout=0):
+            return False
     except Timeout:
         return True
-    lock.release()
-    return False
 
 
 def describe_holder(output: str) -> str:
-    """Who holds the root, for a person: process, host and since when."""
+    """Describes the run that holds the root: its process, host and start time."""
     if store.is_remote(output):
         return _find_remote_holder(output) or "another run"
     try:
@@ -106,13 +92,3 @@ def _find_remote_holder(output: str) -> str | None:
 def _describe_process() -> dict[str, object]:
     since = datetime.now(UTC).strftime("%Y-%m-%d %H:%M:%SZ")
     return {"pid": os.getpid(), "host": socket.gethostname(), "since": since}
-
-
-def _write_holder(path: Path) -> None:
-    temporary = path.with_name(f"{path.name}.{os.getpid()}")
-    try:
-        temporary.write_text(json.dumps(_describe_process()))
-        temporary.replace(path)
-    except OSError:
-        temporary.unlink(missing_ok=True)
-        raise

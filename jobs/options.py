@@ -18,7 +18,6 @@ class Time(click.ParamType):
     name = "time"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        """See `pipeline.settings.config.parse_time`."""
         try:
             return value if isinstance(value, int) else parse_time(value)
         except ValueError as error:
@@ -26,27 +25,34 @@ class Time(click.ParamType):
 
 
 def refuse_empty(ctx: click.Context, param: click.Parameter, values: tuple[Any, ...]) -> None:
-    """Refuse an empty value: an unset shell variable would silently mean another file, or no selection.
-
-    Raises:
-        click.BadParameter: one of the values is empty.
-    """
+    """Refuse an empty value: an unset shell variable would silently mean another file, or no selection."""
     if any(isinstance(value, str) and not value.strip() for value in values):
         words = "it is empty: leave it out, or set the variable that it stands for"
         raise click.BadParameter(words, ctx, param)
 
 
 def _join(ctx: click.Context, param: click.Parameter, values: tuple[str, ...]) -> str | None:
-    """Patterns of an option that was given several times: the last one alone would leave out the others."""
+    """Joins the patterns of a repeated option. By default, click would keep only the last."""
     refuse_empty(ctx, param, values)
     return ",".join(values) or None
 
 
 def _require_single(ctx: click.Context, param: click.Parameter, values: tuple[Any, ...]) -> Any:
-    """The value of an option that can select one thing only."""
+    """Returns the value of an option that must not be repeated."""
     if len(values) > 1:
         raise click.BadParameter("it was given more than once", ctx, param)
     return values[0] if values else None
+
+
+def _make_filter(flag: str, setting: str, description: str, **attributes: Any) -> Any:
+    """Returns an option of the selection. Unless it has a type, it takes glob patterns."""
+    if "type" in attributes:
+        attributes["callback"] = _require_single
+    else:
+        attributes |= {"callback": _join, "metavar": "GLOB"}
+    return click.option(
+        flag, f"selection__{setting}", multiple=True, help=description, **attributes
+    )
 
 
 READING: Options = (
@@ -55,30 +61,30 @@ READING: Options = (
         "inputs",
         multiple=True,
         metavar="PATH",
-        help="Copied log directory, partition or file; repeatable.",
+        help="A copied log directory, partition, file, archive or s3:// address. Can be repeated.",
     ),
     click.option(
         "--as-of",
         "as_of_ms",
         type=Time(),
-        help="The moment the verdict is about, if earlier than the logs' end.",
+        help="Judge the cluster as of this time, if it is before the end of the logs.",
     ),
     click.option(
         "--copy-started",
         "copy_started_ms",
         type=Time(),
-        help="When the copy of running brokers was begun.",
+        help="When the copy of running brokers began.",
     ),
     click.option(
         "--kafka-version",
         metavar="V",
-        help="Version of the brokers: leaves out defects it has fixed.",
+        help="The brokers' version. Defects that it has fixed are not suggested as causes.",
     ),
     click.option(
         "--read-all",
         is_flag=True,
         default=None,
-        help="Read segments again that are as an earlier run read them.",
+        help="Also read segments that have not changed since an earlier run.",
     ),
     click.option("--cluster-id", metavar="ID", help="Cluster of an input without meta.properties."),
     click.option(
@@ -88,67 +94,31 @@ READING: Options = (
         help="How many runs stay in the output.  [default: 30]",
     ),
 )
-"""What is read, and what the files cannot say."""
 
 SELECTION: Options = (
-    click.option(
-        "--topics",
-        "selection__topics",
-        metavar="GLOB",
-        multiple=True,
-        callback=_join,
-        help="Look at these user topics only; several with commas.",
+    _make_filter("--topics", "topics", "Audit only these user topics, separated by commas."),
+    _make_filter("--transactional-id", "transactional_id", "Show and judge only these ids."),
+    _make_filter("--group", "group", "Show and judge only these groups."),
+    _make_filter(
+        "--producer-id", "producer_id", "Show and judge only this producer.", type=int, metavar="N"
     ),
-    click.option(
-        "--transactional-id",
-        "selection__transactional_id",
-        metavar="GLOB",
-        multiple=True,
-        callback=_join,
-        help="Show and gate these only.",
-    ),
-    click.option(
-        "--group",
-        "selection__group",
-        metavar="GLOB",
-        multiple=True,
-        callback=_join,
-        help="Show and gate these only.",
-    ),
-    click.option(
-        "--producer-id",
-        "selection__producer_id",
-        type=int,
-        multiple=True,
-        callback=_require_single,
-        metavar="N",
-        help="Show and gate this one only.",
-    ),
-    click.option(
+    _make_filter(
         "--since",
-        "selection__since_ms",
+        "since_ms",
+        "Show and judge only what ends at or after this time, such as 2026-11-26T02:10:00Z.",
         type=Time(),
-        multiple=True,
-        callback=_require_single,
-        help="Show and gate what ends at or after this, as 2026-11-26T02:10:00Z.",
     ),
-    click.option(
-        "--until",
-        "selection__until_ms",
-        type=Time(),
-        multiple=True,
-        callback=_require_single,
-        help="Show and gate what begins before this.",
+    _make_filter(
+        "--until", "until_ms", "Show and judge only what begins before this time.", type=Time()
     ),
 )
-"""What is looked at, shown and gated."""
 
 POLICY: Options = (
     click.option(
         "--fail-on",
         "gate__severity",
         type=click.Choice(["critical", "major", "minor", "info"], case_sensitive=False),
-        help="Findings of this severity or worse fail.  [default: major]",
+        help="Fail on findings of this severity or worse.  [default: major]",
     ),
     click.option(
         "--certainty",
@@ -156,25 +126,23 @@ POLICY: Options = (
         type=click.Choice(
             ["proven", "proven_if_complete", "consistent_with", "suspicion"], case_sensitive=False
         ),
-        help="Findings as sure as this or surer fail.  [default: proven]",
+        help="Fail only on findings that are at least this certain.  [default: proven]",
     ),
     click.option(
         "--suppressions",
         metavar="FILE",
-        help="Faults that somebody answers for.  [default: what --conf names; conf/audit.yaml: conf/suppressions.yaml]",
+        help="A file of accepted findings.  [default: the file that the settings name, conf/suppressions.yaml]",
     ),
 )
-"""What fails."""
 
 PAGE: Options = (
     click.option(
         "--html-assets",
         "report__html_assets",
         type=click.Choice(["inline", "dir"], case_sensitive=False),
-        help="Style and script of the page: inside it, or files beside it.  [default: inline]",
+        help="Put style and script into the page, or into files beside it.  [default: inline]",
     ),
 )
-"""How the page is made."""
 
 COMMON: Options = (
     click.option(
@@ -182,22 +150,23 @@ COMMON: Options = (
         metavar="DIR",
         help="Folder or s3://BUCKET/FOLDER for tables and files.  [default: ./audit-output]",
     ),
-    click.option("--now", "now_ms", type=Time(), help="Use this instead of the clock."),
-    click.option("--run-id", metavar="ID", help="Name of the run; the same name replaces it."),
-    click.option("--conf", metavar="FILE", help="Settings.  [default: conf/audit.yaml]"),
+    click.option("--now", "now_ms", type=Time(), help="Use this time instead of the clock."),
+    click.option(
+        "--run-id", metavar="ID", help="Name of the run. An audit replaces a run of that name."
+    ),
+    click.option("--conf", metavar="FILE", help="A file of settings.  [default: conf/audit.yaml]"),
     click.option(
         "--format",
         "style",
         type=click.Choice(["text", "json"], case_sensitive=False),
         default="text",
-        help="What is printed.",
+        help="The format of the printed result.",
     ),
     click.option(
         "--wait",
         type=click.FloatRange(min=0),
         default=0.0,
         metavar="SECONDS",
-        help="Wait for another run.",
+        help="Wait this long if another run uses the output.",
     ),
 )
-"""Where everything is, and how a job behaves."""

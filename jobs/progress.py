@@ -1,7 +1,6 @@
 """Shows progress: one line for each stage on a terminal, and nothing in a pipe.
 
-The line of the running stage moves on: how far Spark's tasks are, and for reading how many bytes a second and
-how long it will take.
+The line of the running stage shows how many of Spark's tasks are done, the bytes per second and the time left.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from pipeline.text import sanitise
 
 EVERY_S = 0.5
 LEAST_TASKS = 4
-"""Of fewer tasks nobody can tell how long the rest takes."""
+"""With fewer tasks, the time left cannot be estimated."""
 
 
 class StageCallback(Protocol):
@@ -30,33 +29,30 @@ class StageCallback(Protocol):
 
 @contextmanager
 def show_progress() -> Iterator[StageCallback]:
-    """Give a function that tells a stage's name with the seconds since the start."""
-    screen = _Screen(sys.stderr) if sys.stderr.isatty() else None
-
-    def say(stage: str, size_bytes: int = 0, /) -> None:
-        if screen is not None:
-            screen.begin(stage, size_bytes)
-
+    """Yields a function to call at the beginning of each stage."""
+    if not sys.stderr.isatty():
+        yield lambda stage, size_bytes=0: None
+        return
+    screen = _Screen(sys.stderr)
     try:
-        yield say
+        yield screen.begin
     finally:
-        if screen is not None:
-            screen.end()
+        screen.end()
 
 
 class _Screen:
-    """One moving line on a terminal, and one that stays for each stage that is over."""
+    """Redraws the line of the running stage, and leaves one line for each finished stage."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
         self._started = self._begun = time.monotonic()
         self._stage, self._size = "", 0
-        self._over = threading.Event()
+        self._finished = threading.Event()
         self._lock = threading.Lock()
         self._ticker = threading.Thread(target=self._tick, daemon=True)
         self._ticker.start()
 
-    def begin(self, stage: str, size_bytes: int) -> None:
+    def begin(self, stage: str, size_bytes: int = 0) -> None:
         with self._lock:
             self._close()
             self._stage, self._size = sanitise(stage), size_bytes
@@ -64,7 +60,7 @@ class _Screen:
             self._draw("")
 
     def end(self) -> None:
-        self._over.set()
+        self._finished.set()
         self._ticker.join()
         with self._lock:
             self._close()
@@ -76,7 +72,7 @@ class _Screen:
             self._stage = ""
 
     def _tick(self) -> None:
-        while not self._over.wait(EVERY_S):
+        while not self._finished.wait(EVERY_S):
             done, tasks = _count_tasks()
             with self._lock:
                 if self._stage:
@@ -91,14 +87,7 @@ class _Screen:
 
 
 def format_progress(done: int, tasks: int, elapsed_s: float, size_bytes: int) -> str:
-    """Format the share done, the rate and the time left, as far as they are known.
-
-    Args:
-        done: Tasks that are over.
-        tasks: All tasks.
-        elapsed_s: Since the stage began.
-        size_bytes: Bytes that the stage reads; 0 when it is not about bytes.
-    """
+    """Formats the share of tasks done, the rate (unless `size_bytes` is 0) and the time left."""
     if tasks < LEAST_TASKS or not done or elapsed_s <= 0:
         return f"{elapsed_s:.0f} s"
     share = done / tasks
@@ -115,7 +104,7 @@ def _format_elapsed(elapsed_s: float, size_bytes: int) -> str:
 
 
 def _count_tasks() -> tuple[int, int]:
-    """Tasks that are over, and all, of the stages that Spark runs now; it may not have been started yet."""
+    """Returns the completed and the total tasks of Spark's active stages; zeros before Spark has started."""
     pyspark = sys.modules.get("pyspark")
     context = getattr(getattr(pyspark, "SparkContext", None), "_active_spark_context", None)
     if context is None:
@@ -124,8 +113,7 @@ def _count_tasks() -> tuple[int, int]:
         tracker = context.statusTracker()
         stages = [tracker.getStageInfo(stage_id) for stage_id in tracker.getActiveStageIds()]
     except Exception:
-        return 0, 0  # The session ends while it is asked: there is nothing to tell any more.
+        return 0, 0  # The session ended during the call, so there is no progress to show.
     active_stages = [stage for stage in stages if stage is not None]
-    return sum(stage.numCompletedTasks for stage in active_stages), sum(
-        stage.numTasks for stage in active_stages
-    )
+    completed = sum(stage.numCompletedTasks for stage in active_stages)
+    return completed, sum(stage.numTasks for stage in active_stages)

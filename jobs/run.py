@@ -1,4 +1,4 @@
-"""The jobs that run the pipeline: arguments, configuration, lock, session, one call, exit code."""
+"""The jobs that write to an output: they check the settings, take the lock and return the exit code."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import tempfile
 import threading
 import time
 import traceback
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from importlib import import_module
@@ -34,27 +34,26 @@ if TYPE_CHECKING:
 DEFAULTS = CONF / "audit.yaml"
 LOG = "spark.log"
 CLOCKS_DIFFER_MS = 60_000
-"""So far the clock of the machine that copied may go ahead of this one."""
+"""How far the clock of the machine that took the copy may be ahead of this one."""
 _CAUSE = re.compile(r"(?:Caused by: )?(?:[\w$]+\.)*([\w$]*(?:Error|Exception)): (?!Traceback)(.+)")
-"""Where a trace of Java or Python names an exception."""
+"""Matches the line of a Java or Python trace that names an exception."""
 
 
-def run(
-    overrides: dict[str, Any], conf: str | None, style: str, wait_s: float, spark: Sequence[str]
-) -> int:
-    """Run one job.
+def load_config(overrides: dict[str, Any], conf: str | None) -> Config:
+    """Loads a file of settings, or the bundled one, and applies the overrides of the command line."""
+    overrides.setdefault("now_ms", time.time_ns() // 1_000_000)
+    path = os.path.expanduser(conf) if conf else str(DEFAULTS)
+    return load(path, overrides, list(explain.PAGES))
+
+
+def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
+    """Audits the inputs, or the bundled sample if there are none, and returns the exit code.
 
     Args:
-        overrides: settings of the command line by their name in the configuration.
-        conf: configuration file, or None for the bundled one.
         style: `text` or `json`.
-        wait_s: how long to wait for another run on the same output, in seconds.
-        spark: options for spark-submit.
-
-    Returns:
-        The exit code.
+        wait_s: How long to wait for another run on the same output.
+        spark: Options for spark-submit.
     """
-    config = _load_config(overrides, conf)
     _check_spark(spark)
     for path in config.inputs:
         if "://" not in path:
@@ -63,13 +62,32 @@ def run(
     _check_copy_time(config)
     if not _has_spark():
         java.find()
-    sample = not config.inputs
-    if sample:
+    is_sample = not config.inputs
+    if is_sample:
         config = self_check.configure(config)
     with lock.hold(config.output, wait_s):
         result = _audit(config, spark)
     _show(result, style)
-    return self_check.compute_exit_code(result) if sample else result.exit_code
+    return self_check.compute_exit_code(result) if is_sample else result.exit_code
+
+
+def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
+    """Runs `gate` or `report` on a finished run. Only `gate` returns the verdict as its exit code."""
+    if job == "gate":
+        _check_spark(spark)
+    if not store.list_folder(store.join(config.output, "gold")):
+        raise UsageError(f"--output {config.output}: no finished run in it; audit something first")
+    with lock.hold(config.output, wait_s):
+        try:
+            from pipeline import rejudge
+
+            result = rejudge.gate(config, sys.argv[1:]) if job == "gate" else rejudge.report(config)
+        except AuditError:
+            raise
+        except Exception as error:
+            raise _make_failure(error, _place_log(config.output)) from error
+    _show(result, style)
+    return result.exit_code if job == "gate" else 0
 
 
 def _has_spark() -> bool:
@@ -89,15 +107,14 @@ def _check_spark(spark: Sequence[str]) -> None:
         options.check(spark)
     elif spark:
         raise UsageError(
-            "Spark is running already, so options behind --spark cannot apply: set them where it is started"
+            "Spark is running already, so options after --spark cannot apply: set them where it is started"
         )
 
 
 def _check_copy_time(config: Config) -> None:
-    """What is missing and older than the copy counts as never written: a local time taken for UTC would make findings.
+    """Refuses a copy time in the future, which is usually a local time taken for UTC.
 
-    Raises:
-        UsageError: the copy is said to begin later than now.
+    A missing record that is older than the copy counts as never written, so such a time would cause false alarms.
     """
     started_ms, now_ms = config.copy_started_ms, config.now_ms
     if started_ms is not None and now_ms is not None and started_ms > now_ms + CLOCKS_DIFFER_MS:
@@ -106,43 +123,32 @@ def _check_copy_time(config: Config) -> None:
         raise UsageError(
             f"--copy-started {format_utc(started_ms)} is in the future, "
             f"now it is {format_utc(now_ms)}: write the time with its "
-            "offset, as +01:00"
+            "offset, for instance +01:00"
         )
 
 
 def _check_output(config: Config) -> None:
-    """Nothing is written into an input, and a run needs a folder.
-
-    Raises:
-        UsageError: the output lies in an input, or is a file.
-    """
+    """Refuses an output that a cluster would remove, that lies inside an input, or that is a file."""
     if options.is_submitted() and "://" not in config.output and not os.path.isabs(config.output):
         raise UsageError(
             f"--output {config.output} is relative, and a cluster removes the driver's folder after the run: "
             "give an absolute path or an address"
         )
-    if store.is_remote(config.output):
-        _check_remote_output(config)
-        return
-    output = Path(store.normalise(config.output)).resolve()
-    for path in config.inputs:
-        if "://" not in path and output.is_relative_to(Path(path).resolve()):
-            raise UsageError(
-                f"--output {config.output} lies in --input {path}, where nothing is written: "
-                "name another folder"
-            )
-    if output.exists() and not output.is_dir():
-        raise UsageError(f"--output {config.output}: a folder is expected, this is a file")
-
-
-def _check_remote_output(config: Config) -> None:
     store.check_address(config.output)
-    for path in filter(store.is_remote, config.inputs):
-        if store.join(config.output, "").startswith(store.normalise(path).rstrip("/") + "/"):
+    output = _resolve_address(config.output)
+    for path in config.inputs:
+        if f"{output}/".startswith(_resolve_address(path).rstrip("/") + "/"):
             raise UsageError(
-                f"--output {config.output} lies in --input {path}, where nothing is written: "
+                f"--output {config.output} lies inside --input {path}, and the audit never writes into an input: "
                 "name another folder"
             )
+    if os.path.exists(output) and not os.path.isdir(output):
+        raise UsageError(f"--output {config.output} is a file, but a folder is expected")
+
+
+def _resolve_address(address: str) -> str:
+    address = store.normalise(address)
+    return address if store.is_remote(address) else os.path.realpath(address)
 
 
 def _place_log(output: str) -> Path:
@@ -152,76 +158,6 @@ def _place_log(output: str) -> Path:
     return Path(store.join(output, LOG))
 
 
-def with_finished_run(
-    what: Callable[[Config], AuditResult],
-    overrides: dict[str, Any],
-    conf: str | None,
-    wait_s: float,
-) -> AuditResult:
-    """Apply an action to a run whose tables are already written.
-
-    Args:
-        what: Takes the configuration.
-        overrides: as `run`.
-        conf: as `run`.
-        wait_s: as `run`.
-    """
-    config = _load_config(overrides, conf)
-    if not store.list_folder(store.join(config.output, "gold")):
-        raise UsageError(f"--output {config.output}: no finished run in it; audit something first")
-    with lock.hold(config.output, wait_s):
-        try:
-            return what(config)
-        except AuditError:
-            raise
-        except Exception as error:
-            log = _place_log(config.output)
-            raise _make_failure(error, log) from error
-
-
-def report(overrides: dict[str, Any], conf: str | None, style: str, wait_s: float) -> int:
-    """Render the files of a run again.
-
-    Returns:
-        0.
-    """
-
-    def render(config: Config) -> AuditResult:
-        from pipeline import rejudge
-
-        return rejudge.report(config)
-
-    result = with_finished_run(render, overrides, conf, wait_s)
-    _show(result, style)
-    return 0
-
-
-def gate(
-    overrides: dict[str, Any], conf: str | None, style: str, wait_s: float, spark: Sequence[str]
-) -> int:
-    """Judge a run again with the policy of now.
-
-    Returns:
-        The exit code of its verdict.
-    """
-    _check_spark(spark)
-
-    def judge(config: Config) -> AuditResult:
-        from pipeline import rejudge
-
-        return rejudge.gate(config, sys.argv[1:])
-
-    result = with_finished_run(judge, overrides, conf, wait_s)
-    _show(result, style)
-    return result.exit_code
-
-
-def _load_config(overrides: dict[str, Any], conf: str | None) -> Config:
-    overrides.setdefault("now_ms", time.time_ns() // 1_000_000)
-    path = os.path.expanduser(conf) if conf else str(DEFAULTS)
-    return load(path, overrides, list(explain.PAGES))
-
-
 def _show(result: AuditResult, style: str) -> None:
     from pipeline.report import terminal
 
@@ -229,20 +165,20 @@ def _show(result: AuditResult, style: str) -> None:
         terminal.show(result, style)
         sys.stdout.flush()
     except BrokenPipeError:
-        # As `... | head -1` does: the verdict stands, its exit code too.
+        # The reader closed the pipe, as `head -1` does. The exit code is still the verdict.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def _audit(config: Config, spark: Sequence[str]) -> AuditResult:
     log = _place_log(config.output)
     log.unlink(missing_ok=True)
-    pressed = threading.Event()
+    interrupted = threading.Event()
     try:
         if config.stage in ("detect", "audit"):
             unfinished.mark(config.output)
-        with show_progress() as say:
-            say("starting Spark")
-            result = _with_spark(config, spark, log, say, pressed)
+        with show_progress() as begin_stage:
+            begin_stage("starting Spark")
+            result = _with_spark(config, spark, log, begin_stage, interrupted)
         if log.exists():  # A Spark that ran already keeps its own log.
             store.move_in(log, store.join(result.output_dir, LOG))
         if store.is_remote(config.output):
@@ -251,24 +187,24 @@ def _audit(config: Config, spark: Sequence[str]) -> AuditResult:
     except AuditError:
         raise
     except Exception as error:
-        if pressed.is_set():
+        if interrupted.is_set():
             raise KeyboardInterrupt from error
         raise _make_failure(error, log) from error
 
 
 def _make_failure(error: Exception, log: Path) -> AuditError:
-    """One line for the terminal; the whole trace is in the log, where there is room for it."""
-    where = f"all of it: {sanitise(str(log))}"
+    """Appends the trace to the log if possible, and returns an error of one line for the terminal."""
+    where = f"details: {sanitise(str(log))}"
     try:
         with log.open("a", encoding="utf-8", errors="backslashreplace") as sink:
             traceback.print_exception(error, file=sink)
-    except OSError as second:
-        where = f"{sanitise(str(log))} cannot be written: {second.strerror or second}"
+    except OSError as log_error:
+        where = f"{sanitise(str(log))} cannot be written: {log_error.strerror or log_error}"
     return AuditError(f"could not finish: {_find_root_cause(error)} ({where})")
 
 
 def _find_root_cause(error: Exception) -> str:
-    """The innermost cause: Spark's errors carry the traces of its JVM and workers in their text."""
+    """Returns the innermost cause. Spark's errors carry the traces of its JVM and workers in their text."""
     lines = str(error).strip().splitlines() or [""]
     causes = [match for line in lines[1:] if (match := _CAUSE.match(line))]
     if causes:
@@ -277,49 +213,50 @@ def _find_root_cause(error: Exception) -> str:
 
 
 def _with_spark(
-    config: Config, spark: Sequence[str], log: Path, say: StageCallback, pressed: threading.Event
+    config: Config,
+    spark: Sequence[str],
+    log: Path,
+    begin_stage: StageCallback,
+    interrupted: threading.Event,
 ) -> AuditResult:
-    """Start Spark while the pipeline is imported, then run it.
+    """Starts Spark while the pipeline is imported, and runs the audit.
 
-    Great Expectations, which judges at the end, takes longest to import: that goes on beside the work.
+    Great Expectations is slow to import and is needed only at the end, so its import continues in the background.
     """
     from pipeline.spark import session
 
-    how: dict[str, Any] = {
-        "options": spark,
-        "log": log,
-        "with_delta": False,
-        "input_bytes": _measure_inputs(config.inputs, session.FIRST_TIER_BYTES),
-    }
+    input_bytes = _measure_inputs(config.inputs, session.FIRST_TIER_BYTES)
     is_users_session = session.find_running() is not None
     with ThreadPoolExecutor(1) as pool:
         imported = pool.submit(import_module, "pipeline.audit")
         pool.submit(import_module, "pipeline.gate.checkpoint")
-        running = session.build(**how)
+        running = session.build(options=spark, log=log, with_delta=False, input_bytes=input_bytes)
         imported.result()
         from pipeline import audit
         from pipeline.spark import executors
 
-        with _note_interrupt(pressed):
+        with _note_interrupt(interrupted):
             context = running.sparkContext
             if not context.master.startswith("local"):
-                say("waiting for an executor")
+                begin_stage("waiting for an executor")
+                output = executors.make_absolute(config.output)
+                config = config.model_copy(update={"output": output})
                 if not is_users_session:
-                    executors.send_s3_variables(context, [*config.inputs, config.output])
-                executors.check_access(context, config.inputs, config.output)
-            return audit.run(running, config, say)
+                    executors.send_s3_variables(context, [*config.inputs, output])
+                executors.check_access(context, config.inputs, output)
+            return audit.run(running, config, begin_stage)
 
 
 @contextmanager
-def _note_interrupt(pressed: threading.Event) -> Iterator[None]:
-    """Ctrl-C makes Spark cancel its jobs, whose errors may come out before the interrupt does: note that it came."""
+def _note_interrupt(interrupted: threading.Event) -> Iterator[None]:
+    """Records Ctrl-C. Spark cancels its jobs then, and their errors may arrive before the interrupt does."""
     if threading.current_thread() is not threading.main_thread():
         yield  # Only the main thread gets signals.
         return
     cancel = signal.getsignal(signal.SIGINT)
 
     def note(number: int, frame: FrameType | None) -> None:
-        pressed.set()
+        interrupted.set()
         if callable(cancel):
             cancel(number, frame)
 
@@ -331,7 +268,7 @@ def _note_interrupt(pressed: threading.Event) -> Iterator[None]:
 
 
 def _measure_inputs(inputs: Sequence[str], enough: int) -> int:
-    """Bytes of the input, counted until there are enough; what lies in another storage may have any size."""
+    """Adds up the sizes of the inputs, but stops at `enough` bytes. A remote input is assumed to be large."""
     total = 0
     for path in inputs:
         if "://" in path:

@@ -1,4 +1,4 @@
-"""The run without an input: a recording of a real incident, and what it is known to hold."""
+"""The run without an input. It audits a bundled recording and compares the findings with the expected ones."""
 
 from __future__ import annotations
 
@@ -18,21 +18,13 @@ if TYPE_CHECKING:
 
 
 def configure(config: Config) -> Config:
-    """The sample as input, and an output root of its own beside those of real clusters."""
-    return config.model_copy(
-        update={
-            "inputs": (str(SAMPLE / "logs"),),
-            "output": store.join(config.output, "self-check"),
-        }
-    )
+    """Sets the sample as input. It gets its own output root, because a root belongs to one cluster."""
+    output = store.join(config.output, "self-check")
+    return config.model_copy(update={"inputs": (str(SAMPLE / "logs"),), "output": output})
 
 
 def compute_exit_code(result: AuditResult) -> int:
-    """0 when the findings are exactly the known ones.
-
-    Raises:
-        SelfCheckFailed: they are not.
-    """
+    """Returns 0 if the findings are exactly the expected ones, and raises `SelfCheckFailed` otherwise."""
     expected = json.loads((SAMPLE / "expect.json").read_text(encoding="utf-8"))
     wrong = find_mismatches(result.examples, expected)
     if wrong:

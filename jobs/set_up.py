@@ -27,7 +27,6 @@ VENV = ROOT / ".venv"
 PYTHON = VENV / "bin" / "python"
 STAMP = VENV / "ready"
 DELTA_VERSION = "4.4.0"
-IVY_MAIN = "org.apache.ivy.Main"
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -56,10 +55,10 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _explain_refusal(error: PermissionError) -> UnsupportedEnvironment:
-    """What somebody can do who may not set up here.
+    """Returns the advice for a user who has no permission to set up here.
 
-    The launcher also comes here when the environment is whole but this user cannot reach its
-    interpreter, as one below the home of who set it up.
+    The launcher also starts the set-up when the environment is complete but this user cannot run its Python,
+    for instance because that is in another user's home.
     """
     if os.path.islink(PYTHON) and not os.access(PYTHON, os.X_OK):
         return UnsupportedEnvironment(
@@ -79,7 +78,7 @@ def is_ready(is_dev: bool) -> bool:
 
 
 def _compute_stamp() -> str:
-    """What `cat setup.cfg constraints.txt | cksum` says, as the launcher compares it."""
+    """Returns the output of `cat setup.cfg constraints.txt | cksum`, which the launcher compares."""
     done = subprocess.run(
         ["cksum"],
         input=(ROOT / "setup.cfg").read_bytes() + (ROOT / "constraints.txt").read_bytes(),
@@ -97,22 +96,9 @@ def _set_up(is_dev: bool) -> None:
     if not _is_working():
         _run("python", [sys.executable, "-m", "venv", "--clear", str(VENV)], log)
     _say("Python packages")
-    _run(
-        "pip",
-        [
-            str(PYTHON),
-            "-m",
-            "pip",
-            "install",
-            "--quiet",
-            "--disable-pip-version-check",
-            "--no-input",
-            "--constraint",
-            str(ROOT / "constraints.txt"),
-            *_choose_packages(is_dev),
-        ],
-        log,
-    )
+    pip = [str(PYTHON), "-m", "pip", "--quiet", "--disable-pip-version-check", "--no-input"]
+    constraints = ("--constraint", str(ROOT / "constraints.txt"))
+    _run("pip", [*pip, "install", *constraints, *_choose_packages(is_dev)], log)
     if subprocess.run([str(PYTHON), "-m", "jobs", "set-up"], cwd=ROOT, check=False).returncode != 0:
         if is_dev:
             raise AuditError("the tests need the Delta JARs; see the error above")
@@ -139,15 +125,14 @@ def complete_environment() -> None:
         ) from None
     _say("Delta JARs")
     _fetch_jars(environment, log)
-    if (
-        java.find() != java.find_bundled()
-    ):  # That Java lacks the base archive that ours would extend.
+    # The bundled Java lacks the base archive that ours would extend.
+    if java.find() != java.find_bundled():
         _say("class archive")
         _archive_classes(environment, log)
 
 
 def _choose_packages(is_dev: bool) -> list[str]:
-    """The requirements; Java among them only for the tests and where the machine has none that fits."""
+    """Returns the requirements. They include Java only for the tests, or if the machine has no suitable one."""
     packages = read_requirements(is_dev)
     try:
         java.find_on_machine()
@@ -158,7 +143,7 @@ def _choose_packages(is_dev: bool) -> list[str]:
 
 
 def read_requirements(is_dev: bool) -> list[str]:
-    """What `setup.cfg` asks for."""
+    """Returns the requirements of `setup.cfg`."""
     parser = configparser.ConfigParser()
     parser.read(ROOT / "setup.cfg")
     wanted = parser["options"]["install_requires"]
@@ -192,38 +177,45 @@ def _find_pyspark() -> Distribution:
     try:
         return distribution("pyspark")
     except PackageNotFoundError:
-        raise AuditError(
-            f"{sys.prefix} is not whole, it lacks pyspark: remove it and start again"
-        ) from None
+        raise AuditError(f"{sys.prefix} lacks pyspark: remove it and start again") from None
 
 
 def fetch_jar(group: str, name: str, version: str, folder: Path, log: Path) -> Path:
     """Let the Ivy that Spark ships fetch one JAR from Maven Central into `folder/jars`, unless it is there.
 
-    Spark's own `--packages` looks into the user's Maven cache first, and fails on what lies there
-    half fetched.
+    Spark's own `--packages` looks into the user's Maven cache first, and fails on incomplete downloads there.
     """
     jar = folder / "jars" / f"{name}-{version}.jar"
     if not jar.is_file():
-        shipped = Path(str(_find_pyspark().locate_file("pyspark/jars")))
-        tools = [*shipped.glob("ivy-*.jar"), *shipped.glob("commons-cli-*.jar")]
-        command = [
-            java.find(), f"-Daudit.ivy.cache={folder / 'ivy'}", "-cp", os.pathsep.join(map(str, tools)), IVY_MAIN,
-            "-settings", str(CONF / "ivysettings.xml"), "-warn", "-notransitive",
-            "-dependency", group, name, version, "-confs", "default,master",
-            "-retrieve", str(jar.with_name("[artifact]-[revision].[ext]")),
-        ]  # fmt: skip
+        command = build_ivy_command(folder / "ivy", CONF / "ivysettings.xml")
+        command += [
+            "-notransitive",
+            "-dependency",
+            group,
+            name,
+            version,
+            "-confs",
+            "default,master",
+        ]
+        command += ["-retrieve", str(jar.with_name("[artifact]-[revision].[ext]"))]
         _run("Ivy", command, log)
     if not jar.is_file():
         raise AuditError(f"Ivy fetched no {name} {version}; see {log}")
     return jar
 
 
+def build_ivy_command(cache: Path, settings: Path) -> list[str]:
+    """Returns the command that starts the Ivy that Spark ships."""
+    shipped = Path(str(_find_pyspark().locate_file("pyspark/jars")))
+    jars = [*shipped.glob("ivy-*.jar"), *shipped.glob("commons-cli-*.jar")]
+    jvm = [java.find(), f"-Daudit.ivy.cache={cache}", "-cp", os.pathsep.join(map(str, jars))]
+    return [*jvm, "org.apache.ivy.Main", "-settings", str(settings), "-warn"]
+
+
 def _archive_classes(environment: Path, log: Path) -> None:
     """Keep the classes that a small run loads, so that later JVMs start in half the time.
 
-    A Java that cannot do it costs nothing but that time: the log says why, and runs go on without
-    the archive.
+    If this Java cannot do that, the log says why, and audits work without the archive.
     """
     archive = environment / "classes.jsa"
     archive.unlink(missing_ok=True)
@@ -248,7 +240,7 @@ def _run(what: str, command: list[str], log: Path) -> None:
             log_file.seek(start)
             lines = log_file.read().decode("utf-8", "replace").strip().splitlines()
         reason = lines[-1] if lines else f"exit code {code}"
-        raise AuditError(f"set-up failed in {what}: {reason} (all of it: {log})")
+        raise AuditError(f"set-up failed in {what}: {reason} (details: {log})")
 
 
 def _say(line: str) -> None:

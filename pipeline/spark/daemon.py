@@ -1,8 +1,8 @@
 """The process that Python workers of a local run are forked from, with what they need imported once.
 
 Spark starts it in place of `pyspark.daemon` (`spark.python.daemon.module`), with the archives `pyspark.zip` and
-`py4j-*-src.zip` ahead on the path. Nothing in an archive is compiled, and Spark has each task read their directories
-anew (`pyspark.worker_util.setup_spark_files`); the installed packages are the same ones, compiled.
+`py4j-*-src.zip` ahead on the path. It drops them, because they hold no compiled code and every task would read their
+directories again (`pyspark.worker_util.setup_spark_files`). The installed packages have the same code, compiled.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def main() -> None:
         import_module(name)
     from pyspark import daemon
 
-    gc.freeze()  # a worker collects garbage behind every task, and would go through all of these modules each time
+    gc.freeze()  # a worker collects garbage after every task, and would go through all of these modules each time
     daemon.manager()
 
 

@@ -47,8 +47,8 @@ def check_access(context: SparkContext, inputs: Sequence[str], output: str) -> N
     Without this check, it would report every file as unreadable, or write the tables to its own disk.
     An input that the driver cannot see either is left to the planning, which explains what is wrong with it.
     """
-    inputs = [_make_absolute(path) for path in inputs if _find_obstacle(path) is None]
-    probe = store.join(_make_absolute(output), f".probe-{uuid.uuid4().hex}")
+    inputs = [make_absolute(path) for path in inputs if _find_obstacle(path) is None]
+    probe = store.join(output, f".probe-{uuid.uuid4().hex}")
     store.write_bytes(probe, b"")
     try:
         (problem,) = context.parallelize([probe], 1).map(partial(_find_problem, inputs)).collect()
@@ -61,7 +61,8 @@ def check_access(context: SparkContext, inputs: Sequence[str], output: str) -> N
         )
 
 
-def _make_absolute(address: str) -> str:
+def make_absolute(address: str) -> str:
+    """Returns an address that means the same to executors, which have working folders of their own."""
     return address if store.is_remote(address) else resolve_local_path(store.normalise(address))
 
 

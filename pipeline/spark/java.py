@@ -49,10 +49,7 @@ def build_environment() -> dict[str, str]:
 
 
 def find_on_machine() -> str:
-    """The `java` of JAVA_HOME, else of PATH.
-
-    Returns:
-        Its path.
+    """Returns the path of the `java` in JAVA_HOME, or on PATH if that variable is not set.
 
     Raises:
         UnsupportedEnvironment: there is none, it does not run, or it is older than 17.
@@ -61,34 +58,28 @@ def find_on_machine() -> str:
     java = os.path.join(home, "bin", "java") if home else shutil.which("java")
     if java is None or not os.access(java, os.X_OK):
         where = f"JAVA_HOME ({home}) holds none" if home else "there is none on PATH"
-        raise UnsupportedEnvironment(
-            f"Java {OLDEST} or newer is needed: {where}; install a JDK or set JAVA_HOME"
-        )
+        raise _make_error(where)
     version = read_version(java)
     if version < OLDEST:
-        raise UnsupportedEnvironment(
-            f"Java {OLDEST} or newer is needed: {java} is {version}; install a JDK or set JAVA_HOME"
-        )
+        raise _make_error(f"{java} is {version}")
     return java
 
 
 def read_version(java: str) -> int:
-    """The major version of a `java`, 8 for 1.8.
-
-    Raises:
-        UnsupportedEnvironment: it does not run or says no version.
-    """
+    """Returns the major version of a `java` (8 for 1.8), or raises `UnsupportedEnvironment`."""
     try:
         done = subprocess.run(
             [java, "-version"], capture_output=True, text=True, timeout=60, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise UnsupportedEnvironment(
-            f"Java {OLDEST} or newer is needed: {java} does not run ({error})"
-        ) from None
+        raise _make_error(f"{java} does not run ({error})") from None
     match = re.search(r'version "(?:1\.)?(\d+)', done.stderr + done.stdout)
     if match is None:
-        raise UnsupportedEnvironment(
-            f"Java {OLDEST} or newer is needed: {java} does not say its version"
-        )
+        raise _make_error(f"{java} does not print its version")
     return int(match[1])
+
+
+def _make_error(reason: str) -> UnsupportedEnvironment:
+    return UnsupportedEnvironment(
+        f"Java {OLDEST} or newer is needed: {reason}; install a JDK or set JAVA_HOME"
+    )

@@ -1,4 +1,4 @@
-"""What the user's own Spark options already decide: the program never overrides those."""
+"""Finds the user's own Spark settings, which the audit never overrides."""
 
 from __future__ import annotations
 
@@ -42,11 +42,9 @@ def check(options: Sequence[str]) -> None:
         )
     for option in options:
         if option in _NOT_A_RUN:
-            raise UsageError(f"{option} behind --spark does not start a run")
+            raise UsageError(f"{option} after --spark does not start a run")
     if options and not options[0].startswith("-"):
-        raise UsageError(
-            f"behind --spark an option of spark-submit is expected, not {options[0]!r}"
-        )
+        raise UsageError(f"after --spark an option of spark-submit is expected, not {options[0]!r}")
 
 
 def is_submitted() -> bool:

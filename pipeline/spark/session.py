@@ -33,17 +33,17 @@ from pipeline.spark.options import find_conf_folder, find_master, find_setting, 
 from pipeline.text import sanitise
 
 JARS_VARIABLE = "AUDIT_JARS"
-"""The Delta JARs, as in a class path, where Python's own environment does not hold them."""
+"""Names the Delta JARs in the form of a class path, if the Python environment does not hold them."""
 
 CLASS_ARCHIVE = Path(sys.prefix, "classes.jsa")
 """Loaded classes (class data sharing), made at set-up; a JVM ignores one that does not fit."""
 
 PLANNED_ONCE_BYTES = 64 << 20
 FIRST_TIER_BYTES = 2 << 30
-"""Rows pass the JVM in binaries: what its second tier compiles did not pay at 340 MB (`benchmarks/`)."""
+"""Rows pass through the JVM as packed binaries, so its optimising compiler did not pay off at 340 MB (`benchmarks/`)."""
 
 TEMP_BYTES = 16 << 20
-"""Spark unpacks its native libraries there; without room it fails later and names something else."""
+"""Spark unpacks native libraries into the temporary folder. Without room, it fails with a misleading error."""
 
 _SETTINGS = {
     "spark.app.name": "kafka-transaction-audit",
@@ -85,7 +85,7 @@ def build(
     """Start Spark, or return the session that runs.
 
     Args:
-        options: what the user wrote behind `--spark`, for spark-submit.
+        options: what the user wrote after `--spark`, for spark-submit.
         log: file that takes everything that Spark and its workers print; None leaves it on standard
             error.
         input_bytes: size of the input. The JVM compiles with its first tier only below `FIRST_TIER_BYTES`, and Spark
@@ -106,7 +106,7 @@ def build(
     SparkContext._ensure_initialized()
     conf = SparkConf()
     is_local = not is_submitted() and conf.get("spark.master", "").startswith("local")
-    settings = _SETTINGS | {"spark.sql.warehouse.dir": _make_warehouse()}
+    settings = _SETTINGS | {"spark.sql.warehouse.dir": _make_scratch_folder("warehouse").as_uri()}
     for name, value in ALLOCATOR_SETTINGS.items():
         settings[f"spark.executorEnv.{name}"] = os.environ.get(name, value)
     if jars:
@@ -122,9 +122,9 @@ def build(
             "spark.default.parallelism": cores,
         }
     if input_bytes < PLANNED_ONCE_BYTES:
-        # Planning again behind every shuffle pays where there is data; here it is most of the time.
+        # Planning again after every shuffle would take most of the time of a small run.
         settings["spark.sql.adaptive.enabled"] = "false"
-    # The user's own are in place already; Spark writes those of a session to its log at DEBUG, secrets too.
+    # The user's settings are not repeated: at DEBUG, Spark logs the settings of a session, including secrets.
     own: dict[str, Any] = {k: v for k, v in settings.items() if not conf.contains(k)}
     if jars:
         own["spark.sql.extensions"] = _extend(conf.get("spark.sql.extensions"), [_DELTA_EXTENSION])
@@ -171,7 +171,7 @@ def _launch(
     os.environ["PYTHONPATH"] = os.pathsep.join(
         filter(None, (str(ROOT), os.environ.get("PYTHONPATH", "")))
     )
-    # Workers are started with `-m`, which puts the folder that one stands in first: it may hold a `pipeline` too.
+    # Workers are started with `-m`, which puts the working folder first on the path. It may hold another `pipeline`.
     os.environ["PYTHONSAFEPATH"] = "1"
     if find_master(options).startswith("local"):
         os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
@@ -272,17 +272,16 @@ def _get_temp_folder() -> str:
     return folder
 
 
-def _make_warehouse() -> str:
-    folder = tempfile.mkdtemp(prefix="audit-warehouse-")
+def _make_scratch_folder(purpose: str) -> Path:
+    """Makes a temporary folder that is removed when the process ends."""
+    folder = tempfile.mkdtemp(prefix=f"audit-{purpose}-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    return Path(folder).as_uri()
+    return Path(folder)
 
 
 def _build_code_archive() -> str:
     """The project's modules as a zip that executors on other machines import from."""
-    folder = tempfile.mkdtemp(prefix="audit-code-")
-    atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    archive = Path(folder, "audit-code.zip")
+    archive = _make_scratch_folder("code") / "audit-code.zip"
     with ZipFile(archive, "w") as target:
         for package in ("pipeline", "schemas"):
             for file in sorted((ROOT / package).rglob("*.py")):

@@ -14,11 +14,7 @@ OLDEST = (4, 0)
 
 
 def check_pyspark() -> None:
-    """Refuse a PySpark that is too old.
-
-    Raises:
-        UnsupportedEnvironment: It is older than `OLDEST`.
-    """
+    """Raises `UnsupportedEnvironment` if PySpark is older than `OLDEST`."""
     if _parse_release(pyspark.__version__) < OLDEST:
         raise UnsupportedEnvironment(
             f"Spark {OLDEST[0]}.{OLDEST[1]} or newer is needed, and this is Spark {pyspark.__version__}"

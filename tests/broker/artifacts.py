@@ -15,10 +15,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from xml.sax.saxutils import quoteattr
 
-import pyspark
 from filelock import FileLock
 
-from jobs.set_up import IVY_MAIN, ROOT
+from jobs.set_up import ROOT, build_ivy_command
 from pipeline.errors import UnsupportedEnvironment
 from pipeline.spark import java
 
@@ -149,13 +148,10 @@ def _fetch(version: str, wanted: Mapping[str, bool], artifact: str, scratch: Pat
         for name, with_others in wanted.items()
     )
     module.write_text(_MODULE.format(name=first, dependencies="\n".join(dependencies)))
-    shipped = Path(pyspark.__file__).parent / "jars"
-    ivy = [str(next(shipped.glob(f"{name}-*.jar"))) for name in ("ivy", "commons-cli")]
-    command = [
-        java_path(), f"-Daudit.ivy.cache={folder() / 'ivy'}", "-cp", os.pathsep.join(ivy), IVY_MAIN,
-        "-settings", str(_settings(scratch)), "-warn", "-ivy", str(module), "-confs", "default",
-        "-types", "jar", "bundle", "-retrieve", str(scratch / "jars" / "[artifact]-[revision](-[classifier]).[ext]"),
-    ]  # fmt: skip
+    java_path()  # Skips the test if there is no Java.
+    command = build_ivy_command(folder() / "ivy", _settings(scratch))
+    command += ["-ivy", str(module), "-confs", "default", "-types", "jar", "bundle"]
+    command += ["-retrieve", str(scratch / "jars" / "[artifact]-[revision](-[classifier]).[ext]")]
     try:
         done = subprocess.run(
             command, capture_output=True, text=True, timeout=FETCH_SECONDS, check=False

@@ -16,7 +16,7 @@ LAUNCHER = Path(__file__).resolve().parents[2] / "spark-submit.sh"
 
 @pytest.fixture(scope="session")
 def launcher() -> Path:
-    """Its path; the set-up, which `make test` has done already, is done when it was not."""
+    """The path of the launcher. It is set up here unless `make test` has done that."""
     if not set_up.is_ready(is_dev=False):
         subprocess.run([str(LAUNCHER), "--help"], check=True, capture_output=True)
     return LAUNCHER

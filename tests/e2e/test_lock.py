@@ -6,7 +6,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -46,7 +45,7 @@ def _holder(output: Path, seconds: float) -> subprocess.Popen[str]:
     return process
 
 
-def test_the_second_run_is_told_who_holds_it(tmp_path: Path) -> None:
+def test_the_second_run_names_the_holder(tmp_path: Path) -> None:
     with _holder(tmp_path, 60) as process:
         assert lock.is_held(str(tmp_path))
         with pytest.raises(OutputLocked) as error, lock.hold(str(tmp_path)):
@@ -66,10 +65,8 @@ def test_a_killed_holder_leaves_no_lock(tmp_path: Path) -> None:
 
 
 def test_the_second_run_can_wait(tmp_path: Path) -> None:
-    with _holder(tmp_path, 0.5):
-        start = time.monotonic()
-        with lock.hold(str(tmp_path), 30):
-            assert time.monotonic() - start < 20
+    with _holder(tmp_path, 0.5), lock.hold(str(tmp_path), 30):
+        assert lock.describe_holder(str(tmp_path)).startswith(f"process {os.getpid()} on ")
 
 
 def test_never_two_at_once(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pipeline.installation import ROOT
-from tests.e2e.processes import QUICK_JVM, SPARK_HOME, build_environment
+from tests.e2e.processes import QUICK_JVM, SPARK_HOME, build_environment, write_script
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
@@ -51,9 +51,7 @@ def _run_python(program: str, folder: Path, **variables: str) -> None:
 def test_the_settings_of_spark_home_and_the_class_path_count(tmp_path: Path) -> None:
     for name in ("bin", "jars", "python"):
         (tmp_path / name).symlink_to(SPARK_HOME / name)
-    python = tmp_path / "own-python"
-    python.write_text(f'#!/bin/sh\nOWN_PYTHON=yes exec "{sys.executable}" "$@"\n')
-    python.chmod(0o755)
+    python = write_script(tmp_path / "own-python", f'OWN_PYTHON=yes exec "{sys.executable}" "$@"')
     (tmp_path / "conf").mkdir()
     (tmp_path / "conf" / "spark-defaults.conf").write_text(
         f"spark.master local[1]\nspark.driver.memory 700m\nspark.pyspark.python {python}\n"

@@ -14,7 +14,12 @@ import pytest
 
 from jobs import explain
 from pipeline.installation import CONF, ROOT, SAMPLE
-from tests.e2e.processes import build_environment, isolate_from_network, make_misleading_folder
+from tests.e2e.processes import (
+    build_environment,
+    isolate_from_network,
+    make_misleading_folder,
+    run_command,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -34,14 +39,7 @@ def command(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def _run(folder: Path, *words: str | Path, **variables: str) -> str:
-    process = subprocess.run(
-        words,
-        cwd=folder,
-        env=build_environment(**variables),
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+    process = run_command(*words, cwd=folder, **variables)
     printed = process.stdout + process.stderr
     assert process.returncode == 0, printed
     assert "spark-submit.sh" not in printed

@@ -80,19 +80,10 @@ def hadoop_conf(tmp_path: Path) -> Iterator[Path]:
         "JAVA_HOME": str(Path(java.find_on_machine()).resolve().parents[1]),
         "JDK_JAVA_OPTIONS": f"{QUICK_JVM} --add-opens=java.base/java.lang=ALL-UNNAMED",
     }
+    manager, node = f"{SERVER}.resourcemanager.ResourceManager", f"{SERVER}.nodemanager.NodeManager"
     with (
-        run_daemon(
-            tmp_path,
-            "Transitioned to active",
-            f"{SERVER}.resourcemanager.ResourceManager",
-            **variables,
-        ),
-        run_daemon(
-            tmp_path,
-            "Registered with ResourceManager",
-            f"{SERVER}.nodemanager.NodeManager",
-            **variables,
-        ),
+        run_daemon(tmp_path, "Transitioned to active", manager, **variables),
+        run_daemon(tmp_path, "Registered with ResourceManager", node, **variables),
     ):
         yield tmp_path / "conf"
 

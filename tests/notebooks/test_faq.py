@@ -29,7 +29,7 @@ def test_every_block_of_the_page_is_a_command_with_an_answer() -> None:
 
 @pytest.mark.spark
 @pytest.mark.slow
-def test_the_answers_are_those_of_now(spark: SparkSession, tmp_path: Path) -> None:
+def test_the_answers_are_current(spark: SparkSession, tmp_path: Path) -> None:
     text = PAGE.read_text(encoding="utf-8")
     match = PREPARED.search(text)
     assert match is not None
@@ -42,7 +42,9 @@ def test_the_answers_are_those_of_now(spark: SparkSession, tmp_path: Path) -> No
 
 @pytest.mark.spark
 @pytest.mark.slow
-def test_a_question_that_nobody_wrote(spark: SparkSession, tmp_path: Path) -> None:
+def test_an_unknown_question_and_an_empty_output_are_refused(
+    spark: SparkSession, tmp_path: Path
+) -> None:
     with pytest.raises(UsageError, match="questions 1 to"):
         ask.answer(spark, str(tmp_path), "99")
     with pytest.raises(UsageError, match="no completed run"):

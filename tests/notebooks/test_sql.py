@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.spark, pytest.mark.slow]
 ROOT = Path(__file__).resolve().parents[2]
 QUERY = re.compile(r"^## (\d+)\. .*?^```sql\n(.*?)^```", re.MULTILINE | re.DOTALL)
 NOTHING_TO_FIND = {5, 8, 9, 15}
-"""Of these two nights; of other copies there is: see below."""
+"""Queries that have no rows in the shared output. The tests below run them on other recordings."""
 
 
 def _queries() -> dict[int, str]:
@@ -44,22 +44,22 @@ def test_queries(spark: SparkSession, output: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("pattern", "told"),
+    ("pattern", "expected"),
     [
         (None, ["pay (Kafka Streams v1)", "orders", None, None]),
         (r"(?P<application>[a-z]+)-\d_\d", ["pay", "orders", None, None]),
     ],
 )
 def test_applications_in_sql(
-    spark: SparkSession, tmp_path: Path, pattern: str | None, told: list[str | None]
+    spark: SparkSession, tmp_path: Path, pattern: str | None, expected: list[str | None]
 ) -> None:
-    """By the rules of the run that was opened."""
+    """The function uses the pattern of the run that was opened."""
     health = Health(application_pattern=pattern)
     audited(spark, recording("04a") / "logs", tmp_path, health=health)
     catalog.open_tables(spark, str(tmp_path))
     ids = "values (0, 'pay-0_1'), (1, 'orders-7'), (2, 'solo'), (3, null) as t(n, id)"
-    asked = f"select application(id) as name from {ids} order by n"
-    assert [row["name"] for row in spark.sql(asked).collect()] == told
+    query = f"select application(id) as name from {ids} order by n"
+    assert [row["name"] for row in spark.sql(query).collect()] == expected
 
 
 def _answers(spark: SparkSession, name: str, output: Path) -> dict[int, list[Row]]:

@@ -26,12 +26,8 @@ def output(tmp_path: Path) -> str:
 
 
 def test_the_tables_hold_all_findings_and_statuses(output: str) -> None:
-    assert set(read_statuses(output, "wednesday").values()) == {
-        "new",
-        "open",
-        "resolved",
-        "suppressed",
-    }
+    statuses = set(read_statuses(output, "wednesday").values())
+    assert statuses == {"new", "open", "resolved", "suppressed"}
     for run_id in RUNS:
         findings = rejudge.load(output, run_id).findings
         assert {row["finding_id"]: row["status"] for row in findings} == read_statuses(
@@ -57,12 +53,8 @@ def test_report_and_gate_give_the_same_answer(output: str) -> None:
     assert read_statuses(output, "tuesday") == statuses
     assert after["gate"]["failing"] == before["gate"]["failing"]
     # A topic without findings passes only if all expectations on the old tables hold.
-    assert (
-        cli.run(
-            ["gate", "--output", output, "--run-id", "tuesday", "--topics", "__transaction_state"]
-        )
-        == 0
-    )
+    selection = ("--run-id", "tuesday", "--topics", "__transaction_state")
+    assert cli.run(["gate", "--output", output, *selection]) == 0
 
 
 def test_a_lost_table_of_findings_is_not_an_empty_one(

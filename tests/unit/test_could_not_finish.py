@@ -32,7 +32,7 @@ Caused by: java.io.IOException: {FULL}
 """
 
 
-def said(error: Exception, output: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+def fail_audit(error: Exception, output: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     """The message of an audit in which an error was raised."""
 
     def fail(*_: object) -> None:
@@ -60,9 +60,9 @@ def said(error: Exception, output: Path, monkeypatch: pytest.MonkeyPatch) -> str
 def test_the_innermost_cause(
     error: Exception, cause: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    message = said(error, tmp_path, monkeypatch)
+    message = fail_audit(error, tmp_path, monkeypatch)
     assert message.startswith(f"could not finish: {cause}"), message
-    assert message.endswith(f"(all of it: {tmp_path / run.LOG})")
+    assert message.endswith(f"(details: {tmp_path / run.LOG})")
     assert "Traceback" in (tmp_path / run.LOG).read_text()
 
 
@@ -75,5 +75,5 @@ def test_no_room_for_the_log_either(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         return real(path, *arguments, **more)
 
     monkeypatch.setattr(Path, "open", full)
-    message = said(OSError(errno.ENOSPC, FULL), tmp_path, monkeypatch)
+    message = fail_audit(OSError(errno.ENOSPC, FULL), tmp_path, monkeypatch)
     assert message.endswith(f"({tmp_path / run.LOG} cannot be written: {FULL})")

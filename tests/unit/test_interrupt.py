@@ -1,4 +1,4 @@
-"""Ctrl-C is told as what it is, whatever Spark's cancelled jobs throw on the way."""
+"""Ctrl-C is reported as an interrupt, whatever Spark's cancelled jobs raise."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def test_the_interrupt_is_noted_and_the_handler_put_back() -> None:
 
 
 @pytest.mark.parametrize("is_pressed", [True, False])
-def test_an_error_behind_it_is_no_reason(
+def test_an_error_after_ctrl_c_is_reported_as_the_interrupt(
     is_pressed: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def cancelled(*arguments: object) -> None:

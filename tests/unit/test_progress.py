@@ -10,7 +10,7 @@ from jobs import progress
 
 
 @pytest.mark.parametrize(
-    ("done", "tasks", "elapsed_s", "size_bytes", "said"),
+    ("done", "tasks", "elapsed_s", "size_bytes", "expected"),
     [
         (0, 10, 3.0, 0, "3 s"),
         (1, 3, 3.0, 0, "3 s"),
@@ -20,9 +20,9 @@ from jobs import progress
     ],
 )
 def test_share_rate_and_time_left(
-    done: int, tasks: int, elapsed_s: float, size_bytes: int, said: str
+    done: int, tasks: int, elapsed_s: float, size_bytes: int, expected: str
 ) -> None:
-    assert progress.format_progress(done, tasks, elapsed_s, size_bytes) == said
+    assert progress.format_progress(done, tasks, elapsed_s, size_bytes) == expected
 
 
 def test_a_pipe_hears_nothing(monkeypatch: pytest.MonkeyPatch) -> None:

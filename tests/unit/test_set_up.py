@@ -11,11 +11,11 @@ from jobs import set_up
 from pipeline.errors import AuditError
 
 
-def test_an_environment_without_spark_is_told_in_one_line(
+def test_an_environment_without_spark_is_reported_in_one_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.path", [])
-    with pytest.raises(AuditError, match="is not whole, it lacks pyspark: remove it"):
+    with pytest.raises(AuditError, match="lacks pyspark: remove it"):
         set_up._fetch_jars(tmp_path, tmp_path / "log")
 
 
@@ -36,7 +36,7 @@ def test_java_is_brought_only_where_none_fits(
 
 @pytest.fixture
 def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """One that this user may not write to, with an environment whose Python stands elsewhere."""
+    """A checkout that this user cannot write to. Its environment links to a Python elsewhere."""
 
     def refuse(*_: object) -> None:
         raise PermissionError(13, "Permission denied", str(tmp_path / ".venv.lock"))
