@@ -237,7 +237,7 @@ def _with_spark(
 
         with _note_interrupt(interrupted):
             context = running.sparkContext
-            if not context.master.startswith("local"):
+            if not str(context.master).startswith("local"):
                 begin_stage("waiting for an executor")
                 output = executors.make_absolute(config.output)
                 config = config.model_copy(update={"output": output})

@@ -40,7 +40,7 @@ CLASS_ARCHIVE = Path(sys.prefix, "classes.jsa")
 
 PLANNED_ONCE_BYTES = 64 << 20
 FIRST_TIER_BYTES = 2 << 30
-"""Rows pass through the JVM as packed binaries, so its optimising compiler did not pay off at 340 MB (`benchmarks/`)."""
+"""Rows pass through the JVM packed, so its optimising compiler did not pay off at 340 MB (`benchmarks/`)."""
 
 TEMP_BYTES = 16 << 20
 """Spark unpacks native libraries into the temporary folder. Without room, it fails with a misleading error."""

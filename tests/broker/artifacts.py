@@ -1,7 +1,8 @@
 """Kafka's broker, tools and Java clients as JARs from a Maven repository, kept in the user's cache.
 
 The Ivy that Spark ships resolves them with their dependencies, as the set-up does for the JARs of
-Delta. A folder is named when it is whole; the second time nothing is asked of any repository.
+Delta. A folder gets its name only when it is complete, and is then never fetched again.
+A test that cannot get Java or its JARs is skipped with the reason.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from xml.sax.saxutils import quoteattr
 
+import pytest
 from filelock import FileLock
 
 from jobs.set_up import ROOT, build_ivy_command
@@ -49,90 +51,59 @@ _SETTINGS = """<ivysettings>
 """
 
 
-class NoArtifacts(Exception):
-    """Java, or Kafka's JARs, cannot be had here; the message says why."""
-
-
-def folder() -> Path:
-    """Where JARs are kept: $BROKER_CACHE, else the user's cache."""
+def find_cache() -> Path:
+    """Returns the folder for downloads: $BROKER_CACHE, else the user's cache."""
     if chosen := os.environ.get(CACHE):
         return Path(chosen)
     home = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
     return Path(home) / "kafka-transaction-audit"
 
 
-def jars(version: str) -> Path:
-    """The folder with the JARs of one version of Kafka, fetched when it is not there.
-
-    Args:
-        version: Of Kafka, for instance 4.3.1.
-
-    Raises:
-        NoArtifacts: no Java, no repository, or it does not serve this version.
-    """
+def fetch_broker(version: str) -> Path:
+    """Returns the folder with the broker and tools of a Kafka version, such as 4.3.1."""
     wanted = {"kafka_2.13": True} if version.startswith("2.") else _BROKER
-    return _whole(f"kafka-{version}", version, wanted)
+    return _fetch_once(f"kafka-{version}", version, wanted)
 
 
-def clients(version: str) -> Path:
-    """The same with Kafka Streams, its examples, and Kafka Connect with its test connectors.
-
-    Args:
-        version: From 4.0 on: the examples of older ones were not published.
-
-    Raises:
-        NoArtifacts: no Java, no repository, or it does not serve this version.
-    """
-    return _whole(f"clients-{version}", version, _CLIENTS)
+def fetch_clients(version: str) -> Path:
+    """Returns the folder with Streams, Connect and their examples, which were not published before 4.0."""
+    return _fetch_once(f"clients-{version}", version, _CLIENTS)
 
 
-def tiered_storage(version: str) -> Path:
-    """The folder with Kafka's own remote storage in a local folder, `LocalTieredStorage`.
-
-    It is in a JAR of Kafka's tests, 0.6 MB, that a broker loads beside its own.
-
-    Args:
-        version: From 3.6 on.
-
-    Raises:
-        NoArtifacts: no Java, no repository, or it does not serve this version.
-    """
-    return _whole(f"tiered-{version}", version, {"kafka-storage": False}, _TESTS)
+def fetch_tiered_storage(version: str) -> Path:
+    """Returns the folder with the JAR of Kafka's tests that holds `LocalTieredStorage` (3.6 and newer)."""
+    return _fetch_once(f"tiered-{version}", version, {"kafka-storage": False}, _TESTS)
 
 
-def _whole(name: str, version: str, wanted: Mapping[str, bool], artifact: str = "") -> Path:
-    whole = folder() / name
-    if whole.is_dir():
-        return whole
-    folder().mkdir(parents=True, exist_ok=True)
-    with FileLock(f"{whole}.lock"):
-        if not whole.is_dir():
-            with tempfile.TemporaryDirectory(dir=folder()) as scratch:
+def _fetch_once(name: str, version: str, wanted: Mapping[str, bool], artifact: str = "") -> Path:
+    folder = find_cache() / name
+    if folder.is_dir():
+        return folder
+    find_cache().mkdir(parents=True, exist_ok=True)
+    with FileLock(f"{folder}.lock"):
+        if not folder.is_dir():
+            with tempfile.TemporaryDirectory(dir=find_cache()) as scratch:
                 _fetch(version, wanted, artifact, Path(scratch))
                 _share(Path(scratch) / "jars")
-                shutil.move(Path(scratch) / "jars", whole)
-    return whole
+                shutil.move(Path(scratch) / "jars", folder)
+    return folder
 
 
 def _share(jars: Path) -> None:
     """Ivy keeps each JAR for the next set that needs it: one file on disk is enough for both."""
-    for cached in (folder() / "ivy").glob("*/*/*/*.jar"):
+    for cached in (find_cache() / "ivy").glob("*/*/*/*.jar"):
         link = jars / cached.name
         if link.is_file() and filecmp.cmp(cached, link, shallow=False):
             link.unlink()
             link.hardlink_to(cached)
 
 
-def java_path() -> str:
-    """The Java that runs brokers.
-
-    Raises:
-        NoArtifacts: there is none of version 17 or newer.
-    """
+def find_java() -> str:
+    """Returns the Java that runs the brokers."""
     try:
         return java.find()
     except UnsupportedEnvironment as error:
-        raise NoArtifacts(str(error)) from None
+        pytest.skip(str(error))
 
 
 def _fetch(version: str, wanted: Mapping[str, bool], artifact: str, scratch: Path) -> None:
@@ -148,8 +119,8 @@ def _fetch(version: str, wanted: Mapping[str, bool], artifact: str, scratch: Pat
         for name, with_others in wanted.items()
     )
     module.write_text(_MODULE.format(name=first, dependencies="\n".join(dependencies)))
-    java_path()  # Skips the test if there is no Java.
-    command = build_ivy_command(folder() / "ivy", _settings(scratch))
+    find_java()  # Skips the test if there is no Java.
+    command = build_ivy_command(find_cache() / "ivy", _write_settings(scratch))
     command += ["-ivy", str(module), "-confs", "default", "-types", "jar", "bundle"]
     command += ["-retrieve", str(scratch / "jars" / "[artifact]-[revision](-[classifier]).[ext]")]
     try:
@@ -157,9 +128,7 @@ def _fetch(version: str, wanted: Mapping[str, bool], artifact: str, scratch: Pat
             command, capture_output=True, text=True, timeout=FETCH_SECONDS, check=False
         )
     except subprocess.TimeoutExpired:
-        raise NoArtifacts(
-            f"Kafka {version} was not fetched within {FETCH_SECONDS} seconds"
-        ) from None
+        pytest.skip(f"Kafka {version} was not fetched within {FETCH_SECONDS} seconds")
     jar = scratch / "jars" / f"{first}-{version}{'-test' if artifact else ''}.jar"
     if done.returncode != 0 or not jar.is_file():
         output_lines = [
@@ -168,10 +137,10 @@ def _fetch(version: str, wanted: Mapping[str, bool], artifact: str, scratch: Pat
         why = next(
             (line for line in output_lines if "not found" in line or "ERROR" in line), "no answer"
         )
-        raise NoArtifacts(f"Maven serves no {first} {version} here: {why}")
+        pytest.skip(f"Maven serves no {first} {version} here: {why}")
 
 
-def _settings(scratch: Path) -> Path:
+def _write_settings(scratch: Path) -> Path:
     root = os.environ.get(REPOSITORY)
     if root is None:
         return ROOT / "conf" / "ivysettings.xml"

@@ -1,4 +1,4 @@
-"""Real Kafka brokers on loopback, each a JVM of its own, ended by its process only."""
+"""Real Kafka brokers on loopback."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import base64
 import random
 import signal
 import socket
-import subprocess
 import time
 import uuid
 from collections.abc import Mapping
@@ -16,18 +15,13 @@ from typing import Any
 from kafka.protocol.metadata import MetadataRequest
 
 from tests.broker import artifacts
+from tests.broker.program import Program, run_tool, write_properties
 from tests.broker.raw import Raw
 
 HOST = "127.0.0.1"
 START_SECONDS = 90
-STOP_SECONDS = 30
 _PORTS = iter(random.SystemRandom().sample(range(20_000, 32_000), 12_000))
 """These lie below the ports that the system hands out, so no other test gets one while its broker is down."""
-_JVM = (
-    "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-    "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-    "-Dorg.slf4j.simpleLogger.log.kafka.coordinator.transaction.TransactionMarkerChannelManager=info",
-)  # fmt: skip
 _SETTINGS: dict[str, Any] = {
     "offsets.topic.num.partitions": 4,
     "transaction.state.log.num.partitions": 4,
@@ -43,102 +37,52 @@ _SETTINGS: dict[str, Any] = {
 }
 
 
-class Broker:
-    """One node; made by `Cluster`.
+class Broker(Program):
+    """One node of a `Cluster`.
 
     Attributes:
         node: Its id, from 1.
-        jars: Of the Kafka that it runs; others take effect when it starts again.
-        port: Where clients reach it, the same after every start.
-        folder: Its own: settings, output of the JVM, log directories.
-        disks: The log directories, by the name that each gets in a copy: one, `.`, or `disk-<n>`.
-        is_paused: Whether it stands still: connections to it are taken, and never answered.
+        port: The port for clients, which stays the same after a restart.
+        disks: The log directories by their name in a copy: `disk-<n>`, or `.` if there is only one.
+        is_paused: Whether it accepts connections without ever answering.
     """
 
+    heap_mb = 256
+
     def __init__(self, cluster: Cluster, node: int) -> None:
+        self._properties = cluster.folder / f"broker-{node}" / "server.properties"
+        super().__init__(
+            cluster.jars, self._properties.parent, "kafka.Kafka", str(self._properties)
+        )
         self.cluster, self.node = cluster, node
-        self.jars = cluster.jars
-        self.folder = cluster.folder / f"broker-{node}"
         names = ["."] if cluster.disks == 1 else [f"disk-{n + 1}" for n in range(cluster.disks)]
         self.disks = {name: self.folder / "data" / name for name in names}
         self.port, self.controller_port = find_free_port(), find_free_port()
         self.is_paused = False
-        self._process: subprocess.Popen[bytes] | None = None
-        self.folder.mkdir(parents=True)
-
-    @property
-    def is_running(self) -> bool:
-        return self._process is not None and self._process.poll() is None
 
     def format(self) -> None:
         """Writes the settings and formats the log directory."""
-        self._properties().write_text(
-            "".join(f"{name}={value}\n" for name, value in self._settings().items())
-        )
+        file = write_properties(self._properties, self._settings())
         if self.cluster.uses_zookeeper:
             return
-        command = ["format", "-t", self.cluster.cluster_id, "-c", str(self._properties())]
+        command = ["format", "-t", self.cluster.cluster_id, "-c", file]
         if self.cluster.transaction_version is not None:
             command += ["--feature", f"transaction.version={self.cluster.transaction_version}"]
-        done = run_tool(self.jars, "kafka.tools.StorageTool", command)
-        if done.returncode != 0:
-            raise RuntimeError(f"storage was not formatted: {done.stdout}{done.stderr}")
-
-    def launch(self) -> None:
-        """Starts the JVM; `Cluster.wait` waits for it."""
-        with (self.folder / "output.txt").open("ab") as sink:
-            self._process = subprocess.Popen(
-                [artifacts.java_path(), *_JVM, "-cp", str(self.jars / "*"), "kafka.Kafka",
-                 str(self._properties())],
-                stdin=subprocess.DEVNULL, stdout=sink, stderr=sink, cwd=self.folder,
-            )  # fmt: skip
-
-    def stop(self) -> None:
-        """Asks it to end (SIGTERM) and waits: what it knows is on disk then."""
-        self.ask_to_end()
-        self.wait_for_end()
-
-    def ask_to_end(self) -> None:
-        if self._process is not None:
-            self._process.terminate()
-
-    def wait_for_end(self) -> None:
-        """Waits; the last ones of a cluster may wait for a controller for ever and are killed."""
-        if self._process is None:
-            return
-        try:
-            self._process.wait(STOP_SECONDS)
-        except subprocess.TimeoutExpired:
-            print(f"broker {self.node} did not stop within {STOP_SECONDS} seconds: killed")
-            self.kill()
+        run_tool(self.jars, "kafka.tools.StorageTool", command)
 
     def kill(self) -> None:
-        """Ends it at once (SIGKILL), as a crash does."""
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
+        super().kill()
         self.is_paused = False
 
     def pause(self) -> None:
-        """Stands still (SIGSTOP), as behind a long pause of its collector or of its virtual machine."""
-        self._signal(signal.SIGSTOP, is_paused=True)
+        """Freezes the broker, as a long garbage collection does."""
+        self.send_signal(signal.SIGSTOP)
+        self.is_paused = True
 
     def resume(self) -> None:
-        """Goes on (SIGCONT), with what was sent to it meanwhile."""
-        self._signal(signal.SIGCONT, is_paused=False)
-
-    def _signal(self, number: signal.Signals, *, is_paused: bool) -> None:
-        if self._process is not None:
-            self._process.send_signal(number)
-            self.is_paused = is_paused
-
-    def output(self) -> str:
-        """The end of what the JVM wrote."""
-        path = self.folder / "output.txt"
-        return path.read_text(errors="replace")[-3000:] if path.exists() else ""
-
-    def _properties(self) -> Path:
-        return self.folder / "server.properties"
+        """Lets the broker continue, with the requests that were sent meanwhile."""
+        self.send_signal(signal.SIGCONT)
+        self.is_paused = False
 
     def _settings(self) -> Mapping[str, Any]:
         nodes = self.cluster.brokers
@@ -172,18 +116,12 @@ class Broker:
 
 
 class Cluster:
-    """Brokers of one version that know each other.
+    """Brokers of one Kafka version, which write into a new folder.
 
     Args:
-        version: Of Kafka.
-        folder: A new one, for everything that they write.
-        nodes: How many.
-        disks: Log directories of each.
-        transaction_version: Level of the feature to format with; None: the version's own.
-        settings: Of every broker, beside the small ones that all tests use.
-
-    Raises:
-        artifacts.NoArtifacts: the JARs cannot be had.
+        disks: The number of log directories of each broker.
+        transaction_version: The feature level to format with, or None for the version's default.
+        settings: Added to the settings of every broker.
     """
 
     def __init__(
@@ -199,11 +137,10 @@ class Cluster:
         self.version, self.folder, self.disks = version, folder, disks
         self.transaction_version = transaction_version
         self.settings = dict(settings or {})
-        self.jars = artifacts.jars(version)
+        self.jars = artifacts.fetch_broker(version)
         # A first letter of the base64 text that is a dash would read as an option.
         self.cluster_id = "A" + base64.urlsafe_b64encode(uuid.uuid4().bytes).decode()[1:22]
-        self.brokers: list[Broker] = []
-        self.brokers += [Broker(self, node + 1) for node in range(nodes)]
+        self.brokers = [Broker(self, node + 1) for node in range(nodes)]
 
     @property
     def bootstrap(self) -> str:
@@ -226,27 +163,25 @@ class Cluster:
             if not (broker.folder / "data").exists():
                 broker.format()
             if not broker.is_running:
-                broker.launch()
+                broker.start()
         self.wait()
 
     def wait(self) -> None:
-        """Until every running broker knows every other.
-
-        Raises:
-            RuntimeError: one ended, or they took longer than `START_SECONDS`.
-        """
+        """Waits until every running broker knows all the others."""
         running = [broker for broker in self.brokers if broker.is_running]
         end = time.monotonic() + START_SECONDS
         for broker in running:
             while not _knows(broker.port, len(running)):
                 if not broker.is_running or time.monotonic() > end:
-                    raise RuntimeError(f"broker {broker.node} did not start:\n{broker.output()}")
+                    raise RuntimeError(
+                        f"broker {broker.node} did not start:\n{broker.read_output()}"
+                    )
                 time.sleep(0.1)
 
     def stop(self) -> None:
         """Stops all of them at once: without a controller the last one cannot."""
         for broker in self.brokers:
-            broker.ask_to_end()
+            broker.send_signal(signal.SIGTERM)
         for broker in self.brokers:
             broker.wait_for_end()
 
@@ -254,14 +189,6 @@ class Cluster:
         """Ends all of them at once."""
         for broker in self.brokers:
             broker.kill()
-
-
-def run_tool(jars: Path, main: str, arguments: list[str]) -> subprocess.CompletedProcess[str]:
-    """Runs the main class of one of Kafka's command line tools to its end."""
-    command = [artifacts.java_path(), "-Xmx128m", *_JVM[1:], "-cp", str(jars / "*"), main]
-    return subprocess.run(
-        [*command, *arguments], capture_output=True, text=True, timeout=120, check=False
-    )
 
 
 def find_free_port() -> int:

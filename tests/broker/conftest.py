@@ -9,12 +9,11 @@ from typing import Any
 
 import pytest
 
-from tests.broker.artifacts import NoArtifacts
 from tests.broker.broker import Cluster
 
 pytest.register_assert_rewrite("tests.broker.lab")
 
-from tests.broker.lab import Lab  # noqa: E402  (only now are its asserts told in full)
+from tests.broker.lab import Lab  # noqa: E402  (imported after its asserts are registered)
 
 VERSIONS = os.environ.get("BROKER_VERSIONS", "4.3.1 3.9.1").split()
 VERSION_PARAMS = [
@@ -23,25 +22,17 @@ VERSION_PARAMS = [
 ]
 """Only `make test-full` runs the versions after the first."""
 FAULTS = {
-    # As all brokers before 3.6 were: it lets the faults of those into the log of a newer one.
+    # Brokers before 3.6 had no such check. Without it, a newer broker accepts the same faults.
     "transaction.partition.verification.enable": "false",
     "producer.id.expiration.check.interval.ms": 300,
 }
 
 
-def living(version: str, folder: Path, settings: Mapping[str, Any], **beside: int) -> Iterator[Lab]:
-    """Brokers that run until the fixture ends; the test is skipped when they cannot be had.
-
-    Args:
-        version: Of Kafka.
-        folder: A new one.
-        settings: Of every broker.
-        **beside: Nodes, disks, transaction_version of `Cluster`.
-    """
-    try:
-        cluster = Cluster(version, folder, settings=settings, **beside)
-    except NoArtifacts as error:
-        pytest.skip(f"no Kafka {version}: {error}")
+def run_lab(
+    version: str, folder: Path, settings: Mapping[str, Any], **options: int
+) -> Iterator[Lab]:
+    """Runs brokers until the fixture ends. The arguments are those of `Cluster`."""
+    cluster = Cluster(version, folder, settings=settings, **options)
     lab = Lab(cluster)
     try:
         cluster.start()
@@ -53,4 +44,4 @@ def living(version: str, folder: Path, settings: Mapping[str, Any], **beside: in
 @pytest.fixture(scope="module", params=VERSION_PARAMS, ids=lambda version: f"kafka-{version}")
 def lab(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     """One broker of a version, without the check that each batch belongs to a transaction."""
-    yield from living(request.param, tmp_path_factory.mktemp("broker") / "lab", FAULTS)
+    yield from run_lab(request.param, tmp_path_factory.mktemp("broker") / "lab", FAULTS)

@@ -1,4 +1,4 @@
-"""Copies of log directories, made as `docs/copying.md` tells."""
+"""Copies of log directories, made as `docs/copying.md` describes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ def copy(cluster: Cluster, target: Path, pause_s: float = 0) -> int:
     """Copies the log directories of all brokers, running or not: the coordinator's logs last.
 
     Args:
-        cluster: The brokers.
         target: A new folder; each broker gets one in it.
         pause_s: How long to wait after each partition, as a slow copy does.
 

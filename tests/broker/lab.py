@@ -1,4 +1,4 @@
-"""A cluster, what it says of itself, and audits of its copies held against that."""
+"""Audits copies of a running cluster, and compares the results with the brokers' own answers."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from pipeline.settings.config import Config
 from tests import broker_stability, harness
 from tests.broker.broker import HOST, Cluster
 from tests.broker.copying import copy
+from tests.broker.program import Program
 from tests.broker.questions import Questions
 from tests.broker.raw import Raw, RawProducer
 from tests.broker.routed import Routed
@@ -31,16 +32,16 @@ SETTLED_S = (GRACE_MS + SKEW_MS) / 1000 + 0.5
 Finding = dict[str, Any]
 
 
-def wait_until(condition: Callable[[], object]) -> None:
-    """Waits for a condition, and fails if it does not hold within a minute."""
-    deadline = time.monotonic() + 60
+def wait_until(condition: Callable[[], object], programs: Iterable[Program] = ()) -> None:
+    """Waits for a condition. After 90 seconds it fails, and shows the output of the programs."""
+    deadline = time.monotonic() + 90
     while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+        assert time.monotonic() < deadline, [program.read_output() for program in programs]
+        time.sleep(0.2)
 
 
-class Accusation(NamedTuple):
-    """What two sides have to agree on."""
+class Fault(NamedTuple):
+    """The columns of a finding that a test predicts."""
 
     code: str
     class_: str
@@ -49,26 +50,34 @@ class Accusation(NamedTuple):
     first_offset: int | None
 
 
-class Copied(NamedTuple):
+def predict_hang(topic: str, partition: int, offset: int, class_: str) -> list[Fault]:
+    """Returns the two faults of a hanging transaction at which read_committed consumers wait."""
+    return [
+        Fault("hanging_transaction", class_, topic, partition, offset),
+        Fault("lso_pinned", "pinned", topic, partition, offset),
+    ]
+
+
+class AuditedCopy(NamedTuple):
     """A copy and what was found in it.
 
     Attributes:
         folder: With `logs/broker-<n>`.
         started_ms: When a live copy was begun; None of stopped brokers.
-        accusations: Everything above `info`, and manual aborts.
+        faults: Everything above `info`, and manual aborts.
         findings: All findings, with their advice.
     """
 
     folder: Path
     started_ms: int | None
-    accusations: set[Accusation]
+    faults: set[Fault]
     findings: list[Finding]
 
     def find(self, code: str, **columns: object) -> Finding:
         """Returns the only finding that has this code and these values."""
         wanted = {"code": code} | {name.rstrip("_"): value for name, value in columns.items()}
         matches = [finding for finding in self.findings if wanted.items() <= finding.items()]
-        assert len(matches) == 1, (wanted, self.accusations)
+        assert len(matches) == 1, (wanted, self.faults)
         return matches[0]
 
 
@@ -76,13 +85,12 @@ class Lab:
     """One cluster whose tests each have topics of their own.
 
     Attributes:
-        cluster: It runs.
         expected: Topic -> what an audit has to find there by now.
     """
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.expected: dict[str, set[Accusation]] = {}
+        self.expected: dict[str, set[Fault]] = {}
         self._copies = 0
         self._topics: dict[str, int] = {}
         self._watched: dict[str, int] = {}
@@ -111,20 +119,20 @@ class Lab:
             self._routed = Routed(self.cluster)
         return self._routed
 
-    def topic(self, name: str, partitions: int = 2, **settings: str) -> str:
-        """A new topic; audits hold its partitions against what the broker says of them."""
+    def create_topic(self, name: str, partitions: int = 2, **settings: str) -> str:
+        """Creates a topic. Checks compare its partitions with the broker's answers."""
         self.ask.create(name, partitions, **settings)
         self._topics[name] = partitions
         return name
 
-    def placed(self, name: str, nodes: Sequence[int]) -> str:
-        """A new topic whose partitions lie on one broker each."""
+    def create_placed_topic(self, name: str, nodes: Sequence[int]) -> str:
+        """Creates a topic whose partitions lie on one broker each."""
         self.ask.create_placed(name, nodes)
         self._topics[name] = len(nodes)
         return name
 
     def watch(self, name: str, partitions: int) -> None:
-        """Audits hold these partitions, too, against what the broker says; others make them and write there."""
+        """Includes a topic in the checks that another program creates and writes to."""
         self._watched[name] = partitions
 
     def start(self) -> None:
@@ -147,16 +155,15 @@ class Lab:
         self._raw = self._routed = self._questions = None
 
     def settle(self) -> None:
-        """Lets time pass that the brokers' clocks can prove: what happened is then old enough."""
-        self.traffic()
+        """Waits and writes, so that broker timestamps show that earlier events are no longer in flight."""
+        self.write_traffic()
         time.sleep(SETTLED_S)
-        self.traffic()
+        self.write_traffic()
 
-    def traffic(self) -> None:
-        """A transaction over every partition by an id of each coordinator partition.
+    def write_traffic(self) -> None:
+        """Commits a transaction over all partitions through each coordinator.
 
-        Without it nothing that a broker stamped stands behind an event, and no rule about
-        something absent may speak of a running broker's files.
+        The audit reports nothing as missing from a running broker's file unless a later broker timestamp follows.
         """
         if not self._traffic:
             ids = [f"traffic-{number}" for number in range(COORDINATORS)]
@@ -175,9 +182,9 @@ class Lab:
         if self.cluster.version.startswith("2."):
             return  # DescribeTransactions came with 3.0.
         for producer in self._traffic:
-            self.until(producer.transactional_id, "CompleteCommit")
+            self.wait_for_state(producer.transactional_id, "CompleteCommit")
 
-    def until(self, transactional_id: str, state: str) -> None:
+    def wait_for_state(self, transactional_id: str, state: str) -> None:
         """Waits until the coordinator, whoever it is by now, says that an id is in a state."""
         end = time.monotonic() + 60
         while (current_state := self._state(transactional_id)) != state:
@@ -185,7 +192,7 @@ class Lab:
             time.sleep(0.05)
 
     def _state(self, transactional_id: str) -> str:
-        """What is told; nothing while brokers do not agree on who coordinates."""
+        """Returns the state of an id, or "" while the brokers disagree about its coordinator."""
         try:
             return self.ask.state(transactional_id)
         except (CoordinatorLoadInProgressError, CoordinatorNotAvailableError, NotCoordinatorError):
@@ -193,39 +200,56 @@ class Lab:
             self._questions = None
             return ""
 
-    def check(self, topic: str, expected_faults: Iterable[Accusation] = ()) -> Copied:
+    def commit(self, producer: RawProducer) -> None:
+        """Commits a transaction and waits until its markers are written."""
+        producer.end(commits=True)
+        self.wait_for_state(producer.transactional_id, "CompleteCommit")
+
+    def write_orphan(self, topic: str) -> int:
+        """Writes a batch to partition 0 with a producer id that no coordinator knows, and returns its offset."""
+        orphan = RawProducer(self.routed, f"{topic}-orphan")
+        orphan.producer_id = 424_242
+        return orphan.produce(topic, 0)
+
+    def check_live(self) -> None:
+        """Audits a copy of the running brokers at once, and checks that it has exactly the expected faults."""
+        assert self.copy_and_audit(is_live=True).faults == set().union(*self.expected.values())
+
+    def check(self, topic: str, expected_faults: Iterable[Fault] = ()) -> AuditedCopy:
         """Copies the running brokers, audits, and compares with expectation and broker.
 
         Args:
-            topic: What is looked at; accusations without a topic count as well.
+            topic: The topic to check; faults without a topic count as well.
             expected_faults: All that has to be found there, now and in later copies.
         """
         self.expected[topic] = set(expected_faults)
         self.settle()
-        broker_view = self._told()
-        copied = self.copied(is_live=True)
-        of_topic = {fault for fault in copied.accusations if fault.topic in (topic, None)}
+        broker_view = self._fetch_broker_view()
+        copied = self.copy_and_audit(is_live=True)
+        of_topic = {fault for fault in copied.faults if fault.topic in (topic, None)}
         assert of_topic == self.expected[topic]
-        assert self._replayed(copied) == broker_view
+        assert self._replay_view(copied) == broker_view
         return copied
 
-    def check_stopped(self) -> Copied:
+    def check_stopped(self) -> AuditedCopy:
         """Stops the brokers, copies, audits, and compares with the expectation; they stay down."""
-        broker_view = self._told()
+        broker_view = self._fetch_broker_view()
         self.stop()
-        copied = self.copied(is_live=False)
-        assert copied.accusations == set().union(*self.expected.values())
-        assert self._replayed(copied) == broker_view
+        copied = self.copy_and_audit(is_live=False)
+        assert copied.faults == set().union(*self.expected.values())
+        assert self._replay_view(copied) == broker_view
         return copied
 
-    def copied(self, *, is_live: bool, config: Config | None = None) -> Copied:
+    def copy_and_audit(self, *, is_live: bool, config: Config | None = None) -> AuditedCopy:
         """A copy and its audit."""
         self._copies += 1
         folder = self.cluster.folder / f"copy-{self._copies}"
         started_ms = copy(self.cluster, folder / "logs")
-        return self.audited(folder, started_ms if is_live else None, config)
+        return self.audit(folder, started_ms if is_live else None, config)
 
-    def audited(self, folder: Path, started_ms: int | None, config: Config | None = None) -> Copied:
+    def audit(
+        self, folder: Path, started_ms: int | None, config: Config | None = None
+    ) -> AuditedCopy:
         """The audit of a copy, with `started_ms` as its `copy_started_ms`."""
         config = config or Config(
             copy_started_ms=started_ms,
@@ -234,14 +258,14 @@ class Lab:
         )  # fmt: skip
         rows = harness.find(folder / "logs", config)
         loud = [row for row in rows if is_loud(row) or row["code"] == "manual_abort"]
-        return Copied(
+        return AuditedCopy(
             folder, started_ms,
-            {Accusation(row["code"], row["class"], row["topic"], row["partition"], row["first_offset"])
+            {Fault(row["code"], row["class"], row["topic"], row["partition"], row["first_offset"])
              for row in loud},
             rows,
         )  # fmt: skip
 
-    def committed(self, copied: Copied, group: str) -> dict[tuple[str, int], int | None]:
+    def committed(self, copied: AuditedCopy, group: str) -> dict[tuple[str, int], int | None]:
         """What a group had committed, as the files say."""
         offsets: dict[tuple[str, int], int | None] = {}
         for replica in best_replicas(copied.folder).values():
@@ -251,15 +275,15 @@ class Lab:
                         offsets[topic, partition] = commit.committed_offset
         return offsets
 
-    def _told(self) -> dict[tuple[str, int], object]:
+    def _fetch_broker_view(self) -> dict[tuple[str, int], object]:
         """Ends and open transactions of each partition, as the brokers say."""
         return {
-            place: (*self.ask.ends(*place), self.ask.open_transactions(*place))
+            place: (*self.ask.fetch_ends(*place), self.ask.open_transactions(*place))
             for place in self._places()
         }
 
-    def _replayed(self, copied: Copied) -> dict[tuple[str, int], object]:
-        """The same, as the files say."""
+    def _replay_view(self, copied: AuditedCopy) -> dict[tuple[str, int], object]:
+        """Returns the ends and open transactions of each partition according to the copied files."""
         best = best_replicas(copied.folder)
         return {place: _ends(best.get(place)) for place in self._places()}
 

@@ -1,4 +1,4 @@
-"""Random life on a cluster: what clients and operators do, and nothing that Kafka forbids."""
+"""Clients that write random transactions, and do nothing that Kafka forbids."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ COMPACTED = {"cleanup_policy": "compact", "min_cleanable_dirty_ratio": "0.01", "
 
 
 class Worker(threading.Thread, ABC):
-    """One client after the other with the same transactional id, until it is told to end.
+    """Runs one client after the other with the same transactional id, until `end` is called.
 
     Attributes:
-        did: What it did, by name, and how often.
-        failure: What no client should see.
+        counts: How often it committed, aborted, died, fenced and was refused.
+        failure: An unexpected exception that ended it.
     """
 
     def __init__(self, cluster: Cluster, number: int, seed: int) -> None:
         super().__init__(name=f"worker-{number}", daemon=True)
         self.cluster, self.number = cluster, number
         self.random = random.Random(seed + number)
-        self.did: Counter[str] = Counter()
+        self.counts: Counter[str] = Counter()
         self.failure: BaseException | None = None
         self._ends = threading.Event()
 
@@ -46,13 +46,13 @@ class Worker(threading.Thread, ABC):
     def run(self) -> None:
         try:
             while not self._ends.is_set():
-                self._client()
+                self._run_client()
         except BaseException as error:
             self.failure = error
             raise
 
     @abstractmethod
-    def _client(self) -> None:
+    def _run_client(self) -> None:
         """The life of one instance, which ends by choice or because the broker refused it."""
 
     def _transactions(self, transact: Callable[[str], None]) -> None:
@@ -62,7 +62,7 @@ class Worker(threading.Thread, ABC):
                 return
             (fate,) = self.random.choices(["commit", "abort", "die"], [80, 16, 4])
             transact(fate)
-            self.did[fate] += 1
+            self.counts[fate] += 1
             if fate == "die":
                 time.sleep(self.random.choice([0, 0, TIMEOUT_MS / 1000 * 1.5]))
                 return
@@ -76,9 +76,9 @@ class Worker(threading.Thread, ABC):
 
 
 class LibrdkafkaWorker(Worker):
-    """With a client of version 1 of the protocol, and offsets of a group."""
+    """Uses version 1 of the transaction protocol, and commits offsets of a group."""
 
-    def _client(self) -> None:
+    def _run_client(self) -> None:
         producer = Producer({
             "bootstrap.servers": self.cluster.bootstrap, "transactional.id": self.name,
             "transaction.timeout.ms": TIMEOUT_MS, "linger.ms": 2, "log_level": 0,
@@ -87,20 +87,20 @@ class LibrdkafkaWorker(Worker):
                            "log_level": 0})  # fmt: skip
         try:
             producer.init_transactions(60)
-            self._transactions(lambda fate: self._one(producer, group, fate))
+            self._transactions(lambda fate: self._transact(producer, group, fate))
         except KafkaException:
-            self.did["refused"] += 1
+            self.counts["refused"] += 1
         finally:
             group.close()
             producer.purge()
 
-    def _one(self, producer: Producer, group: Consuming, fate: str) -> None:
+    def _transact(self, producer: Producer, group: Consuming, fate: str) -> None:
         producer.begin_transaction()
         for _ in range(self.random.randint(1, 8)):
             topic, partition = self._place()
             producer.produce(topic, b"v" * self.random.randint(0, 600), self._key(), partition)
         if self.random.random() < 0.4:
-            committed = TopicPartition(TOPICS[0], self.number % PARTITIONS, self.did["commit"])
+            committed = TopicPartition(TOPICS[0], self.number % PARTITIONS, self.counts["commit"])
             producer.send_offsets_to_transaction([committed], group.consumer_group_metadata(), 20)
         if fate == "commit":
             producer.commit_transaction(30)
@@ -111,21 +111,21 @@ class LibrdkafkaWorker(Worker):
 
 
 class RawWorker(Worker):
-    """With single requests; from 4.0 on those of KIP-890, where each transaction has its own epoch."""
+    """Sends single requests; from 4.0 on those of KIP-890, where each transaction has its own epoch."""
 
-    def _client(self) -> None:
+    def _run_client(self) -> None:
         routed = Routed(self.cluster)
         try:
             producer = self._instance(routed)
-            self._transactions(lambda fate: self._one(producer, fate))
+            self._transactions(lambda fate: self._transact(producer, fate))
             if self.random.random() < 0.3:
                 self._fence(producer)
         except Refused:
-            self.did["refused"] += 1
+            self.counts["refused"] += 1
         finally:
             routed.close()
 
-    def _one(self, producer: RawProducer, fate: str) -> None:
+    def _transact(self, producer: RawProducer, fate: str) -> None:
         for _ in range(self.random.randint(1, 5)):
             self._write(producer)
         if fate != "die":
@@ -135,7 +135,7 @@ class RawWorker(Worker):
         """Another instance begins while this one writes, and goes on writing."""
         self._write(old)
         self._instance(old.raw)
-        self.did["fence"] += 1
+        self.counts["fence"] += 1
         self._write(old)
         old.end(commits=True)
 
@@ -149,17 +149,17 @@ class RawWorker(Worker):
         producer.produce(topic, partition, self.random.randint(1, 4))
 
 
-def workers(cluster: Cluster, seed: int) -> list[Worker]:
+def make_workers(cluster: Cluster, seed: int) -> list[Worker]:
     """Four clients, two of either kind."""
     kinds = (LibrdkafkaWorker, RawWorker)
     return [kinds[number % 2](cluster, number, seed) for number in range(4)]
 
 
-def finish(living: Sequence[Worker], *beside: threading.Thread) -> None:
+def finish(workers: Sequence[Worker], *beside: threading.Thread) -> None:
     """Ends the clients, and waits for them, for what runs beside them, and until what was left open is timed out."""
-    for worker in living:
+    for worker in workers:
         worker.end()
-    for thread in (*living, *beside):
+    for thread in (*workers, *beside):
         thread.join(120)
-    assert [worker.failure for worker in living if worker.failure] == []
+    assert [worker.failure for worker in workers if worker.failure] == []
     time.sleep(TIMEOUT_MS / 1000 + 5)

@@ -38,7 +38,7 @@ def decisions(broker: Path) -> set[Decision]:
 
 
 def is_lost_decision(finding: dict[str, Any], copy: Path, evidence: set[Decision]) -> bool:
-    """Whether a marker without its decision is a decision that was there before and is not any more."""
+    """Whether a finding is about a decision that an earlier copy had and that this copy has lost."""
     if (finding["code"], finding["class"]) != ("marker_audit", "wrong_outcome"):
         return False
     steps = harness.read(copy).steps
@@ -55,7 +55,7 @@ def is_lost_decision(finding: dict[str, Any], copy: Path, evidence: set[Decision
 
 
 def skipped_markers(cluster: Path) -> set[Skipped]:
-    """What the brokers' own output says of markers that were not sent, to deleted partitions as well."""
+    """Returns the markers that the brokers logged as skipped, including those for deleted partitions."""
     broker_logs = "".join(
         file.read_text(errors="replace") for file in cluster.glob("broker-*/output.txt")
     )
@@ -67,9 +67,9 @@ def skipped_markers(cluster: Path) -> set[Skipped]:
 
 
 def is_skipped_marker(finding: dict[str, Any], skipped: set[Skipped]) -> bool:
-    """Whether a finding tells of a transaction whose marker a broker said to have skipped."""
-    tells = (
+    """Whether a finding is about a transaction whose marker a broker logged as skipped."""
+    is_about_marker = (
         finding["code"] in ("hanging_transaction", "lso_pinned") or finding["class"] == "missing"
     )
     marker_key = (finding["transactional_id"], finding["topic"], finding["partition"])
-    return tells and marker_key in skipped
+    return is_about_marker and marker_key in skipped

@@ -1,7 +1,8 @@
-"""Java programs that Kafka publishes, each in a JVM of its own, ended by its process only."""
+"""Runs Kafka's Java programs, each in a JVM of its own."""
 
 from __future__ import annotations
 
+import signal
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
@@ -10,24 +11,32 @@ from tests.broker import artifacts
 
 STOP_SECONDS = 30
 _JVM = (
-    "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+    "-Dorg.slf4j.simpleLogger.log.kafka.coordinator.transaction.TransactionMarkerChannelManager=info",
 )  # fmt: skip
 
 
-class Program:
-    """A program that may be ended and started again.
+def _build_command(jars: Path, heap_mb: int, *arguments: str) -> list[str]:
+    return [artifacts.find_java(), f"-Xmx{heap_mb}m", *_JVM, "-cp", str(jars / "*"), *arguments]
 
-    Args:
-        jars: Its class path.
-        folder: Its own, for settings and output; made here.
-        main: Its main class.
-        arguments: Of the command line.
-    """
+
+def run_tool(jars: Path, main: str, arguments: list[str]) -> str:
+    """Runs one of Kafka's command line tools, checks that it succeeds, and returns its output."""
+    command = _build_command(jars, 128, main, *arguments)
+    process = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert process.returncode == 0, process.stdout + process.stderr
+    return process.stdout
+
+
+class Program:
+    """A program that can be stopped and started again. A change of `jars` takes effect at the next start."""
+
+    heap_mb = 192
 
     def __init__(self, jars: Path, folder: Path, main: str, *arguments: str) -> None:
-        self.folder = folder
-        self._command = [artifacts.java_path(), *_JVM, "-cp", str(jars / "*"), main, *arguments]
+        self.jars, self.folder = jars, folder
+        self._arguments = (main, *arguments)
         self._process: subprocess.Popen[bytes] | None = None
         folder.mkdir(parents=True, exist_ok=True)
 
@@ -36,18 +45,28 @@ class Program:
         return self._process is not None and self._process.poll() is None
 
     def start(self) -> None:
+        command = _build_command(self.jars, self.heap_mb, *self._arguments)
         with (self.folder / "output.txt").open("ab") as sink:
             self._process = subprocess.Popen(
-                self._command, stdin=subprocess.DEVNULL, stdout=sink, stderr=sink, cwd=self.folder
+                command, stdin=subprocess.DEVNULL, stdout=sink, stderr=sink, cwd=self.folder
             )
 
     def stop(self) -> None:
-        """Asks it to end (SIGTERM) and waits; it leaves its groups and closes its producers."""
+        """Sends SIGTERM and waits for a clean shutdown."""
+        self.send_signal(signal.SIGTERM)
+        self.wait_for_end()
+
+    def send_signal(self, number: signal.Signals) -> None:
         if self._process is not None:
-            self._process.terminate()
+            self._process.send_signal(number)
+
+    def wait_for_end(self) -> None:
+        """Waits, and kills a program that does not end: the last broker may wait for a controller for ever."""
+        if self._process is not None:
             try:
                 self._process.wait(STOP_SECONDS)
             except subprocess.TimeoutExpired:
+                print(f"{self.folder.name} did not stop within {STOP_SECONDS} seconds: killed")
                 self.kill()
 
     def kill(self) -> None:
@@ -56,13 +75,13 @@ class Program:
             self._process.kill()
             self._process.wait()
 
-    def output(self) -> str:
+    def read_output(self) -> str:
         """The end of what it wrote."""
         path = self.folder / "output.txt"
         return path.read_text(errors="replace")[-3000:] if path.exists() else ""
 
 
-def properties(path: Path, settings: Mapping[str, object]) -> str:
+def write_properties(path: Path, settings: Mapping[str, object]) -> str:
     """Writes a file of properties, and gives its path."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))

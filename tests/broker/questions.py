@@ -1,4 +1,4 @@
-"""What a live broker says of itself: over the wire, and by Kafka's own tools."""
+"""Queries and changes a live cluster, through the admin API and Kafka's own tools."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from kafka import KafkaAdminClient, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType
 from kafka.protocol.consumer.offsets import IsolationLevel, OffsetSpec
 
-from tests.broker.broker import Cluster, run_tool
+from tests.broker.broker import Cluster
+from tests.broker.program import run_tool
 
 _MAIN_CLASSES = {
     "kafka-consumer-groups.sh": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
@@ -46,18 +47,14 @@ class Ends(NamedTuple):
 
 
 class Starts(NamedTuple):
-    """Where a partition begins, and where what its leader holds itself begins (KIP-405)."""
+    """The log start offset, and the first offset on the leader's own disk (KIP-405)."""
 
     log: int
     local_log: int
 
 
 class Questions:
-    """An admin's connection to a cluster.
-
-    Args:
-        cluster: One that runs.
-    """
+    """An admin's connection to a running cluster."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -83,7 +80,7 @@ class Questions:
         self._admin.create_topics({topic: options}, wait_for_metadata=True)
 
     def configure(self, **settings: str) -> None:
-        """Sets dynamic settings of all brokers, those that they do not list among theirs too."""
+        """Sets dynamic settings of all brokers, including settings that they do not list."""
         named = {name.replace("_", "."): value for name, value in settings.items()}
         nodes = [str(broker.node) for broker in self._cluster.brokers]
         self._admin.alter_configs(
@@ -114,7 +111,7 @@ class Questions:
         response = self._admin.alter_partition_reassignments(asked)
         return [None if error is None else error.__name__ for error in response.values()]
 
-    def reassigning(self) -> set[tuple[str, int]]:
+    def list_reassignments(self) -> set[tuple[str, int]]:
         """Partitions whose replicas are moving."""
         return {
             (place.topic, place.partition) for place in self._admin.list_partition_reassignments()
@@ -136,7 +133,7 @@ class Questions:
         """Gives a topic more partitions."""
         self._admin.create_partitions({topic: partitions})
 
-    def ends(self, topic: str, partition: int) -> Ends:
+    def fetch_ends(self, topic: str, partition: int) -> Ends:
         """Last stable offset and high watermark."""
         place = TopicPartition(topic, partition)
         offsets = [
@@ -145,7 +142,7 @@ class Questions:
         ]
         return Ends(*(answer[place].offset for answer in offsets))
 
-    def starts(self, topic: str, partition: int) -> Starts:
+    def fetch_starts(self, topic: str, partition: int) -> Starts:
         """First offset of the log, and of the leader's own segments."""
         place = TopicPartition(topic, partition)
         specs = (OffsetSpec.EARLIEST, OffsetSpec.EARLIEST_LOCAL)
@@ -170,11 +167,11 @@ class Questions:
         return len(self._admin.describe_producers([place])[place].active_producers)
 
     def state(self, transactional_id: str) -> str:
-        """The coordinator's: Ongoing, CompleteAbort, ..."""
+        """Returns the id's state at its coordinator, such as Ongoing or CompleteAbort."""
         response = self._admin.describe_transactions([transactional_id])[transactional_id]
         return str(response.state.value)
 
-    def group_offsets(self, group: str) -> dict[tuple[str, int], int]:
+    def fetch_offsets(self, group: str) -> dict[tuple[str, int], int]:
         """What a group has committed."""
         response = self._admin.list_group_offsets({group: None})[group]
         return {(place.topic, place.partition): commit.offset for place, commit in response.items()}
@@ -198,6 +195,4 @@ class Questions:
         """Runs a line as an operator would paste it, with the cluster's own tools unless `jars` has others."""
         script, *arguments = shlex.split(line.replace("<host:port>", self._cluster.bootstrap))
         assert arguments[:2] == ["--bootstrap-server", self._cluster.bootstrap], line
-        done = run_tool(jars or self._cluster.jars, _MAIN_CLASSES[script], arguments)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
+        return run_tool(jars or self._cluster.jars, _MAIN_CLASSES[script], arguments)

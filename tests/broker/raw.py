@@ -1,4 +1,4 @@
-"""Kafka requests sent exactly as they are told, over one connection: no retries, no state.
+"""Sends single Kafka requests over one connection, without the safeguards of a client.
 
 kafka-python encodes them; what no client would send (data without AddPartitionsToTxn, a batch
 again, an old epoch) is sent from here.
@@ -51,13 +51,7 @@ class Asking(Protocol):
 
 
 class Raw:
-    """One connection to one broker.
-
-    Args:
-        host: The broker's.
-        port: The broker's.
-        timeout_s: How long an answer may take.
-    """
+    """One connection to one broker."""
 
     def __init__(self, host: str, port: int, timeout_s: float = 40) -> None:
         self._socket = socket.create_connection((host, port), timeout_s)
@@ -73,11 +67,7 @@ class Raw:
         self._socket.close()
 
     def ask(self, request: Any) -> Any:
-        """The answer to one request.
-
-        Raises:
-            OSError: the broker is gone.
-        """
+        """Returns the response to a request, or raises `OSError` if the broker is down."""
         self._protocol.send_request(request)
         self._socket.sendall(self._protocol.send_bytes())
         while True:
@@ -94,7 +84,7 @@ def check(code: int) -> None:
         raise Refused(errors.for_code(code).__name__)
 
 
-def patiently(action: Any) -> Any:
+def retry(action: Any) -> Any:
     """Repeats an action while the broker asks to try again.
 
     Raises:
@@ -111,12 +101,11 @@ def patiently(action: Any) -> Any:
 
 
 class RawProducer:
-    """A transactional producer made of single requests, for one broker.
+    """A transactional producer made of single requests, each of which may raise `Refused`.
+
+    A test may overwrite `producer_id` and `epoch`.
 
     Attributes:
-        transactional_id: Its id.
-        producer_id: What the coordinator gave; may be overwritten.
-        epoch: What the coordinator gave; may be overwritten.
         sequences: (topic, partition) -> next sequence.
         bumps: Whether it speaks transaction.version 2: partitions are added by Produce, and EndTxn
             answers with the next epoch (KIP-890).
@@ -126,17 +115,13 @@ class RawProducer:
         self, raw: Asking, transactional_id: str, *, timeout_ms: int = 60_000, bumps: bool = False
     ) -> None:
         self.raw, self.transactional_id, self.bumps = raw, transactional_id, bumps
-        patiently(self._find)
-        answer = patiently(lambda: self._init(timeout_ms))
+        retry(self._find)
+        answer = retry(lambda: self._init(timeout_ms))
         self.producer_id, self.epoch = answer.producer_id, answer.producer_epoch
         self.sequences: dict[tuple[str, int], int] = {}
 
     def add(self, topic: str, *partitions: int) -> None:
-        """AddPartitionsToTxn.
-
-        Raises:
-            Refused: by the coordinator.
-        """
+        """Sends AddPartitionsToTxn."""
         request = AddPartitionsToTxnRequest[3](
             v3_and_below_transactional_id=self.transactional_id,
             v3_and_below_producer_id=self.producer_id,
@@ -149,24 +134,17 @@ class RawProducer:
                 for partition in topic_result.results_by_partition:
                     check(partition.partition_error_code)
 
-        patiently(ask)
+        retry(ask)
 
     def produce(self, topic: str, partition: int, records: int = 3) -> int:
-        """Sends the next batch, whether or not the partition was added.
-
-        Returns:
-            Its base offset.
-
-        Raises:
-            Refused: by the partition's leader.
-        """
+        """Sends the next batch, whether or not the partition was added, and returns its base offset."""
         sequence = self.sequences.get((topic, partition), 0)
-        offset = patiently(lambda: self.send(topic, partition, self.batch(sequence, records)))
+        offset = retry(lambda: self.send(topic, partition, self.batch(sequence, records)))
         self.sequences[topic, partition] = sequence + records
         return int(offset)
 
     def batch(self, sequence: int, records: int = 3) -> bytes:
-        """A transactional batch of this producer, of now."""
+        """Builds a transactional batch of this producer with the current time."""
         return builders.batch(
             0, [builders.Rec(b"k", b"value") for _ in range(records)],
             producer_id=self.producer_id, producer_epoch=self.epoch, base_sequence=sequence,
@@ -174,11 +152,7 @@ class RawProducer:
         )  # fmt: skip
 
     def send(self, topic: str, partition: int, batch: bytes) -> int:
-        """Produce with exactly these bytes; the base offset that the leader gave them.
-
-        Raises:
-            Refused: by the partition's leader.
-        """
+        """Produces exactly these bytes, and returns their base offset."""
         request = ProduceRequest[12 if self.bumps else 9](
             transactional_id=self.transactional_id,
             acks=-1,
@@ -191,11 +165,7 @@ class RawProducer:
         return int(written.base_offset)
 
     def end(self, *, commits: bool) -> None:
-        """EndTxn; with `bumps` the next epoch is taken from the answer.
-
-        Raises:
-            Refused: by the coordinator.
-        """
+        """Sends EndTxn. With `bumps`, the response gives the next epoch."""
         request = EndTxnRequest[5 if self.bumps else 3](
             self.transactional_id, self.producer_id, self.epoch, commits
         )
@@ -205,7 +175,7 @@ class RawProducer:
             check(answer.error_code)
             return answer
 
-        answer = patiently(ask)
+        answer = retry(ask)
         if self.bumps:
             self.producer_id, self.epoch = answer.producer_id, answer.producer_epoch
             self.sequences.clear()
@@ -213,7 +183,7 @@ class RawProducer:
     def raise_epoch(self, producer_epoch: int, timeout_ms: int = 60_000) -> None:
         """Repeats InitProducerId until the producer has this epoch."""
         while self.epoch < producer_epoch:
-            self.epoch = patiently(lambda: self._init(timeout_ms)).producer_epoch
+            self.epoch = retry(lambda: self._init(timeout_ms)).producer_epoch
 
     def _find(self) -> None:
         check(self.raw.ask(FindCoordinatorRequest[2](self.transactional_id, 1)).error_code)

@@ -15,11 +15,7 @@ ANSWER_S = 15
 
 
 class Routed:
-    """Connections to the brokers of a cluster; leaders and coordinators are looked up when one fails.
-
-    Args:
-        cluster: Its brokers may come and go.
-    """
+    """Connections to the brokers of a cluster; leaders and coordinators are looked up after a failure."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -61,11 +57,7 @@ class Routed:
         self._places.clear()
 
     def coordinator(self, transactional_id: str) -> int:
-        """The broker that coordinates an id.
-
-        Raises:
-            Refused: nobody does yet; it may be tried again.
-        """
+        """The broker that coordinates an id. Raises `Refused` while there is none."""
         return _coordinator(self._any(), transactional_id)
 
     def _any(self) -> Raw:
@@ -108,7 +100,7 @@ def _coordinator(raw: Raw, transactional_id: str) -> int:
 
 
 def _is_elsewhere(answer: Any) -> bool:
-    """Whether an error says, or may mean, that another broker is asked for."""
+    """Whether the response has an error, which may mean that another broker is responsible."""
     codes = [getattr(answer, "error_code", 0)]
     for topic in getattr(answer, "responses", None) or ():
         codes += [partition.error_code for partition in topic.partition_responses]

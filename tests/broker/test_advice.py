@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.broker.conftest import FAULTS, VERSIONS, living
+from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.broker.lab import COORDINATORS, GRACE_MS, SKEW_MS, Finding, Lab
 from tests.broker.questions import Hanging, find_commands
 from tests.broker.raw import RawProducer
@@ -28,10 +28,10 @@ SETTINGS = {
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    yield from living(VERSIONS[0], tmp_path_factory.mktemp("advice") / "lab", FAULTS)
+    yield from run_lab(VERSIONS[0], tmp_path_factory.mktemp("advice") / "lab", FAULTS)
 
 
-def audited(folder: Path, copy: Path, started_ms: int | None, status: int) -> list[Finding]:
+def audit(folder: Path, copy: Path, started_ms: int | None, status: int) -> list[Finding]:
     """Findings of `./spark-submit.sh` over a copy."""
     conf = folder / "audit.yaml"
     conf.write_text("".join(f"{name}: {value}\n" for name, value in SETTINGS.items()))
@@ -58,21 +58,18 @@ def hanging(findings: list[Finding], status: str) -> dict[Hanging, Finding]:
 
 
 def test_what_the_broker_finds_is_found_and_our_advice_ends_it(lab: Lab, tmp_path: Path) -> None:
-    topic = lab.topic("orders")
+    topic = lab.create_topic("orders")
     late = RawProducer(lab.raw, "orders-writer")
     late.add(topic, 0)
     late.produce(topic, 0)
-    late.end(commits=True)
-    lab.until(late.transactional_id, "CompleteCommit")
+    lab.commit(late)
     late.produce(topic, 1)
-    unknown = RawProducer(lab.raw, "orders-unknown")
-    unknown.producer_id = 424_242
-    unknown.produce(topic, 0)
+    lab.write_orphan(topic)
     lab.settle()
 
     by_kafka = lab.ask.find_hanging()
-    live = lab.copied(is_live=True)
-    by_audit = hanging(audited(tmp_path, live.folder, live.started_ms, status=1), "new")
+    live = lab.copy_and_audit(is_live=True)
+    by_audit = hanging(audit(tmp_path, live.folder, live.started_ms, status=1), "new")
     assert set(by_audit) == by_kafka
     assert {finding["class"] for finding in by_audit.values()} == {
         "not_in_transaction",
@@ -85,8 +82,8 @@ def test_what_the_broker_finds_is_found_and_our_advice_ends_it(lab: Lab, tmp_pat
         lab.ask.run_line(line)
     assert lab.ask.find_hanging() == set()
     lab.stop()
-    stopped = lab.copied(is_live=False)
-    after = audited(tmp_path, stopped.folder, None, status=1)
+    stopped = lab.copy_and_audit(is_live=False)
+    after = audit(tmp_path, stopped.folder, None, status=1)
     assert hanging(after, "new") == hanging(after, "open") == {}
     assert set(hanging(after, "resolved")) == by_kafka
     by_hand = [finding for finding in after if finding["code"] == "manual_abort"]

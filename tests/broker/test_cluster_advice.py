@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from kafka.protocol.metadata import ApiVersionsRequest
 
-from tests.broker.conftest import VERSIONS, living
+from tests.broker.conftest import VERSIONS, run_lab
 from tests.broker.lab import Lab, wait_until
 from tests.broker.questions import find_commands
 
@@ -21,9 +21,9 @@ TOPIC = "replicated"
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     folder = tmp_path_factory.mktemp("cluster") / "lab"
-    for started in living(VERSIONS[0], folder, {}, nodes=3, transaction_version=1):
-        started.topic(TOPIC, 1)
-        started.traffic()
+    for started in run_lab(VERSIONS[0], folder, {}, nodes=3, transaction_version=1):
+        started.create_topic(TOPIC, 1)
+        started.write_traffic()
         yield started
 
 
@@ -36,7 +36,9 @@ def test_the_feature_command_raises_the_transaction_version(lab: Lab) -> None:
         )
 
     assert fetch_level() == 1
-    finding = lab.copied(is_live=True).find("version_inferred", class_="transaction_version")
+    finding = lab.copy_and_audit(is_live=True).find(
+        "version_inferred", class_="transaction_version"
+    )
     (command,) = find_commands(finding["advice"])
     lab.ask.run_line(command)
     wait_until(lambda: fetch_level() == 2)
@@ -49,7 +51,7 @@ def test_a_damaged_replica_is_fetched_again(lab: Lab, tmp_path: Path) -> None:
     with segment.open("r+b") as file:
         file.seek(original.index(b"value"))
         file.write(b"VALUE")
-    advice = lab.copied(is_live=True).find("damaged_log", class_="crc")["advice"]
+    advice = lab.copy_and_audit(is_live=True).find("damaged_log", class_="crc")["advice"]
     assert f"broker {broker.node} " in advice
     assert "move the partition's folder away" in advice
     (describe,) = find_commands(advice)

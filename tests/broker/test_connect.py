@@ -1,14 +1,13 @@
-"""Kafka Connect with exactly-once source tasks, whose workers come and go: nobody is accused."""
+"""Kafka Connect with exactly-once source tasks, whose workers come and go: there is no false alarm."""
 
 from __future__ import annotations
 
 import json
-import socket
 import time
 import urllib.error
 import urllib.request
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,11 +16,11 @@ import pytest
 from pipeline.replay.application import identify_application
 from tests import harness
 from tests.broker import artifacts
-from tests.broker.broker import HOST
-from tests.broker.conftest import VERSIONS, living
-from tests.broker.lab import Copied, Lab
-from tests.broker.program import Program, properties
-from tests.broker.test_scenarios import consumed_records
+from tests.broker.broker import HOST, find_free_port
+from tests.broker.clients import consume_records
+from tests.broker.conftest import VERSIONS, run_lab
+from tests.broker.lab import AuditedCopy, Lab, wait_until
+from tests.broker.program import Program, write_properties
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -32,14 +31,11 @@ MAIN = "org.apache.kafka.connect.cli.ConnectDistributed"
 _INTERNAL = {"config": 1, "offset": 2, "status": 1}
 
 
-@pytest.fixture(
-    params=VERSIONS,
-    ids=lambda version: f"kafka-{version}",
-)
+@pytest.fixture(params=VERSIONS, ids=lambda version: f"kafka-{version}")
 def lab(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     settings = {"group.min.session.timeout.ms": 3_000}
-    for live_lab in living(request.param, tmp_path_factory.mktemp("connect") / "lab", settings):
-        live_lab.expected = {live_lab.topic("beside", 1): set()}
+    for live_lab in run_lab(request.param, tmp_path_factory.mktemp("connect") / "lab", settings):
+        live_lab.expected = {live_lab.create_topic("beside", 1): set()}
         yield live_lab
 
 
@@ -47,9 +43,7 @@ class Worker(Program):
     """One worker of the cluster, with its REST interface."""
 
     def __init__(self, lab: Lab, jars: Path, number: int) -> None:
-        with socket.socket() as probe:
-            probe.bind((HOST, 0))
-            self._rest = f"http://{HOST}:{probe.getsockname()[1]}"
+        self._rest = f"http://{HOST}:{find_free_port()}"
         folder = lab.cluster.folder / f"worker-{number}"
         settings: dict[str, Any] = {
             "bootstrap.servers": lab.cluster.bootstrap, "group.id": GROUP, "listeners": self._rest,
@@ -65,7 +59,9 @@ class Worker(Program):
             settings[f"{name}.storage.replication.factor"] = 1
             if name != "config":
                 settings[f"{name}.storage.partitions"] = partitions
-        super().__init__(jars, folder, MAIN, properties(folder / "worker.properties", settings))
+        super().__init__(
+            jars, folder, MAIN, write_properties(folder / "worker.properties", settings)
+        )
 
     def ask(self, path: str, body: object = None, method: str = "GET") -> Any:
         """The answer of the REST interface; None while it gives none."""
@@ -82,11 +78,8 @@ class Worker(Program):
 
 @pytest.fixture
 def workers(lab: Lab) -> Iterator[list[Worker]]:
-    """Two, neither of which runs yet."""
-    try:
-        jars = artifacts.clients(CLIENTS)
-    except artifacts.NoArtifacts as error:
-        pytest.skip(f"no Kafka Connect {CLIENTS}: {error}")
+    """Two workers that are not started yet."""
+    jars = artifacts.fetch_clients(CLIENTS)
     workers = [Worker(lab, jars, number) for number in range(2)]
     yield workers
     for worker in workers:
@@ -100,41 +93,41 @@ def test_workers_come_and_go(lab: Lab, workers: list[Worker]) -> None:
     first, second = workers
     for worker in workers:
         worker.start()
-    _until(lambda: all(peer.ask("/connectors") is not None for peer in workers), workers)
+    wait_until(lambda: all(peer.ask("/connectors") is not None for peer in workers), workers)
     for name, partitions in _INTERNAL.items():
         lab.watch(f"{GROUP}-{name}", partitions)
     _configure(second, tasks=3)
-    _until(lambda: _running(second) == 3, workers)
+    wait_until(lambda: _running(second) == 3, workers)
     time.sleep(3)
-    _is_clean(lab)
+    lab.check_live()
     first.kill()
-    _is_clean(lab)
-    _until(lambda: _running(second) == 3, workers)
+    lab.check_live()
+    wait_until(lambda: _running(second) == 3, workers)
     time.sleep(2)
-    _is_clean(lab)
+    lab.check_live()
     first.start()
-    _until(lambda: first.ask("/connectors") is not None, workers)
+    wait_until(lambda: first.ask("/connectors") is not None, workers)
     _configure(first, tasks=4)
-    _is_clean(lab)
-    _until(lambda: _running(first) == 4, workers)
+    lab.check_live()
+    wait_until(lambda: _running(first) == 4, workers)
     time.sleep(3)
-    _is_clean(lab)
+    lab.check_live()
     second.stop()
-    _until(lambda: _running(first) == 4, workers)
+    wait_until(lambda: _running(first) == 4, workers)
     time.sleep(2)
     first.ask(f"/connectors/{CONNECTOR}", method="DELETE")
     first.stop()
-    _is_there_once(lab)
+    _check_exactly_once(lab)
     copied = lab.check("beside")
-    assert copied.accusations == set()
-    _tells_its_applications(copied)
+    assert copied.faults == set()
+    _check_applications(copied)
     lab.check_stopped()
 
 
 def _configure(worker: Worker, *, tasks: int) -> None:
     settings = {"connector.class": "VerifiableSource", "tasks.max": tasks, "topic": TOPIC,
                 "throughput": 40, "transaction.boundary": "poll"}  # fmt: skip
-    _until(
+    wait_until(
         lambda: worker.ask(f"/connectors/{CONNECTOR}/config", settings, "PUT") is not None, [worker]
     )
 
@@ -144,29 +137,18 @@ def _running(worker: Worker) -> int:
     return sum(task["state"] == "RUNNING" for task in status.get("tasks", ()))
 
 
-def _until(is_so: Callable[[], bool], workers: list[Worker]) -> None:
-    end = time.monotonic() + 90
-    while not is_so():
-        assert time.monotonic() < end, [worker.output() for worker in workers]
-        time.sleep(0.5)
-
-
-def _is_clean(lab: Lab) -> None:
-    assert lab.copied(is_live=True).accusations == set()
-
-
-def _is_there_once(lab: Lab) -> None:
+def _check_exactly_once(lab: Lab) -> None:
     """Readers of committed records see the numbers of each task without a hole and without a second time."""
     seen: dict[int, list[int]] = defaultdict(list)
     for partition in range(PARTITIONS):
-        for record in consumed_records(lab, TOPIC, partition):
+        for record in consume_records(lab, TOPIC, partition):
             seen[json.loads(record.key() or b"")].append(json.loads(record.value() or b""))
     assert sorted(seen) == [0, 1, 2, 3]
     for numbers in seen.values():
         assert sorted(numbers) == list(range(len(numbers)))
 
 
-def _tells_its_applications(copied: Copied) -> None:
+def _check_applications(copied: AuditedCopy) -> None:
     read = harness.read(copied.folder / "logs")
     assert read.unreadable == []
     ids = {row["transactional_id"] for row in read.states}

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.broker.conftest import living
+from tests.broker.conftest import run_lab
 from tests.broker.lab import Lab
 from tests.broker.questions import find_commands
 from tests.broker.test_groups import TOPIC, add_offsets, begin, commit_offset, make_coordinators
@@ -23,24 +23,24 @@ OFFSET = {(TOPIC, 0): COMMITTED}
 def test_the_broker_has_no_offset_of_a_group_that_it_deleted_too_early(tmp_path: Path) -> None:
     """4.0.0 does so. What the audit advises brings the offset back, also after a restart."""
     settings = {"offsets.retention.check.interval.ms": CHECK_MS}
-    for lab in living("4.0.0", tmp_path / "lab", settings):
-        lab.topic(TOPIC)
+    for lab in run_lab("4.0.0", tmp_path / "lab", settings):
+        lab.create_topic(TOPIC)
         make_coordinators(lab)
         for group in (GROUP, AGAIN):
             _commit_slowly(lab, group)
-            assert lab.ask.group_offsets(group) == {}
+            assert lab.ask.fetch_offsets(group) == {}
         _follow_advice(lab, AGAIN)
-        assert lab.ask.group_offsets(AGAIN) == OFFSET
-        copied = lab.copied(is_live=True)
-        assert {(fault.code, fault.class_) for fault in copied.accusations} == {
+        assert lab.ask.fetch_offsets(AGAIN) == OFFSET
+        copied = lab.copy_and_audit(is_live=True)
+        assert {(fault.code, fault.class_) for fault in copied.faults} == {
             ("committed_offset", "no_group")
         }
         lab.stop()
         lab.start()
         make_coordinators(lab)
-        assert lab.ask.group_offsets(GROUP) == {}
+        assert lab.ask.fetch_offsets(GROUP) == {}
         _follow_advice(lab, GROUP)
-        assert lab.ask.group_offsets(GROUP) == OFFSET
+        assert lab.ask.fetch_offsets(GROUP) == OFFSET
 
 
 def _commit_slowly(lab: Lab, group: str) -> None:
@@ -49,11 +49,12 @@ def _commit_slowly(lab: Lab, group: str) -> None:
     add_offsets(producer, group)
     commit_offset(producer, group, COMMITTED)
     time.sleep(CHECK_MS * 5 / 1000)
-    producer.end(commits=True)
-    lab.until(producer.transactional_id, "CompleteCommit")
+    lab.commit(producer)
 
 
 def _follow_advice(lab: Lab, group: str) -> None:
-    finding = lab.copied(is_live=True).find("committed_offset", class_="no_group", group_id=group)
+    finding = lab.copy_and_audit(is_live=True).find(
+        "committed_offset", class_="no_group", group_id=group
+    )
     (command,) = find_commands(finding["advice"])
     lab.ask.run_line(command)

@@ -42,10 +42,7 @@ def _install(requirements: list[str], packages: Path) -> None:
 def reader(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """The variables of somebody who has installed `requirements.txt` and nothing else."""
     assert f"<version>{VERSION}</version>" in (EXAMPLE / "pom.xml").read_text()
-    try:
-        jars = artifacts.jars(VERSION)
-    except artifacts.NoArtifacts as error:
-        pytest.skip(f"no Kafka {VERSION}: {error}")
+    jars = artifacts.fetch_broker(VERSION)
     home = tmp_path_factory.mktemp("reader")
     venv.create(home, symlinks=True)
     (packages,) = home.glob("lib/python3*/site-packages")

@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.broker.conftest import FAULTS, VERSION_PARAMS, living
-from tests.broker.lab import Copied, Finding, Lab, wait_until
+from tests.broker.clients import consume_offsets
+from tests.broker.conftest import FAULTS, VERSION_PARAMS, run_lab
+from tests.broker.lab import AuditedCopy, Finding, Lab, wait_until
 from tests.broker.questions import find_commands
-from tests.broker.raw import RawProducer, patiently
-from tests.broker.test_scenarios import consumed
+from tests.broker.raw import RawProducer, retry
 from tests.planting import in_sidecars
 from tests.planting.copied import CopiedLogs
 
@@ -50,7 +50,7 @@ class Repair(NamedTuple):
 
     lab: Lab
     histories: dict[str, History]
-    damaged: Copied
+    damaged: AuditedCopy
 
 
 class _PartitionInPlace(CopiedLogs):
@@ -70,7 +70,7 @@ def repair(
 ) -> Iterator[Repair]:
     """One stop and one start serve all kinds of damage."""
     settings = FAULTS | {"log.retention.check.interval.ms": 300, "log.segment.delete.delay.ms": 0}
-    for lab in living(request.param, tmp_path_factory.mktemp("files") / "lab", settings):
+    for lab in run_lab(request.param, tmp_path_factory.mktemp("files") / "lab", settings):
         histories = {
             topic: _write_history(lab, topic)
             for topic in (*DAMAGE, SNAPSHOTS_ALONE, TXNINDEX_ALONE)
@@ -79,7 +79,7 @@ def repair(
         lab.stop()
         for topic, (_, plant) in DAMAGE.items():
             plant(_PartitionInPlace(lab, topic))
-        damaged = lab.copied(is_live=False)
+        damaged = lab.copy_and_audit(is_live=False)
         for topic, (code, _) in DAMAGE.items():
             _remove(lab, topic, _read_file_patterns(damaged.find(code, class_=topic, topic=topic)))
         _remove(lab, SNAPSHOTS_ALONE, ["*.snapshot"])
@@ -94,7 +94,7 @@ def _list_files(lab: Lab, topic: str, pattern: str) -> list[Path]:
 
 def _write_history(lab: Lab, topic: str) -> History:
     """Small indexes make the log roll, so transactions span segments."""
-    lab.topic(topic, 1, index_interval_bytes="1", segment_index_bytes="72")
+    lab.create_topic(topic, 1, index_interval_bytes="1", segment_index_bytes="72")
     producer = RawProducer(lab.raw, topic, timeout_ms=900_000)
     committed_offsets = []
     for commits, batch_count in (
@@ -117,18 +117,15 @@ def _write_history(lab: Lab, topic: str) -> History:
 
 
 def _delete_hanging_records(lab: Lab) -> None:
-    topic = lab.topic(SNAPSHOT_ONLY, 1, retention_ms="1")
-    orphan = RawProducer(lab.raw, topic)
-    orphan.producer_id = 424_242
-    orphan.produce(topic, 0)
+    topic = lab.create_topic(SNAPSHOT_ONLY, 1, retention_ms="1")
+    lab.write_orphan(topic)
     wait_until(lambda: not _list_files(lab, topic, f"{0:020}.*"))
     lab.ask.configure_topic(topic, retention_ms="-1")
     # A starting broker drops a snapshot at the log start, so the log has to go on.
     writer = RawProducer(lab.raw, f"{topic}-writer")
     writer.add(topic, 0)
     writer.produce(topic, 0)
-    writer.end(commits=True)
-    lab.until(writer.transactional_id, "CompleteCommit")
+    lab.commit(writer)
 
 
 def _read_file_patterns(finding: Finding) -> list[str]:
@@ -151,12 +148,9 @@ def _remove(lab: Lab, topic: str, patterns: list[str]) -> None:
 def test_the_broker_knows_transactions_and_sequences_again(repair: Repair, topic: str) -> None:
     lab, history = repair.lab, repair.histories[topic]
     history.producer.raw = lab.raw
-    assert (
-        patiently(lambda: history.producer.send(topic, 0, history.open_batch))
-        == history.open_offset
-    )
-    assert lab.ask.ends(topic, 0).read_committed == history.open_offset
-    assert consumed(lab, topic, 0) == history.committed_offsets
+    assert retry(lambda: history.producer.send(topic, 0, history.open_batch)) == history.open_offset
+    assert lab.ask.fetch_ends(topic, 0).read_committed == history.open_offset
+    assert consume_offsets(lab, topic, 0) == history.committed_offsets
     for pattern in ("*.index", "*.timeindex"):
         files = _list_files(lab, topic, pattern)
         assert len(files) == len(_list_files(lab, topic, "*.log"))
@@ -167,23 +161,25 @@ def test_the_broker_knows_transactions_and_sequences_again(repair: Repair, topic
 
 def test_the_warnings_against_moving_fewer_files_are_true(repair: Repair) -> None:
     lab, histories, _ = repair
-    assert histories[SNAPSHOTS_ALONE].open_offset in consumed(lab, SNAPSHOTS_ALONE, 0)
-    assert set(consumed(lab, TXNINDEX_ALONE, 0)) > set(histories[TXNINDEX_ALONE].committed_offsets)
+    assert histories[SNAPSHOTS_ALONE].open_offset in consume_offsets(lab, SNAPSHOTS_ALONE, 0)
+    assert set(consume_offsets(lab, TXNINDEX_ALONE, 0)) > set(
+        histories[TXNINDEX_ALONE].committed_offsets
+    )
 
 
 def test_the_abort_ends_a_transaction_that_only_a_snapshot_holds(repair: Repair) -> None:
     lab = repair.lab
     assert lab.ask.open_transactions(SNAPSHOT_ONLY, 0) == {(424_242, 0)}
-    assert lab.ask.ends(SNAPSHOT_ONLY, 0) == (3, 7)
+    assert lab.ask.fetch_ends(SNAPSHOT_ONLY, 0) == (3, 7)
     abort, *_ = find_commands(
         repair.damaged.find("hanging_transaction", class_=SNAPSHOT_ONLY)["advice"]
     )
     lab.ask.run_line(abort)
     assert lab.ask.open_transactions(SNAPSHOT_ONLY, 0) == set()
-    assert lab.ask.ends(SNAPSHOT_ONLY, 0) == (8, 8)
+    assert lab.ask.fetch_ends(SNAPSHOT_ONLY, 0) == (8, 8)
 
 
 def test_the_next_audit_finds_no_damage(repair: Repair) -> None:
     repair.lab.stop()
-    topics = {accusation.topic for accusation in repair.lab.copied(is_live=False).accusations}
+    topics = {fault.topic for fault in repair.lab.copy_and_audit(is_live=False).faults}
     assert not topics & DAMAGE.keys()

@@ -1,4 +1,4 @@
-"""Offsets in transactions whose group, member or client goes, and what admins do in the middle: nobody is accused."""
+"""Transactional offset commits raise no false alarm when groups or clients disappear, or an admin intervenes."""
 
 from __future__ import annotations
 
@@ -20,12 +20,13 @@ from kafka.protocol.producer import (
 )
 
 from schemas.codes import OFFSETS_TOPIC
-from tests.broker.conftest import FAULTS, VERSION_PARAMS, living
+from tests.broker.clients import start_producer
+from tests.broker.conftest import FAULTS, VERSION_PARAMS, run_lab
 from tests.broker.copying import copy
-from tests.broker.lab import Accusation, Lab
+from tests.broker.lab import Fault, Lab, predict_hang, wait_until
 from tests.broker.questions import find_commands
-from tests.broker.raw import RawProducer, Refused, check, patiently
-from tests.broker.test_scenarios import FENCED, client, pinned
+from tests.broker.raw import RawProducer, Refused, check, retry
+from tests.broker.test_scenarios import FENCED
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 
@@ -33,25 +34,21 @@ TOPIC, QUIET = "processed", "quiet"
 GROUPS = ("deleted", "offsets-deleted", "fenced", "died", "classic", "consumer")
 
 
-@pytest.fixture(
-    scope="module",
-    params=VERSION_PARAMS,
-    ids=lambda version: f"kafka-{version}",
-)
+@pytest.fixture(scope="module", params=VERSION_PARAMS, ids=lambda version: f"kafka-{version}")
 def lab(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     """One broker that has a topic; what is expected of it grows with the tests."""
-    for live_lab in living(request.param, tmp_path_factory.mktemp("groups") / "lab", FAULTS):
-        live_lab.expected[live_lab.topic(TOPIC)] = set()
+    for live_lab in run_lab(request.param, tmp_path_factory.mktemp("groups") / "lab", FAULTS):
+        live_lab.expected[live_lab.create_topic(TOPIC)] = set()
         make_coordinators(live_lab)
         yield live_lab
 
 
 def make_coordinators(lab: Lab) -> None:
-    """Who asks for a group's coordinator makes `__consumer_offsets`; the admin asks once."""
+    """Asks for a group's offsets until `__consumer_offsets` exists. The admin client does not retry by itself."""
     end = time.monotonic() + 60
     while True:
         try:
-            lab.ask.group_offsets("first")
+            lab.ask.fetch_offsets("first")
         except (CoordinatorLoadInProgressError, CoordinatorNotAvailableError, NotCoordinatorError):
             lab.disconnect()
             assert time.monotonic() < end
@@ -65,7 +62,7 @@ def add_offsets(producer: RawProducer, group: str) -> None:
     request = AddOffsetsToTxnRequest[3](
         producer.transactional_id, producer.producer_id, producer.epoch, group
     )
-    patiently(lambda: check(producer.raw.ask(request).error_code))
+    retry(lambda: check(producer.raw.ask(request).error_code))
 
 
 def commit_offset(producer: RawProducer, group: str, offset: int, generation: int = -1) -> None:
@@ -80,7 +77,7 @@ def commit_offset(producer: RawProducer, group: str, offset: int, generation: in
             for partition in topic.partitions:
                 check(partition.error_code)
 
-    patiently(ask)
+    retry(ask)
 
 
 def begin(lab: Lab, name: str, timeout_ms: int = 60_000) -> RawProducer:
@@ -97,9 +94,8 @@ def test_a_group_goes_while_its_offsets_are_pending(lab: Lab, deletes: str) -> N
     producer = begin(lab, deletes)
     add_offsets(producer, deletes)
     commit_offset(producer, deletes, 1)
-    producer.end(commits=True)
-    lab.until(producer.transactional_id, "CompleteCommit")
-    assert lab.ask.group_offsets(deletes) == {(TOPIC, 0): 1}
+    lab.commit(producer)
+    assert lab.ask.fetch_offsets(deletes) == {(TOPIC, 0): 1}
     producer.add(TOPIC, 0)
     add_offsets(producer, deletes)
     commit_offset(producer, deletes, 2)
@@ -107,8 +103,7 @@ def test_a_group_goes_while_its_offsets_are_pending(lab: Lab, deletes: str) -> N
         lab.ask.delete_group(deletes)
     else:
         lab.ask.delete_offset(deletes, TOPIC, 0)
-    producer.end(commits=True)
-    lab.until(producer.transactional_id, "CompleteCommit")
+    lab.commit(producer)
 
 
 def test_a_member_of_an_old_generation_is_refused(lab: Lab) -> None:
@@ -117,7 +112,7 @@ def test_a_member_of_an_old_generation_is_refused(lab: Lab) -> None:
     with pytest.raises(Refused, match=r"IllegalGeneration|UnknownMember"):
         commit_offset(producer, "fenced", 7, generation=3)
     producer.end(commits=False)
-    lab.until(producer.transactional_id, "CompleteAbort")
+    lab.wait_for_state(producer.transactional_id, "CompleteAbort")
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
@@ -129,7 +124,7 @@ def test_a_member_that_was_fenced_out(lab: Lab, protocol: str) -> None:
     old = first.consumer_group_metadata()
     first.close()
     second = join_group(lab, protocol)
-    producer = client(lab, f"{protocol}-id")
+    producer = start_producer(lab, f"{protocol}-id")
     producer.begin_transaction()
     producer.produce(TOPIC, "value", partition=1)
     committed = [TopicPartition(TOPIC, 1, 5)]
@@ -141,7 +136,7 @@ def test_a_member_that_was_fenced_out(lab: Lab, protocol: str) -> None:
     producer.send_offsets_to_transaction(committed, second.consumer_group_metadata(), 30)
     producer.commit_transaction(30)
     second.close()
-    lab.until(f"{protocol}-id", "CompleteCommit")
+    lab.wait_for_state(f"{protocol}-id", "CompleteCommit")
 
 
 def join_group(lab: Lab, protocol: str) -> Consumer:
@@ -166,7 +161,7 @@ def test_a_client_dies_before_it_commits_offsets(lab: Lab) -> None:
     """A marker in `__consumer_offsets` that ends nothing."""
     producer = begin(lab, "died", timeout_ms=1_000)
     add_offsets(producer, "died")
-    lab.until(producer.transactional_id, "CompleteAbort")
+    lab.wait_for_state(producer.transactional_id, "CompleteAbort")
 
 
 def test_another_process_takes_the_id_over(lab: Lab) -> None:
@@ -179,8 +174,7 @@ def test_another_process_takes_the_id_over(lab: Lab) -> None:
         commit_offset(old, "fenced", 9)
     add_offsets(new, "fenced")
     commit_offset(new, "fenced", 10)
-    new.end(commits=True)
-    lab.until(new.transactional_id, "CompleteCommit")
+    lab.commit(new)
 
 
 def test_an_admin_fences_many(lab: Lab) -> None:
@@ -188,11 +182,11 @@ def test_an_admin_fences_many(lab: Lab) -> None:
     tasks = [begin(lab, f"connect-{number}") for number in range(5)]
     for task in tasks:
         request = InitProducerIdRequest[4](task.transactional_id, 1, -1, -1)
-        patiently(lambda request=request: check(lab.raw.ask(request).error_code))
+        retry(lambda request=request: check(lab.raw.ask(request).error_code))
     for task in tasks:
         with pytest.raises(Refused, match=FENCED):
             task.end(commits=True)
-        lab.until(task.transactional_id, "Empty")
+        lab.wait_for_state(task.transactional_id, "Empty")
 
 
 def test_records_go_in_the_middle_of_a_transaction(lab: Lab) -> None:
@@ -203,26 +197,23 @@ def test_records_go_in_the_middle_of_a_transaction(lab: Lab) -> None:
     lab.ask.grow(TOPIC, 3)
     producer.add(TOPIC, 2)
     producer.produce(TOPIC, 2)
-    producer.end(commits=True)
-    lab.until(producer.transactional_id, "CompleteCommit")
+    lab.commit(producer)
 
 
 def test_what_hangs_is_found_beside(lab: Lab) -> None:
-    """A producer that nobody knows; and the files tell the offsets of each group as the broker does."""
-    topic = lab.topic("hangs", 1)
-    orphan = RawProducer(lab.raw, "orphan")
-    orphan.producer_id = 424_242
-    offset = orphan.produce(topic, 0)
-    expected_faults = pinned(topic, 0, offset, "orphan_producer")
+    """An orphan is found, and the files give the same offsets for each group as the broker."""
+    topic = lab.create_topic("hangs", 1)
+    offset = lab.write_orphan(topic)
+    expected_faults = predict_hang(topic, 0, offset, "orphan_producer")
     assert {
         transaction.start_offset
         for transaction in lab.ask.find_hanging()
         if transaction.topic == topic
     } == {offset}
     copied = lab.check(topic, expected_faults)
-    assert copied.accusations == set(expected_faults)
+    assert copied.faults == set(expected_faults)
     for group in GROUPS:
-        assert lab.committed(copied, group) == lab.ask.group_offsets(group), group
+        assert lab.committed(copied, group) == lab.ask.fetch_offsets(group), group
 
 
 def test_what_hangs_is_found_where_nothing_follows(lab: Lab) -> None:
@@ -230,8 +221,7 @@ def test_what_hangs_is_found_where_nothing_follows(lab: Lab) -> None:
     producer = begin(lab, "stuck")
     add_offsets(producer, "stuck")
     commit_offset(producer, "stuck", 1)
-    producer.end(commits=True)
-    lab.until(producer.transactional_id, "CompleteCommit")
+    lab.commit(producer)
     lab.ask.create(QUIET, 1)
     commit_offset(producer, "stuck", 2)
     producer.produce(QUIET, 0)
@@ -242,20 +232,17 @@ def test_what_hangs_is_found_where_nothing_follows(lab: Lab) -> None:
     }
     assert {transaction.topic for transaction in hanging} == {OFFSETS_TOPIC, QUIET}
 
-    deadline = time.monotonic() + 60
     (disk,) = lab.cluster.brokers[0].disks.values()
     checkpoint = disk / "replication-offset-checkpoint"
-    end = lab.ask.ends(QUIET, 0).read_uncommitted
-    while f"{QUIET} 0 {end}" not in checkpoint.read_text().splitlines():
-        assert time.monotonic() < deadline, "the broker wrote no checkpoint"
-        time.sleep(0.2)
+    end = lab.ask.fetch_ends(QUIET, 0).read_uncommitted
+    wait_until(lambda: f"{QUIET} 0 {end}" in checkpoint.read_text().splitlines())
 
     folder, expected_faults = lab.cluster.folder / "twice", []
     for night in ("first", "second"):
         lab.settle()
-        lab.settle()  # of all that passes between two copies the longest pause proves nothing
+        lab.settle()  # The longest pause between two copies does not count as proven time.
         started_ms = copy(lab.cluster, folder / "logs" / night)
-        copied = lab.audited(folder, started_ms if night == "first" else None)
+        copied = lab.audit(folder, started_ms if night == "first" else None)
         critical = {
             finding["topic"]: finding
             for finding in copied.findings
@@ -270,13 +257,13 @@ def test_what_hangs_is_found_where_nothing_follows(lab: Lab) -> None:
 
     for transaction in hanging:
         place = (transaction.topic, transaction.partition)
-        marker = lab.ask.ends(*place).read_uncommitted
+        marker = lab.ask.fetch_ends(*place).read_uncommitted
         _, abort, *_ = find_commands(critical[transaction.topic]["advice"])
         lab.ask.run_line(abort)
         why = "after_completion" if transaction.topic == OFFSETS_TOPIC else "partition_not_added"
         outside = ("write_outside_transaction", why, *place, transaction.start_offset)
         by_hand = ("manual_abort", "manual_abort", *place, marker)
-        lab.expected[transaction.topic] = {Accusation(*outside), Accusation(*by_hand)}
+        lab.expected[transaction.topic] = {Fault(*outside), Fault(*by_hand)}
     assert not {OFFSETS_TOPIC, QUIET} & {
         transaction.topic for transaction in lab.ask.find_hanging()
     }

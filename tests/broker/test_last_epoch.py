@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.broker.conftest import living
+from tests.broker.conftest import run_lab
 from tests.broker.questions import find_commands
 from tests.broker.raw import RawProducer
 
@@ -14,21 +14,23 @@ pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 
 
 def test_the_abort_lets_consumers_go_on(tmp_path: Path) -> None:
-    for lab in living("4.1.0", tmp_path / "lab", {}):
-        topic = lab.topic("exhausted", 1)
+    for lab in run_lab("4.1.0", tmp_path / "lab", {}):
+        topic = lab.create_topic("exhausted", 1)
         producer = RawProducer(lab.raw, topic, bumps=True)
         producer.raise_epoch(32_766, timeout_ms=2_000)
         producer.produce(topic, 0)
-        lab.until(producer.transactional_id, "CompleteAbort")
+        lab.wait_for_state(producer.transactional_id, "CompleteAbort")
         producer.end(commits=False)
         assert producer.epoch == 32_767
         offset = producer.produce(topic, 0)
         for _ in range(4):
             lab.settle()
-        finding = lab.copied(is_live=True).find("hanging_transaction", class_="past_deadline")
+        finding = lab.copy_and_audit(is_live=True).find(
+            "hanging_transaction", class_="past_deadline"
+        )
         assert "KAFKA-20090" in finding["advice"]
-        assert lab.ask.ends(topic, 0).read_committed == offset
+        assert lab.ask.fetch_ends(topic, 0).read_committed == offset
         (abort,) = find_commands(finding["advice"])
         lab.ask.run_line(abort)
-        ends = lab.ask.ends(topic, 0)
+        ends = lab.ask.fetch_ends(topic, 0)
         assert ends.read_committed == ends.read_uncommitted

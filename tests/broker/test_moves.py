@@ -1,4 +1,4 @@
-"""Partitions move under clients, between disks and brokers: nobody is accused, what hangs is found."""
+"""Partitions move under clients, between disks and brokers: there is no false alarm, what hangs is found."""
 
 from __future__ import annotations
 
@@ -10,10 +10,9 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tests.broker import life
-from tests.broker.conftest import FAULTS, VERSIONS, living
+from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.broker.copying import copy
-from tests.broker.lab import Accusation, Lab
-from tests.broker.raw import RawProducer
+from tests.broker.lab import Fault, Lab, predict_hang, wait_until
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -27,22 +26,19 @@ PLACES = [
 Move = Callable[[random.Random], None]
 
 
-@pytest.fixture(
-    params=VERSIONS,
-    ids=lambda version: f"kafka-{version}",
-)
+@pytest.fixture(params=VERSIONS, ids=lambda version: f"kafka-{version}")
 def version(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
 @pytest.fixture
 def disks(version: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    yield from living(version, tmp_path_factory.mktemp("disks") / "lab", FAULTS, disks=2)
+    yield from run_lab(version, tmp_path_factory.mktemp("disks") / "lab", FAULTS, disks=2)
 
 
 @pytest.fixture
 def brokers(version: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    yield from living(version, tmp_path_factory.mktemp("nodes") / "lab", FAULTS, nodes=3)
+    yield from run_lab(version, tmp_path_factory.mktemp("nodes") / "lab", FAULTS, nodes=3)
 
 
 def test_between_disks(disks: Lab) -> None:
@@ -64,11 +60,11 @@ def test_between_disks(disks: Lab) -> None:
     _live(disks, move, expected_faults, halfway=lambda: slow_down(2_000))
     assert is_moving()
     slow_down(1 << 30)
-    _until(lambda: not is_moving())
+    wait_until(lambda: not is_moving())
     disks.settle()
-    assert disks.copied(is_live=True).accusations == set(expected_faults)
+    assert disks.copy_and_audit(is_live=True).faults == set(expected_faults)
     disks.stop()
-    assert disks.copied(is_live=False).accusations == set(expected_faults)
+    assert disks.copy_and_audit(is_live=False).faults == set(expected_faults)
 
 
 def test_between_brokers(brokers: Lab) -> None:
@@ -79,7 +75,7 @@ def test_between_brokers(brokers: Lab) -> None:
         places = [place for place in PLACES if chance.random() < 0.4]
         brokers.ask.reassign({place: chance.sample([1, 2, 3], 2) for place in places})
         time.sleep(chance.random() * 0.5)
-        if going := sorted(brokers.ask.reassigning()):
+        if going := sorted(brokers.ask.list_reassignments()):
             some = chance.sample(going, (len(going) + 1) // 2)
             taken.extend(brokers.ask.reassign(dict.fromkeys(some)))
 
@@ -90,35 +86,30 @@ def test_between_brokers(brokers: Lab) -> None:
     _live(brokers, move, expected_faults)
     assert None in taken
     brokers.ask.configure(follower_replication_throttled_rate=str(1 << 30))
-    _until(lambda: not brokers.ask.reassigning())
+    wait_until(lambda: not brokers.ask.list_reassignments())
     brokers.disconnect()  # the admin asks the coordinators that it found once
     brokers.check("hangs", expected_faults)
     brokers.check_stopped()
 
 
-def _hang(lab: Lab) -> list[Accusation]:
+def _hang(lab: Lab) -> list[Fault]:
     """Topics, and a batch of a producer that no coordinator knows."""
-    lab.topic(life.TOPICS[0], life.PARTITIONS)
-    lab.topic(life.TOPICS[1], life.PARTITIONS, **life.COMPACTED)
-    topic = lab.topic("hangs", 1)
-    orphan = RawProducer(lab.routed, "orphan")
-    orphan.producer_id = 424_242
-    offset = orphan.produce(topic, 0)
+    lab.create_topic(life.TOPICS[0], life.PARTITIONS)
+    lab.create_topic(life.TOPICS[1], life.PARTITIONS, **life.COMPACTED)
+    topic = lab.create_topic("hangs", 1)
+    offset = lab.write_orphan(topic)
     lab.settle()
-    return [
-        Accusation("hanging_transaction", "orphan_producer", topic, 0, offset),
-        Accusation("lso_pinned", "pinned", topic, 0, offset),
-    ]
+    return predict_hang(topic, 0, offset, "orphan_producer")
 
 
 def _live(
     lab: Lab,
     move: Move,
-    expected_faults: list[Accusation],
+    expected_faults: list[Fault],
     halfway: Callable[[], None] = lambda: None,
 ) -> None:
     """Clients write and partitions move; copies in one pass, and in two of which the second removes nothing."""
-    workers = life.workers(lab.cluster, SECONDS)
+    workers = life.make_workers(lab.cluster, SECONDS)
     copier = _Copier(lab)
     for thread in (*workers, copier):
         thread.start()
@@ -130,10 +121,10 @@ def _live(
             move(chance)
             time.sleep(chance.random() * 1.5)
     life.finish(workers, copier)
-    assert min(sum(thread.did["commit"] for thread in workers), len(copier.copies)) > 0
+    assert min(sum(thread.counts["commit"] for thread in workers), len(copier.copies)) > 0
     for number, started_ms in copier.copies:
-        copied = lab.audited(lab.cluster.folder / number, started_ms)
-        assert copied.accusations == set(expected_faults), number
+        copied = lab.audit(lab.cluster.folder / number, started_ms)
+        assert copied.faults == set(expected_faults), number
 
 
 class _Copier(threading.Thread):
@@ -154,10 +145,3 @@ class _Copier(threading.Thread):
                     copy(self._lab.cluster, folder / "logs")
                 self.copies.append((name, started_ms))
             time.sleep(1)
-
-
-def _until(is_so: Callable[[], bool]) -> None:
-    end = time.monotonic() + 60
-    while not is_so():
-        assert time.monotonic() < end
-        time.sleep(0.2)

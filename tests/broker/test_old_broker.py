@@ -12,13 +12,13 @@ from kafka.protocol.metadata import FindCoordinatorRequest
 
 from tests.broker import artifacts
 from tests.broker.broker import HOST, find_free_port
-from tests.broker.conftest import living
+from tests.broker.clients import consume_offsets
+from tests.broker.conftest import run_lab
 from tests.broker.lab import COORDINATORS, Lab, wait_until
-from tests.broker.program import Program, properties
+from tests.broker.program import Program, write_properties
 from tests.broker.questions import find_commands
 from tests.broker.raw import RawProducer, check
 from tests.broker.test_groups import TOPIC, join_group, make_coordinators
-from tests.broker.test_scenarios import consumed
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 
@@ -28,12 +28,9 @@ DAY_MS = 86_400_000
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    try:
-        jars = artifacts.jars(VERSION)
-    except artifacts.NoArtifacts as error:
-        pytest.skip(f"no Kafka {VERSION}: {error}")
+    jars = artifacts.fetch_broker(VERSION)
     folder, port = tmp_path_factory.mktemp("old"), find_free_port()
-    file = properties(
+    file = write_properties(
         folder / "zookeeper.properties",
         {
             "dataDir": folder / "zookeeper",
@@ -51,19 +48,19 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     }
     zookeeper.start()
     try:
-        yield from living(VERSION, folder / "lab", settings, nodes=2)
+        yield from run_lab(VERSION, folder / "lab", settings, nodes=2)
     finally:
         zookeeper.kill()
 
 
 def test_the_abort_names_the_coordinator_epoch_that_the_broker_accepts(lab: Lab) -> None:
-    topic = lab.placed("late", [1])
-    lab.traffic()
+    topic = lab.create_placed_topic("late", [1])
+    lab.write_traffic()
     for node in (2, 1):  # Each move of a coordinator raises its epoch.
         lab.ask.reassign(
             {("__transaction_state", number): [node] for number in range(COORDINATORS)}
         )
-        wait_until(lambda: not lab.ask.reassigning())
+        wait_until(lambda: not lab.ask.list_reassignments())
     lab.disconnect()
     producer = RawProducer(lab.raw, topic)
     producer.add(topic, 0)
@@ -73,17 +70,19 @@ def test_the_abort_names_the_coordinator_epoch_that_the_broker_accepts(lab: Lab)
     offset = producer.produce(topic, 0)
     lab.settle()
 
-    advice = lab.copied(is_live=True).find("hanging_transaction", severity="critical")["advice"]
+    advice = lab.copy_and_audit(is_live=True).find("hanging_transaction", severity="critical")[
+        "advice"
+    ]
     assert "with the tools of Kafka 3.9" in advice
     *_, abort = find_commands(advice)
     command, coordinator_epoch = abort.split(" --coordinator-epoch ")
     assert int(coordinator_epoch) > 0
-    tools = artifacts.jars(TOOLS_VERSION)
+    tools = artifacts.fetch_broker(TOOLS_VERSION)
     with pytest.raises(AssertionError, match="fenced"):
         lab.ask.run_line(f"{command} --coordinator-epoch 0", tools)
-    assert lab.ask.ends(topic, 0).read_committed == offset
+    assert lab.ask.fetch_ends(topic, 0).read_committed == offset
     lab.ask.run_line(abort, tools)
-    offsets = consumed(lab, topic, 0)
+    offsets = consume_offsets(lab, topic, 0)
     assert offset not in offsets
     assert offsets[-1] > offset
 
@@ -91,16 +90,18 @@ def test_the_abort_names_the_coordinator_epoch_that_the_broker_accepts(lab: Lab)
 def test_an_old_offset_expires_while_a_member_joins(lab: Lab) -> None:
     """KAFKA-13636: the group was empty for a moment only, and still it loses its offset."""
     group = "classic"
-    lab.topic(TOPIC)
+    lab.create_topic(TOPIC)
     make_coordinators(lab)
     join_group(lab, group).close()
     _commit_at(lab, group, offset=7, commit_ms=time.time_ns() // 1_000_000 - 8 * DAY_MS)
     lab.settle()
-    assert lab.ask.group_offsets(group) == {(TOPIC, 0): 7}
+    assert lab.ask.fetch_offsets(group) == {(TOPIC, 0): 7}
     member = join_group(lab, group)
     try:
-        assert lab.ask.group_offsets(group) == {}
-        finding = lab.copied(is_live=True).find("committed_offset", class_="deleted_at_join")
+        assert lab.ask.fetch_offsets(group) == {}
+        finding = lab.copy_and_audit(is_live=True).find(
+            "committed_offset", class_="deleted_at_join"
+        )
     finally:
         member.close()
     assert (finding["group_id"], finding["topic"], finding["partition"]) == (group, TOPIC, 0)

@@ -13,11 +13,11 @@ from kafka.protocol.producer import EndTxnRequest, InitProducerIdRequest
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from tests import harness
 from tests.broker.broker import HOST, Broker
-from tests.broker.conftest import VERSIONS, living
-from tests.broker.lab import COORDINATORS, Accusation, Copied, Lab, wait_until
+from tests.broker.clients import consume_offsets
+from tests.broker.conftest import VERSIONS, run_lab
+from tests.broker.lab import COORDINATORS, AuditedCopy, Fault, Lab, predict_hang, wait_until
 from tests.broker.lost import skipped_markers
-from tests.broker.raw import Raw, RawProducer, Refused, check, patiently
-from tests.broker.test_scenarios import accused, consumed, pinned
+from tests.broker.raw import Raw, RawProducer, Refused, check, retry
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -44,9 +44,12 @@ def lab(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
     version, level = request.param
     beside = {"nodes": len(NODES)} | ({} if level is None else {"transaction_version": level})
     folder = tmp_path_factory.mktemp("prepared") / "lab"
-    for live_lab in living(version, folder, {"transaction.state.log.min.isr": 1}, **beside):
-        live_lab.expected = {live_lab.topic(KEPT, 1): set(), live_lab.placed(ALONE, NODES): set()}
-        live_lab.traffic()
+    for live_lab in run_lab(version, folder, {"transaction.state.log.min.isr": 1}, **beside):
+        live_lab.expected = {
+            live_lab.create_topic(KEPT, 1): set(),
+            live_lab.create_placed_topic(ALONE, NODES): set(),
+        }
+        live_lab.write_traffic()
         _lead(live_lab, 1, 2)
         _until_led(live_lab)
         live_lab.disconnect()
@@ -65,11 +68,11 @@ def _lead(lab: Lab, *nodes: int) -> None:
             check(partition.error_code)
 
     with Raw(HOST, lab.cluster.brokers[nodes[0] - 1].port) as raw:
-        patiently(ask)
+        retry(ask)
 
 
 def _until_led(lab: Lab) -> None:
-    wait_until(lambda: not lab.ask.reassigning())
+    wait_until(lambda: not lab.ask.list_reassignments())
 
 
 class Prepared(NamedTuple):
@@ -124,8 +127,8 @@ def _prepared(
     return Prepared(client, request, coordinator, taking, away)
 
 
-def _is_refused(lab: Lab, prepared: Prepared) -> None:
-    """While Prepare* stands nobody gets on: not the client again, not the other way, not another process."""
+def _check_refusals(lab: Lab, prepared: Prepared) -> None:
+    """In Prepare*, the coordinator refuses a retry, the opposite outcome and a new instance."""
     name = prepared.client.transactional_id
     for request in (
         prepared.end,
@@ -142,17 +145,13 @@ def _other_way(end: Any) -> Any:
     )
 
 
-def _is_clean(lab: Lab) -> None:
-    assert lab.copied(is_live=True).accusations == set().union(*lab.expected.values())
-
-
-def _goes_on(lab: Lab, name: str) -> None:
+def _take_over(lab: Lab, name: str) -> None:
     """Another process takes the id over, once the transaction is complete."""
     lab.disconnect()
     client = _producer(lab, name)
     _write(client)
     client.end(commits=True)
-    lab.until(name, "CompleteCommit")
+    lab.wait_for_state(name, "CompleteCommit")
 
 
 @pytest.mark.parametrize("commits", [True, False])
@@ -165,35 +164,35 @@ def test_the_coordinator_moves(lab: Lab, commits: bool) -> None:
 def _move(lab: Lab, client: RawProducer, *, commits: bool) -> None:
     name = client.transactional_id
     prepared = _prepared(lab, client, Broker.pause, commits=commits)
-    _is_refused(lab, prepared)
-    _is_clean(lab)
+    _check_refusals(lab, prepared)
+    lab.check_live()
     _lead(lab, prepared.other.node)
     wait_until(lambda: _coordinates(lab, name, prepared.other))
-    _is_clean(lab)
+    lab.check_live()
     prepared.away.resume()
     lab.disconnect()
-    lab.until(name, "CompleteCommit" if commits else "CompleteAbort")
-    _is_clean(lab)
+    lab.wait_for_state(name, "CompleteCommit" if commits else "CompleteAbort")
+    lab.check_live()
     _lead(lab, 1, 2)
     _until_led(lab)
-    _goes_on(lab, name)
+    _take_over(lab, name)
 
 
 def test_the_coordinator_is_killed(lab: Lab) -> None:
     """The one that takes over loads Prepare* and completes."""
     prepared = _prepared(lab, _producer(lab, "killed"), Broker.pause, commits=True)
-    _is_refused(lab, prepared)
+    _check_refusals(lab, prepared)
     prepared.coordinator.kill()
     lab.disconnect()
-    _is_clean(lab)
+    lab.check_live()
     prepared.away.resume()
     wait_until(lambda: _coordinates(lab, "killed", prepared.other))
-    _is_clean(lab)
-    prepared.coordinator.launch()  # a partition is on it alone, and gets another marker
+    lab.check_live()
+    prepared.coordinator.start()  # a partition is on it alone, and gets another marker
     lab.cluster.wait()
-    lab.until("killed", "CompleteCommit")
-    _is_clean(lab)
-    _goes_on(lab, "killed")
+    lab.wait_for_state("killed", "CompleteCommit")
+    lab.check_live()
+    _take_over(lab, "killed")
     lab.check(ALONE)
 
 
@@ -213,17 +212,16 @@ def test_the_answer_is_lost(lab: Lab, commits: bool) -> None:
     _write(client)
     end = _end_request(client, commits=commits)
     check(lab.routed.ask(end).error_code)
-    lab.until(name, "CompleteCommit" if commits else "CompleteAbort")
+    lab.wait_for_state(name, "CompleteCommit" if commits else "CompleteAbort")
     client.end(commits=commits)
     with pytest.raises(Refused, match=STANDS):
         check(lab.routed.ask(_other_way(end)).error_code)
     _write(client)
     client.end(commits=True)
     if client.bumps:
-        client.end(
-            commits=False
-        )  # nothing was written: from version 2 on this is a transaction, too
-    _goes_on(lab, name)
+        # From version 2 on, an abort without any write is a transaction too.
+        client.end(commits=False)
+    _take_over(lab, name)
     lab.check(ALONE)
 
 
@@ -242,37 +240,39 @@ def test_a_partition_without_a_leader(lab: Lab) -> None:
     name = "skipped"
     prepared = _prepared(lab, _producer(lab, name), Broker.kill, commits=True)
     time.sleep(FENCED_S)
-    standing = lab.copied(is_live=True)
-    prepared.away.launch()
+    standing = lab.copy_and_audit(is_live=True)
+    prepared.away.start()
     lab.cluster.wait()
     lab.disconnect()
-    lab.until(name, "CompleteCommit")
+    lab.wait_for_state(name, "CompleteCommit")
     lost = _lost(standing, name)
     assert ((name, ALONE, AWAY - 1) in skipped_markers(lab.cluster.folder)) == bool(lost)
     hanging = [transaction for transaction in lab.ask.find_hanging() if transaction.topic == ALONE]
     assert len(hanging) == len(lost)
     expected = set(lost)
     for fault in hanging:
-        expected.update(pinned(ALONE, fault.partition, fault.start_offset, "not_in_transaction"))
+        expected.update(
+            predict_hang(ALONE, fault.partition, fault.start_offset, "not_in_transaction")
+        )
     # Nothing follows the open records yet. Only under version 2 does their epoch name the transaction.
-    assert standing.accusations == (expected if lab.cluster.bumps else set(lost))
+    assert standing.faults == (expected if lab.cluster.bumps else set(lost))
     copied = lab.check(ALONE, expected)
     if hanging:
         assert copied.find("hanging_transaction")["advice"].startswith("Do not abort")
-    _goes_on(lab, name)
+    _take_over(lab, name)
     assert lab.ask.find_hanging() == set()
-    shown = consumed(lab, ALONE, AWAY - 1)
+    shown = consume_offsets(lab, ALONE, AWAY - 1)
     assert all(transaction.start_offset in shown for transaction in hanging)
     lab.check(ALONE, lost)
 
 
-def _lost(copied: Copied, name: str) -> list[Accusation]:
-    """What is said of a transaction that was declared complete; nothing while its Prepare* stands."""
+def _lost(copied: AuditedCopy, name: str) -> list[Fault]:
+    """Returns the fault of a transaction that was declared complete, or none while it is in Prepare*."""
     steps = harness.read(copied.folder / "logs").steps
     own_steps = [step for step in steps if step["transactional_id"] == name]
     if own_steps[-1]["state"] in PREPARE:
         return []
-    return [accused("marker_audit", "missing", ALONE, AWAY - 1, own_steps[-2]["offset"])]
+    return [Fault("marker_audit", "missing", ALONE, AWAY - 1, own_steps[-2]["offset"])]
 
 
 def test_after_a_stop(lab: Lab) -> None:

@@ -1,4 +1,4 @@
-"""A cluster that is upgraded a broker at a time while clients write: nobody is accused, a proof holds where it is."""
+"""A rolling upgrade under load raises no false alarm, and a version counts only where the files prove it."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from pipeline.silver import broker_versions
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import harness
 from tests.broker import artifacts, life
-from tests.broker.broker import run_tool
-from tests.broker.conftest import living
+from tests.broker.conftest import run_lab
 from tests.broker.copying import copy
 from tests.broker.lab import Lab
+from tests.broker.program import run_tool
 from tests.score import is_loud
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
@@ -35,16 +35,13 @@ COMMITS = 8
 @pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     settings = {"leader.imbalance.check.interval.seconds": 1}
-    yield from living(OLD, tmp_path_factory.mktemp("upgrade") / "lab", settings, nodes=3)
+    yield from run_lab(OLD, tmp_path_factory.mktemp("upgrade") / "lab", settings, nodes=3)
 
 
 def test_a_proof_of_a_version_holds_for_the_leader_that_gave_it(lab: Lab) -> None:
-    try:
-        newer = artifacts.jars(NEW)
-    except artifacts.NoArtifacts as error:
-        pytest.skip(f"no Kafka {NEW}: {error}")
+    newer = artifacts.fetch_broker(NEW)
     for topic in life.TOPICS:
-        lab.topic(topic, life.PARTITIONS)
+        lab.create_topic(topic, life.PARTITIONS)
     kinds = (life.LibrdkafkaWorker, life.RawWorker, life.LibrdkafkaWorker)
     workers = [kind(lab.cluster, number, number) for number, kind in enumerate(kinds)]
     for worker in workers:
@@ -83,9 +80,11 @@ def test_a_proof_of_a_version_holds_for_the_leader_that_gave_it(lab: Lab) -> Non
 
 def _live(workers: Sequence[life.Worker]) -> None:
     """Until each client has committed some more."""
-    wanted = [worker.did["commit"] + COMMITS for worker in workers]
+    wanted = [worker.counts["commit"] + COMMITS for worker in workers]
     end = time.monotonic() + 60
-    while any(worker.did["commit"] < count for worker, count in zip(workers, wanted, strict=True)):
+    while any(
+        worker.counts["commit"] < count for worker, count in zip(workers, wanted, strict=True)
+    ):
         assert time.monotonic() < end, [worker.failure for worker in workers]
         time.sleep(0.1)
 
@@ -93,8 +92,7 @@ def _live(workers: Sequence[life.Worker]) -> None:
 def _raise_features(lab: Lab, jars: Path) -> None:
     """metadata.version and transaction.version of the new release, as after every rolling upgrade."""
     command = ["--bootstrap-server", lab.cluster.bootstrap, "upgrade", "--release-version", NEW[:3]]
-    done = run_tool(jars, "org.apache.kafka.tools.FeatureCommand", command)
-    assert done.returncode == 0, done.stdout + done.stderr
+    run_tool(jars, "org.apache.kafka.tools.FeatureCommand", command)
 
 
 def _proven(folder: Path) -> tuple[list[Evidence], ClusterVersions]:

@@ -1,21 +1,19 @@
-"""Share groups (KIP-932) beside transactions: their records are read, and nobody is accused."""
+"""Share groups (KIP-932) beside transactions: their records are read, and there is no false alarm."""
 
 from __future__ import annotations
 
 import json
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from schemas import bronze
 from tests import harness
-from tests.broker.broker import run_tool
-from tests.broker.conftest import VERSIONS, living
-from tests.broker.lab import Copied, Lab
-from tests.broker.program import Program
-from tests.broker.test_scenarios import client
+from tests.broker.clients import start_producer
+from tests.broker.conftest import VERSIONS, run_lab
+from tests.broker.lab import AuditedCopy, Lab, wait_until
+from tests.broker.program import Program, run_tool
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -37,8 +35,8 @@ SETTINGS = {
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     if VERSIONS[0].startswith("3."):
         pytest.skip("share groups came with 4.0")
-    for live_lab in living(VERSIONS[0], tmp_path_factory.mktemp("share") / "lab", SETTINGS):
-        live_lab.expected = {live_lab.topic(TOPIC, 2): set()}
+    for live_lab in run_lab(VERSIONS[0], tmp_path_factory.mktemp("share") / "lab", SETTINGS):
+        live_lab.expected = {live_lab.create_topic(TOPIC, 2): set()}
         yield live_lab
 
 
@@ -62,31 +60,28 @@ def test_members_come_and_go(lab: Lab, sharers: list[Program]) -> None:
     _write(lab, 0)
     first.start()
     second.start()
-    _until(lambda: _shared(sharers) >= RECORDS // 4, sharers)
-    assert lab.copied(is_live=True).accusations == set()
+    wait_until(lambda: _shared(sharers) >= RECORDS // 4, sharers)
+    assert lab.copy_and_audit(is_live=True).faults == set()
     first.kill()
     _write(lab, RECORDS)
-    assert lab.copied(is_live=True).accusations == set()
+    assert lab.copy_and_audit(is_live=True).faults == set()
     first.start()
-    _until(lambda: _shared(sharers) >= RECORDS, sharers)
+    wait_until(lambda: _shared(sharers) >= RECORDS, sharers)
     copied = lab.check(TOPIC)
-    assert copied.accusations == set()
-    _tells_its_records(copied)
-    assert lab.committed(copied, BESIDE) == lab.ask.group_offsets(BESIDE)
+    assert copied.faults == set()
+    _check_records(copied)
+    assert lab.committed(copied, BESIDE) == lab.ask.fetch_offsets(BESIDE)
     for sharer in sharers:
         sharer.stop()
     command = ["--bootstrap-server", lab.cluster.bootstrap, "--delete", "--group", GROUP]
-    done = run_tool(
-        lab.cluster.jars, "org.apache.kafka.tools.consumer.group.ShareGroupCommand", command
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
+    run_tool(lab.cluster.jars, "org.apache.kafka.tools.consumer.group.ShareGroupCommand", command)
     lab.check(TOPIC)
     lab.check_stopped()
 
 
 def _write(lab: Lab, start: int) -> None:
     """Records in transactions, a third of them aborted, with offsets of another group."""
-    producer = client(lab, "writer")
+    producer = start_producer(lab, "writer")
     group = Consumer({"bootstrap.servers": lab.cluster.bootstrap, "group.id": BESIDE})
     for number in range(start, start + RECORDS):
         producer.begin_transaction()
@@ -109,14 +104,7 @@ def _shared(sharers: list[Program]) -> int:
     return count
 
 
-def _until(is_so: Callable[[], bool], sharers: list[Program]) -> None:
-    end = time.monotonic() + 90
-    while not is_so():
-        assert time.monotonic() < end, [sharer.output() for sharer in sharers]
-        time.sleep(0.5)
-
-
-def _tells_its_records(copied: Copied) -> None:
+def _check_records(copied: AuditedCopy) -> None:
     """Group records by their type; the state topic holds records of no producer."""
     read = harness.read(copied.folder / "logs")
     assert read.unreadable == []

@@ -1,6 +1,6 @@
-"""Nothing is found in copies of a cluster that lives as clusters do.
+"""Copies of a cluster under random load and failures raise no false alarm.
 
-BROKER_SOAK_SECONDS: how long it lives, 120 when not given; 600 is a long look.
+BROKER_SOAK_SECONDS: how long it runs; 120 by default, 600 for a thorough check.
 BROKER_SOAK_SEED: repeats the choices of a run (not its timing); each run prints its own.
 """
 
@@ -19,7 +19,7 @@ import pytest
 from pipeline.settings.config import Config
 from tests import harness
 from tests.broker import life
-from tests.broker.conftest import VERSIONS, living
+from tests.broker.conftest import VERSIONS, run_lab
 from tests.broker.copying import copy
 from tests.broker.lab import Lab
 from tests.broker.lost import (
@@ -44,7 +44,7 @@ Copy = tuple[Path, int | None]
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    yield from living(VERSIONS[0], tmp_path_factory.mktemp("soak") / "lab", SETTINGS, nodes=3)
+    yield from run_lab(VERSIONS[0], tmp_path_factory.mktemp("soak") / "lab", SETTINGS, nodes=3)
 
 
 class Copier(threading.Thread):
@@ -101,22 +101,22 @@ def _short_lived(lab: Lab, topic: str, chance: random.Random) -> None:
         routed.close()
 
 
-def test_a_living_cluster_is_accused_of_nothing(lab: Lab) -> None:
+def test_random_load_and_failures_raise_no_false_alarm(lab: Lab) -> None:
     seed = int(os.environ.get("BROKER_SOAK_SEED", random.randrange(1 << 32)))
     print(f"BROKER_SOAK_SEED={seed} BROKER_SOAK_SECONDS={SECONDS}")
     chance = random.Random(seed)
-    lab.topic(life.TOPICS[0], life.PARTITIONS)
-    lab.topic(life.TOPICS[1], life.PARTITIONS, **life.COMPACTED)
-    workers = life.workers(lab.cluster, seed)
+    lab.create_topic(life.TOPICS[0], life.PARTITIONS)
+    lab.create_topic(life.TOPICS[1], life.PARTITIONS, **life.COMPACTED)
+    workers = life.make_workers(lab.cluster, seed)
     copier = Copier(lab, chance)
-    did: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     end = time.monotonic() + SECONDS
     for thread in (*workers, copier):
         thread.start()
     while time.monotonic() < end:
         time.sleep(chance.random() * 4)
-        did[disturb(lab, chance, did.total())] += 1
-        if did.total() == 1:
+        counts[disturb(lab, chance, counts.total())] += 1
+        if counts.total() == 1:
             for topic in ("__transaction_state", "__consumer_offsets"):
                 lab.ask.configure_topic(topic, **life.COMPACTED)
     life.finish(workers, copier)
@@ -124,14 +124,14 @@ def test_a_living_cluster_is_accused_of_nothing(lab: Lab) -> None:
     last = lab.cluster.folder / "copy-stopped"
     copy(lab.cluster, last / "logs")
     for thread in workers:
-        did += thread.did
-    print(dict(did))
-    assert min(did["commit"], did["abort"]) > 0
+        counts += thread.counts
+    print(dict(counts))
+    assert min(counts["commit"], counts["abort"]) > 0
     _judge([*copier.copies, (last, None)])
 
 
 def _judge(copies: list[Copy]) -> None:
-    """No copy accuses anybody but who lost a decision or skipped a marker, and none lacks what an earlier one had."""
+    """Checks that only lost decisions and skipped markers are reported, and that no replicated batch disappears."""
     before: dict[tuple[str, int], set[tuple[int, int, int]]] = {}
     crashed = copies[0][0].parent.glob("crashed-*/broker-*")
     skipped = skipped_markers(copies[0][0].parent)
@@ -154,7 +154,7 @@ def _judge(copies: list[Copy]) -> None:
             before[replica.place] = {batch for batch in batches if batch[1] < sure}
         print(
             folder.name,
-            f"tells {len(lost)} lost decisions and markers and nothing else:",
+            f"has {len(lost)} lost decisions and markers and nothing else:",
             sum(map(len, before.values())),
             "batches are certain",
         )

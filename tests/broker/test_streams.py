@@ -1,4 +1,4 @@
-"""Kafka Streams under exactly_once_v2, instances that come and go, both group protocols: nobody is accused."""
+"""Kafka Streams under exactly_once_v2, instances that come and go, both group protocols: there is no false alarm."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from pipeline.replay.application import identify_application
 from schemas import bronze
 from tests import harness
 from tests.broker import artifacts
-from tests.broker.conftest import VERSIONS, living
-from tests.broker.lab import Copied, Lab
-from tests.broker.program import Program, properties
-from tests.broker.test_scenarios import consumed_records
+from tests.broker.clients import consume_records
+from tests.broker.conftest import VERSIONS, run_lab
+from tests.broker.lab import AuditedCopy, Lab
+from tests.broker.program import Program, write_properties
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -47,18 +47,15 @@ def case(request: pytest.FixtureRequest) -> tuple[str, str]:
 
 @pytest.fixture
 def lab(case: tuple[str, str], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    for live_lab in living(case[0], tmp_path_factory.mktemp("streams") / "lab", SESSIONS):
-        live_lab.expected = {live_lab.topic("beside", 1): set()}
+    for live_lab in run_lab(case[0], tmp_path_factory.mktemp("streams") / "lab", SESSIONS):
+        live_lab.expected = {live_lab.create_topic("beside", 1): set()}
         yield live_lab
 
 
 @pytest.fixture
 def instances(lab: Lab, case: tuple[str, str]) -> Iterator[list[Program]]:
-    """Three, none of which runs yet."""
-    try:
-        jars = artifacts.clients(CLIENTS)
-    except artifacts.NoArtifacts as error:
-        pytest.skip(f"no Kafka Streams {CLIENTS}: {error}")
+    """Three instances that are not started yet."""
+    jars = artifacts.fetch_clients(CLIENTS)
     instances = []
     for number in range(3):
         folder = lab.cluster.folder / f"instance-{number}"
@@ -70,7 +67,7 @@ def instances(lab: Lab, case: tuple[str, str]) -> Iterator[list[Program]]:
         if case[1] == "classic":
             settings["session.timeout.ms"] = 4_000
         instances.append(
-            Program(jars, folder, MAIN, properties(folder / "streams.properties", settings))
+            Program(jars, folder, MAIN, write_properties(folder / "streams.properties", settings))
         )
     yield instances
     for instance in instances:
@@ -89,27 +86,27 @@ def test_instances_come_and_go(lab: Lab, instances: list[Program], case: tuple[s
     words.until_counted(40)
     lab.watch(f"{STORE}-changelog", PARTITIONS)
     lab.watch(f"{STORE}-repartition", PARTITIONS)
-    _is_clean(lab)
+    lab.check_live()
     third.start()
     words.send(40)
-    _is_clean(lab)
+    lab.check_live()
     first.kill()
     words.send(40)
-    _is_clean(lab)
+    lab.check_live()
     words.until_counted(40)
     first.start()
     words.send(40)
     second.stop()
-    _is_clean(lab)
+    lab.check_live()
     words.until_counted(40)
     copied = lab.check("beside")
-    assert copied.accusations == set()
-    assert lab.committed(copied, APPLICATION) == lab.ask.group_offsets(APPLICATION)
-    _tells_its_groups(copied, case[1])
+    assert copied.faults == set()
+    assert lab.committed(copied, APPLICATION) == lab.ask.fetch_offsets(APPLICATION)
+    _check_groups(copied, case[1])
     for instance in instances:
         instance.stop()
     lab.settle()
-    assert lab.copied(is_live=True).accusations == set()
+    assert lab.copy_and_audit(is_live=True).faults == set()
     lab.check_stopped()
 
 
@@ -143,19 +140,15 @@ class _Words:
         counts = [
             int.from_bytes(record.value() or b"", "big")
             for partition in range(PARTITIONS)
-            for record in consumed_records(self._lab, OUTPUT, partition)
+            for record in consume_records(self._lab, OUTPUT, partition)
             if record.key() == b"once"
         ]
         assert counts == list(range(1, len(counts) + 1)), "a count came twice, or was left out"
         return len(counts)
 
 
-def _is_clean(lab: Lab) -> None:
-    assert lab.copied(is_live=True).accusations == set()
-
-
-def _tells_its_groups(copied: Copied, protocol: str) -> None:
-    """Records of the newer groups are told by their type; none is damage."""
+def _check_groups(copied: AuditedCopy, protocol: str) -> None:
+    """Records of the newer groups are recognised by their type, and none is taken for damage."""
     read = harness.read(copied.folder / "logs")
     assert read.unreadable == []
     record_types = {

@@ -1,10 +1,10 @@
-"""Tiered storage (KIP-405): old segments are in remote storage only, and nobody is accused of what is gone here."""
+"""Tiered storage (KIP-405): segments that exist only in remote storage raise no false alarm."""
 
 from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,10 +13,9 @@ import pytest
 from pipeline.coverage_report import describe_skipped, summarise_remote_history
 from tests import harness
 from tests.broker import artifacts, life
-from tests.broker.conftest import FAULTS, VERSIONS, living
-from tests.broker.lab import Copied, Lab
-from tests.broker.raw import RawProducer
-from tests.broker.test_scenarios import client, consumed, pinned
+from tests.broker.clients import consume_offsets, start_producer
+from tests.broker.conftest import FAULTS, VERSIONS, run_lab
+from tests.broker.lab import AuditedCopy, Lab, predict_hang, wait_until
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -29,11 +28,8 @@ TIERED = {
 
 
 def _settings(version: str, remote: Path) -> dict[str, Any]:
-    """Of brokers that share one remote storage, and give what they have to it at once."""
-    try:
-        jars = artifacts.tiered_storage(version)
-    except artifacts.NoArtifacts as error:
-        pytest.skip(f"no tiered storage of Kafka {version}: {error}")
+    """Returns settings for brokers that share one remote storage and upload their segments at once."""
+    jars = artifacts.fetch_tiered_storage(version)
     return {
         **FAULTS,
         "remote.log.storage.system.enable": "true",
@@ -54,29 +50,27 @@ def _settings(version: str, remote: Path) -> dict[str, Any]:
 @pytest.fixture(params=VERSIONS, ids=lambda version: f"kafka-{version}")
 def lab(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     folder = tmp_path_factory.mktemp("tiered")
-    yield from living(request.param, folder / "lab", _settings(request.param, folder / "remote"))
+    yield from run_lab(request.param, folder / "lab", _settings(request.param, folder / "remote"))
 
 
 def test_old_segments_are_elsewhere(lab: Lab) -> None:
     """What hangs keeps its segments on the broker; its end lets them go, and consumers still get all of it."""
-    topic = lab.topic("tiered", **TIERED)
+    topic = lab.create_topic("tiered", **TIERED)
     _write(lab, topic)
-    orphan = RawProducer(lab.raw, "orphan")
-    orphan.producer_id = 424_242
-    hangs = orphan.produce(topic, 0)
+    hangs = lab.write_orphan(topic)
     _write(lab, topic, 2)
-    _until(lambda: lab.ask.starts(topic, 1).local_log > hangs)
-    lab.check(topic, pinned(topic, 0, hangs, "orphan_producer"))
-    _tells_what_is_elsewhere(lab, topic)
-    assert 0 < lab.ask.starts(topic, 0).local_log <= hangs
+    wait_until(lambda: lab.ask.fetch_starts(topic, 1).local_log > hangs)
+    lab.check(topic, predict_hang(topic, 0, hangs, "orphan_producer"))
+    _check_remote_history(lab, topic)
+    assert 0 < lab.ask.fetch_starts(topic, 0).local_log <= hangs
     lab.ask.run_line(
         "kafka-transactions.sh --bootstrap-server <host:port> abort "
         f"--topic {topic} --partition 0 --start-offset {hangs}"
     )
-    _until(lambda: all(_is_emptied(lab, topic, partition) for partition in (0, 1)))
-    assert consumed(lab, topic, 0)[0] == 0
+    wait_until(lambda: all(_is_emptied(lab, topic, partition) for partition in (0, 1)))
+    assert consume_offsets(lab, topic, 0)[0] == 0
     lab.expected[topic] = set()
-    copied = _tells_what_is_elsewhere(lab, topic)
+    copied = _check_remote_history(lab, topic)
     skipped = describe_skipped(harness.read(copied.folder / "logs").plan.skipped)
     assert any("remote-log-index-cache" in line for line in skipped), skipped
     assert not any(line.startswith("foreign") for line in skipped), skipped
@@ -89,7 +83,7 @@ def brokers(
 ) -> Iterator[Lab]:
     folder = tmp_path_factory.mktemp("tiered")
     settings = _settings(request.param, folder / "remote")
-    yield from living(request.param, folder / "lab", settings, nodes=3)
+    yield from run_lab(request.param, folder / "lab", settings, nodes=3)
 
 
 def test_replicas_begin_where_the_leader_does(brokers: Lab) -> None:
@@ -99,15 +93,17 @@ def test_replicas_begin_where_the_leader_does(brokers: Lab) -> None:
     """
     topic, compacted = life.TOPICS
     places = [(topic, partition) for partition in range(life.PARTITIONS)]
-    brokers.topic(topic, life.PARTITIONS, **TIERED)
-    brokers.topic(compacted, life.PARTITIONS, **life.COMPACTED)
+    brokers.create_topic(topic, life.PARTITIONS, **TIERED)
+    brokers.create_topic(compacted, life.PARTITIONS, **life.COMPACTED)
     _reassign(brokers, places, [1])
     _write(brokers, topic)
-    _until(lambda: all(_is_emptied(brokers, *place) for place in places[:2]))
+    wait_until(lambda: all(_is_emptied(brokers, *place) for place in places[:2]))
     _reassign(brokers, places, [1, 2, 3])
-    copied = brokers.copied(is_live=True)
-    assert copied.accusations == set()
-    began = {partition: brokers.ask.starts(topic, partition).local_log for partition in (0, 1)}
+    copied = brokers.copy_and_audit(is_live=True)
+    assert copied.faults == set()
+    began = {
+        partition: brokers.ask.fetch_starts(topic, partition).local_log for partition in (0, 1)
+    }
     read = harness.read(copied.folder / "logs")
     assert {
         (replica.broker_id, replica.partition, replica.local_log_start_offset)
@@ -123,12 +119,12 @@ def test_replicas_begin_where_the_leader_does(brokers: Lab) -> None:
 def _reassign(lab: Lab, places: list[tuple[str, int]], nodes: list[int]) -> None:
     """Moves partitions, and waits until they are there."""
     lab.ask.reassign(dict.fromkeys(places, nodes))
-    _until(lambda: not lab.ask.reassigning())
+    wait_until(lambda: not lab.ask.list_reassignments())
 
 
 def _live(lab: Lab, places: list[tuple[str, int]]) -> None:
-    """Clients write while replicas come and go, and every copy accuses nobody."""
-    workers = life.workers(lab.cluster, LIFE_SECONDS)
+    """Clients write while replicas come and go, and no copy has a fault."""
+    workers = life.make_workers(lab.cluster, LIFE_SECONDS)
     for worker in workers:
         worker.start()
     chance = random.Random(LIFE_SECONDS)
@@ -139,15 +135,15 @@ def _live(lab: Lab, places: list[tuple[str, int]]) -> None:
         if chance.random() < 0.2:
             lab.ask.delete_records(*place)
         time.sleep(chance.random() * 2)
-        assert lab.copied(is_live=True).accusations == set()
+        assert lab.copy_and_audit(is_live=True).faults == set()
     life.finish(workers)
-    _until(lambda: not lab.ask.reassigning())
+    wait_until(lambda: not lab.ask.list_reassignments())
     lab.disconnect()  # the admin asks the coordinators that it found once
 
 
 def _write(lab: Lab, topic: str, transactions: int = 6) -> None:
     """Transactions over both partitions, a third of them aborted, in a segment each."""
-    producer = client(lab, "writer")
+    producer = start_producer(lab, "writer")
     for number in range(transactions):
         producer.begin_transaction()
         for partition in (0, 1):
@@ -158,18 +154,20 @@ def _write(lab: Lab, topic: str, transactions: int = 6) -> None:
 
 def _is_emptied(lab: Lab, topic: str, partition: int) -> bool:
     """The broker itself holds no record of it any more."""
-    end = lab.ask.ends(topic, partition).read_uncommitted
-    return lab.ask.starts(topic, partition).local_log == end
+    end = lab.ask.fetch_ends(topic, partition).read_uncommitted
+    return lab.ask.fetch_starts(topic, partition).local_log == end
 
 
-def _tells_what_is_elsewhere(lab: Lab, topic: str) -> Copied:
+def _check_remote_history(lab: Lab, topic: str) -> AuditedCopy:
     """The audit names where each partition's own segments begin, as the broker does before and after the copy."""
     while True:
-        broker_starts = {partition: lab.ask.starts(topic, partition) for partition in (0, 1)}
-        copied = lab.copied(is_live=True)
-        if broker_starts == {partition: lab.ask.starts(topic, partition) for partition in (0, 1)}:
+        broker_starts = {partition: lab.ask.fetch_starts(topic, partition) for partition in (0, 1)}
+        copied = lab.copy_and_audit(is_live=True)
+        if broker_starts == {
+            partition: lab.ask.fetch_starts(topic, partition) for partition in (0, 1)
+        }:
             break
-    assert copied.accusations == lab.expected[topic]
+    assert copied.faults == lab.expected[topic]
     assert {offsets.log for offsets in broker_starts.values()} == {0}
     read = harness.read(copied.folder / "logs")
     assert summarise_remote_history(read.replicas)["remote_history"] == [
@@ -177,10 +175,3 @@ def _tells_what_is_elsewhere(lab: Lab, topic: str) -> Copied:
         for partition, offsets in broker_starts.items()
     ]
     return copied
-
-
-def _until(is_so: Callable[[], bool]) -> None:
-    end = time.monotonic() + 60
-    while not is_so():
-        assert time.monotonic() < end
-        time.sleep(0.2)

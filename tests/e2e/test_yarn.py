@@ -71,7 +71,7 @@ def _write_settings(folder: Path) -> None:
 @pytest.fixture
 def hadoop_conf(tmp_path: Path) -> Iterator[Path]:
     """The HADOOP_CONF_DIR of a running YARN."""
-    cache = artifacts.folder() / "yarn"
+    cache = artifacts.find_cache() / "yarn"
     jars = [set_up.fetch_jar(*coordinates, cache, tmp_path / "ivy.log") for coordinates in JARS]
     _write_settings(tmp_path)
     variables = {

@@ -59,7 +59,7 @@ def find_weed() -> str:
     """Returns the `weed` of PATH, or installs it once into the tests' cache. Skips the test if neither works."""
     if program := shutil.which("weed"):
         return program
-    folder = artifacts.folder() / f"seaweedfs-{SEAWEEDFS_VERSION}"
+    folder = artifacts.find_cache() / f"seaweedfs-{SEAWEEDFS_VERSION}"
     with FileLock(f"{folder}.lock"):
         # micromamba writes this record after the files of the package.
         if not any(folder.glob("conda-meta/seaweedfs-*.json")):
