@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import pytest
 from pyspark.sql import Row, SparkSession
 
+from docs import ask
 from pipeline import catalog
 from pipeline.settings.sections import Health
 from tests.notebooks.conftest import NOW
@@ -15,21 +15,13 @@ from tests.recordings import recording
 from tests.spark.audited import audited
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
-ROOT = Path(__file__).resolve().parents[2]
-QUERY = re.compile(r"^## (\d+)\. .*?^```sql\n(.*?)^```", re.MULTILINE | re.DOTALL)
 NOTHING_TO_FIND = {5, 8, 9, 15}
 """Queries that have no rows in the shared output. The tests below run them on other recordings."""
 
 
-def _queries() -> dict[int, str]:
-    page = (ROOT / "docs/sql.md").read_text(encoding="utf-8")
-    queries = {int(number): text for number, text in QUERY.findall(page)}
-    assert page.count("```sql") == len(queries)
-    return queries
-
-
 def test_queries(spark: SparkSession, output: Path) -> None:
-    queries = _queries()
+    queries = ask.read_queries()
+    assert ask.PAGE.read_text(encoding="utf-8").count("```sql") == len(queries)
     assert set(queries) == set(range(1, 18))
     assert catalog.open_tables(spark, str(output)) == NOW
     rows = {number: spark.sql(text).collect() for number, text in queries.items()}
@@ -65,7 +57,7 @@ def test_applications_in_sql(
 def _answers(spark: SparkSession, name: str, output: Path) -> dict[int, list[Row]]:
     audited(spark, recording(name) / "logs", output)
     catalog.open_tables(spark, str(output))
-    queries = _queries()
+    queries = ask.read_queries()
     return {number: spark.sql(queries[number]).collect() for number in NOTHING_TO_FIND}
 
 
