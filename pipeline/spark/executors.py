@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import uuid
 from collections.abc import Sequence
 from functools import partial
 
@@ -48,7 +47,7 @@ def check_access(context: SparkContext, inputs: Sequence[str], output: str) -> N
     An input that the driver cannot see either is left to the planning, which explains what is wrong with it.
     """
     inputs = [make_absolute(path) for path in inputs if _find_obstacle(path) is None]
-    probe = store.join(output, f".probe-{uuid.uuid4().hex}")
+    probe = store.join(output, ".executor-probe")  # The caller holds the lock of the output.
     store.write_bytes(probe, b"")
     try:
         (problem,) = context.parallelize([probe], 1).map(partial(_find_problem, inputs)).collect()
