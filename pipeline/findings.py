@@ -13,7 +13,7 @@ from typing import Any
 import pyarrow as pa
 
 from pipeline.coverage import certainty_limits
-from pipeline.detect import BY_CODE, DETECTORS
+from pipeline.detect import DETECTORS, get_detector
 from pipeline.detect.common.detector import Detector
 from pipeline.replay import known_defects
 from pipeline.settings.patterns import fits
@@ -50,7 +50,7 @@ _TEXTS = tuple(column.name for column in gold.FINDING.columns if column.type == 
 
 def compute_finding_id(finding: Finding) -> str:
     """Hashes what the fault is. The id does not depend on broker, segment, certainty or last offset."""
-    left_out = BY_CODE[finding["code"]].not_in_id if finding["code"] in BY_CODE else ()
+    left_out = get_detector(finding["code"]).not_in_id
     fields = [name for name in _ID_FIELDS if name not in left_out]
     text = json.dumps([finding[name] for name in fields], separators=(",", ":"))
     return hashlib.sha256(text.encode()).hexdigest()
@@ -66,9 +66,10 @@ def detect(facts: Facts, attempted: dict[str, str | None]) -> list[Finding]:
     ]
     positions = _locate_evidence(facts, rows)
     ceilings = certainty_limits.max_certainty_by_copy(facts.plan)
-    advised = _add_known_causes(rows, lambda: broker_versions.find_proven(facts))
+    get_version = broker_versions.find_proven(facts)
     by_id: dict[str, list[Finding]] = defaultdict(list)
-    for row in _sort_newest_first(facts, advised):
+    for row in _sort_newest_first(facts, rows):
+        row["advice"] = complete_advice(row, get_version)
         finding = _finish(row, positions)
         finding["certainty"] = certainty_limits.cap_certainty(
             finding["certainty"], ceilings.get(row["copy"])
@@ -114,28 +115,11 @@ def _sort_newest_first(facts: Facts, rows: list[Finding]) -> list[Finding]:
     return sorted(rows, key=rank)
 
 
-def _add_known_causes(rows: list[Finding], proven: Callable[[], Proven]) -> list[Finding]:
-    """Adds to each advice the defects that may be behind it, but none that its brokers are proven to have fixed."""
-    if not any((row["code"], row["class"]) in known_defects.CAUSES for row in rows):
-        return rows
-    bound_at = proven()
-    advised = []
-    for row in rows:
-        at = row["last_timestamp_ms"] or row["first_timestamp_ms"]
-        causes = known_defects.describe_known_causes(
-            row["code"], row["class"], bound_at(row["copy"], at)
-        )
-        advised.append(row | {"advice": _join_advice(row["advice"], causes)} if causes else row)
-    return advised
-
-
-def _join_advice(advice: str, causes: str) -> str:
-    """If the advice ends with a command, a semicolon shows where the command ends."""
-    return (
-        f"{advice} {causes}"
-        if advice.endswith(".")
-        else f"{advice}; {causes[:1].lower()}{causes[1:]}"
-    )
+def complete_advice(row: Finding, get_version: Proven) -> str:
+    """Returns the advice with the known causes that the brokers may have had at the time of the finding."""
+    issues = get_detector(row["code"]).kafka_issues.get(row["class"], ())
+    version = get_version(row["copy"], row["last_timestamp_ms"] or row["first_timestamp_ms"])
+    return known_defects.add_known_causes(row["advice"], issues, version)
 
 
 def _locate_evidence(facts: Facts, rows: list[Finding]) -> Positions:
@@ -244,8 +228,8 @@ def to_stored_rows(findings: list[Finding], run_id: str) -> list[tuple[Any, ...]
 
 def is_ongoing(finding: Finding) -> bool:
     """Whether it is a state that can end, such as an open transaction, and no run has seen its end."""
-    detector = BY_CODE.get(finding["code"])
-    if detector is None or detector.ending is None or finding["status"] == "resolved":
+    detector = get_detector(finding["code"])
+    if detector.ending is None or finding["status"] == "resolved":
         return False
     return detector.ending.label in (None, finding["class"])
 

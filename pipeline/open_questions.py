@@ -79,8 +79,8 @@ def _describe_incomplete(run: Run, before_ms: int | None) -> Iterator[str]:
         where=None if before_ms is None else prepare_ms.is_null() | (prepare_ms < before_ms),
         only={"state": PREPARE, "status": ["not_copied"]},
     )
-    for row in sorted(run.to_facts().summarise(side, key, ("topic", "count")), key=name_partition):
-        count = row["topic_count"]
+    for row in sorted(run.to_facts().summarise(side, key), key=name_partition):
+        count = row["count"]
         yield (
             f"{name_partition(row)} is in no copy, and {format_count(count, 'transaction')} that "
             f"{plural(count, 'lists it was', 'list it were')} decided and never completed"

@@ -1,5 +1,6 @@
 """Detectors: facts in, findings out. Each detector is one module, which declares its `DETECTOR`."""
 
+import sys
 from importlib import import_module
 
 from pipeline.detect.common.detector import Detector
@@ -28,3 +29,8 @@ _MODULES = (
 """The report lists the detectors in this order."""
 DETECTORS: list[Detector] = [import_module(f"{__name__}.{name}").DETECTOR for name in _MODULES]
 BY_CODE = {detector.code: detector for detector in DETECTORS}
+
+
+def get_detector(code: str) -> Detector:
+    """Returns the detector of a stored finding, or a stand-in if this version has no such detector."""
+    return BY_CODE.get(code) or Detector(code, (), lambda facts: (), cause_rank=sys.maxsize)

@@ -250,17 +250,13 @@ def _find_mixed(facts: Facts) -> Iterator[Finding]:
     kinds = ("is_transactional", "previous_is_transactional")
     columns = (*_KEY, *kinds, "record_offset", "offsets_partition")
     is_turn = field(kinds[0]) != field(kinds[1])
-    figures = [("record_offset", "count"), ("record_offset", "min"), ("offsets_partition", "min")]
     turns = Side(silver.COMMITTED_OFFSET, columns, is_turn, {"outcome": ["materialised"]})
-    for row in facts.summarise(turns, _KEY, *figures):
-        row |= pick(
-            row, record_offset="record_offset_min", offsets_partition="offsets_partition_min"
-        )
+    for row in facts.summarise(turns, _KEY, order=["record_offset"], first=["offsets_partition"]):
         yield describe(
             row,
             label="mixed",
             title="{group_id} commits {topic}-{partition} with and without transactions",
-            explanation="Plain and transactional commits took turns {record_offset_count:time|times}, first at offset "
+            explanation="Plain and transactional commits took turns {count:time|times}, first at offset "
             "{record_offset}.",
             advice="Commit the offsets of a partition in one way only, inside transactions or without them: a plain "
             "commit overtakes a pending one.",
@@ -325,4 +321,5 @@ DETECTOR = Detector(
         offset="record_offset",
         label="blocked",
     ),
+    kafka_issues={"no_group": (19163,), "deleted_at_join": (13636,)},
 )

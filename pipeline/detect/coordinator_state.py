@@ -172,4 +172,5 @@ DETECTOR = Detector(
         offset="prepare_offset",
         label="prepare_with_all_markers",
     ),
+    kafka_issues={"prepare_with_all_markers": (9777, 16352, 17877)},
 )

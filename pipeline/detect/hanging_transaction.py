@@ -356,4 +356,5 @@ DETECTOR = Detector(
     not_in_id=("class", "transactional_id"),
     cause_rank=0,
     get_cause_key=_get_cause_key,
+    kafka_issues={"prepare_stuck": (6052, 9749, 9777, 16352, 17877)},
 )

@@ -41,6 +41,7 @@ from pipeline.detect.common.finding import Finding, describe, here, in_coordinat
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.replay.markers.torn import LATE_COPY, SKIPPED
 from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
@@ -125,9 +126,9 @@ def find(facts: Facts) -> Iterator[Finding]:
             label = "torn"
         if label in _TITLES:
             yield _describe_marker(row, label)
-    for label in _UNJUDGED:
-        for markers in group_rows(by_alignment[label], "copy", "topic", "partition").values():
-            yield _describe_unjudged(markers, label)
+    key, figures = ("alignment", "copy", "topic", "partition"), ("marker_offset", "marker_ms")
+    unjudged = Side(silver.PARTITION_TXN, key + figures, only={"alignment": list(_UNJUDGED)})
+    yield from map(_describe_unjudged, facts.summarise(unjudged, key, min=figures, max=figures))
 
 
 def _describe_missing(row: Row) -> Finding:
@@ -227,28 +228,27 @@ def _choose_foreign_advice(row: Row, label: str) -> str:
     )
 
 
-def _describe_unjudged(markers: list[Row], label: str) -> Finding:
+def _describe_unjudged(row: Row) -> Finding:
     """What could not be judged must not look clean."""
-    offsets = [marker["marker_offset"] for marker in markers]
-    times = {marker["marker_ms"] for marker in markers} - {None}
+    label = row["alignment"]
     if label == "other_clock":
         detail = _CLOCKS
         advice = "Synchronise the brokers' clocks; set clock_skew_ms above their difference and audit again."
     else:
         detail = _TWO_FIT
         advice = "Nothing to do; a smaller clock_skew_ms tells more of them apart where the clocks allow it."
-    row = markers[0] | {"first_offset": min(offsets), "last_offset": max(offsets)}
+    row |= pick(row, first_offset="marker_offset_min", last_offset="marker_offset_max")
     return describe(
-        row | {"marker_count": len(markers), "why": _UNJUDGED[label], "detail": detail},
+        row | {"why": _UNJUDGED[label], "detail": detail},
         label=label,
-        title="{marker_count:marker|markers} of {topic}-{partition} not judged: {why}",
-        explanation="{marker_count:marker|markers} of {topic}-{partition}, offsets {first_offset}..{last_offset}: "
+        title="{count:marker|markers} of {topic}-{partition} not judged: {why}",
+        explanation="{count:marker|markers} of {topic}-{partition}, offsets {first_offset}..{last_offset}: "
         "{detail}.",
         advice=advice,
         refuted_by="clocks that were never further apart than clock_skew_ms",
         places=[here(row, "first_offset", "first marker that was not judged")],
-        first_timestamp_ms=min(times, default=None),
-        last_timestamp_ms=max(times, default=None),
+        first_timestamp_ms=row["marker_ms_min"],
+        last_timestamp_ms=row["marker_ms_max"],
         **pick(row, "topic", "partition", "first_offset", "last_offset"),
     )
 
@@ -283,4 +283,5 @@ DETECTOR = Detector(
     caused_by=Cause("hanging_transaction", _lacks_marker),
     offset_elsewhere=("missing",),
     get_cause_key=_get_cause_key,
+    kafka_issues={"missing": (8351, 13727, 14055), "early_completion": (17877,)},
 )

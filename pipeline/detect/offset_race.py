@@ -288,8 +288,7 @@ def _explain_unjudged(facts: Facts) -> str | None:
         if brokers.unknown_until_ms > NEVER:
             is_unjudged = is_near & (field("append_ms") < brokers.unknown_until_ms)
             commits = Side(silver.COMMITTED_OFFSET, columns, is_unjudged, {"copy": [copy]})
-            for total in facts.summarise(commits, ["copy"], ("append_ms", "count")):
-                count += total["append_ms_count"]
+            count += sum(row["count"] for row in facts.summarise(commits, ["copy"]))
     if not count:
         return None
     return (

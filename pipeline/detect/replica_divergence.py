@@ -71,13 +71,13 @@ _IS_DATA = (field("result") != "same") & (field("is_control").is_null() | ~field
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each replica that differs from the replayed one."""
-    figures = (("base_offset", "min"), ("last_offset", "max"), ("result", "max"))
-    pairs = facts.summarise(_DIFFERING, ("replayed_id", "replica_id"), *figures)
+    key = ("replayed_id", "replica_id")
+    pairs = facts.summarise(_DIFFERING, key, min=["base_offset"], max=["last_offset", "result"])
     if not pairs:
         return
     of_other_topic, committed = _find_other_topics(facts, pairs), _find_committed(facts)
     for row in pairs:
-        replayed, other = (facts.replica_by_id[row[name]] for name in ("replayed_id", "replica_id"))
+        replayed, other = (facts.replica_by_id[row[name]] for name in key)
         row |= pick(
             replayed._asdict(),
             "copy",
@@ -242,11 +242,10 @@ def is_continuation(replica: Lineage, other: Lineage) -> bool:
 
 def _read_lineages(facts: Facts, replica_ids: set[int]) -> dict[int, Lineage]:
     columns = ("base_offset", "partition_leader_epoch", "max_timestamp_ms")
-    figures = [(name, function) for name in columns for function in ("min", "max")]
     extremes: dict[int, list[set[int]]] = defaultdict(lambda: [set() for _ in columns])
     for table in (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT):
         batches = Side(table, ("replica_id", *columns), only={"replica_id": replica_ids})
-        for row in facts.summarise(batches, ["replica_id"], *figures):
+        for row in facts.summarise(batches, ["replica_id"], min=columns, max=columns):
             for name, values in zip(columns, extremes[row["replica_id"]]):
                 values |= {row[f"{name}_min"], row[f"{name}_max"]} - {None}
     return {
@@ -256,4 +255,11 @@ def _read_lineages(facts: Facts, replica_ids: set[int]) -> dict[int, Lineage]:
     }
 
 
-DETECTOR = Detector(CODE, (Need.TWO_REPLICAS,), find, classes=CLASSES)
+DETECTOR = Detector(
+    CODE,
+    (Need.TWO_REPLICAS,),
+    find,
+    classes=CLASSES,
+    affects_reads=True,
+    kafka_issues={"same_offset_other_bytes": (18723,)},
+)

@@ -214,4 +214,6 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the .txnindex of the same segment in another copy that lists it right",
+    affects_reads=True,
+    kafka_issues={"aborted_exposed": (7866, 13727)},
 )

@@ -151,4 +151,5 @@ DETECTOR = Detector(
     cause_rank=1,
     caused_by=INSIDE_HANGING_TRANSACTION,
     get_cause_key=_get_cause_key,
+    kafka_issues={"stale_coordinator": (9144,)},
 )

@@ -5,20 +5,16 @@ Each finding stays, with its own id; people begin with the one whose advice ends
 
 from __future__ import annotations
 
-import sys
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from operator import itemgetter
 from typing import Any
 
-from pipeline.detect import BY_CODE
-from pipeline.detect.common.detector import Detector
+from pipeline.detect import get_detector
 from schemas.gold import SEVERITIES
 
 Finding = dict[str, Any]
 CURRENT = ("new", "open")
-_RETIRED = Detector("", (), lambda facts: (), cause_rank=sys.maxsize)
-"""Stands in for the detector of a stored finding that this version no longer has."""
 
 
 def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
@@ -26,7 +22,7 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
     first_by_key: dict[tuple[Any, ...], Finding] = {}
     root_by_effect: dict[str, str] = {}
     for finding, cause in _pair_with_causes(findings):
-        if key := _get_detector(finding).get_cause_key(finding):
+        if key := get_detector(finding["code"]).get_cause_key(finding):
             cause = cause or first_by_key.get((finding["code"], key))
             first_by_key.setdefault((finding["code"], key), finding)
         if cause is not None:
@@ -52,7 +48,7 @@ def _pair_with_causes(findings: Iterable[Finding]) -> Iterator[tuple[Finding, Fi
     by_place: dict[tuple[Any, ...], list[Finding]] = defaultdict(list)
     by_producer: dict[tuple[str, int], list[Finding]] = defaultdict(list)
     for finding in sorted((row for row in findings if row["status"] in CURRENT), key=_rank):
-        detector, cause = _get_detector(finding), None
+        detector, cause = get_detector(finding["code"]), None
         place = itemgetter("topic", "partition", "producer_id", "first_offset")(finding)
         if None not in place and finding["class"] not in detector.offset_elsewhere:
             cause = next((row for row in by_place[place] if row["code"] != finding["code"]), None)
@@ -64,9 +60,5 @@ def _pair_with_causes(findings: Iterable[Finding]) -> Iterator[tuple[Finding, Fi
         yield finding, cause
 
 
-def _get_detector(finding: Finding) -> Detector:
-    return BY_CODE.get(finding["code"], _RETIRED)
-
-
 def _rank(finding: Finding) -> tuple[int, int]:
-    return _get_detector(finding).cause_rank, SEVERITIES.index(finding["severity"])
+    return get_detector(finding["code"]).cause_rank, SEVERITIES.index(finding["severity"])

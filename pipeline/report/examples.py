@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from pipeline.detect import get_detector
 from pipeline.replay.application import application_name
 from pipeline.report.causes import CURRENT, Finding, find_effects
 from pipeline.report.words import Row, name_partition
@@ -73,7 +74,7 @@ def get_offset_topic(finding: Finding) -> str | None:
     """
     if finding["group_id"] is not None:
         return OFFSETS_TOPIC
-    is_decision = (finding["code"], finding["class"]) == ("marker_audit", "missing")
+    is_decision = finding["class"] in get_detector(finding["code"]).offset_elsewhere
     return TXN_TOPIC if is_decision else finding["topic"]
 
 

@@ -6,7 +6,7 @@ import json
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from operator import itemgetter
 from typing import Any
 
@@ -22,6 +22,7 @@ from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.silver.joins import ShareReader, Side, join_sides
 from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.grouping import Grouping, group_table
 from pipeline.workers import Result
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
@@ -30,7 +31,8 @@ from schemas.table import Table
 Row = dict[str, Any]
 Reader = Callable[..., Iterator[Any]]
 """A function of `pipeline.storage.stored` whose output and run are filled in."""
-_DETAIL_COLUMNS = ("replica_id", "detail")
+_UNJUDGED_ALIGNMENTS = ("other_clock", "ambiguous")
+"""One wrong clock can leave all markers unjudged, so these rows are counted and never read."""
 _PLAIN_ALIGNMENTS = ("none", "aligned", "context", "in_flight", "not_copied", "unreadable")
 
 
@@ -107,33 +109,13 @@ class Facts:
         shares = self.aggregate(collect_share, side.table, side.columns, side.where, **side.only)
         return [row for rows in shares for row in rows]
 
-    def summarise(self, side: Side, key: Sequence[str], *figures: tuple[str, str]) -> list[Row]:
-        """Groups rows like SQL's GROUP BY, for keys with few different values.
-
-        A figure is a column and one of min, max, sum and count. `("offset", "min")` gives the column `offset_min`.
-        """
-        key, prepare = list(key), side.prepare
-        names = [f"{column}_{function}" for column, function in figures]
-        merges = [
-            (name, "sum" if function == "count" else function)
-            for name, (_, function) in zip(names, figures)
-        ]
-
-        def merge(subtotals: list[pa.Table]) -> list[pa.Table]:
-            if len(subtotals) < 2:
-                return subtotals
-            totals = pa.concat_tables(subtotals).group_by(key).aggregate(merges)
-            return [totals.rename_columns([*key, *names])]
-
-        def summarise_share(pieces: Iterator[pa.Table]) -> list[pa.Table]:
-            return merge([prepare(rows).group_by(key).aggregate(list(figures)) for rows in pieces])
-
-        totals: list[pa.Table] = []
-        for subtotals in self.aggregate(
-            summarise_share, side.table, side.columns, side.where, **side.only
-        ):
-            totals = merge(totals + subtotals)
-        return [row for rows in totals for row in rows.to_pylist()]
+    def summarise(self, side: Side, key: Sequence[str], **figures: Any) -> list[Row]:
+        """Returns a row for each value of the key, in order, with its `count` and the figures of a `Grouping`."""
+        aggregator, grouping = partial(self.aggregator, where=side.where), Grouping(key, **figures)
+        (groups,) = group_table(
+            aggregator, side.table, side.columns, grouping, prepare=side.prepare, **side.only
+        )
+        return list(groups.to_pylist())
 
     def join(
         self, function: Callable[..., Iterable[Result]], key: Sequence[str], *sides: Side
@@ -167,11 +149,6 @@ class Facts:
         pieces = list(self.read_pieces(table, columns, None, **only))
         return pa.concat_tables(pieces or [build_arrow_schema(table).empty_table().select(columns)])
 
-    def read_details(self, table: Table, column: str, value: str) -> Iterator[Row]:
-        """Reads the rows with a certain text in one column, of a bronze table that is stored as JSON."""
-        for piece in self.read_pieces(table, _DETAIL_COLUMNS, _may_contain(value)):
-            yield from _parse_details(piece, {column: value})
-
     @cached_property
     def unusual_transactions(self) -> list[Row]:
         """The rows of `silver.partition_txn` that are open or not plainly in order, read once for all detectors."""
@@ -180,7 +157,7 @@ class Facts:
             | field("judgement").is_valid()
             | field("outside").is_valid()
             | field("zombie").is_valid()
-            | ~field("alignment").isin(_PLAIN_ALIGNMENTS)
+            | ~field("alignment").isin(_PLAIN_ALIGNMENTS + _UNJUDGED_ALIGNMENTS)
             | (field("marker_coordinator_epoch") < field("coordinator_epoch_before"))
         )
         return list(self.read_rows(silver.PARTITION_TXN, where=is_unusual))
@@ -213,32 +190,23 @@ def select_details(
     table: Table,
     columns: Sequence[str],
     replica_ids: Collection[int],
-    is_wanted: Callable[[Row], bool] | None = None,
+    is_wanted: Callable[[Row], bool] = lambda row: True,
     **text: str,
 ) -> Side:
     """Selects rows of a bronze table that is stored as JSON. Keywords name columns and the texts that they hold."""
     schema = pa.schema([build_arrow_schema(table).field(name) for name in columns])
 
     def parse(piece: pa.Table) -> pa.Table:
-        rows = filter(is_wanted, _parse_details(piece, text))
-        return pa.Table.from_pylist(
-            [{name: row.get(name) for name in columns} for row in rows], schema
-        )
+        rows = []
+        for replica_id, detail in zip(*piece.to_pydict().values()):
+            row = json.loads(detail) | {"replica_id": replica_id}
+            if text.items() <= row.items() and is_wanted(row):
+                rows.append({name: row.get(name) for name in columns})
+        return pa.Table.from_pylist(rows, schema)
 
-    where = next(map(_may_contain, text.values()), None)
-    return Side(table, _DETAIL_COLUMNS, where, {"replica_id": replica_ids}, parse)
-
-
-def _may_contain(value: str) -> pc.Expression:
-    """Parsing is slow, so rows without the text are dropped first. A text beyond ASCII may be stored with escapes."""
-    return pc.match_substring(field("detail"), json.dumps(value) if value.isascii() else "")
-
-
-def _parse_details(piece: pa.Table, texts: dict[str, str]) -> Iterator[Row]:
-    for replica_id, detail in zip(piece["replica_id"].to_pylist(), piece["detail"].to_pylist()):
-        row = json.loads(detail)
-        if texts.items() <= row.items():
-            yield row | {"replica_id": replica_id}
+    # Parsing is slow, so rows without the first text are dropped before it.
+    where = pc.match_substring(field("detail"), next(map(json.dumps, text.values()), ""))
+    return Side(table, ("replica_id", "detail"), where, {"replica_id": replica_ids}, parse)
 
 
 def to_arrays(rows: pa.Table) -> dict[str, Longs]:

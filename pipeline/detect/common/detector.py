@@ -66,6 +66,8 @@ class Detector(NamedTuple):
         advice: Class -> what to do, for findings without advice of their own.
         refuted_by: What would prove a finding wrong, for findings that do not say it themselves.
         classes: The module's `CLASSES`. A finding gets the severity and certainty of its class unless it sets them.
+        kafka_issues: Class -> the numbers of Kafka's defects that can cause it (`pipeline.replay.known_defects`).
+        affects_reads: A finding above `info` means that consumers may get something else than the replayed log holds.
         ending: How a finding is resolved; None for faults that stay in the log.
         not_in_id: Columns that may change from run to run while the fault stays the same.
         cause_rank: Of several findings about the same bytes, the one with the lowest rank is the cause.
@@ -82,6 +84,8 @@ class Detector(NamedTuple):
     advice: Mapping[str, str] = MappingProxyType({})
     refuted_by: str = ""
     classes: Mapping[tuple[str, str], Mapping[str, str]] = MappingProxyType({})
+    kafka_issues: Mapping[str, tuple[int, ...]] = MappingProxyType({})
+    affects_reads: bool = False
     ending: Ending | None = None
     not_in_id: tuple[str, ...] = ()
     cause_rank: int = 100

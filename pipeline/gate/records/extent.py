@@ -171,5 +171,5 @@ def _read_last_stable_offsets(run: Run) -> dict[int, int]:
     side = Side(
         silver.PARTITION_TXN, columns, pc.field("is_open") & pc.field("first_offset").is_valid()
     )
-    rows = run.to_facts().summarise(side, ["replica_id"], ("first_offset", "min"))
+    rows = run.to_facts().summarise(side, ["replica_id"], min=["first_offset"])
     return {row["replica_id"]: row["first_offset_min"] for row in rows}

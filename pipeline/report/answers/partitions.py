@@ -7,6 +7,7 @@ from itertools import chain
 
 import pyarrow.compute as pc
 
+from pipeline.detect import get_detector
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.transactions import (
     describe_end,
@@ -145,7 +146,7 @@ def find_data_ends(copy: CopyTables, replicas: Sequence[Row]) -> dict[int, int]:
 def find_contradiction(copy: CopyTables, replica: Row) -> Iterator[Line]:
     """Warns when a finding says that consumers may get something else than this log holds."""
     for finding in copy.findings:
-        is_relevant = finding["code"] in ("visibility", "replica_divergence")
+        is_relevant = get_detector(finding["code"]).affects_reads
         is_here = name_partition(finding) == name_partition(replica)
         if is_relevant and is_here and finding["severity"] != "info":
             yield Line(

@@ -5,10 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pipeline import detect
-from pipeline.detector_pages import CLASSES
-from pipeline.findings import _add_known_causes
+from pipeline.findings import complete_advice
 from pipeline.replay.coverage import ALWAYS
-from pipeline.replay.known_defects import CAUSES, describe_known_causes
+from pipeline.replay.known_defects import DEFECTS, add_known_causes
 from pipeline.replay.version_bounds import ALL_NEW, Evidence, name_value_format, parse_version
 from pipeline.replay.version_times import ClusterVersions, Proof
 from pipeline.report.advice import extract_commands
@@ -26,30 +25,26 @@ def _since(ms: int, copy: int = 0) -> Proven:
     return bound_at(None, {copy: ClusterVersions((proof,))})
 
 
-def _advice(proven: Proven, **times: int) -> str:
-    row = STUCK | {"first_timestamp_ms": None, "last_timestamp_ms": None} | times
-    return str(_add_known_causes([row], lambda: proven)[0]["advice"])
+def _advice(proven: Proven, **columns) -> str:
+    row = STUCK | {"first_timestamp_ms": None, "last_timestamp_ms": None} | columns
+    return complete_advice(row, proven)
 
 
-@pytest.mark.parametrize("place", sorted(CAUSES))
-def test_each_cause_is_named_until_a_version_has_its_fix(place: tuple[str, str]) -> None:
-    for defect in CAUSES[place]:
-        before = (
-            (defect.since[0], defect.since[1] - 1) if defect.since[1] else (defect.since[0] - 1, 9)
-        )
-        assert defect.name in describe_known_causes(*place, None)
-        assert defect.name in describe_known_causes(*place, before)
-        assert defect.name not in describe_known_causes(*place, defect.since)
-    assert describe_known_causes(*place, (4, 1)) == ""
+@pytest.mark.parametrize("issue", DEFECTS)
+def test_each_cause_is_named_until_a_version_has_its_fix(issue):
+    major, minor, *_ = since = DEFECTS[issue].since
+    for version in (None, (major, minor - 1) if minor else (major - 1, 9)):
+        assert f"KAFKA-{issue}" in add_known_causes("", [issue], version)
+    assert add_known_causes("", [issue], since) == add_known_causes("", [issue], (4, 1)) == ""
 
 
-def test_the_page_of_a_class_names_the_same_defects() -> None:
-    """And advice names none by itself: there nothing holds it against the brokers' versions."""
-    fixed = {code: getattr(detect, code).FIXED_IN for code in detect.BY_CODE}
-    for (code, label), causes in CAUSES.items():
-        assert label in {finding_class.name for finding_class in CLASSES[code]}
-        for defect in causes:
-            assert f"{defect.name} in {defect.fixed_in}" in fixed[code][label]
+def test_the_page_of_a_class_names_the_same_defects():
+    for code, detector in detect.BY_CODE.items():
+        for label, issues in detector.kafka_issues.items():
+            fixed_in = getattr(detect, code).FIXED_IN[label]
+            assert all(
+                f"KAFKA-{issue} in {DEFECTS[issue].fixed_in}" in fixed_in for issue in issues
+            )
 
 
 def test_a_transaction_that_is_stuck_under_old_brokers_may_have_met_any_of_them() -> None:
@@ -69,15 +64,14 @@ def test_the_same_under_brokers_that_have_the_fixes_names_none() -> None:
 
 def test_a_command_at_the_end_is_copied_without_them() -> None:
     command = "kafka-transactions.sh --bootstrap-server <host:port> describe --transactional-id a-1"
-    row = STUCK | {"advice": f"Restart. {command}", "first_timestamp_ms": None}
-    (finding,) = _add_known_causes([row | {"last_timestamp_ms": None}], lambda: UNKNOWN)
+    finding = {"advice": _advice(UNKNOWN, advice=f"Restart. {command}")}
     assert f"{command}; known causes in older brokers: KAFKA-6052" in finding["advice"]
     ids = {"topic": "t", "transactional_id": "a-1", "group_id": None}
     assert extract_commands(finding | ids) == [command]
 
 
 @pytest.mark.parametrize(("ms", "is_named"), [(NOW - 1, True), (NOW, False), (None, True)])
-def test_an_upgrade_frees_of_what_comes_behind_it(ms: int | None, is_named: bool) -> None:
+def test_an_upgrade_excludes_causes_only_for_later_findings(ms: int | None, is_named: bool) -> None:
     upgraded = _since(NOW)
     times = {} if ms is None else {"last_timestamp_ms": ms, "first_timestamp_ms": NOW - 9}
     assert ("KAFKA" in _advice(upgraded, **times)) == is_named

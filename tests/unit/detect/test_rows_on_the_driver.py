@@ -1,0 +1,33 @@
+"""The driver reads no more rows for a long history than for a short one. Only tasks may."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests import harness, log_layout
+from tests.unit.detect.small import TOPIC
+from tests.unit.detect.two_clocks import write_history
+
+
+def count_rows_read(root, ahead_ms, transactions):
+    write_history(root, lambda now: ahead_ms, count=transactions)
+    aborts = [row for row in harness.read(root).runs if row["marker_type"] == 0]
+    log = log_layout.LogDir(root)
+    entries = [(1, row["first_offset"], row["marker_offset"], 0) for row in aborts]
+    log.sidecar(TOPIC, 0, 0, "txnindex", log_layout.txn_index(entries))
+    log.sidecar(TOPIC, 0, 2, "snapshot", log_layout.snapshot([(1, 0, 0, 0, 0, -1, -1, -1)]))
+    audit, sizes = harness.read(root), []
+
+    def read(table, **search):
+        for piece in audit.reader(table, **search):
+            sizes.append(len(piece))
+            yield piece
+
+    assert {row["severity"] for row in replace(audit, reader=read).findings} == {"info"}
+    return sum(sizes)
+
+
+@pytest.mark.parametrize("ahead_ms", [0, 3_000], ids=["healthy", "wrong clock"])
+def test_the_rows_do_not_grow_with_the_history(ahead_ms, tmp_path):
+    short, long = (count_rows_read(tmp_path / str(count), ahead_ms, count) for count in (60, 180))
+    assert short == long
