@@ -115,7 +115,7 @@ def _describe_damage(facts: Facts) -> Iterator[str]:
 def _describe_untimed(facts: Facts) -> Iterator[str]:
     """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
     side = Side(silver.PARTITION_TXN, ["topic"], only={"alignment": ["other_clock"]})
-    for row in sorted(facts.summarise(side, ["topic"]), key=itemgetter("topic")):
+    for row in facts.summarise(side, ["topic"]):
         yield (
             f"{format_count(row['count'], 'marker')} of {row['topic']} not judged: "
             "the brokers' clocks differ by more than clock_skew_ms"

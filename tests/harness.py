@@ -156,6 +156,11 @@ class Audit(Facts):
             findings.detect(self, coverage_report.find_unmet_needs(self)), [], None
         )
 
+    def read_details(self, table, column, value):
+        """Returns the rows with a certain text in one column, of a table that is stored as JSON."""
+        details = [json.loads(row["detail"]) for row in self.read_rows(table, ["detail"])]
+        return [row for row in details if row[column] == value]
+
     def list_replayed(self, topic):
         return [
             replica for replica in self.replicas if replica.is_replayed and replica.topic == topic

@@ -181,6 +181,8 @@ def _describe_marker(row: Row, label: str) -> Finding:
             ". The transaction of {transactional_id} began at offset {transaction_offset} of "
             "__transaction_state-{coordinator_partition}"
         )
+    elif row["transactional_id"] is not None:
+        explanation += ". Its transactional id is {transactional_id}"
     words = {
         "kind": "COMMIT" if row["marker_type"] == CONTROL_COMMIT else "ABORT",
         "what": _EARLY if (label, row["reason"]) == ("unexpected", LATE_COPY) else _TITLES[label],
