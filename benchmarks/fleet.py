@@ -1,7 +1,7 @@
 """Audits a generated fleet and prints time by stage and peak memory: `python -m benchmarks.fleet FOLDER`.
 
 At scale 1 the fleet has 20 brokers, 5,000 partitions in three copies and 10^8 batches. Followers are hard links, so it
-takes 4.5 GB of disk. A run counts only if it finds the planted faults, and no fault of another producer.
+takes 4 GB of disk. A run counts only if it finds the planted faults, and no fault of another producer.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ def measure_audit(logs: Path, output: Path, master: str) -> dict[str, float]:
     elapsed_s = time.monotonic() - started
     if audit.returncode not in (0, 1, 3):
         raise RuntimeError(f"the audit ended with exit code {audit.returncode}")
-    timing = json.loads((output / "runs/latest/summary.json").read_text())["timing"]
+    timing = json.loads(next(output.glob("runs/*/summary.json")).read_text())["timing"]
     starts = [*sorted(timing["stages"].items(), key=lambda lap: lap[1]), ("", timing["elapsed_s"])]
     return {
         **{f"s    {stage}": end - start for (stage, start), (_, end) in pairwise(starts)},
@@ -112,7 +112,7 @@ def _read_peaks_mib(driver_id: int) -> Iterator[tuple[str, int]]:
 def list_wrong_findings(logs: Path, output: Path) -> list[str]:
     """List the planted faults that were missed, and the alarms about other producers."""
     planted = json.loads((logs / "planted.json").read_text())
-    lines = (output / "runs/latest/findings.jsonl").read_text().splitlines()
+    lines = next(output.glob("runs/*/findings.jsonl")).read_text().splitlines()
     findings = [json.loads(line) for line in lines]
     key = ("code", "class", "topic", "partition", "producer_id")
     missed = [
