@@ -23,15 +23,13 @@ from schemas.gold import CERTAINTIES
 TEXT_REASONS = (EDITED, ELIDED, OTHER_TOOL, "bad_record", "no_offsets", "no_headers", NO_LOG)
 """Reasons of `Plan.unread` that say something about lines of a text or rows of an export."""
 NAMED = 5
-"""Files that are not judged and named, for each reason."""
+"""So many unjudged files are named for each reason."""
 
 
 def describe_unread(plan: Plan, unreadable: Iterable[dict[str, Any]] = ()) -> list[str]:
-    """Return a sentence for each input that was unreadable or has lines that prevent a verdict.
+    """Returns a sentence for each input that was unreadable or has lines that prevent a verdict.
 
-    Args:
-        plan: The input.
-        unreadable: Rows of `bronze.unreadable`: files that something altered are named once for each cause.
+    `unreadable` are rows of `bronze.unreadable`. Files that were altered in the same way share one sentence.
     """
     altered: dict[str, set[str]] = defaultdict(set)
     not_judged: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
@@ -48,27 +46,26 @@ def describe_unread(plan: Plan, unreadable: Iterable[dict[str, Any]] = ()) -> li
             verb = "holds" if skipped.reason in TEXT_REASONS else "could not be read:"
             others.append(f"{skipped.name} {verb} {skipped.detail}")
     return [
-        *(_describe(cause, sorted(names)) for cause, names in sorted(altered.items())),
+        *(_describe_altered(cause, sorted(names)) for cause, names in sorted(altered.items())),
         *(words for files in not_judged.values() for words in _describe_not_judged(files)),
         *others,
     ]
 
 
 def find_altered_dirs(plan: Plan, unreadable: Iterable[dict[str, Any]]) -> set[str]:
-    """Find log directories with an altered file. Other damage in them has the same cause."""
+    """Finds log directories with an altered file. Other damage in them has the same cause."""
     altered = {row["replica_id"] for row in unreadable if is_altered(row["reason"])}
     return {replica.log_dir_path for replica in plan.replicas if replica.replica_id in altered}
 
 
-def _describe(cause: str, names: list[str]) -> str:
-    """One sentence for all files that were altered in the same way."""
+def _describe_altered(cause: str, names: list[str]) -> str:
     if len(names) == 1:
         return f"{names[0]} is {cause}"
     return f"each of {len(names):,} files ({names[0]} is the first) is {cause}"
 
 
 def _describe_not_judged(files: dict[str, list[str]]) -> Iterator[str]:
-    """Files with something that a larger or newer broker wrote: the first ones by name, then how many more."""
+    """Names the first files with content that is too large or too new to be judged, and counts the others."""
     for name, explanations in sorted(files.items())[:NAMED]:
         more = len(explanations) - 1
         rest = f", and {format_count(more, 'more place')} like it" if more else ""
@@ -78,7 +75,7 @@ def _describe_not_judged(files: dict[str, list[str]]) -> Iterator[str]:
 
 
 def max_certainty_by_copy(plan: Plan) -> dict[int, str]:
-    """Copy -> the highest certainty that its findings can have; copies of logs alone are not in it."""
+    """Returns the highest certainty that findings can have, for each copy that includes a text or an export."""
     edited = {skipped.name for skipped in plan.unread if skipped.reason == EDITED}
     ceilings: dict[int, str] = {}
     for replica in plan.replicas:
@@ -86,12 +83,10 @@ def max_certainty_by_copy(plan: Plan) -> dict[int, str]:
             continue
         is_edited = replica.source == TEXT and replica.name in edited
         certainty = "suspicion" if is_edited else "proven_if_complete"
-        ceilings[replica.copy] = cap_certainty(ceilings.get(replica.copy, "proven"), certainty)
+        ceilings[replica.copy] = cap_certainty(certainty, ceilings.get(replica.copy))
     return ceilings
 
 
 def cap_certainty(certainty: str, ceiling: str | None) -> str:
-    """The less sure of two certainties."""
-    if ceiling is None:
-        return certainty
-    return CERTAINTIES[max(CERTAINTIES.index(certainty), CERTAINTIES.index(ceiling))]
+    """Returns the weaker of two certainties."""
+    return max(certainty, ceiling or certainty, key=CERTAINTIES.index)

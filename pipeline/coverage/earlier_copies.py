@@ -1,6 +1,7 @@
 """Finds where partitions ended in earlier copies of the cluster: in other copies of the input, and in earlier runs.
 
-What an earlier copy held was written before it was done. That dates an open transaction behind which nothing follows.
+Whatever an earlier copy holds was written before that copy was finished. This dates an open transaction that no later
+record follows.
 """
 
 from __future__ import annotations
@@ -14,111 +15,77 @@ from pipeline.replay.coverage import EarlierEnd
 from pipeline.storage import stored
 from schemas import silver
 
-Place = tuple[str, str | None, int]
-"""Topic, topic id, partition."""
-RUNS = 3
-"""Earlier runs that are looked at: the last one may have seen a part of the same files."""
-_COLUMNS = (
-    "copy", "topic", "topic_id", "partition", "broker_id", "max_leader_epoch", "high_watermark",
-    "log_end_offset", "read_until_ms",
-)  # fmt: skip
-
-
-class ReplicaEnd(NamedTuple):
-    """Where one replica ends, and how much of it no change of the leader takes back."""
-
-    leader_epoch: int | None
-    log_end: int
-    high_watermark: int
+_RUN_COUNT = 3
+"""So many earlier runs are considered, because the last one may have read a part of the same files."""
 
 
 class CopyEnds(NamedTuple):
-    """Where the logs of one copy end.
-
-    Attributes:
-        copied_ms: Newest time that a broker stamped in it.
-        log_ends: (broker, partition) -> log end.
-        replicas: Partition -> its replicas.
-    """
+    """The newest broker time in one copy, and its replicas by topic, topic id and partition."""
 
     copied_ms: int
-    log_ends: dict[tuple[int | None, Place], int]
-    replicas: dict[Place, list[ReplicaEnd]]
+    replicas: dict[tuple[str, str | None, int], list[ReplicaFacts]]
 
+    def find_end(self, later: ReplicaFacts) -> EarlierEnd | None:
+        """Returns where the partition of a later replica ended in this copy.
 
-def read_ends(facts: Iterable[ReplicaFacts]) -> dict[int, CopyEnds]:
-    """The ends of each copy of an input."""
-    return _group_ends_by_copy(
-        {name: getattr(replica, name) for name in _COLUMNS} for replica in facts
-    )
+        Under the same leader a log only grows. Another leader may have truncated it to the high watermark.
+        """
+        ends = [
+            replica.log_end_offset
+            if replica.max_leader_epoch == later.max_leader_epoch or replica.high_watermark is None
+            else min(replica.log_end_offset, replica.high_watermark)
+            for replica in self.replicas.get((later.topic, later.topic_id, later.partition), ())
+        ]
+        return EarlierEnd(max(ends), self.copied_ms) if ends else None
+
+    def is_before(self, other: CopyEnds) -> bool:
+        """Returns whether this copy is certainly older. Unless some log grew, it may be a part of the same files."""
+        if self.copied_ms >= other.copied_ms:
+            return False
+        later_ends = other._list_log_ends()
+        return any(later_ends.get(log, 0) > end for log, end in self._list_log_ends().items())
+
+    def _list_log_ends(self) -> dict[object, int]:
+        return {
+            (partition, replica.broker_id): replica.log_end_offset
+            for partition, replicas in self.replicas.items()
+            for replica in replicas
+        }
 
 
 def read_stored_ends(
     output: str, runs: Sequence[dict[str, Any]], facts: Iterable[ReplicaFacts]
 ) -> list[CopyEnds]:
-    """The ends of the copies of earlier runs, the newest run first.
+    """Reads the copies of earlier runs, newest first. `runs` are rows of `gold.run`, oldest first.
 
-    Args:
-        output: Output root.
-        runs: Rows of `gold.run`, oldest first.
-        facts: All replicas of this run: one whose logs end as late was of the same copy, or of a later one.
+    A run whose logs end as late as `facts` do is left out, because it read the same copy or a later one.
     """
-    newest_ms = max(
-        (replica.read_until_ms for replica in facts if replica.read_until_ms is not None), default=0
-    )
+    newest_ms = max((replica.read_until_ms or 0 for replica in facts), default=0)
     older = [run for run in runs if run["as_of_ms"] is not None and run["as_of_ms"] < newest_ms]
-    copy_ends: list[CopyEnds] = []
-    for run in reversed(older[-RUNS:]):
-        rows = stored.read_rows(silver.REPLICA, output, run["run_id"], _COLUMNS).to_pylist()
-        copy_ends += _group_ends_by_copy(rows).values()
-    return copy_ends
+    copies: list[CopyEnds] = []
+    for run in reversed(older[-_RUN_COUNT:]):
+        rows = stored.read_rows(silver.REPLICA, output, run["run_id"]).to_pylist()
+        copies += _group_by_copy(ReplicaFacts(**row) for row in rows).values()
+    return copies
 
 
-def find_earlier(copy: CopyEnds, others: Iterable[CopyEnds]) -> CopyEnds | None:
-    """The first of other copies that is certainly an earlier one.
-
-    Some log of the same broker has to be longer in this copy: else the other one may be a part of the same files.
-    """
-    return next((other for other in others if _is_earlier(other, copy)), None)
-
-
-def find_earlier_end(copy: CopyEnds | None, replica: ReplicaFacts) -> EarlierEnd | None:
-    """Where an earlier copy ended a partition; None where it did not have it.
-
-    Under the same leader a log only grows. Another one may have begun anew at the high watermark.
-    """
-    place = (replica.topic, replica.topic_id, replica.partition)
-    if copy is None or place not in copy.replicas:
-        return None
-    ends = [
-        replica_end.log_end
-        if replica_end.leader_epoch == replica.max_leader_epoch
-        else replica_end.high_watermark
-        for replica_end in copy.replicas[place]
-    ]
-    return EarlierEnd(max(ends), copy.copied_ms)
+def find_earlier_copies(
+    facts: Iterable[ReplicaFacts], stored_copies: Sequence[CopyEnds]
+) -> dict[int, CopyEnds | None]:
+    """Returns an older copy for each copy of the input. Those of the same input are preferred."""
+    copies = _group_by_copy(facts)
+    candidates = [*copies.values(), *stored_copies]
+    return {
+        number: next((other for other in candidates if other.is_before(copy)), None)
+        for number, copy in copies.items()
+    }
 
 
-def _is_earlier(other: CopyEnds, copy: CopyEnds) -> bool:
-    return other.copied_ms < copy.copied_ms and any(
-        copy.log_ends.get(log, 0) > end for log, end in other.log_ends.items()
-    )
-
-
-def _group_ends_by_copy(rows: Iterable[dict[str, Any]]) -> dict[int, CopyEnds]:
-    by_copy: dict[int, list[dict[str, Any]]] = defaultdict(list)
-    for row in rows:
-        by_copy[row["copy"]].append(row)
-    ends_by_copy = {}
-    for copy, replicas in by_copy.items():
-        times = [row["read_until_ms"] for row in replicas if row["read_until_ms"] is not None]
-        log_ends: dict[tuple[int | None, Place], int] = {}
-        places: dict[Place, list[ReplicaEnd]] = defaultdict(list)
-        for row in replicas:
-            place, end = (row["topic"], row["topic_id"], row["partition"]), row["log_end_offset"]
-            log_ends[row["broker_id"], place] = end
-            mark = end if row["high_watermark"] is None else min(end, row["high_watermark"])
-            places[place].append(ReplicaEnd(row["max_leader_epoch"], end, mark))
-        if times:
-            ends_by_copy[copy] = CopyEnds(max(times), log_ends, places)
-    return ends_by_copy
+def _group_by_copy(facts: Iterable[ReplicaFacts]) -> dict[int, CopyEnds]:
+    copies: dict[int, Any] = defaultdict(lambda: defaultdict(list))
+    times = defaultdict(list)
+    for replica in facts:
+        copies[replica.copy][replica.topic, replica.topic_id, replica.partition].append(replica)
+        if replica.read_until_ms is not None:
+            times[replica.copy].append(replica.read_until_ms)
+    return {copy: CopyEnds(max(times[copy]), copies[copy]) for copy in copies if times[copy]}

@@ -11,10 +11,10 @@ from pipeline.inputs.log_ends import read_last_offset
 
 
 def read_segments(plan: Plan) -> list[Row]:
-    """What `clean_stops` and `missing_pieces` ask of each segment.
+    """Returns the columns of `bronze.segment` that `clean_stops` and `missing_pieces` need.
 
-    The newest one of a log is read. Others end where the next one begins, unless the log does not end where its broker
-    stopped: then some may be left of an earlier copy, and all are read.
+    Only the newest segment of a log is read, and the others are taken to end where the next one begins. But if the log
+    does not end where its broker stopped, some may be left from an earlier copy, so all are read.
     """
     logs: dict[int, list[SourceFile]] = defaultdict(list)
     indexes = {}
@@ -23,25 +23,25 @@ def read_segments(plan: Plan) -> list[Row]:
             logs[file.replica_id].append(file)
         elif file.kind == "index":
             indexes[file.replica_id, file.base_offset] = file.path
-    stopped_at = find_stop_offsets(plan)
+    stop_offsets = find_stop_offsets(plan)
     segments = []
     for replica_id, files in logs.items():
         files.sort(key=lambda file: file.base_offset)
 
         def read(file: SourceFile) -> Row:
             index = indexes.get((file.replica_id, file.base_offset))
-            return _row(file, read_last_offset(file.path, file.base_offset, index))
+            return _build_row(file, read_last_offset(file.path, file.base_offset, index))
 
         newest = read(files[-1])
-        if get_end_offset(newest) == stopped_at.get(replica_id, get_end_offset(newest)):
-            before = [_row(file, behind.base_offset - 1) for file, behind in pairwise(files)]
+        if get_end_offset(newest) == stop_offsets.get(replica_id, get_end_offset(newest)):
+            before = [_build_row(file, after.base_offset - 1) for file, after in pairwise(files)]
         else:
             before = [read(file) for file in files[:-1]]
         segments += [*before, newest]
     return segments
 
 
-def _row(file: SourceFile, last_offset: int | None) -> Row:
+def _build_row(file: SourceFile, last_offset: int | None) -> Row:
     return {
         "segment_id": file.segment_id,
         "replica_id": file.replica_id,

@@ -98,7 +98,9 @@ def get_row_kind(batch: pa.RecordBatch) -> str:
 def parse_details(batch: pa.RecordBatch | pa.Table) -> list[Row]:
     """Returns the rows of a small kind with their own columns, their segment and their replica."""
     rows = batch.select([*RowOrigin._fields, "detail"]).to_pylist()
-    return [json.loads(row.pop("detail")) | row for row in rows]
+    # Parsed as one document, the rows share their keys in memory.
+    details = json.loads("[" + ",".join(row.pop("detail") for row in rows) + "]")
+    return [detail | row for detail, row in zip(details, rows, strict=True)]
 
 
 def to_logical_schema(batch: pa.RecordBatch, table: Table) -> pa.RecordBatch:

@@ -77,7 +77,7 @@ def _read_log(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
                 for damage in damages:
                     note(damage)
                     if damage.reason != PASSED_OVER:
-                        stats.lose(damage.position)
+                        stats.add_lost_record(damage.position)
                 yield from rows
             if stats.size != task.size or file.version != version:
                 note(Damage(task.start, 0, CHANGED, "changed during read", None))

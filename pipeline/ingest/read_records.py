@@ -1,4 +1,4 @@
-"""Records of `__consumer_offsets` as columns of `bronze.ENTRY`, and what both topics share."""
+"""Converts records of `__consumer_offsets` to bronze rows. `read_txn` shares the helpers."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ Failures = Sequence[tuple[int, int | None, str, str]]
 def build_rows(
     chunk: Chunk, decoded: Decoded[group_offsets.Entry]
 ) -> tuple[Columns, list[dict[str, Any]]]:
-    """Rows of kind offset_commit and group_metadata of records that are decoded."""
-    is_commit = [isinstance(entry, OffsetCommit) for entry in decoded.entries]
-    groups = [
-        _build_group_row(chunk, decoded.batch_index[at], decoded.offset[at], decoded.entries[at])
-        for at, is_offset_commit in enumerate(is_commit)
-        if not is_offset_commit
-    ]
-    chosen = [at for at, is_offset_commit in enumerate(is_commit) if is_offset_commit]
-    if not chosen:
+    """Returns the columns of kind offset_commit and the rows of kind group_metadata."""
+    commits, groups = [], []
+    for record in zip(decoded.batch_index, decoded.offset, decoded.entries, strict=True):
+        if isinstance(record[2], OffsetCommit):
+            commits.append(record)
+        else:
+            groups.append(_build_group_row(chunk, *record))
+    if not commits:
         return {}, groups
-    index = [decoded.batch_index[at] for at in chosen]
-    fields = transpose([decoded.entries[at] for at in chosen], OffsetCommit._fields)
+    batch_indices, offsets, entries = zip(*commits)
+    index = np.array(batch_indices)
+    fields = transpose(entries, OffsetCommit._fields)
     is_value = [version is not None for version in fields["value_version"]]
-    columns = build_position_columns(chunk, index, [decoded.offset[at] for at in chosen])
+    columns = build_position_columns(chunk, index, offsets)
     columns |= {
         "is_transactional": chunk.arrays.is_transactional[index],
         "producer_id": chunk.arrays.producer_id[index],
@@ -53,12 +53,12 @@ def build_rows(
 def transpose(
     entries: Sequence[tuple[Any, ...]], names: tuple[str, ...]
 ) -> dict[str, tuple[Any, ...]]:
-    """Field name -> its values, of entries of one kind."""
+    """Returns the values of each field of some entries of one type."""
     return dict(zip(names, zip(*entries, strict=True), strict=True))
 
 
 def find_data_batches(chunk: Chunk) -> Array:
-    """Indices of the batches that hold records of the coordinator."""
+    """Returns the indices of the batches that hold records of the coordinator."""
     headers = chunk.arrays
     return np.flatnonzero(~headers.is_control & (headers.magic == 2) & (headers.records_count > 0))
 
@@ -66,13 +66,7 @@ def find_data_batches(chunk: Chunk) -> Array:
 def build_position_columns(
     chunk: Chunk, index: Sequence[int] | Array, offset: Sequence[int] | Array
 ) -> Columns:
-    """Columns that say where each record lies.
-
-    Args:
-        chunk: What the records come from.
-        index: Batch of each record.
-        offset: Offset of each record.
-    """
+    """Returns the columns that locate records, given the index of the batch and the offset of each."""
     headers = chunk.arrays
     stamp = headers.max_timestamp_ms[index]
     return {
@@ -88,20 +82,18 @@ def build_position_columns(
 
 
 def mask_values(values: Any, mask: list[bool], kind: pa.DataType) -> pa.Array:
-    """Values, null where the mask says so."""
-    return pa.array(
-        [value if keep else None for value, keep in zip(values, mask, strict=True)], kind
-    )
+    """Returns the values, with null where the mask is false."""
+    return pa.array(values, kind, mask=np.logical_not(mask))
 
 
 def to_nullable_times(values: Any) -> pa.Array:
-    """Times; -1 is null."""
+    """Returns the times, with null for -1."""
     array = np.asarray(values, np.int64)
     return pa.array(array, mask=array < 0)
 
 
 def list_damages(chunk: Chunk, failures: Failures) -> list[Damage]:
-    """Batches of which a record could not be decoded."""
+    """Returns the batches in which a record could not be decoded."""
     headers = chunk.arrays
     return [
         Damage(int(headers.position[index]), int(headers.size_bytes[index]), reason, detail, None)

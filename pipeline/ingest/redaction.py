@@ -17,7 +17,7 @@ import pyarrow.compute as pc
 
 from pipeline.coverage import read_ranges
 from pipeline.errors import AuditError, ConfigError, UsageError
-from pipeline.inputs.inventory import LogDir, Offsets, Plan, Skipped
+from pipeline.inputs.inventory import LogDir, Offsets, Plan
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings import secret
 from pipeline.settings.config import Config
@@ -27,7 +27,7 @@ from schemas.codes import TXN_TOPIC
 
 Row = dict[str, Any]
 NOTE = "bronze/_names"
-"""Below the output root: how names are written in it."""
+"""This file below the output root says how names are written in it."""
 AS_THEY_ARE, PSEUDONYMS = "as they are", "as pseudonyms (redact: true)"
 KEY_NAME, COUNTS = "key_name", "transaction_state_partitions"
 _PATTERN = re.compile(r"[*?\[]")
@@ -37,18 +37,13 @@ _NAME_FIELD = re.compile("|".join(f'"{field}"' for field in (*_DETAIL_NAMES, "to
 
 
 class Redaction(NamedTuple):
-    """How a run hides names.
-
-    Attributes:
-        names: Gives pseudonyms.
-        is_given: The key was given: pseudonyms are the same in every run with it.
-    """
+    """The pseudonyms of a run. If the user gave the key (`is_given`), they are the same in every run with it."""
 
     names: Pseudonyms
     is_given: bool
 
     def summarise(self) -> dict[str, Any]:
-        """Return the entry for the summary of the run."""
+        """Returns the entry for the summary of the run."""
         text = (
             "ids are pseudonyms, the same in every run with this key"
             if self.is_given
@@ -58,7 +53,7 @@ class Redaction(NamedTuple):
 
 
 def prepare_redaction(config: Config, plan: Plan) -> Redaction | None:
-    """How names are hidden; None where they are written as they are."""
+    """Returns the redaction of a run, or None if names are written as they are."""
     if not config.redact:
         return None
     user_key = secret.read(config.redact_key_file)
@@ -74,7 +69,7 @@ def prepare_redaction(config: Config, plan: Plan) -> Redaction | None:
 
 
 def redact_settings(config: Config, names: Pseudonyms, plan: Plan) -> Config:
-    """The settings as they hold for pseudonyms.
+    """Returns the settings that apply once names are pseudonyms.
 
     Raises:
         UsageError: `--topics` fits a topic whose name is a pseudonym.
@@ -92,40 +87,32 @@ def redact_settings(config: Config, names: Pseudonyms, plan: Plan) -> Config:
 
 
 def redact_policy(config: Config, names: Pseudonyms) -> Config:
-    """Selection, suppressions and rules on records with pseudonyms in place of names.
+    """Replaces the names in the selection, the suppressions and the rules on records with pseudonyms.
 
     Raises:
-        ConfigError: A pattern for ids, which cannot be held against pseudonyms.
+        ConfigError: Ids are given as a pattern, which cannot match pseudonyms.
     """
-    selection = config.selection
-    selection = selection.model_copy(
-        update={
-            "transactional_id": _redact_exact_names(
-                selection.transactional_id, names.transactional_id
-            ),
-            "group": _redact_exact_names(selection.group, names.name),
-        }
+
+    def redact_ids(model: Any, group_field: str) -> Any:
+        hiders = {"transactional_id": names.transactional_id, group_field: names.name}
+        ids = {field: _redact_exact_names(getattr(model, field), hiders[field]) for field in hiders}
+        return model.model_copy(update=ids)
+
+    suppressions = tuple(
+        suppression.model_copy(update={"scope": redact_ids(suppression.scope, "group_id")})
+        for suppression in config.suppressions
     )
-    suppressions = []
-    for suppression in config.suppressions:
-        scope = suppression.scope.model_copy(
-            update={
-                "transactional_id": _redact_exact_names(
-                    suppression.scope.transactional_id, names.transactional_id
-                ),
-                "group_id": _redact_exact_names(suppression.scope.group_id, names.name),
-            }
-        )
-        suppressions.append(suppression.model_copy(update={"scope": scope}))
     records = config.gate.records.rename_topics(names.topic)
-    gate = config.gate.model_copy(update={"records": records})
-    return config.model_copy(
-        update={"gate": gate, "selection": selection, "suppressions": tuple(suppressions)}
-    )
+    changes = {
+        "gate": config.gate.model_copy(update={"records": records}),
+        "selection": redact_ids(config.selection, "group"),
+        "suppressions": suppressions,
+    }
+    return config.model_copy(update=changes)
 
 
 def redact_policy_for_rejudge(config: Config, summary: dict[str, Any]) -> Config:
-    """The policy for a run that is judged again, whose names are pseudonyms where its summary says so.
+    """Returns the policy for judging a stored run again, with pseudonyms if that run was redacted.
 
     Raises:
         ConfigError: Selection or suppressions name ids, and the key of the run is not at hand.
@@ -147,17 +134,13 @@ def redact_policy_for_rejudge(config: Config, summary: dict[str, Any]) -> Config
 
 
 def claim(output: str, redaction: Redaction | None) -> None:
-    """Notes how names are written in an output root before the first of them is.
+    """Records whether an output root holds names or pseudonyms, before any table is written.
 
-    Both kinds cannot share a root: a finding of an earlier run that is not seen again is written anew, with its names.
-    Jobs that stop early and killed runs leave tables, too.
-
-    Args:
-        output: Output root.
-        redaction: This run's redaction.
+    They cannot share a root, because a finding of an earlier run is written again with its names. Runs that stop early
+    or are killed leave tables too.
 
     Raises:
-        UsageError: The output root holds names as they are beside pseudonyms.
+        UsageError: The output root holds the other kind.
     """
     note = store.join(output, NOTE)
     wanted = AS_THEY_ARE if redaction is None else PSEUDONYMS
@@ -169,7 +152,7 @@ def claim(output: str, redaction: Redaction | None) -> None:
 
 
 def find_comparable_runs(history: Sequence[Row], redaction: Redaction | None) -> list[Row]:
-    """Earlier runs whose pseudonyms are of this run's key; all where names are written as they are."""
+    """Returns the earlier runs, except those whose pseudonyms were made with another key."""
     key_name = None if redaction is None else redaction.names.key_name()
     runs = []
     for row in history:
@@ -192,7 +175,7 @@ def _redact_exact_names(patterns: str | None, name: Callable[[str], str]) -> str
 
 
 def redact_plan(plan: Plan, names: Pseudonyms) -> Plan:
-    """The plan with pseudonyms in all that is shown; where files are read from stays."""
+    """Replaces all displayed names of a plan with pseudonyms. The paths from which files are read stay."""
     return replace(
         plan,
         roots=tuple(f"input {number}" for number in range(1, len(plan.roots) + 1)),
@@ -217,14 +200,14 @@ def redact_plan(plan: Plan, names: Pseudonyms) -> Plan:
             )
             for file in plan.files
         ),
-        skipped=tuple(_redact_skipped(skipped, names) for skipped in plan.skipped),
-        unread=tuple(_redact_skipped(skipped, names) for skipped in plan.unread),
+        skipped=tuple(replace(file, name=names.path(file.name)) for file in plan.skipped),
+        unread=tuple(replace(file, name=names.path(file.name)) for file in plan.unread),
     )
 
 
 def _redact_log_dir(log_dir: LogDir, names: Pseudonyms) -> LogDir:
     def redact_offsets(checkpoint: Offsets) -> Offsets:
-        return {(names.topic(topic), number): at for (topic, number), at in checkpoint.items()}
+        return {(names.topic(topic), number): end for (topic, number), end in checkpoint.items()}
 
     return replace(
         log_dir,
@@ -237,17 +220,13 @@ def _redact_log_dir(log_dir: LogDir, names: Pseudonyms) -> LogDir:
     )
 
 
-def _redact_skipped(skipped: Skipped, names: Pseudonyms) -> Skipped:
-    return replace(skipped, name=names.path(skipped.name))
-
-
 def redact_batches(
     batches: Iterator[pa.RecordBatch], names: Pseudonyms | None
 ) -> Iterator[pa.RecordBatch]:
-    """Yield the batches, with pseudonyms if the run is redacted.
+    """Yields the batches, with pseudonyms if the run is redacted.
 
     Raises:
-        AuditError: Reading failed; the words of the failure could hold names, so only its type is shown.
+        AuditError: Reading failed. The original message could hold names, so only its type is shown.
     """
     if names is None:
         yield from batches
@@ -260,7 +239,7 @@ def redact_batches(
 
 
 def redact_batch(batch: pa.RecordBatch, names: Pseudonyms) -> pa.RecordBatch:
-    """A batch of `bronze.ENTRY` with pseudonyms."""
+    """Replaces the names in a batch of `bronze.ENTRY` with pseudonyms."""
     changed: dict[str, Callable[[str], str]] = {
         "transactional_id": names.transactional_id,
         "group_id": names.name,
@@ -269,10 +248,8 @@ def redact_batch(batch: pa.RecordBatch, names: Pseudonyms) -> pa.RecordBatch:
         "detail": lambda text: _redact_detail(text, names),
     }
     columns = [
-        _map_column(batch.column(field.name), changed[field.name])
-        if field.name in changed
-        else batch.column(field.name)
-        for field in batch.schema
+        _map_column(column, changed[name]) if name in changed else column
+        for name, column in zip(batch.schema.names, batch.columns, strict=True)
     ]
     return pa.RecordBatch.from_arrays(columns, schema=batch.schema)
 

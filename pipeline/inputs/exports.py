@@ -1,7 +1,7 @@
-"""Exports of the internal topics: Parquet or Delta with the columns of Spark's Kafka source.
+"""Reads exports of the internal topics: Parquet or Delta with the columns of Spark's Kafka source.
 
-Values alone: no batch headers, no markers, no leader epochs. The coordinator's states and the
-commits in it are replayed; nothing that needs producers or markers can be judged from it.
+An export has no batch headers, markers or leader epochs. Its transaction states and offset commits are replayed, but
+nothing that needs producers or markers can be judged.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ COLUMNS = ("key", "value", "topic", "partition", "offset", "timestamp")
 
 
 def is_export(path: str) -> bool:
-    """Whether a Parquet file has the columns of Spark's Kafka source."""
+    """Returns whether a Parquet file has the columns of Spark's Kafka source."""
     try:
         return set(COLUMNS) <= set(pq.read_schema(path).names)
     except (pa.ArrowException, OSError, ValueError):
@@ -36,17 +36,13 @@ def is_export(path: str) -> bool:
 
 
 def is_delta_export(folder: str) -> bool:
-    """Whether a folder with a Delta log is a table with the columns of Spark's Kafka source.
-
-    Raises:
-        WireError: The log cannot be read.
-    """
+    """Returns whether a Delta table has these columns. An unreadable Delta log is a `WireError`."""
     with _open_delta(folder) as table:
         return set(COLUMNS) <= {field.name for field in table.schema().fields}
 
 
 def list_parquet_files(folder: str) -> list[str]:
-    """Names of the Parquet files in a folder, without the hidden ones."""
+    """Returns the names of the Parquet files in a folder, without the hidden ones."""
     names = sorted(os.listdir(folder))
     return [name for name in names if name.endswith(".parquet") and name[0] not in "._"]
 
@@ -98,7 +94,7 @@ def scan_export(
 
 
 def list_partitions(folder: str) -> list[tuple[str, int, str, int]]:
-    """(topic, partition, place, bytes) of the internal topics in an export.
+    """Returns the topic, the number, the place and the size in bytes of each partition in an export.
 
     Raises:
         WireError: A Delta log that cannot be followed, or columns of other types.

@@ -3,37 +3,28 @@
 from __future__ import annotations
 
 import os
+import re
 import stat
-from typing import TYPE_CHECKING
 
 from pipeline.errors import UsageError
+from pipeline.inputs.inventory import Plan
 from pipeline.text import format_count, redact, sanitise
-
-if TYPE_CHECKING:
-    from pipeline.inputs.inventory import Plan
 
 WANTED = (
     "copied log directories, an archive of them, or what kafka-dump-log.sh --deep-iteration --files "
     "prints of their .log files"
 )
 _SHOWN = 3
-"""Files that are named in the sentence about an input without a log."""
+"""So many files are named in the sentence about an input without a log."""
 
 
 def resolve_local_path(input_path: str) -> str:
-    """The absolute path of an input on this machine, which may be given as `file:`."""
-    for scheme in ("file://", "file:"):
-        if input_path.startswith(scheme):
-            return os.path.abspath(input_path[len(scheme) :])
-    return os.path.abspath(input_path)
+    """Returns the absolute path of an input on this machine, which may be given as `file:`."""
+    return os.path.abspath(re.sub("^file:(//)?", "", input_path))
 
 
 def check(input_path: str) -> None:
-    """Opens an input on this machine; nothing is read.
-
-    Raises:
-        UsageError: It does not exist or cannot be opened.
-    """
+    """Raises `UsageError` if a local input does not exist or cannot be opened. Nothing is read."""
     path, shown = resolve_local_path(input_path), sanitise(redact(input_path))
     try:
         mode = os.stat(path).st_mode
@@ -49,7 +40,7 @@ def check(input_path: str) -> None:
 
 
 def describe_missing_logs(plan: Plan) -> str:
-    """Say in one sentence what inputs without a `.log` file hold, and what to pass instead."""
+    """Says in one sentence what inputs without a `.log` file hold, and what to pass instead."""
     where = ", ".join(plan.roots)
     if plan.files or any(log_dir.has_checkpoints for log_dir in plan.log_dirs):
         return (

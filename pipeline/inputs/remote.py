@@ -1,15 +1,13 @@
-"""Listing of log directories in remote storage, by `pyarrow.fs`.
+"""Lists log directories in remote storage with `pyarrow.fs`.
 
-Options are those of its addresses: `s3://bucket/prefix?endpoint_override=host:port&scheme=http&region=r`;
-credentials come from the environment, a profile or the instance (`AWS_ACCESS_KEY_ID` and so on).
-Credentials in an address work too, and are shown nowhere.
+Options are part of the address: `s3://bucket/prefix?endpoint_override=host:port&scheme=http&region=r`. Credentials come
+from the environment, a profile or the instance. Credentials in an address work too, and are never shown.
 """
 
 from __future__ import annotations
 
 import posixpath
 import re
-from typing import NamedTuple
 
 from pyarrow import ArrowException, fs
 
@@ -22,29 +20,17 @@ MAX_FILES = 1_000_000
 _SECRET = re.compile(r"(?i)access.?key|denied|forbidden|credential|signature|token")
 
 
-class RemoteFile(NamedTuple):
-    """A file of a listing.
-
-    Attributes:
-        folder: Path of its folder below the root; empty for the root itself.
-        name: Name in the folder.
-        path: Place for `pipeline.storage.files`.
-        size: Bytes.
-    """
-
-    folder: str
-    name: str
-    path: str
-    size: int
+RemoteFile = tuple[str, str, str, int]
+"""The folder below the root, the name in it, the place for `pipeline.storage.files`, and the size in bytes."""
 
 
 def format_address(url: str) -> str:
-    """The address as a path: no secret, no options."""
+    """Returns an address as a path, without credentials and options."""
     return redact(url).partition("?")[0].partition("://")[2].rpartition("@")[2].rstrip("/")
 
 
 def list_files(url: str) -> list[RemoteFile]:
-    """All files below an address, by path.
+    """Lists all files below an address, sorted by path.
 
     Raises:
         UsageError: An address that cannot be used: unknown scheme, no such bucket or folder, no
@@ -77,11 +63,11 @@ def _describe_file(url: str, root: str, info: fs.FileInfo) -> RemoteFile:
     inside = posixpath.relpath(info.path, root)
     folder, name = ("", info.base_name) if inside == "." else posixpath.split(inside)
     changed = f"{info.size}-{info.mtime_ns}"
-    return RemoteFile(folder, name, encode_place(REMOTE, changed, url, info.path), info.size)
+    return folder, name, encode_place(REMOTE, changed, url, info.path), info.size
 
 
 def _explain_error(message: str) -> str:
-    """What a person can do about an error of the storage; its own text may hold what was sent."""
+    """Returns advice for an error of the storage. The error's own text is not shown, because it may hold secrets."""
     if "NO_SUCH_BUCKET" in message or "NoSuchBucket" in message or "404" in message:
         return "there is no such bucket or folder"
     if _SECRET.search(message):

@@ -1,4 +1,4 @@
-"""Dump texts in the input: which partitions they show, as if each were a directory."""
+"""Finds the partitions that a dump text shows, and describes whatever else is in the text."""
 
 from __future__ import annotations
 
@@ -6,15 +6,16 @@ import gzip
 import os
 import zlib
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from io import BufferedIOBase
 from typing import NamedTuple
 
-from pipeline.inputs import text_words
+from pipeline.inputs.input_check import WANTED
 from pipeline.storage.files import TEXT, encode_place
 from pipeline.text import format_count, sanitise
 from pipeline.wire.dump_text.encoding import detect_encoding, measure_stored_size, to_utf8
+from pipeline.wire.dump_text.lines import is_continuation
 from pipeline.wire.dump_text.reader import (
     EDITED,
     ELIDED,
@@ -24,36 +25,38 @@ from pipeline.wire.dump_text.reader import (
     is_dump,
     parse,
 )
-from pipeline.wire.dump_text.tools import describe_non_dump
+from pipeline.wire.dump_text.tools import describe_non_dump, parse_tool_output
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import MIB
 from pipeline.wire.log_dir import parse_file, parse_name
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 SNIFFED_BYTES = 64 << 10
-"""A text shows what it is in its first bytes."""
+"""A text is recognised by so many bytes at its beginning."""
 MAX_TEXT_BYTES = 256 * MIB
-_FILE = f"{0:020d}.log"
-_SHOWN_LINES = 8
+_LINE_START_BYTES = 4096
+_SHOWN_LINES, _SHOWN_TRANSACTIONS = 8, 3
 _GZIP_ERRORS = (EOFError, zlib.error, gzip.BadGzipFile)
-_NO_BATCH = "a dump without any batch"
 _BROKEN = "bad_record"
-_WORDS = {
+_FLAWS = {
     ELIDED: "in place of others that were cut out",
     EDITED: "as no broker writes them",
     _BROKEN: "not whole, or against their neighbours",
 }
+_WRAPPED = (
+    "lines that look wrapped, as terminals and mails do: paste them unwrapped, or attach the file"
+)
+_ADVICE = f"to have it judged, give {WANTED}"
+_DECODERS = {TXN_TOPIC: "--transaction-log-decoder", OFFSETS_TOPIC: "--offsets-decoder"}
+
+Doubt = tuple[str, str]
+"""The reason and the description of something that prevents a verdict on a text."""
 
 
 class Dump(NamedTuple):
-    """One section that becomes a file.
+    """A section of a text that stands for the file `partition/base_name`.
 
-    Attributes:
-        number: Tells apart sections that show the same file: each is a copy of its own.
-        partition: Name of the directory, `topic-0`.
-        base_name: Name of the file.
-        path: Place for the reader.
-        size: Bytes of the section.
+    Sections that show the same file differ in `number`, and each is a replica of its own.
     """
 
     number: int
@@ -64,26 +67,16 @@ class Dump(NamedTuple):
 
 
 class Sections(NamedTuple):
-    """What a text holds.
-
-    Attributes:
-        dumps: Sections that become files.
-        doubts: (reason, detail) of what stands against a verdict on this text.
-        instead: What it is where it has neither of them.
-    """
+    """The content of a text. If it has neither dumps nor doubts, `instead` says what it is."""
 
     dumps: list[Dump]
-    doubts: list[tuple[str, str]]
-    instead: str
+    doubts: list[Doubt]
+    instead: str = "a dump without any batch"
 
 
 @contextmanager
 def open_text(path: str) -> Iterator[BufferedIOBase]:
-    """Opens a text, and unpacks one whose name ends in `.gz`.
-
-    Raises:
-        OSError: It cannot be read.
-    """
+    """Opens a text, and unpacks it if its name ends in `.gz`. Any failure is an `OSError`."""
     try:
         with gzip.open(path) if path.lower().endswith(".gz") else open(path, "rb") as stream:
             yield stream
@@ -92,15 +85,11 @@ def open_text(path: str) -> Iterator[BufferedIOBase]:
 
 
 def read_sections(path: str, size: int) -> Sections | None:
-    """What a text shows; None for a file that is no dump.
-
-    Args:
-        path: The file.
-        size: Its bytes.
+    """Returns the content of a text, or None for a file that is not recognised.
 
     Raises:
-        WireError: `too_large`.
-        OSError: It cannot be read.
+        WireError: The text is too large.
+        OSError: The file cannot be read.
     """
     with open_text(path) as stream:
         try:
@@ -110,103 +99,110 @@ def read_sections(path: str, size: int) -> Sections | None:
         encoding = detect_encoding(head)
         beginning = to_utf8(head, encoding)
         if not is_dump(beginning):
-            instead = describe_non_dump(text_words.read_line_starts(beginning))
+            instead = describe_non_dump(_read_line_starts(beginning))
             return None if instead is None else Sections([], [], instead)
         content = b"" if size > MAX_TEXT_BYTES else head + stream.read(MAX_TEXT_BYTES)
         if max(size, len(content)) > MAX_TEXT_BYTES:
             raise WireError(
                 f"a dump text of more than {MAX_TEXT_BYTES >> 20} MiB: split it", "too_large"
             )
-        text = to_utf8(content, encoding)
-    contents = _scan_text(text, encoding, path)
-    others = [
-        text_words.describe_console_output(topic, count)
-        for topic, count in contents.consoles.items()
-    ]
-    if OTHER_TOOL in contents.lines:
-        where = None if not contents.dumps else _format_line_numbers(contents.lines[OTHER_TOOL])
-        others.append((OTHER_TOOL, text_words.describe_other_tool(text, where)))
-    if contents.pinned:
-        others.append((NO_LOG, text_words.describe_snapshot_alone(contents.pinned)))
-    if others and not contents.dumps:
-        return Sections([], others, _NO_BATCH)
-    doubts = [
-        (
-            reason,
-            f"{format_count(len(numbers), 'line')} {_WORDS[reason]} ({_format_line_numbers(numbers)})",
-        )
-        for reason, numbers in contents.lines.items()
-        if reason in _WORDS
-    ]
-    if text_words.is_wrapped(text, contents.lines.get(_BROKEN, ())):
-        wrapped_detail = f"{text_words.WRAPPED} ({_format_line_numbers(contents.lines[_BROKEN])})"
-        doubts = [
-            (reason, wrapped_detail if reason == _BROKEN else detail) for reason, detail in doubts
-        ]
-    return Sections(contents.dumps, doubts + others, _NO_BATCH)
+    return _scan_text(to_utf8(content, encoding), encoding, path)
 
 
-class _TextContents(NamedTuple):
-    """What a text holds, whole.
-
-    Attributes:
-        dumps: Sections that become files.
-        lines: Reason -> numbers of the lines that gave no row.
-        consoles: Topic -> lines of console consumers.
-        pinned: Open transactions of producer snapshots whose partition has no log in the text.
-    """
-
-    dumps: list[Dump]
-    lines: dict[str, list[int]]
-    consoles: Counter[str]
-    pinned: list[str]
-
-
-def _scan_text(text: bytes, encoding: str, path: str) -> _TextContents:
-    contents = _TextContents([], defaultdict(list), Counter(), [])
-    seen: Counter[tuple[str, str]] = Counter()
-    stem = os.path.splitext(os.path.basename(path))[0]
-    at, before = 0, 0
-    logs: set[str] = set()
-    pinned: list[tuple[str, str]] = []
+def _scan_text(text: bytes, encoding: str, path: str) -> Sections:
+    dumps, logged_partitions = [], set()
+    open_txns: list[tuple[str, str]] = []
+    flawed_lines = defaultdict(list)
+    console_lines: Counter[str] = Counter()
+    repeats: Counter[tuple[str, str]] = Counter()
+    stored_position = position = 0
     for section in parse(text):
-        at += measure_stored_size(text[before : section.position], encoding)
-        before = section.position
+        stored_position += measure_stored_size(text[position : section.position], encoding)
+        position = section.position
         for row in section.not_read:
-            contents.lines[row.reason].append(row.line)
+            flawed_lines[row.reason].append(row.line)
         if section.kind == "console" and section.entries:
-            contents.consoles[str(section.topic)] += len(section.entries)
-        if section.kind in ("log", "snapshot", "txnindex"):
-            key = _choose_names(section, stem)
-            length = measure_stored_size(text[section.position : section.end], encoding)
-            where = encode_place(TEXT, f"{at:020d}", length, section.line, path)
-            contents.dumps.append(Dump(seen[key], *key, where, length))
-            seen[key] += 1
-            if section.kind == "log":
-                logs.add(key[0])
-            pinned += [
-                (key[0], description)
-                for description in text_words.describe_open_txns(section.snapshots)
-            ]
-    contents.pinned.extend(
-        description for partition, description in pinned if partition not in logs
-    )
-    return contents
+            console_lines[str(section.topic)] += len(section.entries)
+        if section.kind not in ("log", "snapshot", "txnindex"):
+            continue
+        partition, base_name = _choose_names(section, path)
+        size = measure_stored_size(text[position : section.end], encoding)
+        place = encode_place(TEXT, f"{stored_position:020d}", size, section.line, path)
+        dumps.append(Dump(repeats[partition, base_name], partition, base_name, place, size))
+        repeats[partition, base_name] += 1
+        if section.kind == "log":
+            logged_partitions.add(partition)
+        for entry in section.snapshots:
+            if (offset := entry.current_txn_first_offset) >= 0:
+                open_txns.append((partition, f"producer {entry.producer_id} from offset {offset}"))
+    doubts = [_describe_console_output(topic, count) for topic, count in console_lines.items()]
+    if OTHER_TOOL in flawed_lines:
+        doubts.append(_describe_other_tool(text, flawed_lines[OTHER_TOOL], bool(dumps)))
+    if unjudged := [txn for partition, txn in open_txns if partition not in logged_partitions]:
+        detail = f"a producer snapshot without its log; {_format_transactions(unjudged)}; {_ADVICE}"
+        doubts.append((NO_LOG, detail))
+    if dumps or not doubts:
+        doubts = [*_describe_flaws(text, flawed_lines), *doubts]
+    return Sections(dumps, doubts)
 
 
-def _choose_names(section: Section, stem: str) -> tuple[str, str]:
-    """Directory and file of a section; what the text does not name gets the name of the text."""
-    parts = (section.path or "").replace("\\", "/").split("/")
-    base_name = parts[-1]
+def _choose_names(section: Section, path: str) -> tuple[str, str]:
+    """Returns the directory and the file that a section shows. An unknown topic is named after the text's file."""
+    *folders, base_name = (section.path or "").replace("\\", "/").split("/")
     if parse_file(base_name) is None:
-        base_name = _FILE if section.kind == "log" else _FILE.replace("log", str(section.kind))
-    if len(parts) > 1 and parse_name(parts[-2]) is not None:
-        return sanitise(parts[-2]), base_name
+        base_name = f"{0:020d}.{section.kind}"
+    if folders and parse_name(folders[-1]) is not None:
+        return sanitise(folders[-1]), base_name
+    stem = os.path.splitext(os.path.basename(path))[0]
     topic = section.topic if section.topic in (TXN_TOPIC, OFFSETS_TOPIC) else sanitise(stem)
     return f"{topic}-0", base_name
 
 
-def _format_line_numbers(numbers: list[int]) -> str:
-    more = len(numbers) - _SHOWN_LINES
-    shown = ", ".join(map(str, numbers[:_SHOWN_LINES]))
-    return f"line {shown}" + (f" and {more} more" if more > 0 else "")
+def _read_line_starts(text: bytes) -> Iterator[str]:
+    """Yields enough of each line to recognise the tool and the transaction."""
+    return (line[:_LINE_START_BYTES].decode("utf-8", "replace") for line in text.split(b"\n"))
+
+
+def _describe_flaws(text: bytes, flawed_lines: dict[str, list[int]]) -> Iterator[Doubt]:
+    for reason, numbers in flawed_lines.items():
+        where = f"(line {_join_first(numbers, _SHOWN_LINES)})"
+        if reason == _BROKEN and _is_wrapped(text, set(numbers)):
+            yield reason, f"{_WRAPPED} {where}"
+        elif reason in _FLAWS:
+            yield reason, f"{format_count(len(numbers), 'line')} {_FLAWS[reason]} {where}"
+
+
+def _is_wrapped(text: bytes, broken_lines: set[int]) -> bool:
+    """Returns whether a broken line continues in the next one. Line numbers begin at 1."""
+    lines = enumerate(_read_line_starts(text), 1)
+    return any(number - 1 in broken_lines and is_continuation(line) for number, line in lines)
+
+
+def _describe_console_output(topic: str, count: int) -> Doubt:
+    lines = f"{format_count(count, 'line')} of a console consumer, without offsets"
+    advice = f"give what kafka-dump-log.sh {_DECODERS[topic]} --files prints of {topic} instead"
+    return "no_offsets", f"{lines}: {advice}"
+
+
+def _describe_other_tool(text: bytes, line_numbers: list[int], has_dump: bool) -> Doubt:
+    """Says which other tools printed a text, and names the open transactions that they list."""
+    output = parse_tool_output(_read_line_starts(text))
+    tools, content = " and ".join(output.tools), ""
+    if output.open_txns:
+        content = f"; {_format_transactions(output.open_txns)}"
+    elif output.idle:
+        content = f"; it lists {format_count(output.idle, 'producer')}, none in a transaction"
+    if has_dump:
+        lines = _join_first(line_numbers, _SHOWN_LINES)
+        return OTHER_TOOL, f"output of {tools}, not judged (line {lines}){content}"
+    return OTHER_TOOL, f"the output of {tools}, not of kafka-dump-log.sh{content}; {_ADVICE}"
+
+
+def _format_transactions(transactions: list[str]) -> str:
+    count = format_count(len(transactions), "open transaction")
+    return f"it names {count}: {_join_first(transactions, _SHOWN_TRANSACTIONS)}"
+
+
+def _join_first(items: Sequence[object], count: int) -> str:
+    more = f" and {len(items) - count:,} more" if len(items) > count else ""
+    return ", ".join(map(str, items[:count])) + more

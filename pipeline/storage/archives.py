@@ -1,7 +1,7 @@
-"""What is in `.tar`, `.tar.gz` and `.zip`: listed here, streamed by the readers, never extracted.
+"""Lists the members of `.tar`, `.tar.gz` and `.zip` archives. The readers stream them; nothing is extracted.
 
-Only regular members count. A name that leaves the archive, a link or a device is reported and left
-alone. Members, bytes and the ratio of compression are bounded.
+Only regular files are read. Links, devices and names that leave the archive are reported. The number of members, their
+size and the compression ratio are limited.
 """
 
 from __future__ import annotations
@@ -36,11 +36,9 @@ class Member(NamedTuple):
     """A member of an archive.
 
     Attributes:
-        name: As the archive says, `./` removed; never leaves the archive when `why` is None.
-        path: Place for `pipeline.storage.files`; empty when it is not read.
-        size: Bytes.
-        why: Why it is not read; None for a regular file.
-        data: Content of a small text file, read while passing by: going back is expensive.
+        path: The place for `pipeline.storage.files`; empty if the member is not read.
+        why: The reason why it is not read, or None.
+        data: The content of a small text file. It is kept while listing, because going back is expensive.
     """
 
     name: str
@@ -51,16 +49,15 @@ class Member(NamedTuple):
 
 
 def is_archive(name: str) -> bool:
-    """Whether the name is one of an archive that can be read."""
     return name.lower().endswith(SUFFIXES)
 
 
 def list_members(path: str) -> Iterator[Member]:
-    """All members in the order of the archive; directories are left out.
+    """Yields all members except directories, in the order of the archive.
 
     Raises:
-        WireError: Beyond a limit, or not an archive, or damaged: what was listed before stands.
-        OSError: It cannot be read.
+        WireError: The archive exceeds a limit or is damaged. The members before that point are valid.
+        OSError: The file cannot be read.
     """
     lower = path.lower()
     members = (
@@ -84,7 +81,7 @@ def list_members(path: str) -> Iterator[Member]:
 
 
 class _Info(tarfile.TarInfo):
-    """A header that may not ask for much memory: long names and attributes are read whole."""
+    """A tar header with a size limit, because `tarfile` reads long names and attributes into memory."""
 
     @classmethod
     def frombuf(cls, buf: bytes | bytearray, encoding: str | None, errors: str) -> _Info:
@@ -118,14 +115,15 @@ def _list_tar(path: str, is_packed: bool) -> Iterator[Member]:
                     continue
                 crc, data = _scan_member(archive, info) if is_packed else (0, None)
                 kind = TAR_GZ if is_packed else TAR
-                # Digits of one length: the order of places is the order in the archive.
-                at = f"{info.offset_data:020d}"
-                where = encode_place(kind, at, info.size, f"{crc:08x}", path)
-                yield Member(name, where, info.size, None, data)
+                # With positions of equal length, places sort in the order of the archive.
+                place = encode_place(
+                    kind, f"{info.offset_data:020d}", info.size, f"{crc:08x}", path
+                )
+                yield Member(name, place, info.size, None, data)
 
 
 def _scan_member(archive: tarfile.TarFile, info: tarfile.TarInfo) -> tuple[int, bytes | None]:
-    """CRC-32 of a member, and its bytes when it is one of the small text files of a log directory."""
+    """Returns the CRC-32 of a member, and its bytes if it is one of the small text files of a log directory."""
     crc = 0
     is_text = "." not in posixpath.basename(info.name)[1:] or info.name.endswith(_TEXTS)
     kept = b"" if is_text and info.size <= _HEADER_BYTES else None
@@ -150,16 +148,12 @@ def _list_zip(path: str) -> Iterator[Member]:
                 why = "encrypted"
             if why is None and info.compress_type not in _ZIP_METHODS:
                 why = "an unusual compression"
-            at = (
-                encode_place(ZIP, number, info.file_size, f"{info.CRC:08x}", path)
-                if why is None
-                else ""
-            )
-            yield Member(name, at, info.file_size, why)
+            place = encode_place(ZIP, number, info.file_size, f"{info.CRC:08x}", path)
+            yield Member(name, "" if why else place, info.file_size, why)
 
 
 def _check_name(name: str) -> tuple[str, str | None]:
-    """The name without `./`, and why it must not be used."""
+    """Returns the name without `./`, and the reason if it must not be used."""
     if name.startswith("/") or "\\" in name or ":" in name.split("/", 1)[0]:
         return name, "an absolute or foreign name"
     if "\0" in name or ".." in name.split("/"):

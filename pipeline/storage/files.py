@@ -1,8 +1,7 @@
-"""Files of the input by their place: on this machine, inside an archive, or in remote storage.
+"""Opens files of the input, whether they are local, inside an archive, or in remote storage.
 
-A place is text that travels to the tasks. A plain path is a local file; others begin with a kind
-and a NUL, which no path holds. What is compressed can only be read forwards: of such a file a
-window is kept, so that memory is bounded whatever its size.
+A file is named by its place, a text that travels to the tasks. A plain path is a local file. Other places begin with a
+kind and a NUL, which no path contains. A compressed file is read forwards through a window of bounded size.
 """
 
 from __future__ import annotations
@@ -29,43 +28,37 @@ _STEP_BYTES = 4 * MIB
 
 
 class Opened(Protocol):
-    """A file that can be read at any position.
-
-    Attributes:
-        size: Bytes.
-        version: Changes when the file is written to; None where nothing tells.
-    """
+    """A file that can be read at any position. `version` changes when a local file is written to."""
 
     size: int
 
     @property
     def version(self) -> object: ...
     def read_at(self, position: int, length: int) -> bytes:
-        """Bytes at a position, fewer only at the end; `OSError` when they cannot be read."""
+        """Returns the bytes at a position, fewer only at the end, or raises `OSError`."""
 
 
 def encode_place(kind: str, *parts: object) -> str:
-    """The text that names a file of this kind."""
     return MARK.join((kind, *map(str, parts)))
 
 
 def get_kind(path: str) -> str | None:
-    """Kind of a place; None for a local file."""
+    """Returns the kind of a place, or None for a local file."""
     return path.split(MARK, 1)[0] if MARK in path else None
 
 
 def is_forward_only(path: str) -> bool:
-    """Whether only reading from the beginning is cheap."""
+    """Returns whether a file is compressed, so that only reading from its beginning is cheap."""
     return get_kind(path) in (TAR_GZ, ZIP)
 
 
 def get_stream(path: str) -> str | None:
-    """What files have to be read together, in the order of their places, to be read once."""
+    """Returns the archive of a file if its files must be read together and in order to unpack it only once."""
     return path.rsplit(MARK, 1)[1] if get_kind(path) == TAR_GZ else None
 
 
 def get_digest(path: str) -> str | None:
-    """Checksum that the archive, or the listing, gave for a file that is expensive to open."""
+    """Returns the checksum from the archive or the listing, for a file that is expensive to open."""
     kind = get_kind(path)
     if kind == REMOTE:
         return path.split(MARK)[1]
@@ -74,11 +67,7 @@ def get_digest(path: str) -> str | None:
 
 @contextmanager
 def open_input(path: str) -> Iterator[Opened]:
-    """Opens a file.
-
-    Raises:
-        OSError: It cannot be read, or is not what its place says.
-    """
+    """Opens a file. Raises `OSError` if it cannot be read or is not what its place says."""
     kind = get_kind(path)
     if kind is None:
         with open(path, "rb", buffering=0) as stream:
@@ -101,7 +90,7 @@ def open_input(path: str) -> Iterator[Opened]:
 
 
 def _open_member(archive: str, number: int) -> IO[bytes]:
-    """A member of a zip archive; its local header may say something else than the directory at the end."""
+    """Opens a member of a zip archive. Its local header may contradict the directory at the end."""
     try:
         return _open_zip(archive).open(_open_zip(archive).infolist()[number])
     except (zipfile.BadZipFile, IndexError, NotImplementedError, RuntimeError, zlib.error):
@@ -109,12 +98,7 @@ def _open_member(archive: str, number: int) -> IO[bytes]:
 
 
 def read_bounded(path: str, limits: DecodeLimits = DEFAULT_LIMITS) -> bytes:
-    """All bytes of a small file.
-
-    Raises:
-        WireError: `too_large`, before memory is taken for it.
-        OSError: it cannot be read.
-    """
+    """Reads a small file completely. Raises `OSError`, or `WireError` before reading if it is too large."""
     limit = limits.max_sidecar_bytes
     with open_input(path) as file:
         if file.size > limit:
@@ -159,7 +143,7 @@ class _Remote:
 
 
 class _Forward:
-    """A window over what is decompressed; going back further begins anew, which is slow and right."""
+    """A window over decompressed bytes. Reading before the window starts again, which is slow but correct."""
 
     version = None
 
@@ -198,7 +182,7 @@ class _Forward:
 
 @lru_cache(maxsize=2)
 def _open_gzip(path: str) -> gzip.GzipFile:
-    """One stream an archive: its files are read in the order in which they lie in it."""
+    """Returns the one stream of an archive, from which its files are read in order."""
     return gzip.GzipFile(path)
 
 
@@ -212,18 +196,14 @@ def _open_zip(path: str) -> zipfile.ZipFile:
 
 @lru_cache(maxsize=8)
 def open_file_system(address: str) -> tuple[fs.FileSystem, str]:
-    """The remote file system of an address, and the path in it.
-
-    Raises:
-        ArrowException: No address that `pyarrow.fs` knows.
-    """
+    """Returns the file system of an address and the path in it. An unknown scheme is an `ArrowException`."""
     system, path = fs.FileSystem.from_uri(normalise(address))
     return system, path
 
 
 @contextmanager
 def _convert_remote_errors() -> Iterator[None]:
-    """Arrow's own errors as `OSError`, without the address: it may hold a secret."""
+    """Converts Arrow's errors to `OSError` and drops their text, because the address in it may hold a secret."""
     try:
         yield
     except ArrowException as error:
