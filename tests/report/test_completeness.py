@@ -22,7 +22,7 @@ from pipeline.report.completeness import (
     find_gaps,
 )
 from tests.recordings import recording
-from tests.unit.test_archives import KINDS, pack
+from tests.unit.inputs.test_archives import KINDS, pack
 
 DUMPS = Path(__file__).resolve().parent.parent / "dumps"
 

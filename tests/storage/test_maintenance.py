@@ -22,7 +22,7 @@ from schemas.table import Table
 from tests import stored_output
 from tests.recordings import recording
 from tests.storage.released import unpack
-from tests.unit.test_exports import SCHEMA, exported
+from tests.unit.inputs.test_exports import SCHEMA, exported
 
 RUN = "tuesday"
 TABLES = (bronze.ENTRY, silver.COORDINATOR, silver.PARTITION_HISTORY, gold.FINDING, gold.RUN)

@@ -1,31 +1,30 @@
 """A dump says the same however it was saved, quoted or logged; and a text around it changes nothing."""
 
-from __future__ import annotations
-
 import codecs
 import gzip
 import json
 import re
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
-from pipeline.inputs.plan import build_plan
+from tests.unit.inputs.reading import (
+    plan_inputs,
+    read_tasks,
+    write_files,
+)
 
-DUMPS = Path(__file__).parents[1] / "dumps"
+DUMPS = Path(__file__).parents[2] / "dumps"
 STAMP = "2026-11-27T23:53:22.403112233Z "
 
 
-def with_prefix(prefix: str) -> Callable[[str], bytes]:
+def with_prefix(prefix):
     """Puts the same text in front of each line."""
     return lambda text: "".join(prefix + row for row in text.splitlines(keepends=True)).encode()
 
 
-HOW: dict[str, Callable[[str], bytes]] = {
+CHANGES = {
     "byte order mark": lambda text: codecs.BOM_UTF8 + text.encode(),
     "PowerShell": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
     "UTF-16, big-endian": lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
@@ -66,29 +65,20 @@ HOW: dict[str, Callable[[str], bytes]] = {
 }
 
 
-def held(
-    folder: Path, data: bytes, name: str = "ticket.txt"
-) -> tuple[list[dict[str, Any]], list[str]]:
-    """Rows of a text, but for lines that gave none, and reasons that stand against a verdict."""
-    folder.mkdir()
-    (folder / name).write_bytes(data)
-    planned = build_plan([str(folder / name)])
-    rows = [
-        row
-        for task in list_tasks(planned)
-        for batch in read_task(task)
-        for row in batch.to_pylist()
-    ]
-    read = [row for row in rows if row["kind"] != "unreadable"]
-    return read, [file.reason for file in planned.unread]
+def read_ticket(folder, data, name="ticket.txt"):
+    """Returns the rows of a text except its unusable lines, and the reasons that prevent a verdict."""
+    plan = plan_inputs(write_files(folder, {name: data}) / name)
+    rows = read_tasks(*list_tasks(plan))
+    rows.pop("unreadable", None)
+    return rows, [file.reason for file in plan.unread]
 
 
 @pytest.mark.parametrize("ticket", sorted(path.stem for path in DUMPS.glob("*.txt")))
-def test_the_same_rows(ticket: str, tmp_path: Path) -> None:
+def test_the_same_rows(ticket, tmp_path):
     text = (DUMPS / f"{ticket}.txt").read_text(encoding="utf-8")
-    plain = held(tmp_path / "plain", text.encode())
-    for name, change in HOW.items():
-        rows, doubts = held(tmp_path / name, change(text))
+    plain = read_ticket(tmp_path / "plain", text.encode())
+    for name, change in CHANGES.items():
+        rows, doubts = read_ticket(tmp_path / name, change(text))
         # Lines of a console consumer are never judged; where they are altered, the doubt has another name.
         is_console = "::TransactionMetadata(" in text
         assert rows == plain[0], name
@@ -106,14 +96,16 @@ def print_batch(offset, record=""):
 
 def test_a_packed_text_is_read_and_a_cut_one_is_named(tmp_path):
     packed = gzip.compress("".join(map(print_batch, range(500))).encode())
-    rows, doubts = held(tmp_path / "whole", packed, "ticket.txt.gz")
-    assert (sum(row["kind"] == "batch" for row in rows), doubts) == (500, [])
-    assert held(tmp_path / "cut", packed[:-100], "ticket.txt.gz") == ([], ["io"])
+    rows, doubts = read_ticket(tmp_path / "whole", packed, "ticket.txt.gz")
+    assert (len(rows["batch"]), doubts) == (500, [])
+    assert read_ticket(tmp_path / "cut", packed[:-100], "ticket.txt.gz") == ({}, ["io"])
 
 
 def test_lines_that_grep_took_from_two_files_are_not_one_log(tmp_path):
-    rows, _ = held(tmp_path / "grep", f"a.txt:{print_batch(0)}b.txt:{print_batch(1)}".encode())
-    assert len({row["replica_id"] for row in rows}) == 2
+    rows, _ = read_ticket(
+        tmp_path / "grep", f"a.txt:{print_batch(0)}b.txt:{print_batch(1)}".encode()
+    )
+    assert len({row["replica_id"] for row in rows["batch"]}) == 2
 
 
 @pytest.mark.parametrize(
@@ -125,5 +117,5 @@ def test_lines_that_grep_took_from_two_files_are_not_one_log(tmp_path):
 def test_a_newer_record_type_raises_no_doubt(key, topic, count, tmp_path):
     record = f"| offset: 0 CreateTime: 1795823440000 keySize: 15 valueSize: 8 sequence: -1 headerKeys: [] key: {key}\n"
     text = f"Dumping /data/{topic}-0/{0:020}.log\n{print_batch(0, record)}"
-    rows, doubts = held(tmp_path / "newer", text.encode())
-    assert (sum(row["kind"] == "group_metadata" for row in rows), doubts) == (count, [])
+    rows, doubts = read_ticket(tmp_path / "newer", text.encode())
+    assert (len(rows["group_metadata"]), doubts) == (count, [])

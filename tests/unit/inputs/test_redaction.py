@@ -1,15 +1,11 @@
-"""Pseudonyms at the door: the same accusations, and no name in anything that rules or tables are made of."""
-
-from __future__ import annotations
+"""A redacted audit has the same findings, and no name reaches its tables."""
 
 import json
 from collections import Counter
-from pathlib import Path
-from typing import Any
 
 import pytest
 
-from pipeline.errors import AuditError, ConfigError
+from pipeline.errors import AuditError, ConfigError, UsageError
 from pipeline.ingest import redaction
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.redaction import Redaction
@@ -30,8 +26,8 @@ PLANTED = (
 )  # fmt: skip
 
 
-def accused(result: harness.Audit) -> Counter[tuple[Any, ...]]:
-    """What is told; which id stands as the example of several is left out."""
+def count_alarms(result):
+    """Counts the findings, ignoring which of several ids serves as the example."""
     findings = (row for row in result.findings if is_loud(row))
     return Counter(
         tuple(row.get(name) for name in SAME if name != "partition" or row["topic"] is not None)
@@ -39,7 +35,7 @@ def accused(result: harness.Audit) -> Counter[tuple[Any, ...]]:
     )
 
 
-def hidden(root: Path, monkeypatch: pytest.MonkeyPatch) -> harness.Audit:
+def read_redacted(root, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(
             harness, "build_plan", lambda roots: redaction.redact_plan(build_plan(roots), NAMES)
@@ -51,15 +47,13 @@ def hidden(root: Path, monkeypatch: pytest.MonkeyPatch) -> harness.Audit:
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_same_is_told_without_names(
-    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_findings_are_the_same_without_names(name, tmp_path, monkeypatch):
     root = tmp_path / "of-host-7" / "logs"
     root.parent.mkdir()
     plant(name, recording(PLANTS[name].recording) / "logs", root)
     plain = harness.read(root)
-    other = hidden(root, monkeypatch)
-    assert accused(other) == accused(plain)
+    other = read_redacted(root, monkeypatch)
+    assert count_alarms(other) == count_alarms(plain)
     ids = {step["transactional_id"] for step in plain.steps}
     ids |= {row["group_id"] for row in plain.offsets}
     tables = [rows.to_pylist() for rows in other.reader.func.__self__.values()]
@@ -70,19 +64,19 @@ def test_the_same_is_told_without_names(
     ] == []
 
 
-def test_a_failure_tells_its_kind_alone() -> None:
-    def failing() -> Any:
+def test_a_failure_shows_only_its_type():
+    def fail():
         yield from ()
         raise KeyError("payments-tx-7")
 
     with pytest.raises(AuditError) as raised:
-        list(redaction.redact_batches(failing(), NAMES))
+        list(redaction.redact_batches(fail(), NAMES))
     assert str(raised.value) == "KeyError while a file was read"
     assert raised.value.__cause__ is None
     assert raised.value.__suppress_context__
 
 
-def test_one_id_is_selected_and_a_pattern_refused() -> None:
+def test_one_id_is_selected_and_a_pattern_refused():
     asked = Config(selection=Selection(transactional_id="payments-tx-7", group="billing"))
     selection = redaction.redact_policy(asked, NAMES).selection
     assert selection.transactional_id == NAMES.transactional_id("payments-tx-7")
@@ -93,7 +87,7 @@ def test_one_id_is_selected_and_a_pattern_refused() -> None:
         redaction.redact_policy(Config(selection=Selection(group="billing-*")), NAMES)
 
 
-def test_runs_of_another_key_are_not_compared_with() -> None:
+def test_runs_of_another_key_are_not_compared_with():
     hidden = Redaction(NAMES, is_given=True)
     plain = {"summary": "{}"}
     same = {"summary": json.dumps({"redaction": hidden.summarise()})}
@@ -101,3 +95,12 @@ def test_runs_of_another_key_are_not_compared_with() -> None:
     assert redaction.find_comparable_runs([same, other], hidden) == [same]
     assert redaction.find_comparable_runs([plain], None) == [plain]
     assert redaction.find_comparable_runs([same, plain], None) == [plain]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_names_and_pseudonyms_never_share_an_output(tmp_path, order):
+    first, second = [None, Redaction(NAMES, is_given=True)][::order]
+    redaction.claim(str(tmp_path), first)
+    redaction.claim(str(tmp_path), first)
+    with pytest.raises(UsageError, match="use another --output"):
+        redaction.claim(str(tmp_path), second)

@@ -1,17 +1,17 @@
-"""What a ticket holds beside a dump: words of a person are nothing, what another tool printed is no clean bill."""
-
-from __future__ import annotations
+"""A person's words beside a dump are ignored. The output of another tool prevents a clean verdict."""
 
 from pathlib import Path
 
 import pytest
 
 from pipeline.coverage.certainty_limits import TEXT_REASONS
-from pipeline.inputs.plan import build_plan
 from pipeline.inputs.text_input import read_sections
 from pipeline.wire.dump_text.tools import ToolOutput, parse_tool_output
+from tests.unit.inputs.reading import (
+    plan_inputs,
+)
 
-DUMPS = Path(__file__).parents[1] / "dumps"
+DUMPS = Path(__file__).parents[2] / "dumps"
 PROSE = "Hi, our consumers hang since Monday.\n$ kafka-transactions.sh --bootstrap-server b:9092 find-hanging\n"
 TABLE = (
     "Topic\tPartition\tProducerId\tProducerEpoch\tCoordinatorEpoch\tStartOffset\tLastTimestamp\n"
@@ -28,9 +28,7 @@ TABLE = (
     ],
 )
 @pytest.mark.parametrize("is_before", [True, False])
-def test_a_clean_dump_beside(
-    beside: str, reasons: list[str], is_before: bool, tmp_path: Path
-) -> None:
+def test_a_clean_dump_beside(beside, reasons, is_before, tmp_path):
     dump = (DUMPS / "08-txnstate-abort-data.txt").read_text(encoding="utf-8")
     ticket = tmp_path / "ticket.txt"
     ticket.write_text(f"{beside}\n{dump}" if is_before else f"{dump}\n{beside}", encoding="utf-8")
@@ -45,57 +43,40 @@ GIVE = "give copied log directories, an archive of them, or what kafka-dump-log.
 
 
 @pytest.mark.parametrize(
-    ("name", "said"),
+    ("number", "phrase"),
     [
-        (
-            "18-hanging-consumer-offsets-27",
-            "the output of kafka-transactions.sh find-hanging, not of",
-        ),
-        (
-            "18-hanging-consumer-offsets-27",
-            "open transaction: producer 171100 from offset 913095344 (",
-        ),
-        ("24-real-hanging-894436", "the output of klog, not of kafka-dump-log.sh"),
-        (
-            "24-real-hanging-894436",
-            "names 1 open transaction: producer 894436 from offset 2250126 (",
-        ),
-        ("27-open-txn-171100", "names 1 open transaction: producer 171100 from offset 913095344 ("),
-        ("39-describe-producers-43", "kafka-transactions.sh describe-producers, not of"),
-        (
-            "39-describe-producers-43",
-            "it lists 1 producer, none in a transaction; to have it judged",
-        ),
+        (18, "the output of kafka-transactions.sh find-hanging, not of"),
+        (18, "open transaction: producer 171100 from offset 913095344 ("),
+        (24, "the output of klog, not of kafka-dump-log.sh"),
+        (24, "names 1 open transaction: producer 894436 from offset 2250126 ("),
+        (27, "names 1 open transaction: producer 171100 from offset 913095344 ("),
+        (39, "kafka-transactions.sh describe-producers, not of"),
+        (39, "it lists 1 producer, none in a transaction; to have it judged"),
     ],
 )
-def test_output_of_another_tool_alone(name: str, said: str) -> None:
-    path = DUMPS / f"{name}.txt"
-    contents = read_sections(str(path), path.stat().st_size)
-    assert contents is not None
-    assert not contents.dumps
-    ((reason, detail),) = contents.doubts
-    assert reason == "other_tool"
-    assert said in detail
-    assert GIVE in detail
+def test_output_of_another_tool_alone(number, phrase):
+    plan = plan_inputs(*DUMPS.glob(f"{number}-*.txt"))
+    (file,) = plan.unread
+    assert (plan.files, file.reason) == ((), "other_tool")
+    assert phrase in file.detail
+    assert GIVE in file.detail
 
 
-def test_a_snapshot_alone(tmp_path: Path) -> None:
+def test_a_snapshot_alone(tmp_path):
     snapshot = (DUMPS / "22-snapshot-kafka2.txt").read_text(encoding="utf-8")
     ticket = tmp_path / "ticket.txt"
     ticket.write_text(snapshot, encoding="utf-8")
-    (left,) = build_plan([str(ticket)]).unread
-    assert left.reason == "no_log"
-    assert "it names 1 open transaction: producer 199398 from offset 933607621;" in left.detail
+    (file,) = plan_inputs(ticket).unread
+    assert file.reason == "no_log"
+    assert "it names 1 open transaction: producer 199398 from offset 933607621;" in file.detail
     ticket.write_text(snapshot.replace("Some(933607621)", "None"), encoding="utf-8")
-    assert not build_plan([str(ticket)]).unread
+    assert not plan_inputs(ticket).unread
     log = (DUMPS / "01-commit.txt").read_text(encoding="utf-8")
     ticket.write_text(f"{snapshot}\n{log}", encoding="utf-8")
-    assert [file.reason for file in build_plan([str(ticket)]).unread] == ["no_log"], (
-        "another partition's"
-    )
+    assert [file.reason for file in plan_inputs(ticket).unread] == ["no_log"], "another partition's"
     folder = "/var/lib/kafka/data/transaction-topic-0/"
     ticket.write_text(f"{snapshot.replace('Dumping ', f'Dumping {folder}')}\n{log}", "utf-8")
-    assert not build_plan([str(ticket)]).unread
+    assert not plan_inputs(ticket).unread
 
 
 DESCRIBED = "CoordinatorId\tTransactionalId\tProducerId\tProducerEpoch\tTransactionState\tTransactionTimeoutMs\n"
@@ -119,9 +100,7 @@ PRODUCERS = (
     ],
 )  # fmt: skip
 @pytest.mark.parametrize("prefix", ["", "> ", "  "])
-def test_tables_of_transactions(
-    text: str, tool: str, open_txns: list[str], idle: int, prefix: str
-) -> None:
+def test_tables_of_transactions(text, tool, open_txns, idle, prefix):
     tool_output = parse_tool_output(prefix + row for row in text.splitlines())
     assert tool_output == ToolOutput([f"kafka-transactions.sh {tool}"], open_txns, idle)
 
@@ -142,20 +121,18 @@ def test_tables_of_transactions(
         ("[2026-11-27 23:53:22,403] ERROR Error processing append on partition orders-0 (kafka.Log)\n"
          "for producer 0 in partition orders-0, then in partition app-store-changelog-1\n",
          "what a program logged, not a Kafka log (copy orders-0, which it names)"),
-        ("Our group cannot read the topic since Monday.\n", None),
-        ("\x00\x01\x02", None),
-        ("", None),
+        ("Our group cannot read the topic since Monday.\n", "not a file of a log"),
+        ("\x00\x01\x02", "not a file of a log"),
+        ("", "not a file of a log"),
     ],
 )  # fmt: skip
-def test_a_text_without_a_dump(text: str, what: str | None, tmp_path: Path) -> None:
+def test_a_text_without_a_dump(text, what, tmp_path):
     (tmp_path / "ticket.txt").write_text(text, encoding="utf-8")
-    contents = read_sections(str(tmp_path / "ticket.txt"), len(text))
-    assert (None if contents is None else contents.instead) == what
-    (left,) = build_plan([str(tmp_path)]).skipped
-    assert left.detail == (what or "not a file of a log")
+    (file,) = plan_inputs(tmp_path).skipped
+    assert file.detail == what
 
 
-def test_a_console_line_that_is_not_whole(tmp_path: Path) -> None:
+def test_a_console_line_that_is_not_whole(tmp_path):
     (tmp_path / "ticket.txt").write_text("a::TransactionMetadata(transactionalId=\n", "utf-8")
-    (left,) = build_plan([str(tmp_path)]).unread
-    assert left.detail == "1 line not whole, or against their neighbours (line 1)"
+    (file,) = plan_inputs(tmp_path).unread
+    assert file.detail == "1 line not whole, or against their neighbours (line 1)"

@@ -1,6 +1,4 @@
-"""Tiered storage: history that is elsewhere is told, what was removed for good is not, and its files are known."""
-
-from __future__ import annotations
+"""History in tiered storage is reported, and history that was removed for good is not."""
 
 import shutil
 from pathlib import Path
@@ -11,10 +9,10 @@ from pipeline.coverage_report import describe_skipped, summarise_remote_history
 from tests import builders, harness, log_layout
 from tests.recordings import recording
 
-TOLD = "orders-0 before offset 4"
+REMOTE = "orders-0 before offset 4"
 
 
-def _log(root: Path, starts: list[tuple[int | None, int]]) -> list[str]:
+def list_remote_history(root, starts):
     """Partitions whose one segment begins at offset 4, each with its checkpointed log start and first leader epoch."""
     log = log_layout.LogDir(root)
     for partition, (log_start, epoch_start) in enumerate(starts):
@@ -28,15 +26,15 @@ def _log(root: Path, starts: list[tuple[int | None, int]]) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("starts", "found"),
+    ("starts", "expected"),
     [
-        ([(0, 0)], [TOLD]),
-        ([(2, 2)], [TOLD]),
+        ([(0, 0)], [REMOTE]),
+        ([(2, 2)], [REMOTE]),
         ([(None, 4)], []),
         ([(4, 4)], []),
         ([(2, 4)], []),
         ([(2, 3)], []),
-        ([(2, 3), (0, 0)], [TOLD, "orders-1 before offset 4"]),
+        ([(2, 3), (0, 0)], [REMOTE, "orders-1 before offset 4"]),
     ],
     ids=[
         "elsewhere from 0 on", "elsewhere behind a start that moved", "taken by retention",
@@ -45,26 +43,26 @@ def _log(root: Path, starts: list[tuple[int | None, int]]) -> list[str]:
     ],
 )  # fmt: skip
 def test_history_is_elsewhere_only_where_the_log_starts_in_front_of_its_segments(
-    starts: list[tuple[int | None, int]], found: list[str], tmp_path: Path
-) -> None:
-    assert _log(tmp_path, starts) == found
+    starts, expected, tmp_path
+):
+    assert list_remote_history(tmp_path, starts) == expected
 
 
-def test_a_recorded_broker_tells_where_its_own_segments_begin() -> None:
+def test_a_recorded_broker_tells_where_its_own_segments_begin():
     """Beside the tiered topic stands one of which retention took everything."""
-    read = harness.read(recording("53a") / "logs")
-    assert summarise_remote_history(read.replicas) == {
+    audit = harness.read(recording("53a") / "logs")
+    assert summarise_remote_history(audit.replicas) == {
         "remote_partitions": 3,
         "remote_history": [
             f"t-tiered-{partition} before offset {start}"
             for partition, start in enumerate((18, 26, 18))
         ],
     }
-    (line,) = describe_skipped(read.plan.skipped)
+    (line,) = describe_skipped(audit.plan.skipped)
     assert line.startswith("not_replayed: what tiered storage keeps for itself (39 files): ")
 
 
-def test_leftovers_of_brokers_are_known_and_those_of_people_are_not(tmp_path: Path) -> None:
+def test_leftovers_of_brokers_are_known_and_those_of_people_are_not(tmp_path):
     folder = log_layout.LogDir(tmp_path).partition("orders", 0)
     names = {
         "remote_log_snapshot": "keeps", "remote_log_snapshot.tmp": "keeps",
@@ -79,8 +77,8 @@ def test_leftovers_of_brokers_are_known_and_those_of_people_are_not(tmp_path: Pa
     assert [name for name, word in names.items() if word not in reasons[name]] == []
 
 
-def test_what_hangs_is_found_without_its_segments(tmp_path: Path) -> None:
-    """No broker copies them away, but a copy may lack them: the snapshot names both, and one is open by right."""
+def test_what_hangs_is_found_without_its_segments(tmp_path):
+    """The snapshots list two open transactions whose segments the copy lacks. Only one of them hangs."""
     shutil.copytree(recording("53a") / "logs", tmp_path / "logs")
     for partition in (0, 2):
         for file in (tmp_path / "logs/broker-1" / f"t-tiered-{partition}").glob("*18.*"):

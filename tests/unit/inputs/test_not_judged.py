@@ -1,10 +1,6 @@
 """What a larger or newer broker writes is not judged: no damage, and no verdict of "passed" either."""
 
-from __future__ import annotations
-
 import struct
-from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
@@ -14,19 +10,19 @@ from pipeline.storage.files import read_bounded
 from pipeline.wire import scan
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.internal_topics import group_offsets
-from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits
+from pipeline.wire.limits import DEFAULT_LIMITS
 from tests import builders, harness, log_layout
 from tests.builders import Rec
-
-STATE, OFFSETS = "__transaction_state-0", "__consumer_offsets-0"
-LOG = f"{0:020}.log"
-BEFORE, BEHIND = (
-    builders.txn_entry(0, "a", builders.txn_value()),
-    builders.txn_entry(2, "a", builders.txn_value()),
+from tests.unit.inputs.reading import (
+    LOG,
+    write_files,
 )
 
+STATE, OFFSETS = "__transaction_state-0", "__consumer_offsets-0"
+BEFORE, AFTER = (builders.txn_entry(offset, "a", builders.txn_value()) for offset in (0, 2))
 
-def _newer_format() -> bytes:
+
+def build_newer_format():
     """Two batches of message format 3, whose checksum may stand anywhere."""
     return b"".join(
         batch[:16] + b"\x03" + batch[17:21] + b"\x77" + batch[22:]
@@ -34,28 +30,28 @@ def _newer_format() -> bytes:
     )
 
 
-def _newer_compression() -> bytes:
+def build_newer_compression():
     batch = builders.batch(0, 1)
     return builders.with_crc(batch[:21] + struct.pack(">h", 5) + batch[23:])
 
 
-def _state(key: bytes, value: bytes) -> bytes:
-    return BEFORE + builders.batch(1, [Rec(key, value)]) + BEHIND
+def surround_record(key, value):
+    return BEFORE + builders.batch(1, [Rec(key, value)]) + AFTER
 
 
 NEWER = {
     "transaction record of a newer version": (
-        STATE, LOG, _state(builders.txn_key("b"), struct.pack(">h", 2)), "a transaction record of version 2",
+        STATE, LOG, surround_record(builders.txn_key("b"), struct.pack(">h", 2)), "a transaction record of version 2",
     ),
     "transaction in a state that is not known": (
-        STATE, LOG, _state(builders.txn_key("b"), builders.txn_value(8)), "a transaction record of state 8",
+        STATE, LOG, surround_record(builders.txn_key("b"), builders.txn_value(8)), "a transaction record of state 8",
     ),
     "offset commit of a newer version": (
         OFFSETS, LOG, builders.batch(0, [Rec(builders.offset_key("g", "t", 0), struct.pack(">h", 5))]),
         "an offset commit of version 5",
     ),
-    "message format": ("t-0", LOG, _newer_format(), "message format 3"),
-    "compression": ("t-0", LOG, _newer_compression(), "compression 5"),
+    "message format": ("t-0", LOG, build_newer_format(), "message format 3"),
+    "compression": ("t-0", LOG, build_newer_compression(), "compression 5"),
     "snapshot": ("t-0", f"{1:020}.snapshot", log_layout.snapshot([], version=2), "snapshot version 2"),
     "transaction index": (
         "t-0", f"{0:020}.txnindex", log_layout.txn_index([(1, 0, 1, 2)], version=1),
@@ -65,51 +61,45 @@ NEWER = {
 
 
 @pytest.mark.parametrize("name", NEWER)
-def test_what_a_newer_broker_wrote_is_named_and_no_damage(name: str, tmp_path: Path) -> None:
+def test_what_a_newer_broker_wrote_is_named_and_no_damage(name, tmp_path):
     folder, file, data, what = NEWER[name]
-    (tmp_path / folder).mkdir()
-    (tmp_path / folder / LOG).write_bytes(builders.batch(0, 1))
-    (tmp_path / folder / file).write_bytes(data)
-    ingested = harness.read(tmp_path)
-    assert list(list_damage(ingested)) == []
-    (message,) = describe_unread(ingested.plan, ingested.unreadable)
+    write_files(tmp_path / folder, {LOG: builders.batch(0, 1), file: data})
+    audit = harness.read(tmp_path)
+    assert list(list_damage(audit)) == []
+    (message,) = describe_unread(audit.plan, audit.unreadable)
     assert message.startswith(f"{folder}/{file} holds what is not judged: ")
     assert what in message
 
 
-def test_history_is_complete_only_behind_a_record_that_is_not_judged(tmp_path: Path) -> None:
+def test_history_is_complete_only_behind_a_record_that_is_not_judged(tmp_path):
     """It may be the end of any transaction."""
-    (tmp_path / STATE).mkdir()
-    (tmp_path / STATE / LOG).write_bytes(NEWER["transaction record of a newer version"][2])
+    write_files(tmp_path / STATE, {LOG: NEWER["transaction record of a newer version"][2]})
     (facts,) = harness.read(tmp_path).replicas
     assert (facts.history_start_offset, facts.is_complete) == (2, False)
 
 
-def test_a_record_type_that_brokers_pass_over_is_passed_over(tmp_path: Path) -> None:
+def test_a_record_type_that_brokers_pass_over_is_passed_over(tmp_path):
     """Left by an aborted upgrade (KIP-915)."""
-    (tmp_path / STATE).mkdir()
-    (tmp_path / STATE / LOG).write_bytes(_state(struct.pack(">hh", 1, 0), b"\0\0"))
-    ingested = harness.read(tmp_path)
-    assert list(list_damage(ingested)) == []
-    assert describe_unread(ingested.plan, ingested.unreadable) == []
-    assert (ingested.replicas[0].history_start_offset, ingested.replicas[0].is_complete) == (
-        0,
-        True,
-    )
+    write_files(tmp_path / STATE, {LOG: surround_record(struct.pack(">hh", 1, 0), b"\0\0")})
+    audit = harness.read(tmp_path)
+    assert list(list_damage(audit)) == []
+    assert describe_unread(audit.plan, audit.unreadable) == []
+    assert (audit.replicas[0].history_start_offset, audit.replicas[0].is_complete) == (0, True)
 
 
-def _scan(data: bytes, limits: DecodeLimits) -> list[object]:
+def _scan(data, limits):
     return list(scan.scan(lambda at, length: data[at : at + length], len(data), limits=limits))
 
 
-def test_a_limit_is_named_with_the_size() -> None:
+def test_a_limit_is_named_with_the_size():
     data = builders.batch(0, [Rec(None, bytes(5_000))]) + builders.batch(1, 1)
     damage, chunk = _scan(data, DEFAULT_LIMITS._replace(max_batch_bytes=4_000, chunk_bytes=1_000))
     assert isinstance(chunk, Chunk)
     assert getattr(damage, "detail", None) == "a batch of 5,070 bytes, the limit is 4,000"
 
 
-def _group_of(members: int) -> None:
+def test_a_large_group_is_below_the_limits():
+    members = 110_000
     member = builders.string("m") + struct.pack(">h", -1) + 2 * builders.string("c") + bytes(16)
     value = (
         struct.pack(">h", 3)
@@ -121,23 +111,12 @@ def _group_of(members: int) -> None:
     assert entry.member_count == members
 
 
-def _batch_of(size: int) -> None:
-    (chunk,) = _scan(builders.batch(0, [Rec(None, bytes(size))]), DEFAULT_LIMITS)
+def test_a_large_batch_is_below_the_limits():
+    (chunk,) = _scan(builders.batch(0, [Rec(None, bytes(70 << 20))]), DEFAULT_LIMITS)
     assert isinstance(chunk, Chunk)
 
 
-LARGE: dict[str, Callable[[Path], None]] = {
-    "batch": lambda _: _batch_of(70 << 20),
-    "group": lambda _: _group_of(110_000),
-}
-
-
-@pytest.mark.parametrize("name", LARGE)
-def test_what_large_clusters_write_is_below_the_limits(name: str, tmp_path: Path) -> None:
-    LARGE[name](tmp_path)
-
-
-def test_so_is_a_snapshot_of_many_producers(tmp_path: Path) -> None:
+def test_a_snapshot_of_many_producers_is_below_the_limits(tmp_path):
     path = tmp_path / "snapshot"
     with path.open("wb") as file:
         file.truncate(1_600_000 * 46)

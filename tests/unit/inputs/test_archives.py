@@ -1,12 +1,8 @@
-"""Archives are read like directories, never extracted; hostile members are told and left alone."""
-
-from __future__ import annotations
+"""Archives are read like directories and never extracted. Hostile members are reported and not opened."""
 
 import io
 import tarfile
 import zipfile
-from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -18,12 +14,18 @@ from pipeline.storage.files import open_input
 from pipeline.wire.errors import WireError
 from tests import harness
 from tests.recordings import recording
+from tests.unit.inputs.reading import (
+    LOG,
+    identify_findings,
+    plan_inputs,
+    write_files,
+)
 
 KINDS = (".tar", ".tar.gz", ".tgz", ".zip")
 
 
-def pack(target: Path, source: Path, top: str = "logs") -> Path:
-    """An archive of a tree, of the kind that its name says."""
+def pack(target, source, top="logs"):
+    """Packs a tree into the kind of archive that the target's name says."""
     if target.suffix == ".zip":
         with zipfile.ZipFile(target, "w", zipfile.ZIP_DEFLATED) as archive:
             for file in sorted(source.rglob("*")):
@@ -35,33 +37,23 @@ def pack(target: Path, source: Path, top: str = "logs") -> Path:
     return target
 
 
-def what(rows: list[dict[str, Any]]) -> list[tuple[Any, ...]]:
-    names = ("code", "class", "topic", "partition", "producer_id", "first_offset")
-    return sorted((tuple(row.get(name) for name in names) for row in rows), key=str)
-
-
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("name", ["06", "19", "10a"])
-def test_an_archive_gives_the_findings_of_its_tree(tmp_path: Path, kind: str, name: str) -> None:
+def test_an_archive_gives_the_findings_of_its_tree(tmp_path, kind, name):
     logs = recording(name) / "logs"
     before = {path: path.stat().st_mtime_ns for path in logs.rglob("*")}
     archive = pack(tmp_path / f"copy{kind}", logs)
-    assert what(harness.find(archive)) == what(harness.find(logs))
+    assert identify_findings(harness.find(archive)) == identify_findings(harness.find(logs))
     assert [path.name for path in tmp_path.iterdir()] == [archive.name]
     assert {path: path.stat().st_mtime_ns for path in logs.rglob("*")} == before
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_every_byte_of_a_member_is_read_from_anywhere(tmp_path: Path, kind: str) -> None:
+def test_every_byte_of_a_member_is_read_from_anywhere(tmp_path, kind):
     content = bytes(range(256)) * 4000
-    source = tmp_path / "t-0"
-    source.mkdir()
-    for number in range(3):
-        (source / f"{number:020d}.log").write_bytes(content[number:])
-    by_name = {
-        member.name: member
-        for member in list_members(str(pack(tmp_path / f"a{kind}", source, "t-0")))
-    }
+    write_files(tmp_path / "t-0", {f"{number:020d}.log": content[number:] for number in range(3)})
+    archive = pack(tmp_path / f"a{kind}", tmp_path / "t-0", "t-0")
+    by_name = {member.name: member for member in list_members(str(archive))}
     assert len(by_name) == 3
     for number in (2, 0, 1):
         with open_input(by_name[f"t-0/{number:020d}.log"].path) as file:
@@ -70,7 +62,7 @@ def test_every_byte_of_a_member_is_read_from_anywhere(tmp_path: Path, kind: str)
                 assert file.read_at(position, length) == content[number:][position:][:length]
 
 
-def test_files_of_a_compressed_archive_stay_together_in_order(tmp_path: Path) -> None:
+def test_files_of_a_compressed_archive_stay_together_in_order(tmp_path):
     logs = recording("06") / "logs"
     archive = pack(tmp_path / "a.tar.gz", logs)
     two = pack(tmp_path / "b.tgz", logs, "more")
@@ -81,29 +73,26 @@ def test_files_of_a_compressed_archive_stay_together_in_order(tmp_path: Path) ->
         assert paths == sorted(paths)
 
 
-def hostile(kind: str, path: Path) -> None:
+def write_hostile_archive(kind, path):
     if kind == ".zip":
         with zipfile.ZipFile(path, "w") as archive:
-            for name in (
-                "../../evil-0/00000000000000000000.log",
-                "/abs-0/00000000000000000000.log",
-            ):
+            for name in (f"../../evil-0/{LOG}", f"/abs-0/{LOG}"):
                 archive.writestr(name, b"x")
-            link = zipfile.ZipInfo("t-0/00000000000000000000.log")
+            link = zipfile.ZipInfo(f"t-0/{LOG}")
             link.external_attr = 0o120777 << 16
             archive.writestr(link, "/etc/passwd")
-            archive.writestr("ok-0/00000000000000000000.log", b"")
+            archive.writestr(f"ok-0/{LOG}", b"")
             archive.writestr("inner.zip", b"PK")
         return
     with tarfile.open(path, "w" if kind == ".tar" else "w:gz") as archive:
         for name, form in (
-            ("../../evil-0/00000000000000000000.log", tarfile.REGTYPE),
-            ("/abs-0/00000000000000000000.log", tarfile.REGTYPE),
-            ("t-0/00000000000000000000.log", tarfile.SYMTYPE),
+            (f"../../evil-0/{LOG}", tarfile.REGTYPE),
+            (f"/abs-0/{LOG}", tarfile.REGTYPE),
+            (f"t-0/{LOG}", tarfile.SYMTYPE),
             ("t-0/00000000000000000001.log", tarfile.LNKTYPE),
             ("t-0/00000000000000000002.log", tarfile.CHRTYPE),
             ("t-0/00000000000000000003.log", tarfile.FIFOTYPE),
-            ("ok-0/00000000000000000000.log", tarfile.REGTYPE),
+            (f"ok-0/{LOG}", tarfile.REGTYPE),
             ("inner.zip", tarfile.REGTYPE),
         ):
             info = tarfile.TarInfo(name)
@@ -112,24 +101,24 @@ def hostile(kind: str, path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_hostile_members_are_told_and_left_alone(tmp_path: Path, kind: str) -> None:
+def test_hostile_members_are_reported_and_not_opened(tmp_path, kind):
     path = tmp_path / "in" / f"hostile{kind}"
     path.parent.mkdir()
-    hostile(kind, path)
-    planned = build_plan([str(path.parent)])
-    assert [(replica.topic, replica.partition) for replica in planned.replicas] == [("ok", 0)]
-    assert [(file.name.rsplit("/")[-1], file.reason) for file in planned.skipped] == [
+    write_hostile_archive(kind, path)
+    plan = plan_inputs(path.parent)
+    assert [(replica.topic, replica.partition) for replica in plan.replicas] == [("ok", 0)]
+    assert [(file.name.rsplit("/")[-1], file.reason) for file in plan.skipped] == [
         ("inner.zip", "foreign")
     ]
-    assert len(planned.unread) == (3 if kind == ".zip" else 6)
-    assert {file.reason for file in planned.unread} == {"io"}
+    assert len(plan.unread) == (3 if kind == ".zip" else 6)
+    assert {file.reason for file in plan.unread} == {"io"}
     assert [path.name for path in tmp_path.rglob("*") if path.is_file()] == [path.name]
 
 
 @pytest.mark.parametrize("form", [tarfile.GNU_FORMAT, tarfile.PAX_FORMAT])
-def test_a_segment_stored_as_a_sparse_member_is_unread(tmp_path: Path, form: int) -> None:
+def test_a_segment_stored_as_a_sparse_member_is_unread(tmp_path, form):
     """As `tar -S` stores segments whose end is preallocated."""
-    info = tarfile.TarInfo("copy/t-0/00000000000000000000.log")
+    info = tarfile.TarInfo(f"copy/t-0/{LOG}")
     data = b"x" * 4096
     if form == tarfile.GNU_FORMAT:
         info.type = tarfile.GNUTYPE_SPARSE
@@ -145,41 +134,39 @@ def test_a_segment_stored_as_a_sparse_member_is_unread(tmp_path: Path, form: int
     packed = tmp_path / "copy.tar"
     with tarfile.open(packed, "w", format=form) as archive:
         archive.addfile(info, io.BytesIO(data))
-    planned = build_plan([str(packed)])
-    assert [(file.reason, file.detail) for file in planned.unread] == [("io", "not a regular file")]
+    (file,) = plan_inputs(packed).unread
+    assert (file.reason, file.detail) == ("io", "not a regular file")
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_an_archive_without_a_file_is_unread(tmp_path: Path, kind: str) -> None:
+def test_an_archive_without_a_file_is_unread(tmp_path, kind):
     """Packing that failed leaves one; beside other files nobody would miss what it should hold."""
     (tmp_path / "source" / "t-0").mkdir(parents=True)
     packed = pack(tmp_path / f"copy{kind}", tmp_path / "source")
-    planned = build_plan([str(packed)])
-    assert [(file.reason, file.detail) for file in planned.unread] == [
-        ("io", "an archive without a file in it: pack it again")
-    ]
+    (file,) = plan_inputs(packed).unread
+    assert (file.reason, file.detail) == ("io", "an archive without a file in it: pack it again")
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_cut_archives_are_read_as_far_as_they_go(tmp_path: Path, kind: str) -> None:
+def test_cut_archives_are_read_as_far_as_they_go(tmp_path, kind):
     whole = pack(tmp_path / f"a{kind}", recording("06") / "logs").read_bytes()
     for share in (0, 10, len(whole) // 3, len(whole) // 2, len(whole) - 3):
         cut = tmp_path / f"cut{kind}"
         cut.write_bytes(whole[:share])
-        planned = build_plan([str(cut)])
-        assert planned.unread or planned.files or not planned.replicas
+        plan = plan_inputs(cut)
+        assert plan.unread or plan.files or not plan.replicas
 
 
-def test_limits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_members_and_unpacked_bytes_are_limited(tmp_path, monkeypatch):
     with tarfile.open(tmp_path / "many.tar", "w") as archive:
         for number in range(20):
             archive.addfile(tarfile.TarInfo(f"t-{number}/{0:020d}.log"))
     monkeypatch.setattr(archives, "MAX_MEMBERS", 10)
-    (unread,) = build_plan([str(tmp_path / "many.tar")]).unread
+    (unread,) = plan_inputs(tmp_path / "many.tar").unread
     assert unread.reason == "too_large"
     bomb = tmp_path / "bomb.tar.gz"
     with tarfile.open(bomb, "w:gz") as archive:
-        info = tarfile.TarInfo("t-0/00000000000000000000.log")
+        info = tarfile.TarInfo(f"t-0/{LOG}")
         info.size = 50 << 20
         archive.addfile(info, io.BytesIO(bytes(info.size)))
     monkeypatch.setattr(archives, "RATIO_FROM_BYTES", 1 << 20)
@@ -187,7 +174,7 @@ def test_limits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         list(list_members(str(bomb)))
 
 
-def test_a_header_may_not_ask_for_memory(tmp_path: Path) -> None:
+def test_the_size_of_a_header_is_limited(tmp_path):
     info = tarfile.TarInfo("long")
     info.type, info.size = tarfile.GNUTYPE_LONGNAME, 1 << 40
     path = tmp_path / "a.tar"
@@ -196,20 +183,20 @@ def test_a_header_may_not_ask_for_memory(tmp_path: Path) -> None:
         list(list_members(str(path)))
 
 
-def test_archives_of_two_nights_are_two_copies(tmp_path: Path) -> None:
+def test_archives_of_two_nights_are_two_copies(tmp_path):
     logs = recording("06") / "logs"
     for night in ("monday", "tuesday"):
         pack(tmp_path / f"{night}.tar.gz", logs)
-    planned = build_plan([str(tmp_path)])
-    assert {replica.copy for replica in planned.replicas} == {0, 1}
-    names = {replica.copy: replica.name.partition("/")[0] for replica in planned.replicas}
+    plan = plan_inputs(tmp_path)
+    assert {replica.copy for replica in plan.replicas} == {0, 1}
+    names = {replica.copy: replica.name.partition("/")[0] for replica in plan.replicas}
     assert names == {0: "monday.tar.gz", 1: "tuesday.tar.gz"}
 
 
-def test_a_member_whose_local_header_is_damaged_is_told(tmp_path: Path) -> None:
+def test_a_damaged_local_header_is_reported(tmp_path):
     packed = tmp_path / "logs.zip"
     with zipfile.ZipFile(packed, "w") as archive:
-        archive.writestr("orders-0/00000000000000000000.log", b"x" * 100)
+        archive.writestr(f"orders-0/{LOG}", b"x" * 100)
     data = bytearray(packed.read_bytes())
     data[:4] = b"\0\0\0\0"
     packed.write_bytes(data)

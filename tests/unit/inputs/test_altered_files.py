@@ -1,0 +1,114 @@
+"""A file that was altered in transit is reported with that cause, and not as damage."""
+
+import base64
+import gzip
+import shutil
+from pathlib import Path
+
+import pytest
+
+from pipeline.coverage.certainty_limits import describe_unread
+from tests.recordings import recording
+from tests.unit.inputs.reading import (
+    LOG,
+    list_reasons,
+    plan_inputs,
+    read_input,
+    write_files,
+)
+
+ALTERED = {
+    "FTP in text mode": ("CR LF", lambda data: data.replace(b"\n", b"\r\n")),
+    "FTP to an old Mac": ("became CR)", lambda data: data.replace(b"\n", b"\r")),
+    "saved as text": ("UTF-8 text", lambda data: data.decode("utf-8", "replace").encode()),
+    "Latin-1 to UTF-8": ("from Latin-1", lambda data: data.decode("latin-1").encode()),
+    "PowerShell": ("UTF-16", lambda data: data.decode("cp437").encode("utf-16")),
+    "7 bits": ("7 bits", lambda data: bytes(byte & 0x7F for byte in data)),
+    "base64": ("base64 -d", base64.encodebytes),
+    "hexadecimal": ("xxd -r -p", lambda data: data.hex().encode()),
+    "gzip": ("gunzip", gzip.compress),
+    "web page": ("web server", lambda _: b"<!DOCTYPE html><html><body>404 Not Found</body></html>"),
+    "Git LFS": ("git lfs pull", lambda _: b"version https://git-lfs.github.com/spec/v1\noid sha256:0\n"),
+    "log of a program": ("text, not a log", lambda _: b"[2026-11-27 23:53:22,403] INFO started\n" * 9),
+}  # fmt: skip
+
+
+def read_causes(root):
+    rows = read_input(root)
+    assert set(list_reasons(rows)) == {"altered"}
+    return {row["file"]: row["explanation"] for row in rows["unreadable"]}
+
+
+@pytest.fixture
+def logs(tmp_path):
+    """A sound copy of a real broker's logs."""
+    return Path(shutil.copytree(recording("02") / "logs", tmp_path / "logs"))
+
+
+@pytest.mark.parametrize("way", ALTERED)
+def test_the_cause_is_named_and_nothing_is_damage(way, logs):
+    words, alter = ALTERED[way]
+    changed = set()
+    for log in logs.rglob("*.log"):
+        data = log.read_bytes()
+        if data and alter(data) != data:
+            log.write_bytes(alter(data))
+            changed.add(str(log.relative_to(logs)))
+    causes = read_causes(logs)
+    assert causes.keys() == changed
+    assert all(words in cause for cause in causes.values())
+
+
+def test_one_lost_cr_is_found_by_the_checksum(logs):
+    (log,) = (log for log in logs.rglob("*.log") if b"\r\n" in log.read_bytes())
+    log.write_bytes(log.read_bytes().replace(b"\r\n", b"\n"))
+    (cause,) = read_causes(logs).values()
+    assert "each CR LF became a line feed" in cause
+
+
+def test_damage_stays_damage(logs):
+    largest = sorted(logs.rglob("*.log"), key=lambda log: log.stat().st_size)[-2:]
+    data = bytearray(largest[0].read_bytes())
+    data[len(data) // 2] ^= 1
+    largest[0].write_bytes(data)
+    largest[1].write_bytes(largest[1].read_bytes()[:-5])
+    assert set(list_reasons(read_input(logs))) == {"crc", "torn_tail"}
+
+
+def test_zeros_in_place_of_an_older_segment(logs):
+    log = max(logs.rglob("*.log"), key=lambda log: log.stat().st_size)
+    zeros = bytes(log.stat().st_size)
+    log.write_bytes(zeros)
+    assert set(list_reasons(read_input(logs))) == {"zero_tail"}, (
+        "a broker may have made room in its active segment"
+    )
+    log.with_name(f"{10**6:020d}.log").write_bytes(b"")
+    (cause,) = read_causes(logs).values()
+    assert cause.startswith("nothing but zeros")
+
+
+@pytest.mark.parametrize(
+    ("name", "advice"),
+    [
+        (f"{LOG}.txt", f"call it {LOG}"),
+        (f"{0:020d} (1).log", f"call it {LOG}"),
+        (LOG.upper(), f"call it {LOG}"),
+        (f"{LOG}.gz", "gunzip"),
+        (f".{LOG}.icloud", "iCloud"),
+        (f"{LOG}.dvc", "dvc pull"),
+        (f"{LOG}.filepart", "not copied to its end"),
+    ],
+)
+def test_a_renamed_segment_is_reported_unless_the_original_is_there(tmp_path, name, advice):
+    (sentence,) = describe_unread(plan_inputs(write_files(tmp_path, {f"t-0/{name}": b"\0\1"})))
+    assert name in sentence
+    assert advice in sentence
+    assert describe_unread(plan_inputs(write_files(tmp_path, {f"t-0/{LOG}": b""}))) == []
+
+
+def test_many_files_make_one_sentence(logs):
+    for file in logs.rglob("*-checkpoint"):
+        file.write_bytes(b"version https://git-lfs.github.com/spec/v1\noid sha256:0\n")
+    (sentence,) = describe_unread(plan_inputs(logs))
+    assert sentence.startswith(f"each of {len(list(logs.rglob('*-checkpoint')))} files")
+    assert sentence.endswith("is a pointer of Git LFS; run git lfs pull")

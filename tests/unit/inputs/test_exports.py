@@ -1,0 +1,136 @@
+"""Exports of the internal topics: the same states and commits as the bytes, and no more findings."""
+
+import base64
+from operator import itemgetter
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from deltalake import DeltaTable, write_deltalake
+
+from pipeline.coverage import certainty_limits
+from pipeline.wire import record, segment
+from pipeline.wire.batch import Batch
+from pipeline.wire.log_dir import parse_name
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from tests import harness
+from tests.recordings import recording
+from tests.unit.inputs.reading import (
+    identify_findings,
+    plan_inputs,
+)
+
+
+def exported(logs, topic):
+    """Rows as Spark's Kafka source gives them: no markers, no headers."""
+    rows = []
+    for path in sorted(logs.rglob("*.log")):
+        place = parse_name(path.parent.name)
+        if place is None or place.topic != topic or place.suffix:
+            continue
+        data = path.read_bytes()
+        for batch in segment.iterate(data):
+            if isinstance(batch, Batch) and not batch.is_control:
+                rows += [
+                    {
+                        "key": item.key, "value": item.value, "topic": topic,
+                        "partition": place.partition, "offset": item.offset,
+                        "timestamp": item.timestamp_ms * 1000, "timestampType": 0,
+                    }
+                    for item in record.decode_records(data[batch.position :][: batch.size_bytes])
+                ]  # fmt: skip
+    return rows
+
+
+SCHEMA = pa.schema(
+    [
+        ("key", pa.binary()), ("value", pa.binary()), ("topic", pa.string()),
+        ("partition", pa.int32()), ("offset", pa.int64()),
+        ("timestamp", pa.timestamp("us", "UTC")), ("timestampType", pa.int32()),
+    ]
+)  # fmt: skip
+
+
+def write(folder, rows, parts=2):
+    folder.mkdir(parents=True)
+    for number in range(parts):
+        table = pa.Table.from_pylist(rows[number::parts], schema=SCHEMA)
+        pq.write_table(table, folder / f"part-{number}.parquet")
+
+
+@pytest.mark.parametrize("name", ["01", "02", "06", "10a", "19", "13a", "05c", "20a", "15a", "16a"])
+def test_an_export_gives_the_states_of_its_logs_and_no_further_finding(tmp_path, name):
+    logs = recording(name) / "logs" / "broker-1"
+    write(tmp_path / "export", exported(logs, TXN_TOPIC) + exported(logs, OFFSETS_TOPIC))
+    export, original = harness.read(tmp_path), harness.read(logs)
+    get_state = itemgetter("transactional_id", "offset", "state", "producer_id", "producer_epoch")
+    assert set(map(get_state, export.steps)) == set(map(get_state, original.steps)) != set()
+    assert certainty_limits.max_certainty_by_copy(export.plan) == {0: "proven_if_complete"}
+    assert {replica.source for replica in export.plan.replicas} == {"export"}
+    expected = identify_findings(original.findings)
+    # An export does not say who committed an offset. A rewind is then only info, and names no producer.
+    anonymous = {(*key[:4], None, key[5]) for key in expected if key[1] == "regressed"}
+    for row in export.findings:
+        (key,) = identify_findings([row])
+        assert key in expected or (row["severity"] == "info" and key in anonymous)
+
+
+def test_a_duplicate_record_counts_once(tmp_path):
+    rows = exported(recording("06") / "logs" / "broker-1", TXN_TOPIC)
+    write(tmp_path / "export", rows + rows)
+    assert len(harness.read(tmp_path).states) == len(rows)
+
+
+@pytest.mark.parametrize("partition_by", [None, ["topic", "partition"]])
+def test_delta_gives_its_newest_version(tmp_path, partition_by):
+    rows = exported(recording("06") / "logs" / "broker-1", TXN_TOPIC)
+    write_deltalake(
+        tmp_path / "table", pa.Table.from_pylist(rows, SCHEMA), partition_by=partition_by
+    )
+    log = tmp_path / "table" / "_delta_log"
+    DeltaTable(tmp_path / "table").delete('"offset" = 0')
+    audit = harness.read(tmp_path)
+    assert len(audit.states) == sum(row["offset"] != 0 for row in rows)
+    (log / f"{0:020d}.json").unlink()
+    (unread,) = plan_inputs(tmp_path).unread
+    assert unread.detail.startswith("a Delta table that cannot be read")
+
+
+def test_other_parquet_is_foreign(tmp_path):
+    pq.write_table(pa.table({"a": [1]}), tmp_path / "x.parquet")
+    (tmp_path / "broken").mkdir()
+    (tmp_path / "broken" / "y.parquet").write_bytes(b"PAR1")
+    plan = plan_inputs(tmp_path)
+    assert {file.reason for file in plan.skipped} == {"foreign"}
+    assert not plan.replicas
+
+
+def test_wrong_values_are_rows_and_no_exception(tmp_path):
+    rows = exported(recording("06") / "logs" / "broker-1", TXN_TOPIC)[:3]
+    rows[1] = {**rows[1], "value": b"\x00"}
+    rows[2] = {**rows[2], "key": None}
+    write(tmp_path / "export", rows, parts=1)
+    audit = harness.read(tmp_path)
+    assert [row["reason"] for row in audit.unreadable] == ["bad_record", "bad_record"]
+
+
+@pytest.mark.parametrize("is_base64", [True, False])
+def test_text_columns_must_be_base64(is_base64, tmp_path):
+    rows = exported(recording("06") / "logs" / "broker-1", TXN_TOPIC)
+    for row in rows:
+        for name in ("key", "value"):
+            raw = row[name]
+            if isinstance(raw, bytes):
+                text = base64.b64encode(raw) if is_base64 else raw
+                row[name] = text.decode("utf-8", "replace")
+    schema = SCHEMA.set(0, pa.field("key", pa.string())).set(1, pa.field("value", pa.string()))
+    (tmp_path / "export").mkdir()
+    pq.write_table(pa.Table.from_pylist(rows, schema=schema), tmp_path / "export" / "x.parquet")
+    audit = harness.read(tmp_path)
+    if is_base64:
+        assert len(audit.states) == len(rows)
+        assert audit.unreadable == []
+    else:
+        assert not audit.states
+        assert {row["reason"] for row in audit.unreadable} == {"io"}
+        assert "export it as binary" in audit.unreadable[0]["explanation"]

@@ -1,0 +1,103 @@
+"""Log directories in S3, against a local server; what cannot be used ends with one clear line."""
+
+import socket
+
+import pytest
+
+from pipeline.errors import UsageError
+from pipeline.ingest.tasks import list_tasks
+from pipeline.inputs.plan import build_plan
+from pipeline.report.completeness import find_gaps
+from pipeline.storage.files import open_input
+from tests import harness, s3_server
+from tests.recordings import recording
+from tests.unit.inputs.reading import (
+    identify_findings,
+    list_reasons,
+    read_tasks,
+)
+
+moto_settings = pytest.importorskip("moto.settings")
+KEY, SECRET = "testing", "s3cr3t-never-shown"
+UNKNOWN_KEY = "AKIA0000000000NOBODY"
+
+
+@pytest.fixture(scope="module")
+def endpoint():
+    """Address of a server on loopback, started and stopped here."""
+    with s3_server.endpoint() as address, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+        yield address
+
+
+@pytest.fixture(scope="module")
+def bucket(endpoint):
+    """The address of a recording in a bucket."""
+    return s3_server.bucket(endpoint, KEY, SECRET)
+
+
+def test_a_bucket_gives_the_findings_of_its_tree(bucket):
+    logs = recording("06") / "logs"
+    assert identify_findings(harness.find(bucket)) == identify_findings(harness.find(logs))
+    assert find_gaps(bucket) == find_gaps(str(logs)) == []
+
+
+def test_names_and_roots_hold_no_secret(bucket):
+    plan = build_plan([bucket])
+    assert plan.replicas
+    shown = [*plan.roots, *(file.name for file in plan.files)]
+    shown += [text for log_dir in plan.log_dirs for text in (log_dir.name, log_dir.path)]
+    shown += [text for replica in plan.replicas for text in (replica.name, replica.log_dir_path)]
+    assert not [text for text in shown if SECRET in text or KEY in text]
+    assert plan.fingerprint() == build_plan([bucket]).fingerprint()
+
+
+def test_reads_are_ranged(bucket):
+    largest = max(build_plan([bucket]).files, key=lambda file: file.size)
+    with open_input(largest.path) as file:
+        assert file.size == largest.size
+        assert file.read_at(10, 5) == file.read_at(0, 100)[10:15]
+        assert file.read_at(largest.size - 3, 100) == file.read_at(0, largest.size)[-3:]
+
+
+@pytest.mark.parametrize(
+    ("address", "message"),
+    [
+        ("s3://{login}missing/x?{options}", "no such bucket or folder"),
+        ("s3://{login}copies/nothing-here?{options}", "no such bucket or folder"),
+        ("s3://{login}copies/night?{silent}", "does not answer"),
+        ("ftp://{login}{endpoint}/x", "ftp:// cannot be read here"),
+        ("s3://{login}copies/night?{options}&unknown_option=1", "cannot be read here"),
+    ],
+)
+def test_an_unusable_address_is_refused(bucket, endpoint, address, message):
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        silent = s3_server.options(f"127.0.0.1:{reserved.getsockname()[1]}")
+        servers = {"endpoint": endpoint, "options": s3_server.options(endpoint), "silent": silent}
+        check_refusal(address.format(login=f"{KEY}:{SECRET}@", **servers), message)
+
+
+def check_refusal(address, message):
+    with pytest.raises(UsageError, match=message) as raised:
+        build_plan([address])
+    assert not [text for text in (SECRET, KEY, UNKNOWN_KEY, "\n") if text in str(raised.value)]
+    assert raised.value.exit_code == 2
+
+
+@pytest.mark.parametrize("login", [f"{KEY}:{SECRET}@", f"{UNKNOWN_KEY}:{SECRET}@", ""])
+def test_bad_credentials_in_the_address_or_the_environment(bucket, endpoint, login, monkeypatch):
+    monkeypatch.setattr(moto_settings, "INITIAL_NO_AUTH_ACTION_COUNT", 0)
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", UNKNOWN_KEY)
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
+    address = f"s3://{login}copies/night?{s3_server.options(endpoint)}"
+    check_refusal(address, "access was refused: check credentials")
+
+
+def test_credentials_that_expire_after_the_listing_give_unreadable_rows(bucket, monkeypatch):
+    task = max(list_tasks(build_plan([bucket]), ["log"]), key=lambda task: task.size)
+    monkeypatch.setattr(moto_settings, "INITIAL_NO_AUTH_ACTION_COUNT", 0)
+    rows = read_tasks(task)
+    assert list_reasons(rows) == ["io"]
+    assert SECRET not in str(rows)
+    assert KEY not in str(rows)
