@@ -69,7 +69,7 @@ def _describe_not_judged(files: dict[str, list[str]]) -> Iterator[str]:
     for name, explanations in sorted(files.items())[:NAMED]:
         more = len(explanations) - 1
         rest = f", and {format_count(more, 'more place')} like it" if more else ""
-        yield f"{name} holds what is not judged: {explanations[0]}{rest}"
+        yield f"{name} holds data that is not judged: {explanations[0]}{rest}"
     if len(files) > NAMED:
         yield f"{format_count(len(files) - NAMED, 'more file')} not judged for the same reason"
 

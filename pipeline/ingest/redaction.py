@@ -127,8 +127,8 @@ def redact_policy_for_rejudge(config: Config, summary: dict[str, Any]) -> Config
     hidden = redact_policy(config, names)
     if hidden != config and names.key_name() != stored_redaction[KEY_NAME]:
         raise ConfigError(
-            f"the run's ids are pseudonyms under another key: give {secret.VARIABLE} or redact_key_file as then, or "
-            "pseudonyms in place of ids"
+            f"the run's ids are pseudonyms under another key: give {secret.VARIABLE} or redact_key_file as in that "
+            "run, or pseudonyms in place of ids"
         )
     return hidden
 

@@ -212,9 +212,9 @@ class InputScanner:
         finished = base_name.removesuffix(".tmp")  # Kafka: `CheckpointFile` renames it when done.
         is_local = get_kind(file.path) is None
         if is_of_remote_storage(os.path.basename(folder), finished):
-            self._skip(file, "what tiered storage keeps for itself", "not_replayed")
+            self._skip(file, "a file that tiered storage keeps for itself", "not_replayed")
         elif finished in LOG_DIR_FILES | PARTITION_FILES or parse_file(finished):
-            self._skip(file, "not yet written to its end", "not_replayed")
+            self._skip(file, "a temporary file that was still being written", "not_replayed")
         elif archives.is_archive(base_name) and is_local:
             self._scan_archive(file)
         elif archives.is_archive(base_name):
@@ -292,7 +292,7 @@ class InputScanner:
                 files = {f"{0:020d}.log": ListedFile(place, name, size)}
                 self._add_partition(f"{path}!/{topic}-{number}", files, export_name, EXPORT)
             else:
-                why = "an export of a user topic: values tell nothing"
+                why = "an export of a user topic, which lacks the batch headers that an audit needs"
                 self.skipped.append(Skipped(name, "foreign", why))
 
     def _format_name(self, path: str) -> str:

@@ -119,7 +119,7 @@ def _keep_only_logs(scanner: InputScanner, inputs: Sequence[str]) -> None:
             raise UsageError(
                 f"input {shown_input} is a dump text or an export, another holds log directories: audit one at a time"
             )
-    why = "beside log directories, which tell more: give it alone to audit it"
+    why = "beside log directories, which are more complete: give it alone to audit it"
     scanner.skip_partitions(others, why, "foreign")
     scanner.skip_texts(why)
 

@@ -39,8 +39,8 @@ _SHOWN_LINES, _SHOWN_TRANSACTIONS = 8, 3
 _GZIP_ERRORS = (EOFError, zlib.error, gzip.BadGzipFile)
 _BROKEN = "bad_record"
 _FLAWS = {
-    ELIDED: "in place of others that were cut out",
-    EDITED: "as no broker writes them",
+    ELIDED: "marking places where text was cut out",
+    EDITED: "with values that no broker writes",
     _BROKEN: "not whole, or against their neighbours",
 }
 _WRAPPED = (

@@ -27,9 +27,9 @@ from schemas.table import Column, Table
 from tests import s3_server
 from tests.recordings import recording
 from tests.reliability.kills import POINTS, ROOT
-from tests.spark import test_readings as readings
 from tests.storage import released
 from tests.storage.servers import KEY, SECRET, make_bucket, start_proxy, start_seaweedfs, use_server
+from tests.unit.inputs.test_segment_cache import is_cached, write_segment
 
 pytestmark = pytest.mark.slow
 THING = Table("gold", "thing", "A thing.", (Column("name", "string", "Name."),), ("name",))
@@ -235,11 +235,11 @@ def test_readings_are_kept_and_forgotten(
     output: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(segment_cache, "READ_AGAIN_EVERY", 1 << 40)
-    task, now_ms = readings.task_of(tmp_path, readings.batches()), int(time.time() * 1000)
+    task, now_ms = write_segment(tmp_path), int(time.time() * 1000)
     cache = segment_cache.open_cache(output, 1, now_ms)
-    rows, _ = readings.rows(cache.read(task))
+    assert not is_cached(cache, task)
     cache.forget()
-    assert readings.rows(cache.read(task)) == (rows, task.size)
+    assert is_cached(cache, task)
     cache._replace(now_ms=now_ms + 2 * segment_cache.UNUSED_MS).forget()
     assert store.list_folder(cache.folder) == []
 

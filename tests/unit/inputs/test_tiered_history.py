@@ -59,7 +59,7 @@ def test_a_recorded_broker_tells_where_its_own_segments_begin():
         ],
     }
     (line,) = describe_skipped(audit.plan.skipped)
-    assert line.startswith("not_replayed: what tiered storage keeps for itself (39 files): ")
+    assert line.startswith("not_replayed: a file that tiered storage keeps for itself (39 files): ")
 
 
 def test_leftovers_of_brokers_are_known_and_those_of_people_are_not(tmp_path):
