@@ -1,7 +1,7 @@
 # %% [markdown]
 # # Two nights beside each other
 #
-# What two runs of one output root found, what one of them could not judge, and how much each of them read.
+# Compares two runs of one output: their findings, what they could not judge, and how much they read.
 
 # %%
 from pipeline import catalog
@@ -44,9 +44,9 @@ catalog.show(
 # %% [markdown]
 # ## What differs
 #
-# A finding keeps its `finding_id`. The audit's own word is `status_now`: `resolved` was looked for and is gone,
-# `not_seen` could not
-# be looked for. A finding without a row in a run has no status there. What was new and is open is left out.
+# A finding keeps its `finding_id` from run to run. `resolved` means that the audit looked for it and it has ended.
+# `not_seen` means that the audit could not look for it. The status is null in a run that does not have the finding.
+# Findings that only changed from `new` to `open` are left out.
 
 # %%
 differences = spark.sql(

@@ -25,7 +25,7 @@ catalog.open_tables(spark, OUTPUT, RUN_ID)
 # %% [markdown]
 # ## Why the coordinators wrote
 #
-# One row a cause of `silver.coordinator_step`; `violations` counts steps that no broker may write.
+# There is one row for each cause in `silver.coordinator_step`. `violations` counts steps that no broker may write.
 
 # %%
 causes = spark.sql(
@@ -37,8 +37,8 @@ catalog.show(causes)
 # %% [markdown]
 # ## How transactions ended, and how long they took
 #
-# In ms of the coordinator's clock: `client` from the first Ongoing to Prepare, `markers` from there to
-# Complete. Until Complete (states 4 and 5) a transaction has not ended, decided or not.
+# Times are in ms of the coordinator's clock. `client` runs from the first Ongoing to Prepare, and `markers` from there
+# to Complete. A transaction has not ended until Complete (states 4 and 5), even if it is decided.
 
 # %%
 catalog.show(
@@ -53,8 +53,8 @@ catalog.show(
 # %% [markdown]
 # ## Which applications
 #
-# Ids that belong together, by what they tell of Kafka Streams, Connect, Flink or `health.application_pattern`; an id
-# that tells nothing stands for itself.
+# Ids are grouped by the naming rules of Kafka Streams, Connect and Flink, or by `health.application_pattern`. An id
+# that fits no rule is an application of its own.
 
 # %%
 applications = spark.sql(

@@ -1,11 +1,9 @@
 # %% [markdown]
 # # From a stuck last stable offset to its culprit
 #
-# A `read_committed` consumer stands still although records arrive: some transaction is open and pins the last
-# stable offset
-# (LSO) of the partition. This notebook follows it: partition -> open transaction -> producer id ->
-# transactional id -> what its
-# coordinator did -> what the audit says about it.
+# If a `read_committed` consumer stands still although records arrive, an open transaction pins the last stable offset
+# (LSO) of the partition. This notebook goes from the partition to that transaction, its producer, its coordinator's
+# records, and the findings of the audit.
 
 # %%
 from pipeline import catalog
@@ -27,7 +25,8 @@ place = {"topic": TOPIC, "partition": PARTITION}
 # %% [markdown]
 # ## Where the LSO stands
 #
-# `pinned_to_offset` is null while the transaction still pins. No row: nothing was open at the end of the copied log.
+# `pinned_to_offset` is null while a transaction pins the LSO. If there is no row, nothing was open at the end of the
+# copy.
 
 # %%
 pins = spark.sql(
@@ -43,9 +42,8 @@ catalog.show(pins)
 # %% [markdown]
 # ## What is open
 #
-# `judgement` is `open` for a transaction that its coordinator still holds: it ends by itself. The other values
-# name how it hangs,
-# and `reason` says why it was judged so, or why it could not be.
+# `judgement` is `open` if the coordinator still holds the transaction, which then ends by itself. Other values say how
+# it hangs. `reason` explains the judgement, or why there is none.
 
 # %%
 catalog.show(
@@ -61,15 +59,14 @@ catalog.show(
 # %% [markdown]
 # ## Who holds the producer id
 #
-# `application` is what the id tells: whom to call. No row: no transactional id in the copied
-# `__transaction_state` has or had this producer id.
+# `application` is derived from the id, and shows whom to call. If there is no row, no transactional id in the copied
+# `__transaction_state` ever had this producer id.
 
 # %%
 catalog.show(
     spark.sql(
         "select o.copy, o.producer_id, o.transactional_id, application(o.transactional_id) as application, "
-        "o.is_current, get(" + STATES + ", o.state) as state, "
-        "o.producer_epoch, "
+        f"o.is_current, get({STATES}, o.state) as state, o.producer_epoch, "
         "o.txn_timeout_ms, timestamp_millis(o.append_ms) as last_step, o.listed_partitions "
         "from silver_owner o join silver_partition_txn p using (copy, producer_id) "
         "where p.topic = {topic} and p.partition = {partition} and p.is_open",
@@ -85,10 +82,8 @@ catalog.show(
 # %%
 catalog.show(
     spark.sql(
-        "select s.transactional_id, s.offset, timestamp_millis(s.append_ms) as at, get("
-        + STATES
-        + ", s.state) as state, "
-        "s.producer_id, "
+        "select s.transactional_id, s.offset, timestamp_millis(s.append_ms) as at, "
+        f"get({STATES}, s.state) as state, s.producer_id, "
         "s.producer_epoch, s.cause from silver_coordinator_step s "
         "join (select distinct copy, transactional_id from silver_partition_txn where topic = {topic} "
         "and partition = {partition} and is_open) using (copy, transactional_id) "
@@ -101,8 +96,8 @@ catalog.show(
 # %% [markdown]
 # ## What the audit says
 #
-# With the advice to follow, and what would prove it wrong. Read `refuted_by` before you abort anything. Lines end here
-# where the cell does: `./spark-submit.sh show FINDING_ID` prints commands whole, to be copied.
+# Each finding has advice, and says what would prove it wrong. Read `refuted_by` before you abort anything. Long lines
+# are wrapped here, so copy commands from `./spark-submit.sh show FINDING_ID`.
 
 # %%
 findings = spark.sql(

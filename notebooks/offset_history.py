@@ -1,8 +1,7 @@
 # %% [markdown]
 # # What a group had committed, and how it got there
 #
-# From `__consumer_offsets` as the log tells it: a transactional commit counts from its COMMIT marker on, an
-# aborted one never.
+# This reads `__consumer_offsets`. A transactional commit counts from its COMMIT marker on. An aborted one never counts.
 
 # %%
 from pathlib import Path
@@ -15,7 +14,7 @@ from pipeline.spark import session
 OUTPUT = "audit-output"  # output root of an audit
 RUN_ID = None  # a run of it; None takes the newest completed one
 GROUP_ID = "g-simple"
-AT = "2100-01-01 00:00:00"  # moment in UTC; one behind the end of the log means its end
+AT = "2100-01-01 00:00:00"  # moment in UTC; a time after the end of the log means its end
 PICTURE = "offset_history.html"  # where the plot is written
 
 # %%
@@ -26,10 +25,9 @@ spark.sql("set time zone 'UTC'")
 # %% [markdown]
 # ## Every record of the group
 #
-# `materialised`: it was in force. `pending`: its transaction is open, so a fetch of stable offsets waits.
-# `superseded`: a newer one
-# took its place before it counted. `deleted`: a tombstone (no offset), or swept away by one. `undecided`: its
-# marker is unreadable.
+# A `materialised` commit was in force. A `pending` one is in an open transaction, so a fetch of stable offsets waits. A
+# `superseded` one was replaced before it counted. A `deleted` one is a tombstone or was removed by one. The marker of
+# an `undecided` one is unreadable.
 
 # %%
 history = spark.sql(
@@ -66,7 +64,7 @@ in_force.createOrReplaceTempView("in_force")
 # %% [markdown]
 # ## At that moment
 #
-# A null offset: deleted by then. No row: nothing was committed yet, or it was cleaned away.
+# A null offset was deleted by then. If there is no row, nothing was committed yet, or the cleaner removed it.
 
 # %%
 at_moment = spark.sql(

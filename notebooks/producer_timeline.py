@@ -39,9 +39,8 @@ catalog.show(spark.sql("select *, application(transactional_id) as application f
 # %% [markdown]
 # ## What it did
 #
-# Sorted by time where there is one. The time of data is null under CreateTime, whose clock is the client's;
-# such rows stand at the
-# time of their marker, or last. Inside one log the offsets give the order, whatever the clocks say.
+# Rows are sorted by time. Under CreateTime, data has only the client's time, so it is shown without one, next to its
+# marker or at the end. Within one log the offsets give the true order, whatever the clocks say.
 
 # %%
 timeline = spark.sql(
@@ -68,7 +67,7 @@ catalog.show(
 )
 
 # %% [markdown]
-# ## Batches that were not the plain next one
+# ## Batches with an irregular sequence or epoch
 #
 # `kind` says what is irregular: a duplicate, a gap, an epoch that went back. The first batch of an epoch is
 # listed too.

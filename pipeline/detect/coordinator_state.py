@@ -90,8 +90,6 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
         yield describe(
             row | {"broken": _BROKEN.get(label, label)},
             label=label,
-            severity="major",
-            certainty="proven",
             title="transactional id {transactional_id}: {broken}",
             explanation="Record at offset {offset} of __transaction_state-{coordinator_partition}: {explanation}.",
             advice=_UPGRADE if label == _DOUBLE_BUMP else _RELOAD,
@@ -113,8 +111,6 @@ def _find_shared_producer_ids(facts: Facts) -> Iterator[Finding]:
         yield describe(
             row,
             label="producer_id_shared",
-            severity="major",
-            certainty="proven",
             title="producer id {producer_id} is held by {count} transactional ids",
             explanation="Producer id {producer_id} was given to {transactional_id_min} and to "
             "{transactional_id_max}: their sequences and "
@@ -145,8 +141,6 @@ def _find_stuck(facts: Facts) -> Iterator[Finding]:
             yield describe(
                 row | {"waited": life.newest_ms - last_ms},
                 label="prepare_with_all_markers",
-                severity="major",
-                certainty="proven",
                 title="transactional id {transactional_id} stays prepared although all markers are written",
                 explanation="Prepare* stands at offset {prepare_offset}. The same coordinator went on for {waited} ms "
                 "after the last marker and wrote no Complete*.",
@@ -165,6 +159,7 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
+    classes=CLASSES,
     ending=Ending(
         silver.TRANSACTION,
         field("is_ended"),

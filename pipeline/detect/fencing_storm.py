@@ -159,9 +159,9 @@ def _forecast_burn(facts: Facts, producers: pa.Table) -> Iterator[Finding]:
             "epoch_burn",
             f"{name} uses up its producer epochs within {days:.3g} days",
             f"{name}, application {identify_application(name, limits.application_pattern)}: "
-            f"{format_count(row['burnt_sum'], 'epoch')} burnt within {format_span(span_ms)}, epoch "
+            f"{format_count(row['burnt_sum'], 'epoch')} used within {format_span(span_ms)}, epoch "
             f"{row['producer_epoch']} now. At that rate epoch {MAX_EPOCH} is reached in {days:.3g} days; the "
-            "coordinator then gives a new producer id, and what the old one left is no longer fenced.",
+            "coordinator then gives a new producer id, and instances with the old one are no longer fenced.",
         )
 
 
@@ -169,8 +169,6 @@ def _describe(steps: pa.Table, label: str, title: str, explanation: str) -> Find
     earliest, (last,) = steps[:5].to_pylist(), steps[-1:].to_pylist()
     return Finding(
         label=label,
-        severity="minor",
-        certainty="proven",
         title=title,
         explanation=explanation,
         topic=TXN_TOPIC,
@@ -186,6 +184,7 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
+    classes=CLASSES,
     advice=_ADVICE,
     refuted_by="logs of the application that show restarts one after the other, never two instances",
 )

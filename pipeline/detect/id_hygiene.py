@@ -39,7 +39,7 @@ from schemas.codes import TXN_TOPIC
 CODE = "id_hygiene"
 CLASSES = {
     ("minor", "proven"): {
-        "unbounded_ids": "ever-new ids, most of them used once",
+        "unbounded_ids": "many new ids, most of them used once",
         "idle_expired": "ids that expired and came back",
         "interleaved_producers": "two producer ids of one id wrote in turn",
     },
@@ -50,13 +50,13 @@ CLASSES = {
 FIXED_IN = "no defect: how applications choose their ids"
 _ADVICE = {
     "unbounded_ids": "Derive transactional.id from something stable (partition, task, instance number), never from a "
-    "value made anew. Flink makes new ids for each checkpoint unless its transaction naming strategy is POOLING.",
-    "idle_expired": "Raise transactional.id.expiration.ms of the brokers above the longest pause, or make the producer "
-    "anew after one.",
-    "timeout_above_max": "Nothing to do where the application needs so long. Flink does: what it wrote before a "
+    "fresh value. Flink makes new ids for each checkpoint unless its transaction naming strategy is POOLING.",
+    "idle_expired": "Raise transactional.id.expiration.ms of the brokers above the longest pause, or create a new "
+    "producer after such a pause.",
+    "timeout_above_max": "Nothing to do if the application needs that long. Flink does: what it wrote before a "
     "failure is lost if the job is restored after the timeout.",
     "interleaved_producers": "Stop the older instance: it works under a producer id that nobody fences any more. An id "
-    "gets another producer id when it expires: transactional.id.expiration.ms above the longest pause.",
+    "gets another producer id when it expires, so set transactional.id.expiration.ms above the longest pause.",
 }
 SINGLE_USE_SHARE = 0.9
 """If this share of ids had a single transaction, a new id is probably made for each transaction."""
@@ -108,8 +108,6 @@ def _find_unbounded(ids: pa.Table, limits: Health) -> Iterator[Finding]:
             yield Finding(
                 copy=copy,
                 label="unbounded_ids",
-                severity="minor",
-                certainty="proven",
                 title=f"{application.name} used {count} transactional ids, {once} of them once",
                 explanation=f"Application {application}: {count} transactional ids, {once} with a single transaction, "
                 f"for instance {', '.join(names)}. An instance that comes back under another id fences nobody, and the "
@@ -124,14 +122,12 @@ def _describe_above_max(ids: pa.Table, config: Config) -> Finding:
     name, longest = row["transactional_id"], format_span(row["txn_timeout_ms"])
     return Finding(
         label="timeout_above_max",
-        severity="info",
-        certainty="proven",
         title=f"transactions may stay open for up to {longest}",
         explanation=f"{format_count(pc.sum(ids['count']).as_py(), 'transaction')} of {format_count(len(ids), 'id')}, "
         f"for instance {name}, application {identify_application(name, config.health.application_pattern)}, had a "
         f"timeout above {format_span(config.transaction_max_timeout_ms)}, the longest {longest}. So "
-        "transaction.max.timeout.ms of the brokers was at least that. Where such a producer dies, consumers "
-        "of committed data wait for so long.",
+        "transaction.max.timeout.ms of the brokers was at least that. If such a producer dies, consumers "
+        "of committed data wait that long.",
         topic=TXN_TOPIC,
         places=[in_coordinator(row, "first_step_offset", "its first record")],
         **pick(row, *_ID, partition="coordinator_partition"),
@@ -162,13 +158,11 @@ def _find_expired(facts: Facts) -> Iterator[Finding]:
         names = returned["transactional_id"].sort()[:_NAMED_IDS].to_pylist()
         yield Finding(
             label="idle_expired",
-            severity="minor",
-            certainty="proven",
             title=f"{len(returned)} transactional ids expired and came back",
             explanation=f"{', '.join(names)}{' and others' if len(returned) > len(names) else ''}: idle for "
             "longer than transactional.id.expiration.ms, then in use again under another producer id. A producer "
             "that only waited gets InvalidPidMapping: Java clients from 2.5 to 3.9 can abort and go on, others "
-            "have to be made anew.",
+            "have to be created again.",
             topic=TXN_TOPIC,
             transactional_id=names[0],
             places=[in_coordinator(row, "offset", "first record after the expiry")],
@@ -209,8 +203,6 @@ def _find_interleaved(facts: Facts) -> Iterator[Finding]:
     for (_, name), (older, newer) in overlaps.items():
         yield Finding(
             label="interleaved_producers",
-            severity="minor",
-            certainty="proven",
             title=f"two producer ids of {name} wrote to {older['topic']}-{older['partition']} in turn",
             explanation=f"{name}, application {identify_application(name, facts.config.health.application_pattern)}: "
             f"producer id {older['producer_id']} wrote up to {older['last_offset_max']}, its successor "
@@ -225,6 +217,7 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
+    classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the application's configuration of transactional.id and transaction.timeout.ms",
 )

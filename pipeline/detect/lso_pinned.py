@@ -2,8 +2,9 @@
 
 Promise: the last stable offset follows the log as transactions end (KIP-98; Kafka: `UnifiedLog.lastStableOffset`).
 
-Rule: the oldest open transaction of each partition (`pinned`), with the records, bytes and time behind it and, where a
-cleaner works, the compaction that it freezes. As severe as the finding of its transaction, else `info`.
+Rule: the oldest open transaction of each partition is reported (`pinned`), with the records and bytes that wait, its
+age, and the compaction that it blocks. If the transaction hangs, both findings have the same severity; otherwise this
+one is `info`.
 
 Normal: every transaction pins while it is open; a copy of a running broker nearly always shows some.
 
@@ -162,11 +163,11 @@ def _describe_pin(facts: Facts, row: Row, lso: int) -> Finding:
         sentences.append(f"{younger} {words} open behind it.")
     if replica.cleaner_offset is not None:
         sentences.append(
-            f"Compaction stands: the cleaner came to offset {replica.cleaner_offset} and cannot pass {lso}."
+            f"Compaction is blocked: the cleaner reached offset {replica.cleaner_offset} and cannot pass {lso}."
         )
     if replica.local_log_start_offset is not None:
         sentences.append(
-            f"Tiered storage copies no segment that reaches offset {lso}: all from there on stay on the broker's disk."
+            f"Tiered storage copies no segment that reaches offset {lso}: these stay on the broker's disk."
         )
     return Finding(
         label="pinned",

@@ -288,8 +288,6 @@ def _describe_timed_out(row: Row, histogram: pa.Table, hidden: list[Row]) -> Fin
 
 def _describe(row: Row, title: str, fault: str, places: list[Place]) -> Finding:
     return Finding(
-        severity="minor",
-        certainty="proven",
         title=title,
         explanation=f"{row['subject']}, application {row['application']}, {fault}",
         topic=TXN_TOPIC,
@@ -305,6 +303,7 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
+    classes=CLASSES,
     advice=_ADVICE,
     refuted_by="a clock of the coordinator's broker that was set in between",
 )

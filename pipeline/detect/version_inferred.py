@@ -37,9 +37,9 @@ CLASSES = {
 }
 FIXED_IN = "no defect"
 _ADVICE = {
-    "transaction_version": "Nothing where all are of version 2. Where some are below it and all brokers and clients "
+    "transaction_version": "Nothing to do if all use version 2. If some do not, and all brokers and clients "
     "are 4.0 or later: kafka-features.sh --bootstrap-server <host:port> upgrade --feature transaction.version=2.",
-    "broker_version": "Give --kafka-version where the brokers are newer than this proves.",
+    "broker_version": "Give --kafka-version if the brokers are newer than this proves.",
     "group_coordinator": "Nothing to do.",
 }
 
@@ -92,8 +92,8 @@ def describe_versions(
                 first._replace(timestamp_ms=None),
                 "group_coordinator",
                 "the new group coordinator was in use",
-                f"in leader epoch {first.leader_epoch}. Only the group coordinator of KIP-848 writes it, which has no "
-                "race of KAFKA-17507",
+                f"in leader epoch {first.leader_epoch}. Only the group coordinator of KIP-848 writes it, which is free "
+                "of the race KAFKA-17507",
             )
 
 
@@ -102,8 +102,6 @@ def _describe_record(record: Evidence, label: str, title: str, reason: str) -> F
     return Finding(
         copy=record.copy,
         label=label,
-        severity="info",
-        certainty="proven",
         title=title,
         explanation=f"{topic}-{partition} holds {record.format} at offset {offset}, {reason}.",
         topic=topic,
@@ -120,8 +118,6 @@ def _describe_transactions(counts: list[Row]) -> Finding:
     return Finding(
         copy=counts[0]["copy"],
         label="transaction_version",
-        severity="info",
-        certainty="proven",
         title=f"transactions run under transaction.version {counts[-1]['transaction_version']}"
         + ("" if len(counts) == 1 else " and below"),
         explanation=f"Transactions: {listed}. Below version 2 a late write can join the producer's next transaction "
@@ -133,6 +129,7 @@ DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
     find,
+    classes=CLASSES,
     advice=_ADVICE,
     refuted_by="only a copy that is not of this cluster",
 )

@@ -13,7 +13,7 @@ from pipeline.report import charts, health
 from pipeline.report.charts import Alert
 from pipeline.report.examples import pick_examples
 from pipeline.report.figures import lag
-from pipeline.report.figures.facts import Picture, ReportTables, thin_points
+from pipeline.report.figures.facts import ReportTables, thin_points
 from pipeline.report.figures.pictures import draw_pictures
 from pipeline.report.figures.svg import TimeScale, choose_value_ticks, clip_name
 from pipeline.report.figures.transactions import choose_bucket_ms
@@ -28,16 +28,17 @@ from tests.stored_output import RUN_ID, START_MS, Tables, finding, summary
 LATENCY = "Commit latency (Prepare* to Complete*)"
 
 
-def _facts(root: Path, rows: Tables | None = None) -> ReportTables:
+def _store(root: Path, rows: Tables | None = None) -> ReportTables:
     stored_output.write(root, rows or stored_output.tables(), summary())
     return ReportTables(str(root), RUN_ID)
 
 
-def _by_title(facts: ReportTables, limits: Report | None = None) -> dict[str, Picture]:
-    return {picture.title: picture for picture in draw_pictures(facts, limits or Report())}
+def _draw(root, rows=None, **limits):
+    pictures = draw_pictures(_store(root, rows), Report(**limits), START_MS + 5000)
+    return {picture.title: picture for picture in pictures}
 
 
-def _transactions(count: int, **changed: object) -> Tables:
+def _repeat_transaction(count: int, **changed: object) -> Tables:
     """The transaction of the small run, again and again a second later."""
     rows = stored_output.tables()
     plain = next(row for row in rows["coordinator"] if row["kind"] == "transaction")
@@ -51,9 +52,9 @@ def _transactions(count: int, **changed: object) -> Tables:
 
 
 def test_the_small_run(tmp_path: Path) -> None:
-    by_title = _by_title(_facts(tmp_path))
+    by_title = _draw(tmp_path)
     assert "1 commit. Most timeouts: 0/s" in by_title["Transaction outcomes"].words
-    latency = by_title["Commit latency (Prepare* to Complete*)"].words
+    latency = by_title[LATENCY].words
     assert "1 transaction: p50 1 s, p95 1 s, p99 1 s, longest 1 s; 0 above 5 s" in latency
     assert (
         "Most at once: 1 (alert at 10,000); 0 not ended"
@@ -68,73 +69,59 @@ def test_the_small_run(tmp_path: Path) -> None:
 
 
 def test_timeouts_and_latency_are_held_against_their_alerts(tmp_path: Path) -> None:
-    rows = _transactions(10, cause="timeout", outcome=0)
-    by_title = _by_title(_facts(tmp_path, rows), Report(commit_latency_ms=999, timed_out_per_s=0.5))
+    rows = _repeat_transaction(10, cause="timeout", outcome=0)
+    by_title = _draw(tmp_path, rows, commit_latency_ms=999, timed_out_per_s=0.5)
     assert "9 timeout" in by_title["Transaction outcomes"].words
     assert "Most timeouts: 1/s (alert at 0.5/s)" in by_title["Transaction outcomes"].words
-    assert "10 above" in by_title["Commit latency (Prepare* to Complete*)"].words
+    assert "10 above" in by_title[LATENCY].words
     # A line across all transactions would be crossed by commits.
     assert 'class="alert"' not in str(by_title["Transaction outcomes"].svg)
-    assert 'class="alert"' in str(by_title["Commit latency (Prepare* to Complete*)"].svg)
+    assert 'class="alert"' in str(by_title[LATENCY].svg)
 
 
 def test_a_decision_without_complete_has_not_ended(tmp_path: Path) -> None:
-    rows = _transactions(3)
+    rows = _repeat_transaction(3)
     last = rows["coordinator"][-1]
     last |= {"state": 2, "is_ended": False, "complete_ms": None}
     coordinator = next(row for row in rows["replica"] if row["topic"] == TXN_TOPIC)
     coordinator["read_until_ms"] = last["prepare_ms"] + 90_000
-    by_title = _by_title(_facts(tmp_path, rows))
+    by_title = _draw(tmp_path, rows)
     assert "2 commit, 1 without Complete*." in by_title["Transaction outcomes"].words
-    latency = by_title["Commit latency (Prepare* to Complete*)"].words
+    latency = by_title[LATENCY].words
     assert "longest 90 s; 1 above 5 s; 1 without Complete*" in latency
     assert "1 not ended" in by_title["Transactions open at once"].words
 
 
 @pytest.mark.parametrize(
-    ("took_ms", "said"),
-    [(11_847, "told the time; the longest took about 11.8 s. "), (900, "told the time. ")],
+    ("took_ms", "ending"),
+    [(11_847, "from two clocks; the longest took about 11.8 s. "), (900, "from two clocks. ")],
 )
-def test_a_latency_that_two_clocks_told_is_left_out_aloud(
-    tmp_path: Path, took_ms: int, said: str
+def test_a_latency_from_two_clocks_is_left_out_with_a_note(
+    tmp_path: Path, took_ms: int, ending: str
 ) -> None:
-    rows = _transactions(3)
+    rows = _repeat_transaction(3)
     last = rows["coordinator"][-1]
     last["complete_ms"] = last["prepare_ms"] + took_ms
-    assert "Left out" not in _by_title(_facts(tmp_path / "same", rows))[LATENCY].words
+    assert "Left out" not in _draw(tmp_path / "same", rows)[LATENCY].words
     last |= {"prepare_leader_epoch": 1, "complete_leader_epoch": 2}
-    words = _by_title(_facts(tmp_path / "changed", rows))[LATENCY].words
+    words = _draw(tmp_path / "changed", rows)[LATENCY].words
     assert words.startswith("2 transactions: ")
     assert "Left out: 1 transaction whose coordinator changed between Prepare* and" in words
-    assert said in words
+    assert ending in words
     rows["coordinator"] = [last]
-    alone = _by_title(_facts(tmp_path / "alone", rows))[LATENCY]
+    alone = _draw(tmp_path / "alone", rows)[LATENCY]
     assert alone.svg is None
-    assert said in alone.words
+    assert ending in alone.words
 
 
-def test_a_run_that_stays_open_is_lag(tmp_path: Path) -> None:
+def test_a_transaction_that_stays_open_is_lag(tmp_path: Path) -> None:
     rows = stored_output.tables()
     plain = next(row for row in rows["partition_history"] if row["kind"] == "partition_txn")
-    rows["partition_history"].append(
-        plain
-        | {
-            "producer_id": 8,
-            "is_open": True,
-            "marker_offset": None,
-            "marker_ms": None,
-            "first_offset": 1,
-        }
-    )
-    later = {
-        "producer_id": 9,
-        "first_offset": 50,
-        "marker_offset": 60,
-        "marker_ms": START_MS + 9000,
-    }
-    rows["partition_history"].append(plain | later)
+    hanging = {"first_offset": 1, "is_open": True, "marker_offset": None, "marker_ms": None}
+    later = {"first_offset": 50, "marker_offset": 60, "marker_ms": START_MS + 9000}
+    rows["partition_history"] += [plain | hanging, plain | later]
     rows["replica"][0]["log_end_offset"] = 71
-    picture = _by_title(_facts(tmp_path, rows))["LSO lag by partition"]
+    picture = _draw(tmp_path, rows)["LSO lag by partition"]
     assert "Highest: 70 in orders-0. At the end of the copy 1 partition is behind" in picture.words
 
 
@@ -142,8 +129,22 @@ def test_lag_rises_until_the_marker_and_falls_with_it() -> None:
     rows = {"first_offset": [0, 2, 4], "marker_offset": [3, 6, 9], "marker_ms": [10, 20, 30]}
     times, behind = lag._compute_sawtooth(pa.table(rows))
     assert times.tolist() == [10, 10, 20, 20, 30, 30]
-    # Before the marker at 6 the oldest open run began at 2, after it at 4; the last one leaves nothing open.
+    # Before the marker at 6 the oldest open transaction began at 2, after it at 4; the last one leaves nothing open.
     assert behind.tolist() == [3, 2, 4, 3, 5, 0]
+
+
+def test_the_sampled_lag_of_a_long_history_keeps_its_peak(tmp_path, monkeypatch):
+    monkeypatch.setattr(lag, "_MAX_TRANSACTIONS", 5)
+    monkeypatch.setattr(charts, "lines", lambda title, unit, series: series)
+    rows = stored_output.tables()
+    plain = rows["partition_history"][0]
+    rows["partition_history"] = [
+        plain | {"first_offset": end - (77 if end == 430 else 3), "marker_offset": end}
+        for end in range(10, 1000, 10)
+    ]
+    points = lag.draw_lag(_store(tmp_path, rows), None).svg["orders-0"]
+    assert len(points) <= 12
+    assert max(value for _, value in points) == 77
 
 
 def test_long_names_keep_the_end_that_tells_them_apart() -> None:
@@ -152,26 +153,24 @@ def test_long_names_keep_the_end_that_tells_them_apart() -> None:
 
 
 def test_an_epoch_forecast(tmp_path: Path) -> None:
-    rows = _transactions(3)
+    rows = _repeat_transaction(3)
     for number, row in enumerate(
         row for row in rows["coordinator"] if row["kind"] == "transaction"
     ):
         row["producer_epoch"] = number * 10
     owner = next(row for row in rows["coordinator"] if row["kind"] == "owner")
     owner["producer_epoch"] = 20
-    words = _by_title(_facts(tmp_path, rows))["Producer epochs used up"].words
+    words = _draw(tmp_path, rows)["Producer epochs used up"].words
     # 10 epochs a second: (32,767 - 20) / 10 seconds are left.
     assert f"in {format_duration(3274.7 * 1000)}" in words
 
 
 @pytest.mark.parametrize("epoch", [2, 16_384, 32_767])
 def test_a_bar_of_epochs_is_their_share(tmp_path: Path, epoch: int) -> None:
-    rows = _transactions(1)
+    rows = _repeat_transaction(1)
     owner = next(row for row in rows["coordinator"] if row["kind"] == "owner")
     owner["producer_epoch"] = epoch
-    svg = ElementTree.fromstring(
-        str(_by_title(_facts(tmp_path, rows))["Producer epochs used up"].svg)
-    )
+    svg = ElementTree.fromstring(str(_draw(tmp_path, rows)["Producer epochs used up"].svg))
     bar, scale = next(svg.iter("rect")), next(svg.iter("line"))
     whole = float(scale.get("x2", 0)) - float(scale.get("x1", 0))
     assert float(bar.get("width", 0)) / whole == pytest.approx(epoch / 32_767, abs=0.01)
@@ -180,18 +179,13 @@ def test_a_bar_of_epochs_is_their_share(tmp_path: Path, epoch: int) -> None:
 def test_nothing_to_draw_says_so(tmp_path: Path) -> None:
     rows = stored_output.tables()
     rows["coordinator"], rows["partition_history"], rows["replica"] = [], [], []
-    for picture in _by_title(_facts(tmp_path, rows)).values():
+    for picture in _draw(tmp_path, rows).values():
         assert picture.svg is None
         assert picture.words.startswith("No ")
 
 
 def test_health_tells_good_from_unknown(tmp_path: Path) -> None:
-    answers = {
-        answer.question.split()[0]: answer
-        for answer in health.check_health(_facts(tmp_path), [], Config())
-    }
-    assert [answer.state for answer in answers.values()].count("unknown") == 1
-    states = [answer.state for answer in health.check_health(_facts(tmp_path), [], Config())]
+    states = [answer.state for answer in health.check_health(_store(tmp_path), [], Config())]
     assert states == ["good", "good", "good", "good", "good", "unknown", "good"]
 
 
@@ -206,7 +200,7 @@ def test_health_tells_good_from_unknown(tmp_path: Path) -> None:
 def test_health_says_where_to_look(
     tmp_path: Path, changed: dict[str, object], number: int, words: str
 ) -> None:
-    facts = _facts(tmp_path, _transactions(4 if "cause" in changed else 2, **changed))
+    facts = _store(tmp_path, _repeat_transaction(4 if "cause" in changed else 2, **changed))
     answer = health.check_health(facts, [], Config())[number]
     assert answer.state == "look"
     assert words in answer.words
@@ -218,7 +212,7 @@ def test_aborted_offset_commits_expose_nobody(tmp_path: Path) -> None:
         for row in table:
             if "topic" in row:
                 row["topic"] = OFFSETS_TOPIC
-    exposure = health.check_health(_facts(tmp_path, rows), [], Config())[4]
+    exposure = health.check_health(_store(tmp_path, rows), [], Config())[4]
     assert (exposure.state, exposure.words) == (
         "unknown", "No transactional data of a user topic was read."
     )  # fmt: skip
@@ -236,7 +230,7 @@ def test_a_zombie_is_a_second_instance(
     tmp_path: Path, changed: dict[str, object], state: str
 ) -> None:
     zombie = finding(code="zombie_write", **changed)
-    assert health.check_health(_facts(tmp_path), [zombie], Config())[2].state == state
+    assert health.check_health(_store(tmp_path), [zombie], Config())[2].state == state
 
 
 def test_examples_prefer_what_is_current() -> None:
@@ -299,10 +293,7 @@ def test_lag_of_a_partition_without_a_single_marker(tmp_path: Path) -> None:
     rows = stored_output.tables()
     for row in rows["partition_history"]:
         row |= {"is_open": True, "marker_offset": None, "marker_ms": None}
-    facts = _facts(tmp_path, rows)
-    by_title = {
-        picture.title: picture for picture in draw_pictures(facts, Report(), START_MS + 5000)
-    }
+    by_title = _draw(tmp_path, rows)
     words = by_title["LSO lag by partition"].words
     assert "At the end of the copy 2 partitions are behind" in words
     assert "<circle" in str(by_title["LSO lag by partition"].svg)

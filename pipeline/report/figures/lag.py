@@ -51,8 +51,8 @@ def draw_lag(tables: ReportTables, as_of_ms: int | None) -> Picture:
         series[row["name"]] = thin_points(times, lag)
     worst = max(partitions, key=itemgetter("peak", "name"))
     words = (
-        "Offsets that a read_committed consumer could not read yet, just before and after each marker; 0 whenever "
-        "nothing is open. Between two points the line is straight, whenever the records came. "
+        "The lag is the number of offsets that a read_committed consumer could not read yet. It is measured just "
+        "before and after each marker, and straight lines join these points. It is 0 when nothing is open. "
         f"Highest: {abbreviate(worst['peak'])} in {worst['name']}. "
     )
     if behind := sum(row["final_lag"] is not None for row in partitions):

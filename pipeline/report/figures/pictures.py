@@ -82,11 +82,11 @@ def _draw_epochs(tables: ReportTables) -> Picture:
             forecasts.append((left_ms, name))
             words += f", {format_duration(left_ms)} left"
         bars.append((name, epoch, words))
-    caption = f"Of {MAX_EPOCH:,} epochs of a producer id; then the coordinator gives out a new id. "
+    caption = f"A producer id has {MAX_EPOCH:,} epochs. Then the coordinator gives out a new id. "
     if forecasts:
         left_ms, name = min(forecasts)
         caption += (
-            f"At the rate observed {name} is the first to need one, in {format_duration(left_ms)}."
+            f"At the observed rate, {name} is the first to need one, in {format_duration(left_ms)}."
         )
     else:
         caption += (

@@ -157,7 +157,7 @@ def _describe_left_out(count: int, longest_ms: int, clock_skew_ms: int) -> str:
     longest = f"; the longest took about {format_duration(longest_ms)}"
     return (
         f"Left out: {format_count(count, 'transaction')} whose coordinator changed between Prepare* and Complete*, "
-        f"so that two brokers' clocks told the time{longest if longest_ms > clock_skew_ms else ''}. "
+        f"so that the times come from two clocks{longest if longest_ms > clock_skew_ms else ''}. "
     )
 
 

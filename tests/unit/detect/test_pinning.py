@@ -68,7 +68,7 @@ def test_a_hanging_offset_commit_blocks_compaction():
     orphan = commit | {"judgement": "orphan_producer"}
     hang = _find_pin(orphan, log_end_offset=933607637, cleaner_offset=offset)
     assert (hang.severity, hang.certainty, hang.first_offset) == ("critical", "proven", offset)
-    assert f"the cleaner came to offset {offset}" in hang.explanation
+    assert f"the cleaner reached offset {offset}" in hang.explanation
     legal = _find_pin(commit, log_end_offset=933607637)
     assert legal.severity == "info"
     assert "Compaction" not in legal.explanation

@@ -1,4 +1,4 @@
-"""A defect of old brokers is told of logs that they may have written, and not of their twins that prove the fix.
+"""A defect of old brokers is reported for logs that they may have written, but not if the fix is proven or configured.
 
 The proof is one record more: a value of version 1 in `__transaction_state`, which needs every broker to be 4.0, or an
 offset commit of version 4, which is proof of the one broker that led the partition then.
@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from pipeline import coverage_report
 from pipeline.settings.config import Config
 from pipeline.silver import broker_versions
 from tests import builders, harness
@@ -21,6 +22,7 @@ from tests.planting.copied import CopiedLogs, Row
 from tests.planting.transactions import Coordinator
 from tests.recordings import recording
 from tests.score import matches
+from tests.spark.audited import laid_out
 
 pytestmark = pytest.mark.slow
 MINUTE = 60_000
@@ -28,7 +30,16 @@ HOUR = 60 * MINUTE
 RACES = ("bypass", "early_answer", "race_regression", "healed")
 
 
-def proven(folder: Path, target: Path, *, is_before: bool = True) -> Path:
+def _plant(name, target):
+    return plant(name, recording(PLANTS[name].recording) / "logs", target)
+
+
+def _find_planted(planted, logs, version=None):
+    findings = harness.find(logs, Config(kafka_version=version))
+    return [finding for finding in findings if matches(finding, planted.must)]
+
+
+def _prove_cluster(folder: Path, target: Path, *, is_before: bool = True) -> Path:
     """A copy with a value of version 1 in front of the coordinator's log, or behind it."""
     coordinator = Coordinator(CopiedLogs(folder, target))
     partition = next(number for number, rows in coordinator.rows.items() if rows)
@@ -49,7 +60,7 @@ PREVIEW = Rec(builders.group_key("proof", 3), struct.pack(">hi", 0, 1) + builder
 """ConsumerGroupMetadata: of the newer coordinator, which 3.7 to 3.9 had as a preview."""
 
 
-def proven_leader(
+def _prove_leader(
     folder: Path, target: Path, *, is_same: bool = True, record: Rec = COMMIT_4
 ) -> Path:
     """A copy in which the leader of each offsets partition, or the leader after it, writes a record that proves it."""
@@ -66,14 +77,12 @@ def proven_leader(
     return target
 
 
-def raised(folder: Path, target: Path, levels: dict[int, int], *, is_cut: bool = False) -> Path:
-    """A copy whose controllers set metadata.version; their directories were formatted for another one.
+def _set_levels(
+    folder: Path, target: Path, levels: dict[int, int], *, is_cut: bool = False
+) -> Path:
+    """Makes a copy whose controllers set metadata.version to these levels, by time in ms.
 
-    Args:
-        folder: Log directories, the metadata log among them.
-        target: Where the copy goes.
-        levels: Time in ms -> level.
-        is_cut: The log begins behind the first one, which a snapshot holds.
+    Their directories were formatted for another level. A cut log has the first level only in a snapshot.
     """
     shutil.copytree(folder, target)
     for log in target.glob("*/__cluster_metadata-0"):
@@ -99,31 +108,29 @@ def raised(folder: Path, target: Path, levels: dict[int, int], *, is_cut: bool =
 @pytest.mark.parametrize("name", RACES[:2])
 def test_a_race_around_an_upgrade(name: str, upgraded: str, is_cut: bool, tmp_path: Path) -> None:
     """Levels that the controllers set tell from when to when the brokers were new."""
-    planted = plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
-    first, last = _times(tmp_path / "logs")
+    planted = _plant(name, tmp_path / "logs")
+    first, last = _read_times(tmp_path / "logs")
     levels = {
         "before": {first - HOUR: 21, first - MINUTE: 25},
         "behind": {first - HOUR: 21, last + MINUTE: 25},
         "never": {first - HOUR: 21},
         "taken_back": {first - HOUR: 25, first - MINUTE: 21},
     }[upgraded]
-    logs = raised(tmp_path / "logs", tmp_path / "raised", levels, is_cut=is_cut)
-    is_told = any(matches(finding, planted.must) for finding in harness.find(logs, Config()))
-    assert is_told == (upgraded != "before")
+    logs = _set_levels(tmp_path / "logs", tmp_path / "raised", levels, is_cut=is_cut)
+    assert bool(_find_planted(planted, logs)) == (upgraded != "before")
 
 
-def test_what_came_before_the_first_snapshot_is_said_not_to_be_judged(tmp_path: Path) -> None:
-    """The brokers are new by now; when they became so is gone with the log."""
-    name = RACES[0]
-    planted = plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
-    levels = {_times(tmp_path / "logs")[1] + MINUTE: 25}
-    logs = raised(tmp_path / "logs", tmp_path / "raised", levels, is_cut=True)
-    assert not any(matches(finding, planted.must) for finding in harness.find(logs, Config()))
+def test_what_came_before_the_first_snapshot_is_not_judged(tmp_path: Path) -> None:
+    """The brokers are new by now; the log no longer shows since when."""
+    planted = _plant(RACES[0], tmp_path / "logs")
+    levels = {_read_times(tmp_path / "logs")[1] + MINUTE: 25}
+    logs = _set_levels(tmp_path / "logs", tmp_path / "raised", levels, is_cut=True)
+    assert not _find_planted(planted, logs)
     (versions,) = broker_versions.find_known(harness.read(logs)).values()
     assert versions.unknown_until_ms > max(levels) - MINUTE
 
 
-def _times(logs: Path) -> tuple[int, int]:
+def _read_times(logs: Path) -> tuple[int, int]:
     """First and last time that a broker stamped."""
     facts = harness.read(logs).replicas
     first = min(replica.first_broker_ms for replica in facts if replica.first_broker_ms is not None)
@@ -135,12 +142,11 @@ def _times(logs: Path) -> tuple[int, int]:
 @pytest.mark.parametrize("proof", ["none", "before", "behind"])
 @pytest.mark.parametrize("name", RACES)
 def test_a_race_of_old_brokers(name: str, proof: str, tmp_path: Path) -> None:
-    planted = plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
+    planted = _plant(name, tmp_path / "logs")
     logs = tmp_path / "logs"
     if proof != "none":
-        logs = proven(logs, tmp_path / "proven", is_before=proof == "before")
-    is_told = any(matches(finding, planted.must) for finding in harness.find(logs, Config()))
-    assert is_told == (proof != "before")
+        logs = _prove_cluster(logs, tmp_path / "proven", is_before=proof == "before")
+    assert bool(_find_planted(planted, logs)) == (proof != "before")
 
 
 @pytest.mark.parametrize("is_same", [True, False])
@@ -149,18 +155,96 @@ def test_a_leader_that_proves_the_fix_frees_what_it_wrote(
     name: str, is_same: bool, tmp_path: Path
 ) -> None:
     """Its neighbours and those who led before it may still be old: clusters are upgraded a broker at a time."""
-    planted = plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
-    logs = proven_leader(tmp_path / "logs", tmp_path / "proven", is_same=is_same)
-    is_told = any(matches(finding, planted.must) for finding in harness.find(logs, Config()))
+    planted = _plant(name, tmp_path / "logs")
+    logs = _prove_leader(tmp_path / "logs", tmp_path / "proven", is_same=is_same)
     # The window of `healed` stood under the leader before.
-    assert is_told == (not is_same or name == "healed")
+    assert bool(_find_planted(planted, logs)) == (not is_same or name == "healed")
 
 
 @pytest.mark.parametrize(("name", "is_free"), [("bypass", True), ("early_answer", False)])
 def test_a_preview_of_the_newer_group_coordinator(name: str, is_free: bool, tmp_path: Path) -> None:
     """It never had the race of the older one, and answered too early until 4.0 (KAFKA-17877)."""
-    planted = plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
-    logs = proven_leader(tmp_path / "logs", tmp_path / "proven", record=PREVIEW)
-    assert (
-        any(matches(finding, planted.must) for finding in harness.find(logs, Config())) != is_free
+    planted = _plant(name, tmp_path / "logs")
+    logs = _prove_leader(tmp_path / "logs", tmp_path / "proven", record=PREVIEW)
+    assert bool(_find_planted(planted, logs)) != is_free
+
+
+FAR_MS = 1_890_000_000_000
+"""Later than all recordings."""
+
+
+def _find_races(logs: dict[str, Path], root: Path, **settings: str) -> set[str]:
+    tree = laid_out(logs, root / "in")
+    findings = harness.find(tree, Config(**settings))
+    return {str(finding["class"]) for finding in findings if finding["code"] == "offset_race"}
+
+
+def test_races_of_old_brokers_and_of_new_ones(tmp_path: Path) -> None:
+    logs, twins, wanted = {}, {}, set()
+    for name in RACES:
+        planted = _plant(name, tmp_path / name)
+        logs[name], wanted = tmp_path / name, wanted | {planted.must["class"]}
+        twins[name] = _prove_cluster(logs[name], tmp_path / f"proven-{name}")
+    assert _find_races(logs, tmp_path / "old") == {*wanted, "window"}
+    assert _find_races(twins, tmp_path / "proven") == set()
+    some = _find_races(logs, tmp_path / "given-some", kafka_version="3.9.1")
+    assert some == {"early_completion"}
+    assert _find_races(logs, tmp_path / "given", kafka_version="4.0.0") == set()
+    one_broker = {
+        name: _prove_leader(logs[name], tmp_path / f"led-{name}", is_same=name != "bypass")
+        for name in ("bypass", "early_answer", "race_regression")
+    }
+    assert _find_races(one_broker, tmp_path / "led") == {"bypass", "window"}
+
+
+@pytest.mark.parametrize("version", [None, "4.0.0", "3.9.0"])
+def test_races_of_a_time_with_an_unknown_version(version: str | None, tmp_path: Path) -> None:
+    """They are not reported, and the run says so: it never looks like a clean one."""
+    _plant("bypass", tmp_path / "logs")
+    logs = _set_levels(tmp_path / "logs", tmp_path / "in", {FAR_MS: 25}, is_cut=True)
+    result = harness.read(logs, Config(kafka_version=version))
+    has_race = any(finding["code"] == "offset_race" for finding in result.findings)
+    assert has_race == (version == "3.9.0")
+    state = coverage_report.describe_detectors(result, coverage_report.find_unmet_needs(result))[
+        "offset_race"
+    ]
+    states = {None: "not judged for ", "3.9.0": "judged", "4.0.0": "not attempted: Kafka 4.0.0"}
+    assert state.startswith(states[version])
+
+
+@pytest.mark.parametrize(
+    ("version", "label"),
+    [(None, "double_epoch_bump"), ("4.0.0", "double_epoch_bump"), ("4.0.1", "epoch_rule")],
+)
+def test_a_double_bump(version: str | None, label: str, tmp_path: Path) -> None:
+    planted = _plant("double_epoch_bump", tmp_path / "in")
+    bumps = _find_planted(planted, tmp_path / "in", version)
+    assert {finding["class"] for finding in bumps} == {label}
+    assert all(
+        ("KAFKA-19367" in str(finding["advice"])) == (version != "4.0.1") for finding in bumps
     )
+
+
+@pytest.mark.parametrize("is_proven", [False, True])
+def test_advice_names_what_the_brokers_may_have(is_proven: bool, tmp_path: Path) -> None:
+    planted = _plant("prepare_stuck", tmp_path / "in")
+    logs = _prove_cluster(tmp_path / "in", tmp_path / "proven") if is_proven else tmp_path / "in"
+    advice = [str(finding["advice"]) for finding in _find_planted(planted, logs)]
+    assert advice
+    assert all(("KAFKA-17877" in text) != is_proven for text in advice)
+    assert not any("KAFKA-16352" in text for text in advice), "metadata.version proves 3.8"
+
+
+@pytest.mark.parametrize("version", [None, "3.0.0"])
+def test_advice_names_the_command_that_the_brokers_know(
+    version: str | None, tmp_path: Path
+) -> None:
+    planted = _plant("orphan_producer", tmp_path / "in")
+    for folder in (tmp_path / "in").rglob("__cluster_metadata-0"):
+        shutil.rmtree(folder)
+    advice = [
+        str(finding["advice"]) for finding in _find_planted(planted, tmp_path / "in", version)
+    ]
+    assert advice
+    assert all("--start-offset" in text for text in advice)
+    assert all(("--coordinator-epoch" in text) == (version is None) for text in advice)
