@@ -36,6 +36,11 @@ class Tolerances(NamedTuple):
         """Grace plus clock skew: how much later a file has to reach before an absence in it counts."""
         return self.marker_grace_ms + self.clock_skew_ms
 
+    def was_read_beyond(self, event_ms: int, read_until_ms: int) -> bool:
+        """Whether a file was read so far, or copied so late, that it would hold what follows an event."""
+        copied_ms = NEVER if self.copy_started_ms is None else self.copy_started_ms
+        return event_ms + self.patience_ms <= max(read_until_ms, copied_ms)
+
 
 class CoordinatorCoverage(NamedTuple):
     """One partition of `__transaction_state` (or all of them together, for an unknown owner).

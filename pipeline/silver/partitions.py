@@ -20,10 +20,10 @@ from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.replay.columns import Longs
 from pipeline.replay.combined import number_combinations
 from pipeline.replay.coverage import Coverage, PartitionCoverage
+from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
 from pipeline.silver import arrow_shuffle
-from pipeline.silver.alignment.partition_input import Key
-from pipeline.silver.alignment.partition_rows import judge_partition
+from pipeline.silver.alignment import judge_partition
 from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
 from pipeline.silver.joins import ShareReader
 from pipeline.silver.run import Run, count_tasks, sum_by_replica
@@ -64,8 +64,8 @@ _OWNER = {
     "transactional_id": "transactional_id",
     "coordinator_partition": "coordinator_partition",
     "state": "owner_state",
-    "producer_epoch": "owner_epoch",
-    "transaction_version": "owner_version",
+    "producer_epoch": "owner_producer_epoch",
+    "transaction_version": "owner_transaction_version",
 }
 """Columns of an owner, in the order in which they rank the owners of one producer id, and their new names."""
 _OWNER_KEY = ("copy", "producer_id")

@@ -5,42 +5,12 @@ from __future__ import annotations
 import pytest
 
 from pipeline.detect.content_duplicate import find_in_partition
-from pipeline.replay.coverage import CoordinatorCoverage
-from pipeline.replay.markers.expected_markers import judge_expected_marker
 from pipeline.replay.offsets import MarkerRecord, OffsetsReplay
 from pipeline.replay.producer.repeats import Written, find_repeats
 from tests.unit.replay.facts import (
-    CLOSED,
-    COMPLETE,
-    COORDINATOR,
-    LATE_MS,
     NOW,
-    PATIENCE_MS,
-    PREPARED,
-    READ,
-    RUN,
-    STOPPED,
-    STOPPED_COORDINATOR,
-    TOLERANCES,
-    alive,
-    judged,
-    owner,
 )
-from tests.unit.replay.histories import EMPTY, ONGOING, PREPARE_COMMIT
 from tests.unit.replay.test_offsets import COMMIT, commit, replay
-
-SECOND = COMPLETE._replace(added_ms=NOW)
-
-
-def test_a_delayed_produce_request_joins_the_next_transaction() -> None:
-    """KIP-890, KAFKA-14561, KAFKA-14884: sequence 1 arrives behind the ABORT and the next transaction commits it.
-
-    The case's own verdict rests on CreateTime, which the client sets; the broker's own time tells, and only there.
-    """
-    early = CLOSED._replace(marker_type=1, first_append_ms=NOW - 5_000)
-    assert judged(early, alignment="aligned", aligned=SECOND) == (None, "swallowed", None)
-    by_client = early._replace(first_append_ms=None)
-    assert judged(by_client, alignment="aligned", aligned=SECOND) == (None, None, None)
 
 
 def test_a_record_comes_twice_after_an_unneeded_epoch_bump() -> None:
@@ -90,33 +60,3 @@ def test_a_turn_between_plain_and_transactional_commits_is_seen() -> None:
     last = outcomes[-1]
     assert last.previous is not None
     assert (last.previous.is_transactional, last.record.is_transactional) == (True, False)
-
-
-def test_a_coordinator_that_is_stuck_in_prepare_commit() -> None:
-    """KAFKA-16352, KAFKA-9777: one marker was never sent, and the coordinator goes on without Complete*.
-
-    The decision is COMMIT: the data must be committed, never aborted by hand.
-    """
-    assert _stuck(COORDINATOR) == ("prepare_stuck", None, None)
-    just_prepared = alive(NOW + PATIENCE_MS - 1)
-    assert _stuck(just_prepared) == ("in_flight", None, None)
-
-
-def _stuck(coordinator: CoordinatorCoverage) -> tuple[str | None, str | None, str | None]:
-    status, _ = judge_expected_marker(
-        PREPARED, partition=READ, coordinator=coordinator, history_from_ms=NOW - 60_000,
-        has_open_partition_txn=True, tolerances=TOLERANCES, marked_until_ms=NOW + LATE_MS,
-    )  # fmt: skip
-    return judged(RUN, owner=owner(state=PREPARE_COMMIT), expected_markers=[PREPARED],
-                  coordinator=coordinator, statuses={0: status})  # fmt: skip
-
-
-def test_data_of_an_id_that_never_became_ongoing() -> None:
-    """KAFKA-8803: the clock stepped back, Empty is the id's last state and data stand open in the partition."""
-    one_instant = {"partition": STOPPED, "everything": STOPPED_COORDINATOR,
-                   "coordinator": STOPPED_COORDINATOR}  # fmt: skip
-    empty = owner(state=EMPTY, append_ms=NOW - LATE_MS)
-    assert judged(RUN, owner=empty, **one_instant)[0] == "not_in_transaction"
-    ongoing = owner(state=ONGOING)
-    assert judged(RUN, owner=ongoing, expected_markers=[COMPLETE._replace(state=ONGOING, prepare_ms=None,
-                  complete_ms=None, outcome=None)], **one_instant)[0] != "not_in_transaction"  # fmt: skip

@@ -7,9 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 from pipeline.replay.coordinator import transaction_state
-from pipeline.replay.markers.ownership import Judgement
+from pipeline.replay.markers.txn_judgement import Judgement, PartitionTransaction
 from pipeline.silver import history
-from pipeline.silver.alignment import partition_rows
 
 
 def _nothing(*_: Any, **__: Any) -> Judgement:
@@ -23,7 +22,7 @@ def no_duplicate() -> None:
 
 def no_open_run() -> None:
     """Every open transaction is innocent."""
-    partition_rows.judge_partition_txn = _nothing
+    PartitionTransaction.judge = _nothing
 
 
 def no_illegal_step() -> None:

@@ -1,318 +1,299 @@
-"""Matches each marker to its coordinator transaction.
+"""Matches each marker of a data partition to its coordinator transaction.
 
-Under transaction.version 2 the marker's epoch alone names its transaction (KIP-890); for earlier versions,
-`marker_time` matches by time.
+Under transaction.version 2 the marker's epoch alone names its transaction (KIP-890). Earlier versions are matched by
+time (`marker_time`). The column `partition_txn.alignment` states the result:
+
+* `none`: there is no marker.
+* `aligned`: the marker of its transaction. `resent`: a further one, after a retry or a coordinator failover.
+* `wrong_outcome`, `wrong_epoch`: its type or epoch differs from the decision of its transaction.
+* `torn`: it ends a transaction the other way than the coordinator did.
+* `early_completion`: it was written after the coordinator had declared the transaction complete.
+* `manual_abort`, `unexpected`: an ABORT (an operator's) or a COMMIT without any coordinator transaction.
+
+The following markers are not judged:
+
+* `ambiguous`: two transactions fit.
+* `other_clock`: neither it nor its neighbours fit a transaction, so the clocks are too far apart.
+* `in_flight`: it is newer than the copied coordinator log.
+* `context`: it is older than the complete history of the coordinator or of the partition.
+* `not_copied`: the coordinator's partition is not in the copy.
+* `unreadable`: its record is damaged or was removed by the cleaner.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from typing import NamedTuple
+from collections import defaultdict
 
 import numpy as np
-from numpy.typing import NDArray
 
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.combined import number_combinations
+from pipeline.replay.markers.clock import estimate_clocks
 from pipeline.replay.markers.intervals import (
     NONE,
     OPEN_END,
+    Candidates,
     ExpectedMarkers,
-    Longs,
+    GroupedValues,
     Markers,
-    may_end,
 )
-from pipeline.replay.markers.marker_time import match_by_time
-from pipeline.replay.markers.range_search import GroupedValues, Spans
-
-__all__ = ["NONE", "OPEN_END", "Alignment", "ExpectedMarkers", "Longs", "Markers", "match_markers"]
-
+from pipeline.replay.markers.marker_time import TimeIndex
 
 ABORT, COMMIT = 0, 1
 
 
-class Alignment(NamedTuple):
-    """The result of matching markers to expected markers.
-
-    Attributes:
-        expected_marker: By marker: index of its expected marker, or -1.
-        is_ambiguous: By marker: several expected markers fit.
-        is_untimed: By marker: its time tells nothing, for two clocks are further apart than the configured skew.
-        low: By marker: least difference, in ms, of its clock to the coordinator's.
-        high: By marker: greatest difference.
-        first_marker: By expected marker: index of its first marker, or -1.
-        marker_count: By expected marker: its markers.
-    """
-
-    expected_marker: Longs
-    is_ambiguous: NDArray[np.bool_]
-    is_untimed: NDArray[np.bool_]
-    low: Longs
-    high: Longs
-    first_marker: Longs
-    marker_count: Longs
-
-
-def match_markers(
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    *,
-    clock_skew_ms: int,
-    is_evidence: NDArray[np.bool_],
-    may_precede: NDArray[np.bool_] | None = None,
-    ends_nothing: NDArray[np.bool_] | None = None,
-) -> Alignment:
-    """Gives each marker its transaction.
+class Alignment:
+    """The matches between markers and the transactions that expect them.
 
     Args:
-        markers: In offset order.
-        expected_markers: In any order.
-        clock_skew_ms: Largest difference between two brokers' clocks.
-        is_evidence: By marker: the coordinator's file holds its time, so finding no transaction would mean something.
-        may_precede: By marker: its own transaction may lie before the coordinator's complete history; None: of none.
-        ends_nothing: By marker: no data of its producer are open; None where nobody knows.
+        markers: The markers.
+        expected: The transactions.
+        skew_ms: The largest tolerated difference between two brokers' clocks.
+        is_evidence: The coordinator's log covers the marker's time, so it means something if no transaction fits.
+        may_precede: The marker's transaction may lie before the coordinator's complete history.
+        ends_nothing: No data of the marker's producer are open.
+
+    Attributes:
+        matches: For each marker, the row of its transaction, or -1.
+        is_ambiguous: Several transactions fit the marker.
+        is_untimed: The marker's time is useless, because two clocks differ by more than the skew.
+        low_ms: The marker's clock is ahead of the coordinator's by at least this.
+        high_ms: It is ahead by at most this.
+        first_marker: For each transaction, the row of its first marker, or -1.
+        marker_count: For each transaction, the number of its markers.
     """
-    count = len(markers.offset)
-    matches = np.full(count, -1, np.int64)
-    ambiguous, untimed = np.zeros(count, np.bool_), np.zeros(count, np.bool_)
-    clock = np.full((2, count), clock_skew_ms, np.int64) * np.array([[-1], [1]])
-    if count and len(expected_markers.producer_id):
-        _match_by_epoch(markers, expected_markers, matches)
-        match_by_time(
-            markers,
-            expected_markers,
-            matches,
-            ambiguous,
-            untimed,
-            clock,
-            clock_skew_ms,
-            is_evidence,
+
+    def __init__(
+        self,
+        markers: Markers,
+        expected: ExpectedMarkers,
+        skew_ms: int,
+        *,
+        is_evidence: Mask,
+        may_precede: Mask,
+        ends_nothing: Mask,
+    ) -> None:
+        self.markers, self.expected, self.skew_ms = markers, expected, skew_ms
+        count = len(markers.offset)
+        self.matches = np.full(count, -1, np.int64)
+        self.is_ambiguous, self.is_untimed = np.zeros((2, count), np.bool_)
+        self.low_ms, self.high_ms = np.full(count, -skew_ms), np.full(count, skew_ms)
+        self._is_prepared = expected.prepare_ms != NONE
+        self._is_version_2 = expected.transaction_version == 2
+        if count and len(expected.producer_id):
+            self._match_by_epoch()
+            self._match_by_time(is_evidence)
+            self._doubt_early(may_precede)
+            self._doubt_repeats()
+            self._doubt_times_ahead()
+            self._release_other_outcomes(is_evidence, ends_nothing)
+            self._match_other_epochs(self.find_unexplained(is_evidence))
+            self._match_retries(self.find_unexplained(is_evidence & ends_nothing))
+        self.first_marker, self.marker_count = self._count_markers()
+
+    def find_unexplained(self, among: Mask) -> Longs:
+        """Returns the markers that match no transaction, although neither ambiguity nor clocks explain that."""
+        return np.flatnonzero(among & (self.matches < 0) & ~self.is_ambiguous & ~self.is_untimed)
+
+    def pair(self, marker_rows: Longs, expected_rows: Longs) -> Candidates:
+        """Prepares a comparison of some markers with some transactions."""
+        return Candidates(self.markers, marker_rows, self.expected, expected_rows, self.skew_ms)
+
+    def has_rival(self, expected_rows: Longs) -> Mask:
+        """Whether an unmatched marker fits each transaction. It may be the right one, instead of a late one."""
+        return self.pair(np.flatnonzero(self.matches < 0), expected_rows).has_marker()
+
+    def _list_matches(self) -> tuple[Longs, Longs]:
+        matched = np.flatnonzero(self.matches >= 0)
+        return matched, self.matches[matched]
+
+    def _count_markers(self) -> tuple[Longs, Longs]:
+        matched, rows = self._list_matches()
+        first_marker = np.full(len(self._is_prepared), -1, np.int64)
+        first_marker[rows[::-1]] = matched[::-1]
+        return first_marker, np.bincount(rows, minlength=len(first_marker))
+
+    def _doubt(self, marker_rows: Longs) -> None:
+        self.matches[marker_rows], self.is_ambiguous[marker_rows] = -1, True
+
+    def _match_by_epoch(self) -> None:
+        """Matches transactions of version 2 whose producer id and epoch are unique.
+
+        Transactions share an epoch at 32767, and when the feature is taken back to version 0 or 1.
+        """
+        rows = np.flatnonzero(self._is_prepared)
+        if not self._is_version_2[rows].any():
+            return
+        sessions = number_combinations(*self.expected.get_keys(rows)[:2])
+        session = sessions.find(self.markers.producer_id, self.markers.producer_epoch)
+        candidates = rows[sessions.first[session]]
+        is_named = (session >= 0) & (sessions.counts[session] == 1) & self._is_version_2[candidates]
+        self.matches[is_named] = candidates[is_named]
+
+    def _match_by_time(self, is_evidence: Mask) -> None:
+        """Matches each remaining marker to the only transaction whose interval holds it.
+
+        Only markers whose transaction must be in the coordinator's log vote. Others would vote for a neighbour's.
+        """
+        markers = self.markers
+        rest = np.flatnonzero((self.matches < 0) & (markers.ms != NONE))
+        if not len(rest) or not self._is_prepared.any():
+            return
+        index = TimeIndex(markers, self.expected, self.skew_ms)
+        rest = rest[index.session[rest] >= 0]
+        keys = (markers.leader_epoch, markers.coordinator_partition, markers.coordinator_epoch)
+        groups = [rest[group] for group in group_row_numbers(*(key[rest] for key in keys))]
+        if not groups:
+            return
+        rest = np.concatenate(groups)
+        clock = estimate_clocks(index, groups, is_evidence)
+        counts, holders = index.find_holders(rest, clock.low_ms, clock.high_ms)
+        counts[clock.is_unknown] = 0
+        holders[counts != 1] = -1
+        self.low_ms[rest], self.high_ms[rest] = clock.low_ms, clock.high_ms
+        self.is_ambiguous[rest], self.is_untimed[rest] = counts > 1, clock.is_unknown
+        is_other_outcome = (counts == 1) & (self.expected.outcome[holders] != markers.type[rest])
+        is_odd = clock.is_misfit & ((counts == 0) | is_other_outcome)
+        for group, end in zip(groups, np.cumsum(list(map(len, groups))).tolist(), strict=True):
+            part = slice(end - len(group), end)
+            self.matches[group] = holders[part]
+            if len(misfits := group[is_odd[part]]):
+                self._match_by_order(index, misfits)
+
+    def _match_by_order(self, index: TimeIndex, misfits: Longs) -> None:
+        """Matches misfits to the free transaction that comes next in their session, forwards and then backwards.
+
+        The clock of one broker may have been set just before the marker, and that of the other just after it.
+        """
+        matches, outcome, marker_type = self.matches, self.expected.outcome, self.markers.type
+        matches_by_time = matches[misfits]
+        matches[misfits] = -1
+        in_order = {
+            session: self._sort_by_prepare_offset(index.get_transactions(session))
+            for session in set(index.session[misfits].tolist())
+        }
+        position_of = {
+            row: position for rows in in_order.values() for position, row in enumerate(rows)
+        }
+        matched, matched_rows = self._list_matches()
+        taken = set(matched_rows[outcome[matched_rows] == marker_type[matched]].tolist())
+        involved = np.union1d(matched[np.isin(matched_rows, list(position_of))], misfits).tolist()
+        for step, furthest in ((1, max), (-1, min)):
+            reached: dict[int, int] = {}
+            for marker in involved[::step]:
+                session = int(index.session[marker])
+                position = reached.get(session, -1) + step
+                if matches[marker] < 0 and 0 <= position < len(in_order[session]):
+                    row = in_order[session][position]
+                    if row not in taken and outcome[row] == marker_type[marker]:
+                        matches[marker] = row
+                        taken.add(row)
+                if matches[marker] >= 0:
+                    position = position_of[matches[marker]]
+                    reached[session] = furthest(reached.get(session, position), position)
+        matches[misfits] = np.where(matches[misfits] < 0, matches_by_time, matches[misfits])
+
+    def _sort_by_prepare_offset(self, rows: Longs) -> list[int]:
+        return list(rows[np.argsort(self.expected.prepare_offset[rows], kind="stable")].tolist())
+
+    def _doubt_early(self, may_precede: Mask) -> None:
+        """Doubts a transaction's several markers if the first may belong to one before the coordinator's history."""
+        first_marker, counts = self._count_markers()
+        matched, rows = self._list_matches()
+        is_early = (counts > 1) & ~self._is_version_2 & may_precede[first_marker]
+        self._doubt(matched[is_early[rows]])
+
+    def _doubt_repeats(self) -> None:
+        """Doubts a second marker, or one of the other outcome, if it fits a transaction that has none.
+
+        A clock may have been stepped in between, or too few markers show the clock. Beyond the skew, order decides.
+        """
+        first_marker, counts = self._count_markers()
+        matched, rows = self._list_matches()
+        outcome = self.expected.outcome[rows]
+        is_other_outcome = (outcome != self.markers.type[matched]) & (outcome != NONE)
+        is_suspect = (first_marker[rows] != matched) | is_other_outcome
+        suspects = matched[is_suspect & (self.markers.ms[matched] != NONE)]
+        lacks_marker = (counts == 0) & self._is_prepared & ~self._is_version_2
+        if len(suspects) and lacks_marker.any():
+            fits_other = self.pair(suspects, np.flatnonzero(lacks_marker)).has_transaction()
+            repeats = suspects[~fits_other & (counts[self.matches[suspects]] > 1)]
+            self._doubt(suspects[fits_other])
+            self._match_to_next(set(repeats.tolist()), lacks_marker)
+
+    def _match_to_next(self, repeats: set[int], lacks_marker: Mask) -> None:
+        """Moves each repeat to the transaction after its producer's newest matched one, if that has no marker."""
+        markers, expected = self.markers, self.expected
+        newest_offset = {markers.producer_id[marker]: NONE for marker in repeats}
+        in_order = defaultdict(list)
+        is_involved = np.isin(expected.producer_id, list(newest_offset))
+        for row in self._sort_by_prepare_offset(np.flatnonzero(is_involved)):
+            in_order[expected.producer_id[row], expected.prepare_epoch[row]].append(row)
+        for marker in np.flatnonzero(np.isin(markers.producer_id, list(newest_offset))).tolist():
+            producer_id = markers.producer_id[marker]
+            if marker in repeats:
+                rows = in_order[producer_id, markers.producer_epoch[marker]]
+                position = bisect_right(
+                    rows, newest_offset[producer_id], key=expected.prepare_offset.item
+                )
+                for row in rows[position : position + 1]:
+                    if lacks_marker[row] and expected.outcome[row] == markers.type[marker]:
+                        self.matches[marker] = row
+            if self.matches[marker] >= 0:
+                offset = expected.prepare_offset[self.matches[marker]]
+                newest_offset[producer_id] = max(newest_offset[producer_id], offset)
+
+    def _doubt_times_ahead(self) -> None:
+        """Flags markers that are stamped later than a marker after them: a clock was ahead and was set back."""
+        ms = self.markers.ms
+        earliest_after = np.minimum.accumulate(np.where(ms == NONE, OPEN_END, ms)[::-1])[::-1]
+        self.is_untimed |= ms - self.skew_ms > earliest_after
+
+    def _release_other_outcomes(self, is_evidence: Mask, ends_nothing: Mask) -> None:
+        """Undoes matches with the opposite outcome that have another explanation.
+
+        The marker's own transaction may lie outside the copied log. Or it is an operator's ABORT
+        (`TransactionsCommand`) that does not contradict the commit: it ends no data, or under version 2 it follows
+        the transaction's marker. It then has the epoch of the data, which names the transaction before.
+        """
+        first_marker, _ = self._count_markers()
+        matched, rows = self._list_matches()
+        marker_type, outcome = self.markers.type[matched], self.expected.outcome[rows]
+        is_version_2 = self._is_version_2[rows]
+        may_be_outside = (marker_type != outcome) & ~is_evidence[matched] & ~is_version_2
+        is_manual = (marker_type == ABORT) & (outcome == COMMIT)
+        is_manual &= ends_nothing[matched] | (is_version_2 & (first_marker[rows] != matched))
+        self.matches[matched[may_be_outside | is_manual]] = -1
+
+    def _match_other_epochs(self, rest: Longs) -> None:
+        """Matches a marker to the only free transaction of its producer that holds it but has another epoch."""
+        if not len(rest):
+            return
+        free = np.flatnonzero(self._is_prepared & (self._count_markers()[1] == 0))
+        candidates = self.pair(rest, free)._replace(skew_ms=0)
+        counts, row_sums = np.subtract(
+            candidates.count_transactions(any_epoch=True), candidates.count_transactions()
         )
-        if may_precede is not None:
-            _doubt_early(expected_markers, matches, ambiguous, may_precede)
-        _doubt_repeats(markers, expected_markers, matches, ambiguous, clock_skew_ms)
-        untimed |= _is_ahead_of_later(markers.ms, clock_skew_ms)
-        _release(markers, expected_markers, matches, is_evidence)
-        _release_operators(markers, expected_markers, matches, ends_nothing)
-        is_alone = is_evidence & ~ambiguous & ~untimed
-        _match_by_producer(markers, expected_markers, matches, is_alone)
-        if ends_nothing is not None:
-            _match_retries(
-                markers, expected_markers, matches, is_alone & ends_nothing, clock, clock_skew_ms
-            )
-    first, counts = _find_first_markers(matches, len(expected_markers.producer_id))
-    return Alignment(matches, ambiguous, untimed, clock[0], clock[1], first, counts)
+        self.matches[rest[counts == 1]] = row_sums[counts == 1]
 
+    def _match_retries(self, rest: Longs) -> None:
+        """Matches markers that end nothing and directly follow Complete* of a transaction with an equal marker.
 
-def _is_ahead_of_later(ms: Longs, skew: int) -> NDArray[np.bool_]:
-    """Flag markers stamped later than a marker after them: a clock was ahead and was set back."""
-    times = np.where(ms == NONE, OPEN_END, ms)
-    return np.asarray((ms != NONE) & (ms - skew > np.minimum.accumulate(times[::-1])[::-1]))
-
-
-def _match_by_epoch(markers: Markers, expected_markers: ExpectedMarkers, matches: Longs) -> None:
-    """Version 2: producer id and marker epoch name one transaction, unless the epoch is not unique.
-
-    Those behind 32767 share it, and those of version 0 and 1 that follow when the feature is taken back.
-    """
-    use = np.flatnonzero(expected_markers.prepare_ms != NONE)
-    is_named = expected_markers.version[use] == 2
-    if not is_named.any():
-        return
-    pairs = number_combinations(
-        expected_markers.producer_id[use], expected_markers.prepare_epoch[use]
-    )
-    at = pairs.find(markers.producer_id, markers.epoch)
-    hit = (at >= 0) & (pairs.counts[at] == 1) & is_named[pairs.first[at]]
-    matches[hit] = use[pairs.first[at[hit]]]
-
-
-def _release(
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    matches: Longs,
-    is_evidence: NDArray[np.bool_],
-) -> None:
-    """Undo matches with the opposite outcome if the marker's transaction may lie outside the copied log."""
-    matched = np.flatnonzero((matches >= 0) & ~is_evidence)
-    matched = matched[expected_markers.version[matches[matched]] != 2]
-    matches[matched[expected_markers.outcome[matches[matched]] != markers.type[matched]]] = -1
-
-
-def _release_operators(
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    matches: Longs,
-    ends_nothing: NDArray[np.bool_] | None,
-) -> None:
-    """Undo matches of an operator's ABORT (`TransactionsCommand`) with a committed transaction.
-
-    One that ends no data says nothing against it; nor does, under version 2, one behind the marker that the epoch
-    names: it bears the epoch of the data, which is that of the transaction before.
-    """
-    matched = np.flatnonzero(matches >= 0)
-    matched = matched[
-        (markers.type[matched] == ABORT) & (expected_markers.outcome[matches[matched]] == COMMIT)
-    ]
-    first, _ = _find_first_markers(matches, len(expected_markers.producer_id))
-    is_other = (expected_markers.version[matches[matched]] == 2) & (
-        first[matches[matched]] != matched
-    )
-    if ends_nothing is not None:
-        is_other |= ends_nothing[matched]
-    matches[matched[is_other]] = -1
-
-
-def _doubt_early(
-    expected_markers: ExpectedMarkers,
-    matches: Longs,
-    ambiguous: NDArray[np.bool_],
-    may_precede: NDArray[np.bool_],
-) -> None:
-    """Of several markers of one transaction, the first may be that of one before the coordinator's complete history."""
-    first, counts = _find_first_markers(matches, len(expected_markers.producer_id))
-    is_early = (counts > 1) & (expected_markers.version != 2)
-    is_early[is_early] = may_precede[first[is_early]]
-    matched = np.flatnonzero(matches >= 0)
-    matched = matched[is_early[matches[matched]]]
-    matches[matched], ambiguous[matched] = -1, True
-
-
-def _doubt_repeats(
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    matches: Longs,
-    ambiguous: NDArray[np.bool_],
-    skew: int,
-) -> None:
-    """A second marker of one transaction may be the only one of the next, where a clock was stepped in between.
-
-    So may one of the other outcome, where too few markers tell the clock. Beyond the skew, order tells.
-    """
-    first, counts = _find_first_markers(matches, len(expected_markers.producer_id))
-    again = np.flatnonzero((matches >= 0) & (markers.ms != NONE))
-    is_second = (counts[matches[again]] > 1) & (first[matches[again]] != again)
-    outcome = expected_markers.outcome[matches[again]]
-    again = again[is_second | ((outcome != markers.type[again]) & (outcome != NONE))]
-    is_owed = (
-        (counts == 0) & (expected_markers.prepare_ms != NONE) & (expected_markers.version != 2)
-    )
-    if not len(again) or not is_owed.any():
-        return
-    is_other = may_end(markers, again, expected_markers, np.flatnonzero(is_owed), skew)
-    matches[again[is_other]], ambiguous[again[is_other]] = -1, True
-    rest = again[~is_other]
-    _take_next(markers, expected_markers, matches, rest[counts[matches[rest]] > 1], is_owed)
-
-
-def _take_next(
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    matches: Longs,
-    again: Longs,
-    is_owed: NDArray[np.bool_],
-) -> None:
-    """Match a marker to the transaction after its producer's newest one, if that one has no marker."""
-    producers = np.unique(markers.producer_id[again])
-    rows = np.flatnonzero(np.isin(expected_markers.producer_id, producers))
-    rows = rows[np.argsort(expected_markers.prepare_offset[rows], kind="stable")]
-    in_order: dict[tuple[int, int], list[int]] = {}
-    for row in rows.tolist():
-        key = (int(expected_markers.producer_id[row]), int(expected_markers.prepare_epoch[row]))
-        in_order.setdefault(key, []).append(row)
-    newest = dict.fromkeys(producers.tolist(), NONE)
-    wanted = set(again.tolist())
-    for marker in np.flatnonzero(np.isin(markers.producer_id, producers)).tolist():
-        producer_id = int(markers.producer_id[marker])
-        if marker in wanted:
-            own = in_order.get((producer_id, int(markers.epoch[marker])), [])
-            at = bisect_right(
-                own, newest[producer_id], key=expected_markers.prepare_offset.__getitem__
-            )
-            following = own[at] if at < len(own) else None
-            if (
-                following is not None
-                and is_owed[following]
-                and expected_markers.outcome[following] == markers.type[marker]
-            ):
-                matches[marker] = following
-        if matches[marker] >= 0:
-            offset = int(expected_markers.prepare_offset[matches[marker]])
-            newest[producer_id] = max(newest[producer_id], offset)
-
-
-def _match_by_producer(
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    matches: Longs,
-    is_evidence: NDArray[np.bool_],
-) -> None:
-    """Match a marker whose epoch no transaction has to a transaction of its producer (wrong epoch)."""
-    rest = np.flatnonzero((matches < 0) & is_evidence & (markers.ms != NONE))
-    if not len(rest):
-        return
-    is_free = expected_markers.prepare_ms != NONE
-    is_free[matches[matches >= 0]] = False
-    free = np.flatnonzero(is_free)
-    of_expected = (
-        expected_markers.producer_id[free],
-        expected_markers.outcome[free],
-        expected_markers.prepare_epoch[free],
-    )
-    of_marker = (markers.producer_id[rest], markers.type[rest], markers.epoch[rest])
-    prepare_ms, complete_ms = expected_markers.prepare_ms[free], expected_markers.complete_ms[free]
-    # Those of all epochs, less those of the marker's own.
-    count, row = Spans(of_expected[:2], prepare_ms, complete_ms, free).count_holding(
-        of_marker[:2], markers.ms[rest]
-    )
-    own_count, own_row = Spans(of_expected, prepare_ms, complete_ms, free).count_holding(
-        of_marker, markers.ms[rest]
-    )
-    is_sole = count - own_count == 1
-    matches[rest[is_sole]] = (row - own_row)[is_sole]
-
-
-def _match_retries(
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    matches: Longs,
-    may_repeat: NDArray[np.bool_],
-    clock: Longs,
-    skew: int,
-) -> None:
-    """Match resent markers: they end nothing and directly follow Complete* of a transaction with an equal one.
-
-    A coordinator whose connection broke sends its markers again (Kafka:
-    `TransactionMarkerRequestCompletionHandler.onComplete`). Another thread of the leader may still be busy with the
-    first request when the second one is answered, and append it a moment later.
-    """
-    rest = np.flatnonzero((matches < 0) & may_repeat & (markers.ms != NONE))
-    if not len(rest):
-        return
-    first, _ = _find_first_markers(matches, len(expected_markers.producer_id))
-    rows = np.flatnonzero(first >= 0)
-    complete_ms = expected_markers.complete_ms[rows]
-    ended = GroupedValues(
-        (
-            expected_markers.producer_id[rows],
-            expected_markers.prepare_epoch[rows],
-            expected_markers.outcome[rows],
-        ),
-        complete_ms,
-    )
-    keys = (markers.producer_id[rest], markers.epoch[rest], markers.type[rest])
-    begins = ended.find(keys, markers.ms[rest] - clock[1, rest] - skew, "left")
-    ends = ended.find(keys, markers.ms[rest] - clock[0, rest], "right")
-    for marker, begin, end in zip(rest, begins, ends, strict=True):
-        near = np.sort(ended.order[begin:end])
-        near = near[first[rows[near]] < marker]
-        if len(near):
-            matches[marker] = rows[near[np.argmax(complete_ms[near])]]
-
-
-def _find_first_markers(matches: Longs, expected_count: int) -> tuple[Longs, Longs]:
-    first = np.full(expected_count, -1, np.int64)
-    counts = np.zeros(expected_count, np.int64)
-    has = np.flatnonzero(matches >= 0)
-    np.add.at(counts, matches[has], 1)
-    first[matches[has][::-1]] = has[::-1]
-    return first, counts
+        A coordinator whose connection broke sends its markers again (Kafka:
+        `TransactionMarkerRequestCompletionHandler.onComplete`). Another thread of the leader may still be busy with
+        the first request when the second one is answered, and append it a moment later.
+        """
+        if not len(rest):
+            return
+        first_marker, _ = self._count_markers()
+        rows = np.flatnonzero(first_marker >= 0)
+        completions = GroupedValues(self.expected.get_keys(rows), self.expected.end_ms[rows])
+        keys, ms = self.markers.get_keys(rest), self.markers.ms[rest]
+        begins = completions.find(keys, ms - self.high_ms[rest] - self.skew_ms, "left")
+        ends = completions.find(keys, ms - self.low_ms[rest], "right")
+        for marker, begin, end in zip(rest, begins, ends, strict=True):
+            near = rows[completions.order[begin:end]]
+            near = near[first_marker[near] < marker]
+            if len(near):
+                self.matches[marker] = near[np.argmax(self.expected.end_ms[near])]

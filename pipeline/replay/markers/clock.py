@@ -1,242 +1,210 @@
 """Estimates how far the clock of a data partition's leader is ahead of the coordinator's.
 
-Two brokers' clocks drift, and NTP steps them: one number for the whole life of a leader does not exist. So the number
-that most markers of a group agree on holds only where the markers around agree as well; elsewhere it is estimated anew,
-stretch by stretch, and where that fails too, all that is known is the configured clock skew, or not even that. A marker
-counts as a misfit only if no single difference explains it and its neighbours on either side. Markers newer than the
-copied coordinator log are never reported, so they may belong to any transaction within the skew.
+Clocks drift, and NTP steps them, so no single number holds for the whole life of a leader. The number that most markers
+of a group vote for (`marker_time`) holds only where the markers around agree. Elsewhere it is estimated again, stretch
+by stretch. Where that fails too, only the configured clock skew is known, or not even that. A marker is a misfit only
+if no single difference explains it and its neighbours. Markers newer than the copied coordinator log are never
+reported, so they may belong to any transaction within the skew.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
-Longs = NDArray[np.int64]
-Flags = NDArray[np.bool_]
-MIN_VOTERS = 3
-"""Fewer markers estimate nothing: then the configured clock skew is the tolerance."""
-AROUND = 4
-"""Markers on each side of one that have to bear out its clock."""
-AGREEING = 2 / 3
-"""Share of the markers around that have to fit for a misfit to be the marker's own."""
-STRETCHES = 64
-"""A group whose clock is not one is estimated in at most that many stretches."""
-STRETCH = 32
-"""Markers of a stretch, at least."""
-DRIFT = 5e-4
-"""Share of the time by which two clocks part, at most: NTP corrects no faster, quartz is ten times as good."""
-WIDE_MS = 60_000
-"""Where markers misfit, clocks are looked for that far apart."""
-FAR_MS = 93_600_000
-"""And so far for brokers whose clocks show the time of two zones: 26 hours at most."""
-SAMPLE = 400
-"""Markers of one group that vote; more do not move the result."""
-MISFITS = 2000
-"""Markers of a group that are looked at one by one; the clocks of one with more are not known so well."""
+from pipeline.replay.columns import Longs, Mask
+from pipeline.replay.markers.intervals import Candidates
+from pipeline.replay.markers.marker_time import (
+    MAX_VOTERS,
+    MIN_VOTERS,
+    TimeIndex,
+    Vote,
+    sample_evenly,
+)
 
-
-class ClockOffset(NamedTuple):
-    """Difference that most voters agree on.
-
-    Attributes:
-        low: least, in ms.
-        high: greatest, in ms.
-        agreeing: voters that agree on it.
-        voting: voters that could.
-    """
-
-    low: int
-    high: int
-    agreeing: int
-    voting: int
-
-
-class MarkerGroup(Protocol):
-    """Markers whose clocks are estimated together."""
-
-    def estimate(self, voters: Longs, reach_ms: int) -> ClockOffset:
-        """Estimate the clock difference, up to `reach_ms`, that most of these voters agree on."""
-
-    def agrees(self, low: Longs, high: Longs) -> Flags:
-        """By marker: a transaction of its outcome holds it under these bounds, by marker."""
-
-    def may_be_owed(self, low: Longs, high: Longs, which: Longs) -> Flags:
-        """By marker of `which`: it may end a transaction within the skew that has no marker under these bounds."""
+_AROUND = 4
+"""The number of markers on each side of a marker that have to confirm its clock."""
+_AGREEING = 2 / 3
+"""If fewer of the markers around fit, a misfit is put down to the clocks."""
+_MAX_STRETCHES = 64
+_MIN_STRETCH_VOTERS = 32
+_MAX_DRIFT = 5e-4
+"""NTP corrects a clock no faster than this, and quartz is ten times as good."""
+_WIDE_REACHES_MS = (60_000, 93_600_000)
+"""Where markers misfit, clocks may differ by a minute, or by up to 26 hours if they show two time zones."""
+MAX_MISFITS = 2000
+"""So many misfits of a group are examined one by one. Further ones get the configured skew."""
 
 
 class Clock(NamedTuple):
-    """Marker clock minus coordinator clock, by marker of one group in offset order.
+    """The marker's clock minus the coordinator's, for each marker.
 
     Attributes:
-        low: least, in ms.
-        high: greatest, in ms.
-        is_known: False where too few markers around fit any transaction within the configured skew.
-        is_misfit: A voter that fits none although those around it do.
+        low_ms: The least difference.
+        high_ms: The greatest difference.
+        is_unknown: Too few markers around fit any transaction within the configured skew.
+        is_misfit: The marker voted and fits no transaction, although those around it do.
     """
 
-    low: Longs
-    high: Longs
-    is_known: Flags
-    is_misfit: Flags
+    low_ms: Longs
+    high_ms: Longs
+    is_unknown: Mask
+    is_misfit: Mask
 
 
-def estimate_clocks(
-    voters: Longs,
-    ms: Longs,
-    skew: int,
-    group: MarkerGroup,
-) -> Clock:
-    """Clock of each marker of a group.
-
-    Args:
-        voters: Markers of the group, ascending, whose own transaction must be in the coordinator's file.
-        ms: Time of each marker of the group.
-        skew: Largest difference that the configuration tolerates, in ms.
-        group: What its markers may belong to.
-    """
-    count = len(ms)
-    least, greatest, *_ = group.estimate(voters, skew)
-    low, high = np.full(count, least, np.int64), np.full(count, greatest, np.int64)
-    is_known = np.ones(count, np.bool_)
-    is_misfit = np.zeros(count, np.bool_)
-    fits = group.agrees(low, high)
-    if len(voters) < MIN_VOTERS:
-        is_misfit[voters] = ~fits[voters]
-        return Clock(low, high, is_known, is_misfit)
-    if fits.all():
-        return Clock(low, high, is_known, is_misfit)
-    stretches = list(_split_into_stretches(voters, count))
-    is_doubtful = _is_doubtful(fits, voters, count)
-    is_vague = np.zeros(count, np.bool_)
-    for stretch, stretch_voters in stretches:
-        if is_doubtful[stretch].any():
-            low[stretch], high[stretch], *_ = group.estimate(stretch_voters, skew)
-            is_vague[stretch] = low[stretch][0] == -skew and high[stretch][0] == skew
-    fits = group.agrees(low, high)
-    is_doubtful = _is_doubtful(fits, voters, count) | is_vague
-    low[is_doubtful], high[is_doubtful] = -skew, skew
-    tells_nothing = _fits_by_chance(voters[is_doubtful[voters]], low, high, skew, group)
-    is_unknown = is_doubtful & _is_doubtful(group.agrees(low, high), voters, count)
-    for stretch, _ in stretches:
-        is_known[stretch] = not is_unknown[stretch].any()
-    if tells_nothing:
-        is_known &= ~is_doubtful
-    if _is_elsewhere(voters, fits, group):
-        is_known[:] = False
-    is_misfit[voters] = ~fits[voters] & ~is_doubtful[voters]
-    _settle_misfits(voters, ms, skew, group, low, high, fits, is_doubtful)
-    is_other = ~group.agrees(low, high)
-    is_other[voters] = False
-    low[is_other], high[is_other] = -skew, skew
-    return Clock(low, high, is_known, is_misfit)
+def estimate_clocks(index: TimeIndex, groups: list[Longs], is_voter: Mask) -> Clock:
+    """Returns the clocks of the markers of some groups, one group after the other."""
+    sizes = list(map(len, groups))
+    markers = np.concatenate(groups)
+    voters = [group[is_voter[group]] for group in groups]
+    votes = index.vote(voters, index.skew_ms)
+    low_ms = np.repeat([vote.low_ms for vote in votes], sizes)
+    high_ms = np.repeat([vote.high_ms for vote in votes], sizes)
+    fits = index.check_fit(markers, low_ms, high_ms)
+    clock = Clock(low_ms, high_ms, np.zeros_like(fits), is_voter[markers] & ~fits)
+    for group, group_voters, end in zip(groups, voters, np.cumsum(sizes), strict=True):
+        part = slice(end - len(group), end)
+        if len(group_voters) >= MIN_VOTERS and not fits[part].all():
+            view = Clock._make(column[part] for column in clock)
+            _Refinement(index, group, np.flatnonzero(is_voter[group]), view).refine(fits[part])
+    return clock
 
 
-def _split_into_stretches(voters: Longs, count: int) -> Iterator[tuple[slice, Longs]]:
-    """Yield consecutive stretches of markers, each with its voters."""
-    size = max(STRETCH, -(-len(voters) // STRETCHES))
-    for first in range(0, len(voters), size):
-        begin = int(voters[first]) if first else 0
-        end = int(voters[first + size]) if first + size < len(voters) else count
-        yield slice(begin, end), voters[first : first + size]
+class _Refinement(NamedTuple):
+    """A group in which some markers do not fit the common estimate. `voters` are positions in `markers`."""
+
+    times: TimeIndex
+    markers: Longs
+    voters: Longs
+    clock: Clock
+
+    def refine(self, fits: Mask) -> None:
+        """Corrects `clock` in place."""
+        voters, skew_ms = self.voters, self.times.skew_ms
+        low_ms, high_ms, is_unknown, is_misfit = self.clock
+        is_doubtful, is_vague = self._find_doubtful(fits), np.zeros_like(fits)
+        for stretch, stretch_voters in self._split_into_stretches():
+            if is_doubtful[stretch].any():
+                vote = self._vote(stretch_voters, skew_ms)
+                low_ms[stretch], high_ms[stretch] = vote.low_ms, vote.high_ms
+                is_vague[stretch] = (vote.low_ms, vote.high_ms) == (-skew_ms, skew_ms)
+        fits = self._check_fit()
+        is_doubtful = self._find_doubtful(fits) | is_vague
+        low_ms[is_doubtful], high_ms[is_doubtful] = -skew_ms, skew_ms
+        if is_doubtful.any():
+            is_beyond_skew = is_doubtful & self._find_doubtful(self._check_fit())
+            for stretch, _ in self._split_into_stretches():
+                is_unknown[stretch] = is_beyond_skew[stretch].any()
+            is_unknown |= is_doubtful & self._fits_by_chance(voters[is_doubtful[voters]])
+        is_unknown |= self._fits_better_beyond_skew(fits[voters])
+        is_misfit[voters] = ~fits[voters] & ~is_doubtful[voters]
+        self._widen_misfits(voters[fits[voters]])
+        is_unexplained = ~self._check_fit()
+        is_unexplained[voters] = False
+        low_ms[is_unexplained], high_ms[is_unexplained] = -skew_ms, skew_ms
+
+    def _vote(self, voters: Longs, reach_ms: int) -> Vote:
+        return self.times.vote([self.markers[voters]], reach_ms)[0]
+
+    def _check_fit(self, shift_ms: int = 0) -> Mask:
+        return self.times.check_fit(
+            self.markers, self.clock.low_ms + shift_ms, self.clock.high_ms + shift_ms
+        )
+
+    def _find_doubtful(self, fits: Mask) -> Mask:
+        """Flags the markers around which too few voters fit."""
+        nearest_voters = np.searchsorted(self.voters, np.arange(len(fits)))
+        return is_crowded(~fits[self.voters]).take(nearest_voters, mode="clip")
+
+    def _split_into_stretches(self) -> Iterator[tuple[slice, Longs]]:
+        """Yields consecutive stretches of markers, each with its voters."""
+        voters = self.voters
+        size = max(_MIN_STRETCH_VOTERS, -(-len(voters) // _MAX_STRETCHES))
+        for first in range(0, len(voters), size):
+            end = voters[first + size] if first + size < len(voters) else None
+            yield slice(voters[first] if first else 0, end), voters[first : first + size]
+
+    def _fits_by_chance(self, voters: Longs) -> bool:
+        """Whether transactions are so dense that one would hold a marker at any clock difference."""
+        fits = [self._check_fit(factor * self.times.skew_ms)[voters] for factor in (-5, -3, 3, 5)]
+        return bool(np.sum(fits) > (1 - _AGREEING) * len(fits) * len(voters))
+
+    def _fits_better_beyond_skew(self, voter_fits: Mask) -> bool:
+        """Whether a larger difference explains more voters. Regular transactions fit many differences."""
+        if voter_fits.all():
+            return False
+        # The two kinds are sampled separately, so that the rarer one is not left out.
+        fitting = sample_evenly(self.voters[voter_fits], MAX_VOTERS // 2)
+        sample = np.union1d(fitting, sample_evenly(self.voters[~voter_fits], MAX_VOTERS // 2))
+        votes = (self._vote(sample, reach_ms) for reach_ms in _WIDE_REACHES_MS)
+        return any(vote.agreeing * len(sample) > len(fitting) * vote.voting for vote in votes)
+
+    def _widen_misfits(self, fitting: Longs) -> None:
+        """Gives the misfits the widest bounds that explain them.
+
+        Near an end of the group, few markers could confirm that a clock was stepped. There a misfit is reported only
+        if no transaction within the skew lacks a marker.
+        """
+        skew_ms = self.times.skew_ms
+        misfits = np.flatnonzero(self.clock.is_misfit)
+        fitting_before = np.searchsorted(fitting, misfits)
+        may_be_step = np.minimum(fitting_before, len(fitting) - fitting_before) < MIN_VOTERS
+        if may_be_step.any():
+            may_be_step[may_be_step] = self._may_end_unmarked(self.markers[misfits[may_be_step]])
+        for number, misfit in enumerate(misfits.tolist()):
+            bounds = (-skew_ms, skew_ms)
+            if number < MAX_MISFITS and not may_be_step[number]:
+                bounds = self._find_shared_bounds(misfit) or self._allow_drift(misfit, fitting)
+            self.clock.low_ms[misfit], self.clock.high_ms[misfit] = bounds
+
+    def _may_end_unmarked(self, markers: Longs) -> Mask:
+        """Whether each marker may end a transaction that has no marker with a clock known better than the skew."""
+        times, (low_ms, high_ms, _, _) = self.times, self.clock
+        counts, holders = times.find_holders(self.markers, low_ms, high_ms)
+        marked = holders[(counts == 1) & (high_ms - low_ms < 2 * times.skew_ms)]
+        rows = np.concatenate(list(map(times.get_transactions, np.unique(times.session[markers]))))
+        unmarked = rows[~np.isin(rows, marked)]
+        return Candidates(
+            times.markers, markers, times.expected, unmarked, times.skew_ms
+        ).has_transaction()
+
+    def _find_shared_bounds(self, misfit: int) -> tuple[int, int] | None:
+        """Looks for one difference that explains a misfit and the voters around it, before it or after it."""
+        position = int(np.searchsorted(self.voters, misfit))
+        for before, after in ((_AROUND, _AROUND), (2 * _AROUND, 0), (0, 2 * _AROUND)):
+            around = self.voters[max(position - before, 0) : position + after + 1]
+            vote = self._vote(around, self.times.skew_ms)
+            if vote.agreeing == vote.voting and len(around) >= MIN_VOTERS:
+                return vote.low_ms, vote.high_ms
+        return None
+
+    def _allow_drift(self, misfit: int, fitting: Longs) -> tuple[int, int]:
+        """Widens a misfit's bounds by what the clocks may have drifted between it and the nearest voters that fit."""
+        ms, skew_ms = self.times.markers.ms, self.times.skew_ms
+        position = int(np.searchsorted(fitting, misfit))
+        around = self.markers[fitting[max(position - MIN_VOTERS, 0) : position + MIN_VOTERS]]
+        distances_ms = np.sort(np.abs(ms[around] - ms[self.markers[misfit]]))[:MIN_VOTERS]
+        drift_ms = int(distances_ms.max(initial=0) * _MAX_DRIFT)
+        return (
+            max(self.clock.low_ms[misfit] - drift_ms, -skew_ms),
+            min(self.clock.high_ms[misfit] + drift_ms, skew_ms),
+        )
 
 
-def _is_elsewhere(voters: Longs, fits: Flags, group: MarkerGroup) -> bool:
-    """Whether a difference beyond the skew explains more markers. Regular transactions fit many differences."""
-    chosen = _sample(voters, fits[voters])
-    fitting = np.count_nonzero(fits[chosen])
-    if fitting == len(chosen):
-        return False
-    for reach_ms in (WIDE_MS, FAR_MS):
-        estimate = group.estimate(chosen, reach_ms)
-        if estimate.agreeing * len(chosen) > fitting * estimate.voting:
-            return True
-    return False
-
-
-def _sample(voters: Longs, fits: Flags) -> Longs:
-    """Sample misfits and fitting voters separately and evenly, so that the rarer kind is not left out."""
-    of_both = (voters[~fits], voters[fits])
-    spread = (np.linspace(0, len(subset) - 1, min(len(subset), SAMPLE // 2)) for subset in of_both)
-    parts = (subset[at.astype(np.int64)] for subset, at in zip(of_both, spread, strict=True))
-    return np.sort(np.concatenate(list(parts)))
-
-
-def _fits_by_chance(voters: Longs, low: Longs, high: Longs, skew: int, group: MarkerGroup) -> bool:
-    """Whether transactions are so dense that one would hold a marker at any clock difference."""
-    if not len(voters):
-        return False
-    shifts = (-5 * skew, -3 * skew, 3 * skew, 5 * skew)
-    fitting = sum(
-        np.count_nonzero(group.agrees(low + shift, high + shift)[voters]) for shift in shifts
+def is_crowded(is_odd: Mask) -> Mask:
+    """Flags events where over a third of the neighbourhood is odd. Fewer than three events are never flagged."""
+    totals = np.append(0, np.cumsum(is_odd))
+    positions = np.arange(len(is_odd))
+    starts, ends = (
+        np.maximum(positions - _AROUND, 0),
+        np.minimum(positions + _AROUND + 1, len(is_odd)),
     )
-    return bool(fitting > (1 - AGREEING) * len(shifts) * len(voters))
+    odd_share = (totals[ends] - totals[starts]) / (ends - starts)
+    return np.asarray((odd_share > 1 - _AGREEING) & (ends - starts >= MIN_VOTERS))
 
 
-def _settle_misfits(
-    voters: Longs, ms: Longs, skew: int, group: MarkerGroup, low: Longs, high: Longs, fits: Flags,
-    is_doubtful: Flags,
-) -> None:  # fmt: skip
-    """Gives voters that do not fit the widest bounds that explain them.
-
-    Near an end of the group few markers could confirm that a clock was stepped: there a misfit is reported only if no
-    transaction within the skew lacks a marker.
-    """
-    misfits = np.flatnonzero(~fits[voters] & ~is_doubtful[voters])
-    fitting = voters[fits[voters]]
-    before = np.searchsorted(fitting, voters[misfits])
-    is_end = np.minimum(before, len(fitting) - before) < MIN_VOTERS
-    is_end[is_end] = group.may_be_owed(low, high, voters[misfits[is_end]])
-    for number, at in enumerate(misfits):
-        bounds = (-skew, skew)
-        marker = voters[at]
-        if number < MISFITS and not is_end[number]:
-            drift = _estimate_drift(ms, int(marker), fitting)
-            drifted = (max(low[marker] - drift, -skew), min(high[marker] + drift, skew))
-            bounds = _find_shared_offset(voters, int(at), skew, group) or drifted
-        low[marker], high[marker] = bounds
-
-
-def _estimate_drift(ms: Longs, marker: int, fitting: Longs) -> int:
-    """By how much the clocks may have drifted between a marker and the three nearest ones that fit, in ms."""
-    if not len(fitting):
-        return 0
-    behind = int(np.searchsorted(fitting, marker))
-    around = fitting[max(behind - MIN_VOTERS, 0) : behind + MIN_VOTERS]
-    apart = np.sort(np.abs(ms[around] - ms[marker]))[:MIN_VOTERS]
-    return int(apart[-1] * DRIFT)
-
-
-def _find_shared_offset(
-    voters: Longs, at: int, skew: int, group: MarkerGroup
-) -> tuple[int, int] | None:
-    """One difference that explains a voter and those before it, around it or behind it."""
-    for before, behind in ((AROUND, AROUND), (2 * AROUND, 0), (0, 2 * AROUND)):
-        around = voters[max(at - before, 0) : at + behind + 1]
-        estimate = group.estimate(around, skew)
-        if estimate.agreeing == estimate.voting and len(around) >= MIN_VOTERS:
-            return estimate.low, estimate.high
-    return None
-
-
-def _is_doubtful(fits: Flags, voters: Longs, count: int) -> Flags:
-    """By marker: too few of the voters around it fit."""
-    is_low = is_crowded(~fits[voters])
-    return np.asarray(is_low[find_nearest_voters(voters, count)])
-
-
-def is_crowded(is_odd: Flags) -> Flags:
-    """Flag events where over a third of the neighbourhood is odd. Fewer than three events are never flagged."""
-    total = np.concatenate(([0], np.cumsum(is_odd)))
-    at = np.arange(len(is_odd))
-    first, last = np.maximum(at - AROUND, 0), np.minimum(at + AROUND + 1, len(is_odd))
-    share = (total[last] - total[first]) / np.maximum(last - first, 1)
-    return np.asarray((share > 1 - AGREEING) & (last - first >= MIN_VOTERS))
-
-
-def find_nearest_voters(voters: Longs, count: int) -> Longs:
-    """By marker: number of the voter at or behind it, else of the last one."""
-    return np.minimum(np.searchsorted(voters, np.arange(count)), len(voters) - 1)
+def is_set_back(ms: Longs, skew_ms: int) -> Mask:
+    """Flags times that lie before an earlier time of the same log by more than the skew."""
+    return np.asarray(ms < np.maximum.accumulate(ms) - skew_ms)

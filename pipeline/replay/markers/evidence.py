@@ -1,9 +1,9 @@
-"""Finds the unmatched markers that are evidence, because the copied coordinator log continues after them.
+"""Decides what unmatched markers prove, and which transactions they leave in doubt.
 
-Order proves this without clocks: Complete* is written when all markers are (Kafka:
-`TransactionMarkerChannelManager.maybeWriteTxnCompletion`). So a coordinator's file that holds the Complete* of a marker
-holds the Prepare* of every marker before it in the partition. Behind the last such marker only clocks are left, and
-both may have been set since - unless the copy began late enough.
+Order proves without clocks that the copied coordinator log continues after a marker. Complete* is written when all
+markers are (Kafka: `TransactionMarkerChannelManager.maybeWriteTxnCompletion`). So a log that holds the Complete* of a
+marker also holds the Prepare* of every marker before it in the partition. After the last such marker only clocks are
+left, and both may have been set since, unless the copy began late enough.
 """
 
 from __future__ import annotations
@@ -11,170 +11,124 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import numpy as np
-from numpy.typing import NDArray
 
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.coordinator.activity import compute_waited_ms
 from pipeline.replay.coverage import ALWAYS, CoordinatorCoverage, Tolerances
 from pipeline.replay.markers.alignment import Alignment
-from pipeline.replay.markers.clock import MIN_VOTERS
-from pipeline.replay.markers.intervals import (
-    NONE,
-    OPEN_END,
-    ExpectedMarkers,
-    Longs,
-    Markers,
-    may_be_ended,
-)
-
-Flags = NDArray[np.bool_]
+from pipeline.replay.markers.clock import is_set_back
+from pipeline.replay.markers.intervals import NONE, OPEN_END
+from pipeline.replay.markers.marker_time import MIN_VOTERS
 
 
 def find_provable_markers(
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
     alignment: Alignment,
-    is_evidence: Flags,
-    coordinator: Callable[[int], CoordinatorCoverage],
+    is_evidence: Mask,
+    get_coordinator: Callable[[int], CoordinatorCoverage],
     tolerances: Tolerances,
-) -> Flags:
-    """Which of these markers are evidence whatever the clocks did.
-
-    Args:
-        markers: In offset order.
-        expected_markers: The transactions that list the partition.
-        alignment: Which marker is whose.
-        is_evidence: By marker: the coordinator's file holds its time, by the clocks.
-        coordinator: Number of a coordinator partition -> how far it was read.
-        tolerances: Configured patience.
-    """
-    result = is_evidence.copy()
-    is_lonely = (
-        is_evidence
-        & (alignment.expected_marker < 0)
-        & ~alignment.is_ambiguous
-        & ~alignment.is_untimed
-    )
-    is_lonely &= ~_is_long_before_copy(markers.ms, tolerances)
-    for partition in np.unique(markers.coordinator_partition[is_lonely]):
-        covered = coordinator(int(partition))
-        if covered.read_until_ms == ALWAYS:
+) -> Mask:
+    """Narrows the markers that are evidence by the clocks to those that are evidence whatever the clocks did."""
+    markers, skew_ms = alignment.markers, alignment.skew_ms
+    is_provable = is_evidence.copy()
+    unproven = alignment.find_unexplained(is_evidence)
+    if tolerances.copy_started_ms is not None:
+        is_recent = markers.ms + tolerances.patience_ms > tolerances.copy_started_ms
+        unproven = unproven[(is_recent | is_set_back(markers.ms, skew_ms))[unproven]]
+    for partition in set(markers.coordinator_partition[unproven].tolist()):
+        coordinator = get_coordinator(partition)
+        if coordinator.read_until_ms == ALWAYS:
             continue
-        ended = _find_completed_markers(markers, expected_markers, alignment, int(partition))
-        proven_until = _find_last_proven(
-            ended, expected_markers, alignment, tolerances.clock_skew_ms
-        )
-        is_candidate = is_lonely & (markers.coordinator_partition == partition)
-        for marker in np.flatnonzero(is_candidate & (np.arange(len(is_candidate)) > proven_until)):
-            result[marker] = _is_lived_through(
-                int(marker),
-                ended,
-                markers,
-                expected_markers,
-                alignment,
-                covered,
-                tolerances.clock_skew_ms,
+        is_same_coordinator = markers.coordinator_partition == partition
+        matched = np.flatnonzero(is_same_coordinator & (alignment.matches >= 0))
+        completed = matched[alignment.expected.end_ms[alignment.matches[matched]] != OPEN_END]
+        last_certain = find_last_certain(alignment, alignment.matches[completed])
+        proven_until = -1 if last_certain is None else completed[last_certain]
+        for marker in unproven[is_same_coordinator[unproven] & (unproven > proven_until)]:
+            count_before = np.searchsorted(completed, marker)
+            is_provable[marker] = count_before > 0 and _has_written_past(
+                coordinator, alignment, marker, completed[count_before - 1]
             )
-    return result
+    return is_provable
 
 
-def _is_long_before_copy(ms: Longs, tolerances: Tolerances) -> Flags:
-    """All files were copied later, by a clock that nobody put back before it."""
-    started = tolerances.copy_started_ms
-    if started is None:
-        return np.zeros(len(ms), np.bool_)
-    is_put_back = ms < np.maximum.accumulate(ms) - tolerances.clock_skew_ms
-    return np.asarray((ms + tolerances.patience_ms <= started) & ~is_put_back)
+def find_last_certain(alignment: Alignment, rows: Longs) -> int | None:
+    """Returns the last position in some matched transactions of one coordinator whose match is certain.
 
-
-def _find_completed_markers(
-    markers: Markers, expected_markers: ExpectedMarkers, alignment: Alignment, partition: int
-) -> Longs:
-    """Markers of a coordinator partition whose Complete* is in its file."""
-    has = np.flatnonzero(
-        (alignment.expected_marker >= 0) & (markers.coordinator_partition == partition)
-    )
-    return np.asarray(has[expected_markers.complete_ms[alignment.expected_marker[has]] != OPEN_END])
-
-
-def _find_last_proven(
-    ended: Longs, expected_markers: ExpectedMarkers, alignment: Alignment, skew_ms: int
-) -> int:
-    """Find the last marker that is certainly matched. Of those matched by time, the last ones may be wrong.
-
-    Behind a clock that was put back all may be.
+    Under version 2 every match is. The last few matches by time may be wrong because a clock jumped, and so may all
+    that follow a clock that was set back.
     """
-    whose = alignment.expected_marker[ended]
-    is_named, ms = expected_markers.version[whose] == 2, expected_markers.prepare_ms[whose]
-    order = np.argsort(expected_markers.prepare_offset[whose])
-    is_timed = np.zeros(len(ended), np.bool_)
-    is_timed[order] = ms[order] >= np.maximum.accumulate(ms[order]) - skew_ms
-    named, timed = ended[is_named], ended[is_timed & ~is_named]
-    last = int(named[-1]) if len(named) else -1
-    return max(last, int(timed[-MIN_VOTERS]) if len(timed) >= MIN_VOTERS else -1)
+    expected = alignment.expected
+    is_named = expected.transaction_version[rows] == 2
+    order = np.argsort(expected.prepare_offset[rows])
+    is_timed = ~is_named
+    is_timed[order] &= ~is_set_back(expected.prepare_ms[rows[order]], alignment.skew_ms)
+    certain = np.append(np.flatnonzero(is_named), np.flatnonzero(is_timed)[: 1 - MIN_VOTERS])
+    return int(certain.max()) if len(certain) else None
 
 
-def _is_lived_through(
-    marker: int,
-    ended: Longs,
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    alignment: Alignment,
-    covered: CoordinatorCoverage,
-    skew_ms: int,
+def _has_written_past(
+    coordinator: CoordinatorCoverage, alignment: Alignment, marker: int, previous: int
 ) -> bool:
-    """Whether the coordinator certainly wrote past a marker, measured from the last one whose clocks agree."""
-    before = int(np.searchsorted(ended, marker))
-    if not before:
-        return False
-    last, whose = ended[before - 1], alignment.expected_marker[ended[before - 1]]
-    passed_ms = int(markers.ms[marker] - markers.ms[last])
-    ahead_ms = markers.ms[last] - expected_markers.prepare_ms[whose]
-    behind_ms = expected_markers.complete_ms[whose] - markers.ms[last]
-    alive = covered.alive.get(int(expected_markers.complete_leader_epoch[whose]))
-    if passed_ms < 0 or min(ahead_ms, behind_ms) < -skew_ms or alive is None:
-        return False
-    return compute_waited_ms(alive, int(expected_markers.complete_ms[whose])) > passed_ms + skew_ms
-
-
-def is_proven_by_order(late: Flags, partition: Longs, prepared: Longs, completed: Longs) -> Flags:
-    """Late markers that follow the marker of a transaction whose Prepare* lies behind their Complete*.
-
-    Then order tells, and no clock: a broker's may have been set just before, and the other's just behind.
-
-    Args:
-        late: By marker in offset order: its time is behind Complete* of its transaction.
-        partition: Coordinator partition of each.
-        prepared: Offset there of its transaction's Prepare*.
-        completed: Offset there of its Complete*.
-    """
-    result = np.zeros(len(late), np.bool_)
-    on_time = np.where(late, NONE, prepared)
-    for coordinator_partition in np.unique(partition[late]):
-        rows = np.flatnonzero(partition == coordinator_partition)
-        result[rows] = np.maximum.accumulate(on_time[rows]) > completed[rows]
-    return result & late
-
-
-def have_rivals(
-    whose: Longs,
-    late: Flags,
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    alignment: Alignment,
-    tolerances: Tolerances,
-) -> Flags:
-    """Flag late markers whose transaction also has an unmatched marker in time: either may be the right one.
-
-    Args:
-        whose: By marker: its transaction.
-        late: Which of them are late.
-        markers: In offset order.
-        expected_markers: The transactions that list the partition.
-        alignment: Which marker is whose.
-        tolerances: Configured patience.
-    """
-    free, result = np.flatnonzero(alignment.expected_marker < 0), late.copy()
-    result[late] = may_be_ended(
-        markers, free, expected_markers, whose[late], tolerances.clock_skew_ms
+    """Whether the coordinator certainly wrote past a marker, measured from the previous one if its clocks agree."""
+    ms, expected, skew_ms = alignment.markers.ms, alignment.expected, alignment.skew_ms
+    row = alignment.matches[previous]
+    passed_ms, complete_ms = int(ms[marker] - ms[previous]), int(expected.end_ms[row])
+    activity = coordinator.alive.get(expected.complete_leader_epoch[row])
+    return (
+        activity is not None
+        and passed_ms >= 0
+        and expected.prepare_ms[row] - skew_ms <= ms[previous] <= complete_ms + skew_ms
+        and compute_waited_ms(activity, complete_ms) > passed_ms + skew_ms
     )
-    return result
+
+
+def is_late_by_order(alignment: Alignment, markers: Longs, is_late: Mask) -> Mask:
+    """Whether each marker follows a punctual one whose Prepare* lies after its own Complete*.
+
+    That needs no clock. One broker's may have been set just before the marker, and the other's just after it.
+    """
+    rows, expected = alignment.matches[markers], alignment.expected
+    newest_prepare = np.where(is_late, NONE, expected.prepare_offset[rows])
+    for group in group_row_numbers(alignment.markers.coordinator_partition[markers]):
+        newest_prepare[group] = np.maximum.accumulate(newest_prepare[group])
+    return np.asarray(newest_prepare > expected.complete_offset[rows])
+
+
+def find_doubtful_transactions(
+    alignment: Alignment, is_unproven: Mask, select_by_producer: Callable[[int], Longs]
+) -> Mask:
+    """Flags the transactions that an ambiguous, untimed or unproven marker may fit, whatever the clocks were.
+
+    Such a marker lies between two matched ones. Its transaction had not ended when the first one's was decided, and
+    was decided before the second one's ended. An untimed marker puts the transactions of all producers in doubt.
+    """
+    markers, expected, matches = alignment.markers, alignment.expected, alignment.matches
+    is_doubtful = np.zeros(len(expected.producer_id), np.bool_)
+    if len(ambiguous := np.flatnonzero(alignment.is_ambiguous)):
+        is_doubtful |= alignment.pair(ambiguous, np.arange(len(is_doubtful))).has_marker(
+            any_outcome=True
+        )
+    complete_offset = np.where(expected.complete_offset == NONE, OPEN_END, expected.complete_offset)
+
+    def doubt_overlapping(rows: Longs, begins: Longs, ends: Longs) -> None:
+        order = np.argsort(begins)
+        furthest_ends = np.maximum.accumulate(np.append(NONE, ends[order]))
+        begun_counts = np.searchsorted(begins[order], complete_offset[rows])
+        is_doubtful[rows] |= furthest_ends[begun_counts] > expected.prepare_offset[rows]
+
+    is_loose = (matches < 0) & (alignment.is_untimed | alignment.is_ambiguous | is_unproven)
+    for partition in set(markers.coordinator_partition[is_loose].tolist()):
+        is_same_coordinator = markers.coordinator_partition == partition
+        firm = np.flatnonzero(is_same_coordinator & (matches >= 0) & ~alignment.is_untimed)
+        loose = np.flatnonzero(is_same_coordinator & is_loose)
+        next_firm = np.searchsorted(firm, loose)
+        begins = np.append(NONE, expected.prepare_offset[matches[firm]])[next_firm]
+        ends = np.append(complete_offset[matches[firm]], OPEN_END)[next_firm]
+        producer_ids = np.where(alignment.is_untimed[loose], NONE, markers.producer_id[loose])
+        for group in group_row_numbers(producer_ids):
+            if producer_ids[group[0]] == NONE:
+                rows = np.flatnonzero(expected.coordinator_partition == partition)
+            else:
+                rows = select_by_producer(producer_ids[group[0]])
+            doubt_overlapping(rows, begins[group], ends[group])
+    return is_doubtful

@@ -1,4 +1,4 @@
-"""Checks that a data partition has a marker for each transaction that lists it.
+"""Judges a transaction that lists a data partition but has no marker there.
 
 A missing marker is rarely proof. Each status that rests on something missing first asks how far the file that would
 hold it was read (`pipeline.replay.coverage`).
@@ -20,163 +20,153 @@ from pipeline.replay.coverage import (
 
 
 class ExpectedMarker(NamedTuple):
-    """One transaction that lists the partition, with its first marker there.
-
-    `has_ambiguous`: a marker that fits it fits another transaction as well, so that nobody knows whose it is.
-    `is_alone`: the transaction lists no other partition.
-    """
+    """One transaction that lists the partition. `is_doubtful` means that an unmatched marker may be its own."""
 
     transactional_id: str
-    transaction_offset: int
-    coordinator_partition: int
-    epoch: int
-    prepare_epoch: int | None
+    has_marker: bool
+    is_doubtful: bool
+    status: str
+    producer_epoch: int
     state: int
-    outcome: int | None
-    version: int
-    timeout_ms: int
+    transaction_version: int
+    txn_timeout_ms: int
+    partition_count: int
+    leader_epoch: int | None
     start_ms: int | None
     added_ms: int | None
-    prepare_ms: int | None
-    complete_ms: int | None
-    prepare_leader_epoch: int | None
-    has_marker: bool
-    leader_epoch: int | None
-    has_ambiguous: bool = False
+    outcome: int | None = None
+    prepare_epoch: int | None = None
+    prepare_ms: int | None = None
+    prepare_leader_epoch: int | None = None
     complete_offset: int | None = None
+    complete_ms: int | None = None
     complete_leader_epoch: int | None = None
-    is_alone: bool = False
+
+    @property
+    def listed_ms(self) -> int | None:
+        """The time of the first remaining record that lists the partition."""
+        return self.prepare_ms if self.added_ms is None else self.added_ms
+
+    def is_ongoing(self, *, added_by_ms: int, undecided_at_ms: int) -> bool:
+        """Whether the partition was added by one time, and Prepare* was not yet written at another."""
+        is_added = self.added_ms is not None and self.added_ms <= added_by_ms
+        return is_added and (self.prepare_ms is None or undecided_at_ms < self.prepare_ms)
 
 
-class Marked(NamedTuple):
-    """A Prepare* whose marker lies in the partition: what was complete before it lies there too, whatever clocks say.
+class Decision(NamedTuple):
+    """A Prepare* whose marker lies in the partition.
 
-    Markers precede Complete* (Kafka: `TransactionMarkerChannelManager.maybeWriteTxnCompletion`).
+    The markers of all that was complete before it must lie there too, because markers precede Complete* (Kafka:
+    `TransactionMarkerChannelManager.maybeWriteTxnCompletion`).
     """
 
     prepare_offset: int
     prepare_ms: int
 
 
-def judge_expected_marker(
-    expected: ExpectedMarker,
-    *,
-    partition: PartitionCoverage,
-    coordinator: CoordinatorCoverage,
-    history_from_ms: int,
-    has_open_partition_txn: bool,
-    has_data: bool = False,
-    tolerances: Tolerances,
-    kept_ms: int | None = None,
-    marked: Marked | None = None,
-    marked_until_ms: int = NEVER,
-) -> tuple[str, str | None]:
-    """Return a status (present, ongoing, ambiguous, missing, prepare_stuck, in_flight, context, not_copied) and why.
+class MarkerJudge(NamedTuple):
+    """A transaction without a marker, and the facts that decide its status.
 
-    Args:
-        expected: The expected marker.
-        partition: Coverage of the data partition.
-        coordinator: Coverage of the coordinator's partition.
-        history_from_ms: First broker-stamped time of the partition's complete history.
-        has_open_partition_txn: Data of this producer lie open in complete history: the partition was there.
-        has_data: So do data of this very transaction, open or not.
-        tolerances: Configured patience.
-        kept_ms: Earliest Complete* of a transaction that the same coordinator wrote and whose marker lies in
-            complete history; on the clock that `expected.added_ms` was read from.
-        marked: Newest decision of the same coordinator partition whose marker lies in the partition.
-        marked_until_ms: Newest one of any coordinator partition.
+    Attributes:
+        history_from_ms: The first time that a broker stamped in the partition's complete history.
+        marked_until_ms: The time of the newest decision of any coordinator whose marker lies in the partition.
+        newest_marked: The newest such decision of the transaction's coordinator partition.
+        has_open_data: It is its producer's last transaction, and data of that producer lie open in complete history.
+        has_epoch_data: Data of its producer epoch lie in complete history.
+        kept_ms: The earliest Complete* by the same coordinator, and so the same clock, with a marker in that history.
     """
-    if expected.has_marker:
-        return "present", None
-    if expected.state == ONGOING:
-        return "ongoing", None
-    if expected.has_ambiguous:
-        return "ambiguous", "a marker fits this transaction and another one"
-    if not partition.is_copied:
-        return "not_copied", "no replica of the partition is in the copy"
-    started_ms = expected.added_ms if expected.added_ms is not None else expected.prepare_ms
-    is_young = started_ms is None or (
-        history_from_ms + tolerances.clock_skew_ms >= started_ms
-        and (kept_ms is None or kept_ms >= started_ms)
-    )
-    # Prepared, it is its producer's only one, and open data are its data; complete, another may follow.
-    if is_young and not has_data and not (has_open_partition_txn and expected.state in PREPARE):
-        return "context", "nothing proves that the partition was there before the transaction"
-    if expected.state in PREPARE:
-        return _judge_prepared(
-            expected, partition, coordinator, marked, marked_until_ms, tolerances
-        )
-    if expected.complete_ms is None:
-        return "in_flight", "no time to judge by"
-    ended_at = expected.complete_offset
-    if marked is not None and ended_at is not None and marked.prepare_offset > ended_at:
-        return "missing", "Complete* was written, and the marker of a later decision came"
-    epoch = expected.complete_leader_epoch
-    alive = None if epoch is None else coordinator.alive.get(epoch)
-    if _is_read_beyond(expected.complete_ms, partition, alive, marked_until_ms, tolerances):
-        return "missing", "Complete* was written and the partition was read beyond it"
-    return "in_flight", "the partition was not read far enough beyond Complete*"
 
+    expected: ExpectedMarker
+    partition: PartitionCoverage
+    coordinator: CoordinatorCoverage
+    tolerances: Tolerances
+    history_from_ms: int
+    marked_until_ms: int
+    newest_marked: Decision | None = None
+    has_open_data: bool = False
+    has_epoch_data: bool = False
+    kept_ms: int | None = None
 
-def _judge_prepared(
-    expected: ExpectedMarker,
-    partition: PartitionCoverage,
-    coordinator: CoordinatorCoverage,
-    marked: Marked | None,
-    marked_until_ms: int,
-    tolerances: Tolerances,
-) -> tuple[str, str]:
-    """Status of a decided transaction without a marker here: stuck where a coordinator waited for it for too long."""
-    epoch, prepare_ms = expected.prepare_leader_epoch, expected.prepare_ms
-    alive = None if epoch is None else coordinator.alive.get(epoch)
-    if prepare_ms is None or epoch is None or alive is None:
-        return "in_flight", "no time to judge by"
-    waited = compute_waited_ms(alive, prepare_ms)
-    # A coordinator that waits for one partition only waits for this one, whenever that was copied.
-    is_read = expected.is_alone or partition.is_crash_image
-    is_read |= _is_read_beyond(prepare_ms, partition, alive, marked_until_ms, tolerances)
-    if marked is not None:
-        is_read |= compute_waited_ms(alive, prepare_ms, marked.prepare_ms) > tolerances.patience_ms
-    if is_read and waited > tolerances.patience_ms:
-        return "prepare_stuck", f"its coordinator went on for {waited} ms"
-    # The next coordinators sent the marker again when they began.
-    for later, next_alive in coordinator.alive.items():
-        begun_ms = max(prepare_ms, next_alive.pulse[0])
+    def judge(self) -> tuple[str, str | None]:
+        """Returns the status and its reason."""
+        if self.expected.state == ONGOING:
+            return "ongoing", None
+        if self.expected.is_doubtful:
+            return "ambiguous", "a marker fits this transaction and another one"
+        if not self.partition.is_copied:
+            return "not_copied", "no replica of the partition is in the copy"
+        if not self._did_partition_exist():
+            return "context", "nothing proves that the partition was there before the transaction"
+        return self._judge_prepared() if self.expected.state in PREPARE else self._judge_complete()
+
+    def _did_partition_exist(self) -> bool:
+        expected = self.expected
         if (
-            later > epoch
-            and compute_waited_ms(next_alive, begun_ms) > tolerances.patience_ms
-            and _is_read_beyond(begun_ms, partition, next_alive, marked_until_ms, tolerances)
+            self.has_epoch_data
+            and expected.transaction_version == 2
+            and expected.added_ms is not None
         ):
-            return "prepare_stuck", "the next coordinator did not bring it to an end either"
-    if not is_read:
-        return "in_flight", "the partition may have been copied before its marker came"
-    return "in_flight", f"its coordinator was seen for {waited} ms after Prepare*"
+            return True
+        # Open data belong to a prepared transaction. After a complete one, another may have written them.
+        if self.has_open_data and expected.state in PREPARE:
+            return True
+        return expected.listed_ms is not None and (
+            self.history_from_ms + self.tolerances.clock_skew_ms < expected.listed_ms
+            or (self.kept_ms is not None and self.kept_ms < expected.listed_ms)
+        )
 
+    def _judge_complete(self) -> tuple[str, str]:
+        expected, newest = self.expected, self.newest_marked
+        if expected.complete_ms is None:
+            return "in_flight", "no time to judge by"
+        offset, coordinator_epoch = expected.complete_offset, expected.complete_leader_epoch
+        if newest is not None and offset is not None and newest.prepare_offset > offset:
+            return "missing", "Complete* was written, and the marker of a later decision came"
+        activity = (
+            None if coordinator_epoch is None else self.coordinator.alive.get(coordinator_epoch)
+        )
+        if self._is_read_beyond(expected.complete_ms, activity):
+            return "missing", "Complete* was written and the partition was read beyond it"
+        return "in_flight", "the partition was not read far enough beyond Complete*"
 
-def _is_read_beyond(
-    event_ms: int,
-    partition: PartitionCoverage,
-    alive: CoordinatorActivity | None,
-    marked_until_ms: int,
-    tolerances: Tolerances,
-) -> bool:
-    """The partition was read beyond an event of a coordinator.
+    def _judge_prepared(self) -> tuple[str, str]:
+        """A prepared transaction is stuck if a coordinator waited too long for this marker."""
+        prepared_by, prepare_ms = self.expected.prepare_leader_epoch, self.expected.prepare_ms
+        if prepare_ms is None or prepared_by is None or prepared_by not in self.coordinator.alive:
+            return "in_flight", "no time to judge by"
+        activity, patience_ms = self.coordinator.alive[prepared_by], self.tolerances.patience_ms
+        waited_ms = compute_waited_ms(activity, prepare_ms)
+        # A coordinator that waits for a single partition waits for this one, whenever that was copied.
+        is_read = self.expected.partition_count == 1 or self.partition.is_crash_image
+        is_read |= self._is_read_beyond(prepare_ms, activity)
+        if self.newest_marked is not None:
+            is_read |= (
+                compute_waited_ms(activity, prepare_ms, self.newest_marked.prepare_ms) > patience_ms
+            )
+        if is_read and waited_ms > patience_ms:
+            return "prepare_stuck", f"its coordinator went on for {waited_ms} ms"
+        # The next coordinators sent the marker again when they began.
+        for coordinator_epoch, successor in self.coordinator.alive.items():
+            resent_ms = max(prepare_ms, successor.pulse[0])
+            if (
+                coordinator_epoch > prepared_by
+                and compute_waited_ms(successor, resent_ms) > patience_ms
+                and self._is_read_beyond(resent_ms, successor)
+            ):
+                return "prepare_stuck", "the next coordinator did not bring it to an end either"
+        if not is_read:
+            return "in_flight", "the partition may have been copied before its marker came"
+        return "in_flight", f"its coordinator was seen for {waited_ms} ms after Prepare*"
 
-    The clock of a leader that is still running may be anything. So the time of a coordinator whose marker lies in the
-    partition has to say so too, and compares only with one that nobody put back.
-    """
-    if not was_read_beyond(event_ms, partition.read_until_ms, tolerances):
-        return False
-    if partition.read_until_ms == ALWAYS or partition.stamps or alive is None:
-        return True
-    if was_read_beyond(event_ms, NEVER, tolerances):
-        return True
-    return not alive.is_put_back and was_read_beyond(event_ms, marked_until_ms, tolerances)
+    def _is_read_beyond(self, event_ms: int, activity: CoordinatorActivity | None) -> bool:
+        """Whether the partition was read beyond an event of a coordinator.
 
-
-def was_read_beyond(event_ms: int, read_until_ms: int, tolerances: Tolerances) -> bool:
-    """A file was read so far, or copied so late, that what follows an event would be in it."""
-    if read_until_ms >= event_ms + tolerances.patience_ms:
-        return True
-    started = tolerances.copy_started_ms
-    return started is not None and event_ms + tolerances.patience_ms <= started
+        The clock of a leader that is still running may show anything. So the time of a coordinator whose marker lies
+        in the partition has to confirm it, which works only if the event's clock was not set back.
+        """
+        was_read_beyond = self.tolerances.was_read_beyond
+        if not was_read_beyond(event_ms, self.partition.read_until_ms):
+            return False
+        if self.partition.read_until_ms == ALWAYS or self.partition.stamps or activity is None:
+            return True
+        return was_read_beyond(event_ms, NEVER if activity.is_put_back else self.marked_until_ms)

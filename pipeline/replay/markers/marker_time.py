@@ -1,10 +1,12 @@
-"""Which transaction of transaction.version 0 and 1 holds a marker, by time.
+"""Finds the transactions of transaction.version 0 and 1 that hold a marker's time.
 
 Many transactions share one producer epoch and follow each other within milliseconds, and the marker is stamped by
-another broker than the coordinator. So the offset between the two clocks is estimated first, over all producers of one
-(data partition, leader epoch, coordinator partition, coordinator epoch) together: every marker votes for each offset
-that puts it between Prepare* and Complete* of a transaction of its producer id and epoch that has its outcome. A marker
-then belongs to the transaction whose interval holds it, whatever its outcome.
+another broker than the coordinator. So the difference between the two clocks is estimated first. A *group* is the
+markers with the same pair of clocks: one leader epoch, coordinator partition and coordinator epoch. Every marker votes
+for each difference that puts it between Prepare* and Complete* of a transaction with its producer id, epoch and
+outcome. A marker then belongs to the transaction whose interval holds it, whatever its outcome.
+
+A partition may have dozens of small groups, so all methods take the markers of many groups at once.
 """
 
 from __future__ import annotations
@@ -13,190 +15,201 @@ from itertools import product
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
-from pipeline.replay.columns import group_row_numbers
-from pipeline.replay.markers.clock import ClockOffset, estimate_clocks
-from pipeline.replay.markers.intervals import (
-    CANDIDATES,
-    NONE,
-    Blocks,
-    ExpectedMarkers,
-    Longs,
-    Markers,
-    estimate_clock_offset,
-    find_holders,
-    get_block_rows,
-    may_end,
-    sort_into_blocks,
-)
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.combined import number_combinations
+from pipeline.replay.markers.intervals import NONE, ExpectedMarkers, Markers
 
+MIN_VOTERS = 3
+"""Fewer markers estimate nothing. Then the configured clock skew is the tolerance."""
+MAX_VOTERS = 400
+"""More markers of one group would not move the result."""
+CANDIDATES = 512
+"""The number of transactions that one marker may vote for."""
 WIDE_CANDIDATES = 8192
-"""Transactions that a marker may vote for where clocks are looked for far apart."""
-NEIGHBOURS = 4
-"""Transactions of one epoch follow each other: only the last few before a marker can hold it."""
+"""The same, when clocks may differ by more than the configured skew."""
+_NEIGHBOURS = 4
+"""Transactions of one epoch follow each other, so only the last few before a marker can hold it."""
+_ROUNDING_MS = 1
+"""Times are whole milliseconds: two that are half a millisecond apart differ by 0 or by 1."""
+_SPAN_MS = 1 << 41
+"""Room for the times of one session in a search key: 69 years."""
+_PAIRS_AT_ONCE = 1 << 18
+"""Limits the memory for pairs of a voter and a candidate."""
 
 
-def match_by_time(
-    markers: Markers,
-    expected_markers: ExpectedMarkers,
-    matches: Longs,
-    ambiguous: NDArray[np.bool_],
-    untimed: NDArray[np.bool_],
-    clock: Longs,
-    skew: int,
-    is_evidence: NDArray[np.bool_],
-) -> None:
-    """Versions 0 and 1: by the interval that holds the marker, once the clock offset is known.
+class Vote(NamedTuple):
+    """The range of clock differences that most voters of a group agree on, and how many agreed and could vote."""
 
-    Only markers whose own transaction must be in the coordinator's file tell the clock offset: others would vote for
-    their neighbours'.
-    """
-    use = np.flatnonzero(expected_markers.prepare_ms != NONE)
-    rest = np.flatnonzero((matches < 0) & (markers.ms != NONE))
-    if not len(use) or not len(rest):
-        return
-    origin = int(expected_markers.prepare_ms[use].min()) - 10 * skew - 1
-    blocks = sort_into_blocks(expected_markers, use, expected_markers.prepare_epoch[use], origin)
-    code = blocks.pairs.find(markers.producer_id[rest], markers.epoch[rest])
-    rest, code = rest[code >= 0], code[code >= 0]
-    for of_group in group_row_numbers(
-        markers.leader_epoch[rest],
-        markers.coordinator_partition[rest],
-        markers.coordinator_epoch[rest],
-    ):
-        voters = np.flatnonzero(is_evidence[rest[of_group]])
-        group = _EpochGroup(markers, expected_markers, blocks, rest[of_group], code[of_group], skew)
-        group_clock = estimate_clocks(voters, markers.ms[group.which], skew, group)
-        clock[0, rest[of_group]], clock[1, rest[of_group]] = group_clock.low, group_clock.high
-        fits, best = group.find_holders(group_clock.low, group_clock.high)
-        fits[~group_clock.is_known] = 0
-        matches[group.which[fits == 1]] = best[fits == 1]
-        ambiguous[group.which[fits > 1]] = True
-        untimed[group.which[~group_clock.is_known]] = True
-        is_odd = expected_markers.outcome[best] != markers.type[group.which]
-        is_odd = group_clock.is_misfit & ((fits == 0) | ((fits == 1) & is_odd))
-        _match_by_order(group, np.flatnonzero(is_odd), matches, ambiguous)
+    low_ms: int
+    high_ms: int
+    agreeing: int
+    voting: int
 
 
-def _match_by_order(
-    group: _EpochGroup, misfits: Longs, matches: Longs, ambiguous: NDArray[np.bool_]
-) -> None:
-    """Try markers that no clock difference explains against their producer's next transactions, in order.
-
-    The clock of either broker may have been set there, and the other's right behind. Only a marker that does not follow
-    in order either, or that is of the other outcome, shows more than that.
-    """
-    if not len(misfits):
-        return
-    which, outcome = group.which[misfits], group.expected_markers.outcome
-    before = matches[which].copy()
-    matches[which] = -1
-    codes = dict(zip(which.tolist(), group.code[misfits].tolist(), strict=True))
-    in_order = {code: _sort_by_prepare_offset(group, code).tolist() for code in set(codes.values())}
-    places = {row: (code, at) for code, rows in in_order.items() for at, row in enumerate(rows)}
-    has = np.flatnonzero(matches >= 0)
-    taken = set(matches[has[outcome[matches[has]] == group.markers.type[has]]].tolist())
-    passed = np.union1d(has[np.isin(matches[has], list(places))], which)
-    for step, sweep in ((1, passed), (-1, passed[::-1])):
-        furthest = max if step > 0 else min
-        reached: dict[int, int] = {}
-        for marker in sweep.tolist():
-            if matches[marker] < 0:
-                rows = in_order[codes[marker]]
-                at = reached.get(codes[marker], -1 if step > 0 else 0) + step
-                is_free = 0 <= at < len(rows) and rows[at] not in taken
-                if is_free and outcome[rows[at]] == group.markers.type[marker]:
-                    matches[marker] = rows[at]
-                    taken.add(rows[at])
-            if matches[marker] >= 0:
-                code, at = places[int(matches[marker])]
-                reached[code] = furthest(reached.get(code, at), at)
-    lost = matches[which] < 0
-    ambiguous[which[~lost]] = False
-    matches[which[lost]] = before[lost]
-
-
-def _sort_by_prepare_offset(group: _EpochGroup, code: int) -> Longs:
-    rows = get_block_rows(group.blocks, code)
-    return rows[np.argsort(group.expected_markers.prepare_offset[rows], kind="stable")]
-
-
-class _EpochGroup(NamedTuple):
-    """Markers of one leader epoch of the partition that one epoch of a coordinator partition sent.
+class TimeIndex:
+    """The prepared transactions, at least one, sorted by session (producer id and epoch) and by time of Prepare*.
 
     Attributes:
-        which: Their indices in `markers`.
-        code: Their producer id and epoch, as `blocks` numbers them.
-        skew: Configured clock skew, in ms.
+        session: For each marker, the number of its session; -1 if no transaction has it.
     """
 
-    markers: Markers
-    expected_markers: ExpectedMarkers
-    blocks: Blocks
-    which: Longs
-    code: Longs
-    skew: int
+    def __init__(self, markers: Markers, expected: ExpectedMarkers, skew_ms: int) -> None:
+        self.markers, self.expected, self.skew_ms = markers, expected, skew_ms
+        rows = np.flatnonzero(expected.prepare_ms != NONE)
+        prepare_ms = expected.prepare_ms[rows]
+        sessions = number_combinations(expected.producer_id[rows], expected.prepare_epoch[rows])
+        self.session = sessions.find(markers.producer_id, markers.producer_epoch)
+        self._origin_ms = int(prepare_ms.min()) - 10 * skew_ms - 1
+        order = np.lexsort((prepare_ms, sessions.number))
+        self._rows = rows[order]
+        self._keys = self._make_keys(sessions.number, prepare_ms)[order]
+        self._starts = np.append(0, np.cumsum(sessions.counts))
 
-    def estimate(self, voters: Longs, reach_ms: int) -> ClockOffset:
-        """Estimate the clock difference, up to `reach_ms`, that most of these markers agree on."""
-        which = self.which[voters]
-        return estimate_clock_offset(
-            self.markers.ms[which],
-            self.markers.type[which],
-            self.code[voters],
-            self.blocks,
-            self.expected_markers,
-            reach_ms,
-            int(self.markers.coordinator_epoch[self.which[0]]),
-            CANDIDATES if reach_ms <= self.skew else WIDE_CANDIDATES,
+    def _make_keys(self, session: Longs, ms: Longs) -> Longs:
+        return np.asarray(session * _SPAN_MS + np.clip(ms - self._origin_ms, 0, _SPAN_MS - 1))
+
+    def get_transactions(self, session: int) -> Longs:
+        """Returns the transactions of a session by time."""
+        return self._rows[self._starts[session] : self._starts[session + 1]]
+
+    def vote(self, groups: list[Longs], reach_ms: int) -> list[Vote]:
+        """Estimates marker clock minus coordinator clock, up to `reach_ms`, from the voters of each group."""
+        samples = [sample_evenly(voters, MAX_VOTERS) for voters in groups]
+        votes: list[Vote] = []
+        # Small groups vote together. The votes of many large ones would take too much memory.
+        for numbers in group_row_numbers(np.cumsum(list(map(len, samples))) // (2 * MAX_VOTERS)):
+            votes += self._count_votes([samples[number] for number in numbers], reach_ms)
+        return votes
+
+    def _count_votes(self, groups: list[Longs], reach_ms: int) -> list[Vote]:
+        voters = np.concatenate(groups)
+        group_of = np.repeat(np.arange(len(groups)), list(map(len, groups)))
+        limit = CANDIDATES if reach_ms <= self.skew_ms else WIDE_CANDIDATES
+        # Each group gets its own stretch of one axis, so that a single sweep counts the votes of all.
+        width = 2 * reach_ms + 2
+        zeros = np.arange(len(groups)) * width + reach_ms
+        # An empty interval for each group makes sure that it appears on the axis.
+        begins, ends = [zeros - reach_ms], [zeros - reach_ms]
+        can_vote = np.zeros(len(voters), np.bool_)
+        for part in group_row_numbers(np.arange(len(voters)) * limit // _PAIRS_AT_ONCE):
+            voter, low_ms, high_ms, can_vote[part] = self._list_votes(voters[part], reach_ms, limit)
+            begins.append(zeros[group_of[part[voter]]] + low_ms)
+            ends.append(zeros[group_of[part[voter]]] + high_ms + 1)
+        opened, closed = np.sort(np.concatenate(begins)), np.sort(np.concatenate(ends))
+        points = np.union1d(opened, closed)
+        totals = opened.searchsorted(points, "right") - closed.searchsorted(points, "right")
+        starts = points.searchsorted(zeros - reach_ms)
+        most = np.maximum.reduceat(totals, starts)
+        best = np.flatnonzero(totals == most[points // width])
+        first = best.searchsorted(starts)
+        last = np.append(first[1:], len(best)) - 1
+        is_clear = (most >= MIN_VOTERS) & (best[last] - best[first] == last - first)
+        low_ms = points[best[first]] - zeros - _ROUNDING_MS
+        high_ms = points.take(best[last] + 1, mode="clip") - 1 - zeros + _ROUNDING_MS
+        columns = (
+            np.where(is_clear, low_ms, -reach_ms),
+            np.where(is_clear, high_ms, reach_ms),
+            most,
+            np.bincount(group_of[can_vote], minlength=len(groups)),
+        )
+        return list(map(Vote, *(column.tolist() for column in columns)))
+
+    def _list_votes(
+        self, voters: Longs, reach_ms: int, limit: int
+    ) -> tuple[Longs, Longs, Longs, Mask]:
+        """Returns intervals of clock differences as voter, low and high, and for each voter whether it can vote.
+
+        Only transactions that the marker's coordinator epoch prepared and completed show its clock. A marker that has
+        none of these, but may belong to another transaction, cannot vote.
+        """
+        expected, ms = self.expected, self.markers.ms[voters]
+        voter, rows = self._list_candidates(voters, reach_ms, limit)
+        coordinator_epoch = self.markers.coordinator_epoch[voters][voter]
+        is_possible = expected.outcome[rows] == self.markers.type[voters][voter]
+        is_possible &= self._may_send(rows, coordinator_epoch)
+        is_own = is_possible & (expected.prepare_leader_epoch[rows] == coordinator_epoch)
+        is_own &= expected.complete_leader_epoch[rows] <= coordinator_epoch
+        can_vote = np.ones(len(voters), np.bool_)
+        can_vote[voter[is_possible]] = False
+        can_vote[voter[is_own]] = True
+        low_ms, high_ms = ms[voter] - expected.end_ms[rows], ms[voter] - expected.prepare_ms[rows]
+        is_near = is_own & (high_ms >= -reach_ms) & (low_ms <= reach_ms)
+        voter = voter[is_near]
+        low_ms = np.maximum(low_ms[is_near], -reach_ms)
+        high_ms = np.minimum(high_ms[is_near], reach_ms)
+        # A marker has one vote for each difference, so its intervals must not overlap.
+        further = np.flatnonzero(voter[1:] == voter[:-1]) + 1
+        low_ms[further] = np.maximum(low_ms[further], high_ms[further - 1] + 1)
+        is_left = low_ms <= high_ms
+        return voter[is_left], low_ms[is_left], high_ms[is_left], can_vote
+
+    def _list_candidates(self, voters: Longs, reach_ms: int, limit: int) -> tuple[Longs, Longs]:
+        """Pairs each voter with up to `limit` transactions, newest first. At most half of them follow the marker."""
+        session = self.session[voters]
+        keys = self._make_keys(session, self.markers.ms[voters])
+        ends = np.minimum(
+            self._keys.searchsorted(keys + reach_ms, "right"), self._starts[session + 1]
+        )
+        ends = np.minimum(ends, self._keys.searchsorted(keys, "right") + limit // 2)
+        counts = np.minimum(ends - self._starts[session], limit)
+        voter = np.repeat(np.arange(len(voters)), counts)
+        steps_back = np.arange(len(voter)) - (np.cumsum(counts) - counts)[voter]
+        return voter, self._rows[ends[voter] - 1 - steps_back]
+
+    def _may_send(self, rows: Longs, coordinator_epoch: Longs) -> Mask:
+        """Whether a coordinator epoch can have sent the markers of these transactions.
+
+        It had read or written their Prepare*, and no earlier epoch had written their Complete*, after which nothing is
+        sent again (Kafka: `TransactionStateManager.loadTransactionsForTxnTopicPartition`).
+        """
+        completed_by = self.expected.complete_leader_epoch[rows]
+        is_pending = (completed_by == NONE) | (completed_by >= coordinator_epoch)
+        return np.asarray(
+            is_pending & (self.expected.prepare_leader_epoch[rows] <= coordinator_epoch)
         )
 
-    def agrees(self, low: Longs, high: Longs) -> NDArray[np.bool_]:
-        """By marker: several transactions that its coordinator epoch can have ended hold it, or one of its outcome."""
-        fits, best = self._count_holders(low, high, are_strict=(True,))
-        is_own = self.expected_markers.outcome[best] == self.markers.type[self.which]
-        return np.asarray((fits > 1) | ((fits == 1) & is_own))
+    def check_fit(self, markers: Longs, low_ms: Longs, high_ms: Longs) -> Mask:
+        """Whether each marker is held by a transaction of its outcome, or by several, that its sender may end."""
+        counts, holders = self.find_holders(markers, low_ms, high_ms, any_sender=False)
+        is_same_outcome = self.expected.outcome[holders] == self.markers.type[markers]
+        return np.asarray((counts > 1) | ((counts == 1) & is_same_outcome))
 
-    def may_be_owed(self, low: Longs, high: Longs, which: Longs) -> NDArray[np.bool_]:
-        """By marker of `which`: it may end a transaction within the skew that has no marker under these bounds.
-
-        A marker whose clock is not known narrower than the skew takes no transaction from another one.
-        """
-        if not len(which):
-            return np.zeros(0, np.bool_)
-        fits, best = self.find_holders(low, high)
-        has_marker = best[(fits == 1) & (high - low < 2 * self.skew)]
-        codes = np.unique(self.code[which])
-        rows = np.concatenate([get_block_rows(self.blocks, int(code)) for code in codes])
-        rows = rows[~np.isin(rows, has_marker)]
-        return may_end(self.markers, self.which[which], self.expected_markers, rows, self.skew)
-
-    def find_holders(self, low: Longs, high: Longs) -> tuple[Longs, Longs]:
-        """By marker: how many transactions hold it, and one of them.
-
-        First by the clock alone, then, for what fits nothing, with the clock skew on the side that another coordinator
-        epoch stamped; and first of the transactions whose markers a coordinator of this epoch can have sent.
-        """
-        return self._count_holders(low, high, are_strict=(True, False))
-
-    def _count_holders(
-        self, low: Longs, high: Longs, are_strict: tuple[bool, ...]
+    def find_holders(
+        self, markers: Longs, low_ms: Longs, high_ms: Longs, *, any_sender: bool = True
     ) -> tuple[Longs, Longs]:
-        count = len(self.which)
-        fits, best = np.zeros(count, np.int64), np.full(count, -1, np.int64)
-        passes = ((0, NEIGHBOURS), (self.skew, CANDIDATES))
-        for is_strict, (slack, reach) in product(are_strict, passes):
-            rest = np.flatnonzero(fits == 0)
-            if len(rest):
-                fits[rest], best[rest] = find_holders(
-                    self.markers,
-                    self.expected_markers,
-                    self.blocks,
-                    self.which[rest],
-                    self.code[rest],
-                    (low[rest], high[rest], slack),
-                    reach,
-                    is_strict,
-                )
-        return fits, best
+        """Returns for each marker how many transactions hold it under these clock differences, and one of them.
+
+        The search widens for markers that fit nothing. First the clock skew is allowed on the side that another
+        coordinator epoch stamped. Then transactions count whose markers this coordinator epoch cannot have sent.
+        """
+        expected = self.expected
+        counts, holders = np.zeros(len(markers), np.int64), np.full(len(markers), -1, np.int64)
+        passes = ((0, _NEIGHBOURS), (self.skew_ms, CANDIDATES))
+        for is_any, (slack_ms, limit) in product(sorted({False, any_sender}), passes):
+            rest = np.flatnonzero(counts == 0)
+            if not len(rest):
+                break
+            session, ms = self.session[markers[rest]], self.markers.ms[markers[rest]]
+            sender = self.markers.coordinator_epoch[markers[rest]]
+            earliest_ms, latest_ms = ms - high_ms[rest], ms - low_ms[rest]
+            keys = self._make_keys(session, ms) - low_ms[rest] + slack_ms
+            ends = np.minimum(self._keys.searchsorted(keys, "right"), self._starts[session + 1])
+            available = ends - self._starts[session]
+            for steps_back in range(min(limit, available.max())):
+                rows = self._rows.take(ends - 1 - steps_back, mode="clip")
+                early_ms = (expected.prepare_leader_epoch[rows] != sender) * slack_ms
+                late_ms = (expected.complete_leader_epoch[rows] != sender) * slack_ms
+                holds = (steps_back < available) & (is_any or self._may_send(rows, sender))
+                holds &= expected.prepare_ms[rows] - early_ms <= latest_ms
+                holds &= expected.end_ms[rows] + late_ms >= earliest_ms
+                counts[rest[holds]] += 1
+                holders[rest[holds]] = rows[holds]
+        return counts, holders
+
+
+def sample_evenly(rows: Longs, limit: int) -> Longs:
+    """Returns at most `limit` rows at equal distances."""
+    if len(rows) <= limit:
+        return rows
+    return rows[np.linspace(0, len(rows) - 1, limit).astype(np.int64)]

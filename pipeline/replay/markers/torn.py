@@ -1,101 +1,149 @@
-"""Markers that ended records of a transaction which its coordinator decided the other way.
+"""Finds markers that ended the records of another transaction than their own.
 
 A marker ends all open records of its producer in the partition, whichever transaction wrote them (Kafka:
 `ProducerAppendInfo.appendEndTxnMarker`). Two defects let it end those of another transaction:
 
-* A copy of the marker before arrives late, when the next transaction has begun to write. Brokers before 4.2 accept it,
-  for its epoch is the producer's present one (KAFKA-19446, KIP-1228).
+* A copy of the previous marker arrives late, when the next transaction has begun to write. Brokers before 4.2 accept
+  it, because its epoch is the producer's present one (KAFKA-19446, KIP-1228).
 * The transaction's own marker never came, because its coordinator took a partition without a leader for a deleted one
   (KAFKA-20734). Its records wait for the producer's next marker.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
+import numpy as np
+from numpy.typing import NDArray
+
+from pipeline.replay.columns import Longs, group_row_numbers
+from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
-from schemas.codes import OFFSETS_TOPIC
+from pipeline.replay.markers.intervals import NONE
+from pipeline.replay.markers.partition import Partition
 
 LATE_COPY = "the marker before it was sent again and came late"
 SKIPPED = "its own marker never came, and the next one of its producer ended its records"
-_COMMIT = 1
+_SURPLUS = ("resent", "unexpected", "torn")
+"""Alignments of markers that no transaction of the coordinator needs."""
 
 
-class EndedPartitionTransaction(NamedTuple):
-    """Records of one producer up to its marker.
+class ForeignMarker(NamedTuple):
+    """The row of such a marker, and that of the transaction that it is reported for.
 
-    Attributes:
-        topic: Topic of the partition.
-        min_epoch: Least producer epoch of its batches.
-        max_epoch: Greatest one.
-        marker_type: 0 ABORT, 1 COMMIT.
-        marker_epoch: Producer epoch of the marker.
-        marker_ms: Time of the marker.
-        begun_by_ms: The first batch was there by then, on the same clock; None where nothing tells.
-        ahead_ms: By how much that clock is ahead of the coordinator's: least, greatest.
+    The alignment is `torn` if the records' transaction was decided otherwise, `unexpected` if it is still open, and
+    else `resent`.
     """
 
-    topic: str
-    min_epoch: int
-    max_epoch: int
-    marker_type: int
-    marker_epoch: int
-    marker_ms: int
-    begun_by_ms: int | None
-    ahead_ms: tuple[int, int]
+    marker: int
+    transaction: int
+    alignment: str
+    reason: str
 
 
-def came_within(partition_txn: EndedPartitionTransaction, following: ExpectedMarker) -> bool:
-    """Whether another marker of the transaction before ended records of this one.
+def find_foreign_markers(
+    partition: Partition, alignments: NDArray[np.object_]
+) -> list[ForeignMarker]:
+    """Examines the producers that have a surplus or a missing marker, given the alignment of each marker."""
+    producer_ids = partition.markers.producer_id
+    is_surplus = np.isin(alignments, _SURPLUS)
+    suspects = np.append(
+        producer_ids[is_surplus], partition.expected.producer_id[partition.statuses == "missing"]
+    )
+    first_offsets = partition.txns.first_offset[partition.txn_of_marker]
+    ends_records = first_offsets >= partition.coverage.history_start_offset
+    candidates = np.flatnonzero(ends_records & np.isin(producer_ids, suspects))
+    foreign: list[ForeignMarker] = []
+    for group in group_row_numbers(producer_ids[candidates]):
+        markers = candidates[group]
+        rows = partition.select_by_producer(producer_ids[markers[0]])
+        foreign += _find_late_copies(partition, rows, markers[is_surplus[markers]])
+        foreign += _find_skipped(partition, rows, markers, alignments)
+    return foreign
 
-    Under version 2 the epoch tells: the next transaction writes with that of the marker. Before it, order and clocks
-    do: behind a COMMIT no records of its own transaction follow, for all had been acknowledged; behind an ABORT late
-    ones may, so there the clocks have to be sure.
 
-    Args:
-        partition_txn: Records behind the first marker of a transaction, ended by another marker like it.
-        following: The producer's next transaction that lists the partition; its own marker, if any, lies behind.
+def _find_late_copies(partition: Partition, rows: Longs, surplus: Longs) -> Iterator[ForeignMarker]:
+    """Finds markers that came again in the middle of the next of a producer's transactions (`rows`)."""
+    first_markers = partition.alignment.first_marker[rows]
+    marked = np.flatnonzero(first_markers >= 0)
+    marked = marked[np.argsort(first_markers[marked])]
+    newest = np.maximum.accumulate(np.append(-1, marked))
+    for marker, position in zip(surplus, newest[np.searchsorted(first_markers[marked], surplus)]):
+        if not 0 <= position < len(rows) - 1:
+            continue
+        marker_type = partition.markers.type[marker]
+        following = partition.get_expected_marker(rows[position + 1])
+        is_copy = partition.expected.outcome[rows[position]] == marker_type
+        if not is_copy or not _came_within(partition, marker, following):
+            continue
+        if following.outcome == marker_type:
+            yield ForeignMarker(marker, rows[position], "resent", LATE_COPY)
+        else:
+            alignment = "unexpected" if following.outcome is None else "torn"
+            yield ForeignMarker(marker, rows[position + 1], alignment, LATE_COPY)
+
+
+def _came_within(partition: Partition, marker: int, following: ExpectedMarker) -> bool:
+    """Whether the copy of a marker ended records of the following transaction.
+
+    Under version 2 the epoch shows it: the next transaction writes with the marker's epoch. Otherwise order and clocks
+    do. No records of its own transaction follow a COMMIT, because all had been acknowledged. Late ones may follow an
+    ABORT, so there the clocks have to be sure.
     """
-    if partition_txn.marker_epoch != following.epoch or following.added_ms is None:
+    producer_epoch = partition.markers.producer_epoch[marker]
+    if producer_epoch != following.producer_epoch or following.added_ms is None:
         return False
-    if following.version == 2:
-        return partition_txn.max_epoch == partition_txn.marker_epoch
+    if following.transaction_version == 2:
+        return bool(partition.txns.max_epoch[partition.txn_of_marker[marker]] == producer_epoch)
     if following.outcome is None:
         return False
-    least_ms, greatest_ms = partition_txn.ahead_ms
-    earliest_ms, latest_ms = (
-        partition_txn.marker_ms - greatest_ms,
-        partition_txn.marker_ms - least_ms,
-    )
-    is_commit = partition_txn.marker_type == _COMMIT
-    is_begun = following.added_ms <= (latest_ms if is_commit else earliest_ms)
-    decided_ms = following.prepare_ms
-    return is_begun and (
-        decided_ms is None or (earliest_ms if is_commit else latest_ms) < decided_ms
-    )
+    earliest_ms, latest_ms = partition.get_coordinator_time(marker)
+    if partition.markers.type[marker] == COMMIT:
+        return following.is_ongoing(added_by_ms=latest_ms, undecided_at_ms=earliest_ms)
+    return following.is_ongoing(added_by_ms=earliest_ms, undecided_at_ms=latest_ms)
 
 
-def is_torn_by_next(
-    partition_txn: EndedPartitionTransaction, lost: ExpectedMarker, following: ExpectedMarker | None
+def _find_skipped(
+    partition: Partition, rows: Longs, markers: Longs, alignments: NDArray[np.object_]
+) -> Iterator[ForeignMarker]:
+    """Finds those of a producer's transactions that got no marker, and whose records its next marker ended."""
+    expected = partition.expected
+    previous_markers = np.maximum.accumulate(partition.alignment.first_marker[rows])
+    next_markers = np.searchsorted(markers, previous_markers, side="right")
+    is_candidate = (partition.statuses[rows] == "missing") & (next_markers < len(markers))
+    for position in np.flatnonzero(is_candidate):
+        lost, marker = rows[position], markers[next_markers[position]]
+        if alignments[marker] == "manual_abort":
+            is_later = partition.get_coordinator_time(marker)[0] >= expected.prepare_ms[lost]
+        else:
+            match, offsets = partition.alignment.matches[marker], expected.transaction_offset
+            is_later = match >= 0 and offsets[match] > offsets[lost]
+        transactions = map(partition.get_expected_marker, rows[position : position + 2])
+        if is_later and _is_torn(partition, marker, *transactions):
+            yield ForeignMarker(marker, lost, "torn", SKIPPED)
+
+
+def _is_torn(
+    partition: Partition, marker: int, lost: ExpectedMarker, following: ExpectedMarker | None = None
 ) -> bool:
-    """Whether the records include those of a transaction with the other outcome whose marker never came.
+    """Whether a marker ended records of a transaction with the other outcome, whose own marker was lost.
 
-    Where the epochs do not tell the two apart, its records are there if they came before the next one began, or if it
-    was committed: a client does that only when all are acknowledged. Offsets may be committed without any.
-
-    Args:
-        partition_txn: The first records of the producer that a marker ended since the transaction began.
-        lost: The transaction without a marker.
-        following: The producer's next one that lists the partition; None without one.
+    Where the epochs do not tell it from the following transaction, it has records there if they came before the next
+    one began, or if it was committed. A client commits only when all records are acknowledged, but it may commit
+    without any offsets.
     """
-    if lost.outcome is None or lost.outcome == partition_txn.marker_type or lost.added_ms is None:
+    txns, txn = partition.txns, partition.txn_of_marker[marker]
+    if lost.outcome in (None, txns.marker_type[txn]) or lost.added_ms is None:
         return False
-    if not partition_txn.min_epoch <= lost.epoch <= partition_txn.max_epoch:
+    if not txns.min_epoch[txn] <= lost.producer_epoch <= txns.max_epoch[txn]:
         return False
-    if following is None or following.epoch != lost.epoch:
+    if following is None or following.producer_epoch != lost.producer_epoch:
         return True
-    if lost.outcome == _COMMIT and partition_txn.topic != OFFSETS_TOPIC:
+    if lost.outcome == COMMIT and not partition.is_offsets:
         return True
-    if partition_txn.begun_by_ms is None or following.added_ms is None:
+    append_ms = txns.first_append_ms[txn]
+    written_by_ms = partition.after_ms[txn] if append_ms == NONE else append_ms
+    if written_by_ms == NONE or following.added_ms is None:
         return False
-    return partition_txn.begun_by_ms - partition_txn.ahead_ms[0] < following.added_ms
+    return bool(written_by_ms - partition.alignment.low_ms[marker] < following.added_ms)

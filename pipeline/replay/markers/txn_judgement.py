@@ -1,9 +1,13 @@
-"""Judges partition transactions: who owns an open one, and which were written outside a transaction.
+"""Judges a partition transaction: who owns it if it is open, and whether it was written outside a transaction.
 
-The terms, and when a missing record is evidence, are explained in `pipeline.replay.markers.ownership`.
+A record that is present is proof; a missing one rarely is. What cannot be judged is `in_flight` or `context`, which
+means neither clean nor faulty.
 """
 
 from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from pipeline.replay.coordinator.activity import compute_waited_ms
 from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH, ONGOING, PREPARE
@@ -14,473 +18,309 @@ from pipeline.replay.coverage import (
     PartitionCoverage,
     Tolerances,
 )
-from pipeline.replay.markers.expected_markers import ExpectedMarker, was_read_beyond
-from pipeline.replay.markers.ownership import Judgement, OwnerState, PartitionTransaction
+from pipeline.replay.markers.alignment import COMMIT
+from pipeline.replay.markers.expected_markers import ExpectedMarker
 from schemas.codes import STATE_NAMES, TWO_PHASE_TIMEOUT_MS
 
 LOST_COMMIT = "its transaction was committed, no marker came"
 LOST_ABORT = "its transaction was aborted, no marker came"
 SUCCEEDED = "; its transactional id has another producer id now"
-"""Behind either: no marker of that producer will come any more."""
+"""Follows either of the two reasons above: no marker of that producer will come any more."""
 MAYBE_COMMITTED = "; it may belong to a committed transaction whose marker never came"
 """Follows the owner's state where the copy cannot tell whether a commit got its marker in this partition."""
 LAST_EPOCH = f"it was begun at the last producer epoch, {MAX_EPOCH}"
-"""No client gets that epoch but from brokers 4.0.0 to 4.2.2, which then can neither end the transaction nor abort it.
+"""Only brokers 4.0.0 to 4.2.2 give a client that epoch. They then can neither end the transaction nor abort it.
 
 Their coordinator has no epoch left to fence it with (Kafka: `TransactionMetadata.prepareFenceProducerEpoch`,
 KAFKA-20090).
 """
+_NOT_FAR_ENOUGH = "files do not reach far enough beyond it"
 
 
-def judge_partition_txn(
-    partition_txn: PartitionTransaction,
-    alignment: str,
-    aligned: ExpectedMarker | None,
-    expected_markers: list[ExpectedMarker],
-    owner: OwnerState | None,
-    *,
-    partition: PartitionCoverage,
-    coordinator: CoordinatorCoverage,
-    everything: CoordinatorCoverage,
-    statuses: dict[int, str],
-    tolerances: Tolerances,
-) -> Judgement:
-    """Class of one partition transaction.
+class OwnerState(NamedTuple):
+    """The last regular step of the transactional id that holds or held a producer id. An expired id has no state."""
 
-    Args:
-        partition_txn: The partition transaction.
-        alignment: Alignment of its closing marker (`ALIGNMENTS`).
-        aligned: The expected marker that its marker fulfils.
-        expected_markers: All expected markers of its producer id to this partition, by time.
-        owner: Last state of the id that holds its producer id.
-        partition: Coverage of this partition.
-        coordinator: Coverage of the owner's coordinator partition (unknown owner: of all together).
-        everything: Coverage of all coordinator partitions together.
-        statuses: Index in `expected_markers` -> status (`judge_expected_marker`).
-        tolerances: Configured patience.
+    is_current: bool
+    state: int | None
+    producer_epoch: int | None
+    transaction_version: int
+    append_ms: int | None
+
+    def is_past(self, producer_epoch: int) -> bool:
+        """Whether the id is past an epoch by any bump, so that no transaction of that epoch can begin any more."""
+        return self.state is not None and (
+            not self.is_current
+            or self.producer_epoch is None
+            or self.producer_epoch > producer_epoch
+        )
+
+    def has_fenced(self, producer_epoch: int) -> bool:
+        """Whether the id is past an epoch by more than the bump that ends a transaction of version 2."""
+        is_bumped_by_end = self.transaction_version == 2 and self.state in COMPLETE
+        return self.is_past(producer_epoch + is_bumped_by_end)
+
+
+class Judgement(NamedTuple):
+    """The class of a partition transaction and why; the classes of its write outside a transaction or as a zombie."""
+
+    judgement: str | None = None
+    reason: str | None = None
+    outside: str | None = None
+    zombie: str | None = None
+
+
+class ClosingMarker(NamedTuple):
+    """The marker of a partition transaction, its earliest and latest time for the coordinator, and its match."""
+
+    alignment: str
+    ms: int | None
+    coordinator_time: tuple[int, int]
+    transaction: ExpectedMarker | None
+
+
+class PartitionTransaction(NamedTuple):
+    """Transactional records of one producer, and the facts around them.
+
+    Attributes:
+        first_append_ms: The LogAppendTime of the first batch.
+        before_ms: The first batch was not written before this time.
+        after_ms: It was not written after this time.
+        last_ms: The time of the partition's last marker.
+        marker: None if the records are open.
+        transactions: Transactions of its producer that list the partition, in log order.
+        coordinator: The coverage of the owner's coordinator partition; without an owner, of all together.
     """
-    if not partition_txn.is_transactional or partition_txn.first_offset is None:
-        return Judgement(None, None, None, None)
-    if partition_txn.first_offset < partition.history_start_offset:
-        is_open = "context" if partition_txn.is_open else None
-        return Judgement(is_open, None, None, "begins below the partition's complete history")
-    zombie = (
-        None
-        if _has_lost_marker(partition_txn, expected_markers, statuses)
-        else _classify_zombie(partition_txn, aligned)
-    )
-    if not partition_txn.is_open:
-        outside = None
-        is_lonely = alignment in ("manual_abort", "unexpected")
-        if is_lonely and owner is not None and partition_txn.marker_ms is not None:
-            outside = _classify_closed_outside(
-                partition_txn, expected_markers, coordinator, tolerances
+
+    first_offset: int
+    min_epoch: int
+    max_epoch: int
+    max_epoch_before: int | None
+    first_append_ms: int | None
+    before_ms: int | None
+    after_ms: int | None
+    last_ms: int | None
+    marker: ClosingMarker | None
+    transactions: Sequence[ExpectedMarker]
+    owner: OwnerState | None
+    partition: PartitionCoverage
+    coordinator: CoordinatorCoverage
+    tolerances: Tolerances
+
+    def judge(self) -> Judgement:
+        """Returns the columns of `silver.partition_txn` that classify it."""
+        if self.first_offset < self.partition.history_start_offset:
+            label = None if self.marker else "context"
+            return Judgement(label, "begins below the partition's complete history")
+        result = self._judge_closed(self.marker) if self.marker else self._judge_open()
+        return result._replace(zombie="after_fence") if self._is_zombie() else result
+
+    def _is_zombie(self) -> bool:
+        """Whether it has two epochs, or the marker of a later epoch closed it.
+
+        A lost marker of the first epoch explains both. A coordinator skips a partition that has no leader at that
+        moment, as if it were deleted (KAFKA-20734).
+        """
+        if any(
+            expected.status == "missing" and _may_own(expected, self.min_epoch)
+            for expected in self.transactions
+        ):
+            return False
+        closer = self.marker.transaction if self.marker else None
+        # A transaction whose Ongoing record was cleaned may have begun one epoch below its Prepare*.
+        return self.min_epoch < self.max_epoch or (
+            closer is not None
+            and closer.added_ms is not None
+            and closer.producer_epoch > self.max_epoch
+        )
+
+    def _judge_closed(self, marker: ClosingMarker) -> Judgement:
+        if marker.ms is None:
+            return Judgement()
+        if marker.alignment in ("manual_abort", "unexpected") and self.owner is not None:
+            earliest_ms, latest_ms = marker.coordinator_time
+            may_be_inside = any(
+                expected.is_ongoing(added_by_ms=latest_ms, undecided_at_ms=earliest_ms - 1)
+                for expected in self.transactions
             )
-        elif aligned is not None:
-            outside = _classify_swallowed(partition_txn, aligned, tolerances)
-        return Judgement(None, outside, zombie, None)
-    return _judge_open(
-        partition_txn,
-        expected_markers,
-        owner,
-        zombie,
-        partition,
-        coordinator,
-        everything,
-        statuses,
-        tolerances,
-    )
+            return Judgement(outside=None if may_be_inside else self._classify_outside())
+        is_swallowed = marker.transaction and self._is_swallowed(marker.transaction, marker.ms)
+        return Judgement(outside="swallowed" if is_swallowed else None)
 
+    def _classify_outside(self, owner_state: int | None = None) -> str | None:
+        """Tells late data of a producer whose marker came already from a partition that was never added."""
+        if not self._is_history_known():
+            return None
+        is_late = self.max_epoch_before is not None and self.max_epoch_before >= self.max_epoch
+        return "after_completion" if is_late and owner_state != ONGOING else "partition_not_added"
 
-def _has_lost_marker(
-    partition_txn: PartitionTransaction,
-    expected_markers: list[ExpectedMarker],
-    statuses: dict[int, str],
-) -> bool:
-    """Whether a transaction of the first epoch never got its marker here, so its data precede the next one's.
+    def _is_swallowed(self, closer: ExpectedMarker, marker_ms: int) -> bool:
+        """Whether it was appended before the transaction that closed it had added the partition (KIP-890)."""
+        if self.first_append_ms is None or closer.added_ms is None or closer.complete_ms is None:
+            return False
+        # The marker came before Complete*, which limits how far the leader's clock can be behind.
+        behind_ms = max(closer.complete_ms - marker_ms, 0)
+        return self.first_append_ms + behind_ms < closer.added_ms - self.tolerances.clock_skew_ms
 
-    A coordinator skips a partition that has no leader at that moment, as if it were deleted (KAFKA-20734).
-    """
-    assert partition_txn.min_epoch is not None
-    return any(
-        _may_own(expected, partition_txn.min_epoch) and statuses.get(number) == "missing"
-        for number, expected in enumerate(expected_markers)
-    )
+    def _judge_open(self) -> Judgement:
+        doubtful_outcomes = set()
+        for expected in reversed(self.transactions):
+            if expected.has_marker or not _may_own(expected, self.max_epoch):
+                continue
+            if expected.complete_ms is not None:
+                if self._begins_after(expected.complete_ms):
+                    continue
+                is_doubtful = expected.status in ("ambiguous", "context")
+                if is_doubtful and self._is_partition_read_beyond(expected.complete_ms):
+                    # Either it has its marker and does not own these records, or no marker will come for them.
+                    doubtful_outcomes.add(expected.outcome)
+                    continue
+            return self._judge_listed(expected)
+        owner_ms = (self.owner.append_ms if self.owner else None) or NEVER
+        is_owner_recent = self.owner is not None and owner_ms >= self.coordinator.frontier_ms
+        if self.coordinator.lacks_segment and not is_owner_recent and not self._is_history_known():
+            # That segment may hold the newest record of the owner.
+            return self._judge_not_copied("a segment of __transaction_state is not in the copy")
+        return (
+            self._judge_unlisted(self.owner, doubtful_outcomes)
+            if self.owner
+            else self._judge_unowned()
+        )
 
-
-def _classify_zombie(
-    partition_txn: PartitionTransaction, aligned: ExpectedMarker | None
-) -> str | None:
-    """Classify a partition transaction that has two epochs, or that a later epoch's marker closed.
-
-    A transaction whose Ongoing is gone began perhaps one epoch below its Prepare* (version 2, a fence).
-    """
-    assert partition_txn.max_epoch is not None
-    assert partition_txn.min_epoch is not None
-    if partition_txn.min_epoch < partition_txn.max_epoch:
-        return "after_fence"
-    if (
-        aligned is not None
-        and aligned.added_ms is not None
-        and aligned.epoch > partition_txn.max_epoch
-    ):
-        return "after_fence"
-    return None
-
-
-def _classify_closed_outside(
-    partition_txn: PartitionTransaction,
-    expected_markers: list[ExpectedMarker],
-    coordinator: CoordinatorCoverage,
-    tolerances: Tolerances,
-) -> str | None:
-    assert partition_txn.marker_ms is not None
-    if not _is_history_known(partition_txn, coordinator, tolerances):
-        return None
-    earliest, latest = (
-        partition_txn.marker_ms - partition_txn.clock_high_ms,
-        partition_txn.marker_ms - partition_txn.clock_low_ms,
-    )
-    legal = any(
-        expected.added_ms is not None
-        and expected.added_ms <= latest
-        and (expected.prepare_ms is None or expected.prepare_ms >= earliest)
-        for expected in expected_markers
-    )
-    return None if legal else _classify_outside(partition_txn)
-
-
-def _classify_outside(partition_txn: PartitionTransaction, owner_state: int | None = None) -> str:
-    """Late data of a producer whose marker came already, or a partition that was never added."""
-    assert partition_txn.max_epoch is not None
-    came = (
-        partition_txn.previous_epoch is not None
-        and partition_txn.previous_epoch >= partition_txn.max_epoch
-    )
-    return "after_completion" if came and owner_state != ONGOING else "partition_not_added"
-
-
-def _classify_swallowed(
-    partition_txn: PartitionTransaction, aligned: ExpectedMarker, tolerances: Tolerances
-) -> str | None:
-    """LogAppendTime only: appended before the transaction that closed it had added the partition (KIP-890).
-
-    Its marker came before Complete*: so much is the leader's clock behind the coordinator's at least, if at all.
-    """
-    if partition_txn.first_append_ms is None or aligned.added_ms is None:
-        return None
-    if partition_txn.marker_ms is None or aligned.complete_ms is None:
-        return None
-    behind_ms = max(aligned.complete_ms - partition_txn.marker_ms, 0)
-    is_early = (
-        partition_txn.first_append_ms + behind_ms < aligned.added_ms - tolerances.clock_skew_ms
-    )
-    return "swallowed" if is_early else None
-
-
-def _is_history_known(
-    partition_txn: PartitionTransaction, coordinator: CoordinatorCoverage, tolerances: Tolerances
-) -> bool:
-    """The coordinator's history is complete since before the partition transaction began."""
-    if coordinator.frontier_ms == NEVER:
-        return True
-    return (
-        partition_txn.before_ms is not None
-        and coordinator.frontier_ms + tolerances.clock_skew_ms < partition_txn.before_ms
-    )
-
-
-def _judge_open(
-    partition_txn: PartitionTransaction,
-    expected_markers: list[ExpectedMarker],
-    owner: OwnerState | None,
-    zombie: str | None,
-    partition: PartitionCoverage,
-    coordinator: CoordinatorCoverage,
-    everything: CoordinatorCoverage,
-    statuses: dict[int, str],
-    tolerances: Tolerances,
-) -> Judgement:
-    assert partition_txn.max_epoch is not None
-    doubtful_outcomes = set()
-    for number, expected in reversed(list(enumerate(expected_markers))):
-        if expected.has_marker or not _may_own(expected, partition_txn.max_epoch):
-            continue
-        if _has_ended_before(expected, partition_txn, tolerances):
-            continue
-        if _will_end_nothing(expected, statuses.get(number), partition, tolerances):
-            doubtful_outcomes.add(expected.outcome)
-            continue
+    def _judge_listed(self, expected: ExpectedMarker) -> Judgement:
         if expected.state == ONGOING:
-            return _judge_ongoing(partition_txn, expected, zombie, coordinator, tolerances)
-        status = statuses[number]
+            return self._judge_ongoing(expected)
         if expected.state in PREPARE:
-            label = "prepare_stuck" if status == "prepare_stuck" else "in_flight"
+            label = "prepare_stuck" if expected.status == "prepare_stuck" else "in_flight"
             return Judgement(
-                label,
-                None,
-                zombie,
-                f"{expected.transactional_id} is in {STATE_NAMES[expected.state]}",
+                label, f"{expected.transactional_id} is in {STATE_NAMES[expected.state]}"
             )
-        # Under version 2 the epoch names it. Else its producer may have begun another one since.
-        is_its = expected.version == 2 or _shows_owner(
-            partition_txn, partition, coordinator, tolerances
-        )
-        if status != "missing" or not is_its:
-            return Judgement(
-                "in_flight", None, zombie, f"its transaction is complete, marker {status}"
+        # Under version 2 the epoch names the transaction. Otherwise the producer may have begun another one since.
+        is_certain = expected.transaction_version == 2 or self._would_show_owner()
+        if expected.status != "missing" or not is_certain:
+            return Judgement("in_flight", f"its transaction is complete, marker {expected.status}")
+        is_fenced = self.owner and self.owner.has_fenced(self.max_epoch)
+        reason = LOST_COMMIT if expected.outcome == COMMIT else LOST_ABORT
+        reason += SUCCEEDED if self.owner and not self.owner.is_current else ""
+        return Judgement("epoch_mismatch" if is_fenced else "not_in_transaction", reason)
+
+    def _judge_ongoing(self, expected: ExpectedMarker) -> Judgement:
+        """It is legally open, unless a coordinator that was provably alive let the deadline pass."""
+        if expected.txn_timeout_ms == TWO_PHASE_TIMEOUT_MS:
+            return Judgement("open", "two-phase commit: no deadline")
+        start_ms = expected.added_ms if expected.start_ms is None else expected.start_ms
+        if expected.leader_epoch is None or start_ms is None:
+            return Judgement("open", "listed by its coordinator")
+        deadline_ms = start_ms + expected.txn_timeout_ms
+        # The next coordinators read the transaction when they began, and have to abort it as well.
+        waits_ms = (
+            compute_waited_ms(
+                activity, max(deadline_ms, activity.pulse[0]), self.tolerances.as_of_ms
             )
-        is_behind = owner is not None and _is_moved_on(owner, partition_txn.max_epoch)
-        label = "epoch_mismatch" if is_behind else "not_in_transaction"
-        lost = LOST_COMMIT if expected.outcome == 1 else LOST_ABORT
-        is_succeeded = owner is not None and not owner.is_current
-        return Judgement(label, None, zombie, lost + (SUCCEEDED if is_succeeded else ""))
-    if _may_lack_owner(
-        partition_txn, owner, everything if owner is None else coordinator, tolerances
-    ):
-        lacking = "a segment of __transaction_state is not in the copy"
-        return _judge_not_copied(partition_txn, zombie, tolerances, lacking)
-    if owner is None:
-        return _judge_unowned(partition_txn, zombie, partition, everything, tolerances)
-    if not coordinator.is_read:
-        return _judge_not_copied(
-            partition_txn, zombie, tolerances, "its coordinator partition is not in the copy"
+            for coordinator_epoch, activity in self.coordinator.alive.items()
+            if coordinator_epoch >= expected.leader_epoch
         )
-    if (
-        owner.is_current
-        and owner.producer_epoch is not None
-        and owner.producer_epoch < partition_txn.max_epoch
-    ):
-        return Judgement("in_flight", None, zombie, "the coordinator's file is older than the data")
-    is_moved_on = _is_moved_on(owner, partition_txn.max_epoch)
-    # Complete from offset 0, the file holds every transaction of an epoch that is over: order proves, no time is asked.
-    if not (_is_over(owner, partition_txn.max_epoch) and coordinator.frontier_ms == NEVER):
-        reason = _explain_unprovable(partition_txn, owner, partition, coordinator, tolerances)
-        if reason is not None:
-            return _judge_undecided(partition_txn, zombie, tolerances, reason)
-    is_known = not doubtful_outcomes and _is_history_known(partition_txn, coordinator, tolerances)
-    outside = _classify_outside(partition_txn, owner.state) if is_known else None
-    reason = _describe_owner(owner) + (MAYBE_COMMITTED if 1 in doubtful_outcomes else "")
-    if is_moved_on:
-        return Judgement("epoch_mismatch", None, zombie or "after_fence", reason)
-    return Judgement("not_in_transaction", outside, zombie, reason)
+        overdue_ms = max(waits_ms, default=0)
+        if overdue_ms <= self.tolerances.abort_scan_ms + self.tolerances.patience_ms:
+            return Judgement("open", "listed by its coordinator, deadline not reached")
+        if expected.producer_epoch == MAX_EPOCH:
+            return Judgement("past_deadline", LAST_EPOCH)
+        return Judgement("past_deadline", f"coordinator lived {overdue_ms} ms beyond its deadline")
 
-
-def _may_lack_owner(
-    transaction: PartitionTransaction,
-    owner: OwnerState | None,
-    coordinator: CoordinatorCoverage,
-    tolerances: Tolerances,
-) -> bool:
-    """The newest record of the transaction's id may stand in a segment that was not copied."""
-    if not coordinator.lacks_segment:
-        return False
-    if owner is not None and (owner.append_ms or NEVER) >= coordinator.frontier_ms:
-        return False
-    return not _is_history_known(transaction, coordinator, tolerances)
-
-
-def _has_ended_before(
-    expected: ExpectedMarker, partition_txn: PartitionTransaction, tolerances: Tolerances
-) -> bool:
-    """The transaction was complete when the partition transaction began: nothing of it is open."""
-    return (
-        expected.complete_ms is not None
-        and partition_txn.before_ms is not None
-        and partition_txn.before_ms > expected.complete_ms + tolerances.clock_skew_ms
-    )
-
-
-def _will_end_nothing(
-    expected: ExpectedMarker,
-    status: str | None,
-    partition: PartitionCoverage,
-    tolerances: Tolerances,
-) -> bool:
-    """Whether the marker is ambiguous and the partition was read beyond it, so that open records stay open.
-
-    Either it has its marker, and the partition transaction is not its own, or the marker that would end the partition
-    transaction never came.
-    """
-    return (
-        status in ("ambiguous", "context")
-        and expected.complete_ms is not None
-        and was_read_beyond(expected.complete_ms, partition.read_until_ms, tolerances)
-    )
-
-
-def _may_own(expected: ExpectedMarker, epoch: int) -> bool:
-    """Whether the epoch may be the transaction's. Without its Ongoing record, only a bumped epoch may show."""
-    return expected.epoch == epoch or (expected.added_ms is None and expected.epoch == epoch + 1)
-
-
-def _is_moved_on(owner: OwnerState, partition_txn_epoch: int) -> bool:
-    """Whether the id is past this epoch, and not only by the bump that ends a version-2 transaction."""
-    if owner.state is None:
-        return False
-    if not owner.is_current:
-        return True
-    if owner.producer_epoch is None:
-        return True
-    own_end = owner.version == 2 and owner.state in COMPLETE
-    return owner.producer_epoch > partition_txn_epoch + (1 if own_end else 0)
-
-
-def _is_over(owner: OwnerState, partition_txn_epoch: int) -> bool:
-    """Whether the id is past this epoch by any bump, so that no transaction of it can begin any more."""
-    if owner.state is None:
-        return False
-    return (
-        not owner.is_current
-        or owner.producer_epoch is None
-        or owner.producer_epoch > partition_txn_epoch
-    )
-
-
-def _describe_owner(owner: OwnerState) -> str:
-    state = "no known state" if owner.state is None else STATE_NAMES.get(owner.state, owner.state)
-    return f"owner in {state}, epoch {owner.producer_epoch}"
-
-
-def _judge_ongoing(
-    partition_txn: PartitionTransaction,
-    expected: ExpectedMarker,
-    zombie: str | None,
-    coordinator: CoordinatorCoverage,
-    tolerances: Tolerances,
-) -> Judgement:
-    """Judge as legally open, unless a coordinator that was provably alive let the deadline pass."""
-    if expected.timeout_ms == TWO_PHASE_TIMEOUT_MS:
-        return Judgement("open", None, zombie, "two-phase commit: no deadline")
-    start = expected.start_ms if expected.start_ms is not None else expected.added_ms
-    if expected.leader_epoch is None or start is None:
-        return Judgement("open", None, zombie, "listed by its coordinator")
-    deadline_ms = start + expected.timeout_ms
-    # The next coordinators read it when they began, and have to abort it as well.
-    late = max(
-        (
-            compute_waited_ms(alive, max(deadline_ms, alive.pulse[0]), tolerances.as_of_ms)
-            for epoch, alive in coordinator.alive.items()
-            if epoch >= expected.leader_epoch
-        ),
-        default=0,
-    )
-    if late > tolerances.abort_scan_ms + tolerances.patience_ms:
-        reason = f"coordinator lived {late} ms beyond its deadline"
-        is_last = expected.epoch == MAX_EPOCH
-        return Judgement("past_deadline", None, zombie, LAST_EPOCH if is_last else reason)
-    return Judgement("open", None, zombie, "listed by its coordinator, deadline not reached")
-
-
-def _judge_unowned(
-    partition_txn: PartitionTransaction,
-    zombie: str | None,
-    partition: PartitionCoverage,
-    everything: CoordinatorCoverage,
-    tolerances: Tolerances,
-) -> Judgement:
-    if not everything.is_read:
-        return _judge_not_copied(
-            partition_txn, zombie, tolerances, "not every coordinator partition is in the copy"
+    def _judge_unlisted(self, owner: OwnerState, doubtful_outcomes: set[int | None]) -> Judgement:
+        if not self.coordinator.is_read:
+            return self._judge_not_copied("its coordinator partition is not in the copy")
+        is_older = owner.producer_epoch is not None and owner.producer_epoch < self.max_epoch
+        if owner.is_current and is_older:
+            return Judgement("in_flight", "the coordinator's file is older than the data")
+        # A log that is complete from offset 0 holds every transaction of a past epoch. That needs no clock.
+        if not (owner.is_past(self.max_epoch) and self.coordinator.frontier_ms == NEVER):
+            if not self._would_show_owner():
+                return self._judge_undecided(_NOT_FAR_ENOUGH)
+            if not self._is_one_instant() and self._may_be_cleaned(owner.append_ms):
+                return self._judge_undecided("the transaction may have been cleaned away since")
+        state = (
+            "no known state" if owner.state is None else STATE_NAMES.get(owner.state, owner.state)
         )
-    is_cut = not _is_history_known(partition_txn, everything, tolerances)
-    if is_cut and not was_read_beyond(everything.frontier_ms, partition.read_until_ms, tolerances):
-        return _judge_not_copied(
-            partition_txn, zombie, tolerances, "the coordinator's history was cut since it began"
+        reason = f"owner in {state}, epoch {owner.producer_epoch}"
+        reason += MAYBE_COMMITTED if COMMIT in doubtful_outcomes else ""
+        if owner.has_fenced(self.max_epoch):
+            return Judgement("epoch_mismatch", reason, zombie="after_fence")
+        outside = None if doubtful_outcomes else self._classify_outside(owner.state)
+        return Judgement("not_in_transaction", reason, outside)
+
+    def _judge_unowned(self) -> Judgement:
+        if not self.coordinator.is_read:
+            return self._judge_not_copied("not every coordinator partition is in the copy")
+        if self._may_be_cleaned(None):
+            return self._judge_not_copied("the coordinator's history was cut since it began")
+        if not self._would_show_owner():
+            return self._judge_undecided(_NOT_FAR_ENOUGH)
+        return Judgement("orphan_producer", "no transactional id holds the producer id")
+
+    def _judge_undecided(self, reason: str) -> Judgement:
+        """It is in flight, unless it is open for longer than allowed. Then the owner's log was copied too early."""
+        result = self._judge_not_copied(reason)
+        is_late = result.judgement == "owner_not_copied_late"
+        return result if is_late else Judgement("in_flight", reason)
+
+    def _judge_not_copied(self, reason: str) -> Judgement:
+        seen_open_ms = max(self.last_ms or NEVER, self.tolerances.copy_started_ms or NEVER)
+        age_ms = 0 if self.after_ms is None else max(seen_open_ms - self.after_ms, 0)
+        limit_ms = self.tolerances.transaction_max_timeout_ms + self.tolerances.late_buffer_ms
+        label = "owner_not_copied_late" if age_ms > limit_ms else "owner_not_copied"
+        return Judgement(label, f"{reason}; open for at least {age_ms} ms")
+
+    def _would_show_owner(self) -> bool:
+        """Whether the coordinator's log continues after the first batch, so that it would show the transaction.
+
+        The coordinator lists a partition before anything is written to it (AddPartitionsToTxn, KIP-98), so nothing
+        has to follow in the partition. But its broker has to go on, or the clock that dates the batch may just have
+        been set back. What an earlier copy held needs no clock of its own.
+        """
+        partition, settled_ms = self.partition, self.coordinator.settled_until_ms
+        was_read_beyond = self.tolerances.was_read_beyond
+        if self._is_one_instant():
+            return True
+        if self.after_ms is None:
+            # The checkpoint's order is the proof. The time may be a client's, so it can only hold the finding back.
+            quiet_ms = partition.quiet_since_ms
+            return quiet_ms is not None and was_read_beyond(quiet_ms, settled_ms)
+        earlier = partition.earlier
+        if (
+            earlier
+            and self.first_offset < earlier.offset
+            and was_read_beyond(earlier.copied_ms, settled_ms)
+        ):
+            return True
+        broker_ms = max(partition.read_until_ms, partition.broker_until_ms)
+        return was_read_beyond(self.after_ms, min(broker_ms, settled_ms))
+
+    def _may_be_cleaned(self, owner_ms: int | None) -> bool:
+        """Whether its transaction may have ended after the partition was copied, and was then cleaned away.
+
+        The cleaner keeps the last record of an id. What it removed had ended before that, and before complete history.
+        """
+        ended_ms = min(self.coordinator.frontier_ms, ALWAYS if owner_ms is None else owner_ms)
+        return not self._is_history_known() and not self._is_partition_read_beyond(ended_ms)
+
+    def _is_history_known(self) -> bool:
+        """Whether the coordinator's history is complete since before the first batch."""
+        frontier_ms = self.coordinator.frontier_ms
+        return frontier_ms == NEVER or self._begins_after(frontier_ms)
+
+    def _begins_after(self, event_ms: int) -> bool:
+        return (
+            self.before_ms is not None and self.before_ms > event_ms + self.tolerances.clock_skew_ms
         )
-    if not _shows_owner(partition_txn, partition, everything, tolerances):
-        return _judge_undecided(
-            partition_txn, zombie, tolerances, "files do not reach far enough beyond it"
-        )
-    return Judgement("orphan_producer", None, zombie, "no transactional id holds the producer id")
+
+    def _is_one_instant(self) -> bool:
+        return self.partition.is_one_instant and self.coordinator.read_until_ms == ALWAYS
+
+    def _is_partition_read_beyond(self, event_ms: int) -> bool:
+        return self.tolerances.was_read_beyond(event_ms, self.partition.read_until_ms)
 
 
-def _judge_undecided(
-    partition_txn: PartitionTransaction, zombie: str | None, tolerances: Tolerances, reason: str
-) -> Judgement:
-    """Judge as in flight, unless open for longer than allowed: then the owner's log was copied too early."""
-    late = _judge_not_copied(partition_txn, zombie, tolerances, reason)
-    is_late = late.judgement == "owner_not_copied_late"
-    return late if is_late else Judgement("in_flight", None, zombie, reason)
-
-
-def _judge_not_copied(
-    partition_txn: PartitionTransaction, zombie: str | None, tolerances: Tolerances, reason: str
-) -> Judgement:
-    seen = [ms for ms in (partition_txn.last_ms, tolerances.copy_started_ms) if ms is not None]
-    behind = (
-        0
-        if partition_txn.after_ms is None
-        else max([ms - partition_txn.after_ms for ms in seen], default=0)
-    )
-    behind = max(behind, 0)
-    limit = tolerances.transaction_max_timeout_ms + tolerances.late_buffer_ms
-    label = "owner_not_copied_late" if behind > limit else "owner_not_copied"
-    return Judgement(label, None, zombie, f"{reason}; open for at least {behind} ms")
-
-
-def _shows_owner(
-    partition_txn: PartitionTransaction,
-    partition: PartitionCoverage,
-    coordinator: CoordinatorCoverage,
-    tolerances: Tolerances,
-) -> bool:
-    """Whether the coordinator's log continues after the first batch, so that it would show an owner.
-
-    The coordinator lists a partition before anything is written to it (AddPartitionsToTxn, KIP-98), so nothing has to
-    follow in the partition. But its broker has to go on as well: else the clock that dates the partition transaction
-    may just have been put back. What an earlier copy held needs no clock of its own.
-    """
-    if partition.is_one_instant and coordinator.read_until_ms == ALWAYS:
-        return True
-    if partition_txn.after_ms is None:
-        # The checkpoint's order is the proof. The time may be a client's, so it can only hold the finding back.
-        return partition.quiet_since_ms is not None and was_read_beyond(
-            partition.quiet_since_ms, coordinator.settled_until_ms, tolerances
-        )
-    copied_ms = _find_earlier_ms(partition_txn, partition)
-    if copied_ms is not None and was_read_beyond(
-        copied_ms, coordinator.settled_until_ms, tolerances
-    ):
-        return True
-    broker_ms = max(partition.read_until_ms, partition.broker_until_ms)
-    return was_read_beyond(partition_txn.after_ms, broker_ms, tolerances) and was_read_beyond(
-        partition_txn.after_ms, coordinator.settled_until_ms, tolerances
-    )
-
-
-def _find_earlier_ms(
-    partition_txn: PartitionTransaction, partition: PartitionCoverage
-) -> int | None:
-    """Newest time of an earlier copy that holds the partition transaction's first batch; None without one."""
-    earlier = partition.earlier
-    if (
-        earlier is None
-        or partition_txn.first_offset is None
-        or partition_txn.first_offset >= earlier.offset
-    ):
-        return None
-    return earlier.copied_ms
-
-
-def _explain_unprovable(
-    partition_txn: PartitionTransaction,
-    owner: OwnerState,
-    partition: PartitionCoverage,
-    coordinator: CoordinatorCoverage,
-    tolerances: Tolerances,
-) -> str | None:
-    """Why the missing transaction proves nothing yet; None when it does."""
-    if not _shows_owner(partition_txn, partition, coordinator, tolerances):
-        return "files do not reach far enough beyond it"
-    if partition.is_one_instant and coordinator.read_until_ms == ALWAYS:
-        return None
-    if _is_history_known(partition_txn, coordinator, tolerances):
-        return None
-    # The cleaner keeps the last record of an id: what it took had ended before the history that is whole.
-    ended_ms = coordinator.frontier_ms
-    if owner.append_ms is not None:
-        ended_ms = min(ended_ms, owner.append_ms)
-    if was_read_beyond(ended_ms, partition.read_until_ms, tolerances):
-        return None
-    return "the transaction may have been cleaned away since"
+def _may_own(expected: ExpectedMarker, producer_epoch: int) -> bool:
+    """Whether data of an epoch may be the transaction's. Without its Ongoing record, it may show a bumped epoch."""
+    bump = expected.producer_epoch - producer_epoch
+    return bump == 0 or (bump == 1 and expected.added_ms is None)

@@ -6,7 +6,6 @@ What counts is the work: how many numbers pass through arrays, and how many tran
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
 from typing import Any
 
 import numpy as np
@@ -14,26 +13,23 @@ import pyarrow as pa
 import pytest
 
 from pipeline.replay.coordinator.activity import measure_activity
-from pipeline.replay.coverage import (
-    ALWAYS,
-    NEVER,
-    CoordinatorCoverage,
-    Coverage,
-    PartitionCoverage,
-    Tolerances,
-)
+from pipeline.replay.coverage import ALWAYS, NEVER, CoordinatorCoverage, Coverage, Tolerances
 from pipeline.replay.markers import clock, marker_time
-from pipeline.silver.alignment import partition_input
-from pipeline.silver.alignment.partition_input import EXPECTED_MARKER, PARTITION_TXN, PartitionInput
-from pipeline.silver.alignment.partition_rows import judge_partition
+from pipeline.replay.markers.intervals import ExpectedMarkers
+from pipeline.replay.markers.partition import Partition, PartitionTransactions
+from pipeline.replay.markers.txn_judgement import OwnerState
+from pipeline.silver import alignment
+from pipeline.storage.arrow_arrays import to_longs
+from tests.builders import COMMIT, COMPLETE_COMMIT
+from tests.unit.replay.facts import NOW, STOPPED
 
 KEY = (0, "orders", 0)
-START_MS = 1_795_000_000_000
-FEW, MANY = 100, 400
-BOUNDS = {
-    (clock, "SAMPLE"): 8, (clock, "MISFITS"): 8, (marker_time, "CANDIDATES"): 8, (marker_time, "WIDE_CANDIDATES"): 8,
-}  # fmt: skip
-"""What is looked at of many is a constant number, and so small here that it does not hide the rest."""
+TXN = dict.fromkeys(PartitionTransactions._fields, 0) | {
+    f"owner_{name}": 0 for name in OwnerState._fields
+}
+TXN |= {"transactional_id": "app", "is_transactional": True, "marker_type": COMMIT}
+EXPECTED = dict.fromkeys(ExpectedMarkers._fields, 0)
+EXPECTED |= {"transactional_id": "app", "outcome": COMMIT, "state": COMPLETE_COMMIT}
 
 
 class _Counted(np.ndarray[Any, Any]):
@@ -44,104 +40,70 @@ class _Counted(np.ndarray[Any, Any]):
     def __array_finalize__(self, _: Any) -> None:
         _Counted.numbers += self.size
 
-    def __getitem__(self, at: Any) -> Any:
+    def __getitem__(self, index: Any) -> Any:
         _Counted.numbers += 1
-        return super().__getitem__(at)
+        return super().__getitem__(index)
 
 
-def _histories(
-    kind: str, count: int
-) -> Iterator[tuple[dict[str, Any] | None, dict[str, Any] | None]]:
-    """Runs and transactions of one producer, a few ms apart."""
-    rng = random.Random(kind)
-    at_ms = START_MS
-    for number in range(count):
-        at_ms += 3 if kind == "ambiguous" else rng.randint(3, 40)
-        offset = 4 * number
-        run = {
-            "first_offset": offset, "marker_offset": offset + 1, "marker_ms": at_ms, "marker_epoch": 0,
-            "marker_type": 1, "first_append_ms": at_ms - 1 if kind == "log_append_time" else None,
-        }  # fmt: skip
-        transaction = {
-            "transaction_offset": offset, "added_ms": at_ms - 1, "prepare_offset": offset + 1,
-            "prepare_ms": at_ms, "complete_offset": offset + 2, "complete_ms": at_ms,
-        }  # fmt: skip
+def _generate(kind, count):
+    """Returns partition transactions and transactions of one producer, a few milliseconds apart."""
+    rng, ms, txns, expected = random.Random(kind), NOW, [], []
+    for offset in range(0, 4 * count, 4):
+        ms += 3 if kind == "ambiguous" else rng.randint(3, 40)
         is_odd = rng.random() < 0.1
-        if kind == "wrong_epoch" and is_odd:
-            run["marker_epoch"] = 1
-        is_twice = kind == "second_marker" and number % 2 == 0
-        is_skipped = kind == "skipped_marker" and is_odd
-        yield None if is_skipped or (kind == "second_marker" and is_odd) else run, transaction
-        if is_twice and not is_odd:
-            yield run | {"first_offset": None, "marker_offset": offset + 2}, None
+        offsets = {
+            "transaction_offset": offset,
+            "prepare_offset": offset + 1,
+            "complete_offset": offset + 2,
+        }
+        expected.append(
+            EXPECTED | offsets | {"added_ms": ms - 1, "prepare_ms": ms, "complete_ms": ms}
+        )
+        if is_odd and kind in ("skipped_marker", "second_marker"):
+            continue
+        txn = TXN | {"first_offset": offset, "marker_offset": offset + 1, "marker_ms": ms}
+        txn["marker_epoch"] = int(kind == "wrong_epoch" and is_odd)
+        txn["first_append_ms"] = ms - 1 if kind == "log_append_time" else None
+        txns.append(txn)
+        if kind == "second_marker" and offset % 8 == 0:
+            txns.append(txn | {"first_offset": None, "marker_offset": offset + 2})
+    return pa.Table.from_pylist(txns), pa.Table.from_pylist(expected)
 
 
-def _work(kind: str, count: int, monkeypatch: pytest.MonkeyPatch) -> int:
-    """Numbers in arrays, and transactions that are looked at one by one."""
-    rows = list(_histories(kind, count))
-    common = {
-        "producer_id": 1, "min_epoch": 0, "max_epoch": 0, "max_epoch_before": 0, "is_open": False,
-        "is_transactional": True, "marker_coordinator_epoch": 0, "marker_leader_epoch": 0,
-        "coordinator_partition": 0, "transactional_id": "app", "owner_is_current": True, "owner_state": 4,
-        "owner_epoch": 0, "owner_version": 0, "owner_append_ms": START_MS,
-    }  # fmt: skip
-    expected = {
-        "producer_id": 1, "producer_epoch": 0, "prepare_epoch": 0, "coordinator_partition": 0, "outcome": 1,
-        "transaction_version": 0, "state": 4, "prepare_leader_epoch": 0, "complete_leader_epoch": 0,
-        "leader_epoch": 0, "txn_timeout_ms": 60_000, "start_ms": START_MS, "transactional_id": "app",
-        "partition_count": 1,
-    }  # fmt: skip
-    times = np.array([row["prepare_ms"] for _, row in rows if row is not None])
+def _measure_work(kind, count):
+    txns, expected = _generate(kind, count)
+    times = expected["prepare_ms"].to_numpy()
     read_until_ms = int(times[-1]) if kind == "ambiguous" else ALWAYS
-    coordinator = CoordinatorCoverage(
-        read_until_ms, NEVER, {0: measure_activity(times)}, True, ALWAYS
-    )
-    coverage = Coverage(
-        {KEY: PartitionCoverage(0, ALWAYS, True)},
-        {(0, 0): coordinator},
-        {0: coordinator},
-        Tolerances(),
-    )
-    looked_at = 0
-    expected_marker_at, of_producer = (
-        PartitionInput.get_expected_marker,
-        PartitionInput.select_by_producer,
-    )
-    longs = partition_input.read_longs
-
-    def count_expected_marker(self: PartitionInput, number: int, counts: Any) -> Any:
-        nonlocal looked_at
-        looked_at += 1
-        return expected_marker_at(self, number, counts)
-
-    def count_expected_markers(self: PartitionInput, producer_id: int) -> Any:
-        nonlocal looked_at
-        expected_markers = of_producer(self, producer_id)
-        looked_at += len(expected_markers)
-        return expected_markers
-
-    monkeypatch.setattr(PartitionInput, "get_expected_marker", count_expected_marker)
-    monkeypatch.setattr(PartitionInput, "select_by_producer", count_expected_markers)
-    for (module, name), bound in BOUNDS.items():
-        monkeypatch.setattr(module, name, bound)
-    monkeypatch.setattr(partition_input, "read_longs", lambda *of: longs(*of).view(_Counted))
+    log = CoordinatorCoverage(read_until_ms, NEVER, {0: measure_activity(times)}, True, ALWAYS)
+    coverage = Coverage({KEY: STOPPED["partition"]}, {(0, 0): log}, {0: log}, Tolerances())
     _Counted.numbers = 0
-    runs = pa.Table.from_pylist([common | {"kind": PARTITION_TXN} | run for run, _ in rows if run])
-    transactions = pa.Table.from_pylist(
-        [expected | {"kind": EXPECTED_MARKER} | row for _, row in rows if row]
-    )
-    assert sum(len(batch) for batch in judge_partition(KEY, runs, transactions, coverage)) >= len(
-        rows
-    )
-    monkeypatch.undo()
-    return _Counted.numbers + 100 * looked_at
+    batches = alignment.judge_partition(KEY, txns, expected, coverage)
+    assert sum(map(len, batches)) == len(txns) + len(expected)
+    return _Counted.numbers
+
+
+class _CountedPartition(Partition):
+    """A transaction that is examined by itself costs as much as a hundred numbers in an array."""
+
+    def get_expected_marker(self, row):
+        _Counted.numbers += 100
+        return super().get_expected_marker(row)
+
+    def select_by_producer(self, producer_id):
+        rows = super().select_by_producer(producer_id)
+        _Counted.numbers += 100 * len(rows)
+        return rows
 
 
 @pytest.mark.parametrize(
     "kind", ["ambiguous", "second_marker", "wrong_epoch", "log_append_time", "skipped_marker"]
 )
-def test_work_grows_as_the_transactions_of_one_producer_do(
-    kind: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    few, many = (_work(kind, count, monkeypatch) for count in (FEW, MANY))
-    assert many < 1.5 * few * MANY / FEW
+def test_work_grows_as_the_transactions_of_one_producer_do(kind, monkeypatch):
+    # Sample sizes are constant. They are made so small here that they do not hide the rest.
+    for name in ("MAX_VOTERS", "MAX_MISFITS"):
+        monkeypatch.setattr(clock, name, 8)
+    for name in ("CANDIDATES", "WIDE_CANDIDATES"):
+        monkeypatch.setattr(marker_time, name, 8)
+    monkeypatch.setattr(alignment, "Partition", _CountedPartition)
+    monkeypatch.setattr(alignment, "to_longs", lambda *column: to_longs(*column).view(_Counted))
+    assert _measure_work(kind, 400) < 1.5 * 4 * _measure_work(kind, 100)

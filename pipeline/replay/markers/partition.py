@@ -1,0 +1,296 @@
+"""One data partition as arrays: its markers matched to transactions, and the status of each expected marker.
+
+The rules of this package take single transactions as plain values. This module finds the few that a rule needs.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.coverage import (
+    NEVER,
+    NO_COORDINATOR,
+    NOT_COPIED,
+    CoordinatorCoverage,
+    Coverage,
+    compute_certain_until,
+)
+from pipeline.replay.markers import evidence
+from pipeline.replay.markers.alignment import COMMIT, Alignment
+from pipeline.replay.markers.expected_markers import Decision, ExpectedMarker, MarkerJudge
+from pipeline.replay.markers.intervals import (
+    NONE,
+    OPEN_END,
+    ExpectedMarkers,
+    Markers,
+    take_or_none,
+    to_optional,
+)
+from pipeline.replay.markers.unmatched_markers import awaits_commit_marker, is_covered
+from schemas.codes import OFFSETS_TOPIC
+
+Key = tuple[int, str, int]
+"""Copy, topic and partition."""
+_COPIED_FIELDS = [name for name in ExpectedMarker._fields if name in ExpectedMarkers._fields]
+
+
+class PartitionTransactions(NamedTuple):
+    """Columns of `silver.partition_txn`."""
+
+    producer_id: Longs
+    coordinator_partition: Longs
+    is_open: Longs
+    is_transactional: Longs
+    first_offset: Longs
+    first_append_ms: Longs
+    min_epoch: Longs
+    max_epoch: Longs
+    max_epoch_before: Longs
+    marker_offset: Longs
+    marker_ms: Longs
+    marker_type: Longs
+    marker_epoch: Longs
+    marker_leader_epoch: Longs
+    marker_coordinator_epoch: Longs
+
+
+class Partition:
+    """The partition transactions of one data partition, and the transactions that list it.
+
+    Attributes:
+        txn_of_marker: For each marker, the row of the partition transaction that it ends.
+        coverage: How far the partition was read.
+        history_from_ms: The earliest time of a marker in its complete history.
+        last_ms: The time of the last such marker.
+        whole_from_ms: No marker can have been cut away after this time.
+        statuses: For each transaction, the status of its marker; `reasons` explains it.
+    """
+
+    def __init__(
+        self,
+        key: Key,
+        txns: PartitionTransactions,
+        expected: ExpectedMarkers,
+        get_transactional_id: Callable[[int], str],
+        coverage: Coverage,
+    ) -> None:
+        self.txns, self.expected = txns, expected
+        self._copy, self.is_offsets = key[0], key[1] == OFFSETS_TOPIC
+        self._get_transactional_id, self._all_coverage = get_transactional_id, coverage
+        self.coverage = coverage.partitions.get(key, NOT_COPIED)
+        self.tolerances = coverage.tolerances
+        if self.coverage.may_end_early:
+            self.tolerances = self.tolerances._replace(copy_started_ms=None)
+        ended = np.flatnonzero(txns.marker_offset != NONE)
+        self.txn_of_marker = order = ended[np.argsort(txns.marker_offset[ended], kind="stable")]
+        self.markers = Markers(
+            offset=txns.marker_offset[order],
+            ms=txns.marker_ms[order],
+            producer_id=txns.producer_id[order],
+            producer_epoch=txns.marker_epoch[order],
+            type=txns.marker_type[order],
+            leader_epoch=txns.marker_leader_epoch[order],
+            coordinator_epoch=txns.marker_coordinator_epoch[order],
+            coordinator_partition=txns.coordinator_partition[order],
+        )
+        self._read_times()
+        self._match_markers()
+        self.statuses = np.full(len(expected.producer_id), np.array("present", object))
+        self.reasons = np.full(len(expected.producer_id), None)
+        if len(self._unmarked):
+            self._judge_unmarked()
+
+    def _read_times(self) -> None:
+        """Derives from the times that leaders stamped how far the log goes, and when each first batch was written.
+
+        A first batch lies between the markers around it (`before_ms`, `after_ms`). Open data may show more: a broker
+        stamped them, or an earlier copy held them.
+        """
+        txns, coverage = self.txns, self.coverage
+        has_time = self.markers.ms != NONE
+        offsets, times = self.markers.offset[has_time], self.markers.ms[has_time]
+        history_times = times[offsets >= coverage.history_start_offset]
+        self.history_from_ms = int(history_times.min(initial=OPEN_END))
+        self.whole_from_ms = self.history_from_ms if coverage.history_start_offset else NEVER
+        self.last_ms = int(history_times[-1]) if len(history_times) else None
+
+        is_stamped = txns.first_append_ms != NONE
+        order = np.argsort(np.append(offsets, txns.first_offset[is_stamped]), kind="stable")
+        all_times = np.append(times, txns.first_append_ms[is_stamped])[order]
+        until_ms = compute_certain_until(
+            coverage.read_until_ms, all_times, coverage.stamps, self.tolerances.patience_ms
+        )
+        self.coverage = coverage._replace(read_until_ms=until_ms)
+
+        next_marker = np.searchsorted(offsets, txns.first_offset)
+        is_stamped &= txns.is_open > 0
+        self.before_ms = np.where(
+            is_stamped, txns.first_append_ms, take_or_none(times, next_marker - 1)
+        )
+        after_ms = np.append(times, OPEN_END)[next_marker]
+        np.minimum(after_ms, txns.first_append_ms, out=after_ms, where=is_stamped)
+        if coverage.earlier is not None:
+            was_copied = (txns.is_open > 0) & (txns.first_offset < coverage.earlier.offset)
+            np.minimum(after_ms, coverage.earlier.copied_ms, out=after_ms, where=was_copied)
+        self.after_ms = np.where(after_ms == OPEN_END, NONE, after_ms)
+
+    def _match_markers(self) -> None:
+        markers, skew_ms = self.markers, self.tolerances.clock_skew_ms
+        may_precede = markers.offset < self.coverage.history_start_offset
+        self.is_evidence = np.zeros_like(may_precede)
+        for group in group_row_numbers(markers.coordinator_partition):
+            coordinator = self.get_coordinator(markers.coordinator_partition[group[0]])
+            if coordinator.is_read:
+                may_precede[group] |= markers.ms[group] <= coordinator.frontier_ms + skew_ms
+                self.is_evidence[group] = is_covered(markers.ms[group], coordinator, skew_ms)
+        self.is_evidence &= ~may_precede
+        self.alignment = Alignment(
+            markers,
+            self.expected,
+            skew_ms,
+            is_evidence=self.is_evidence,
+            may_precede=may_precede,
+            ends_nothing=self.txns.first_offset[self.txn_of_marker] == NONE,
+        )
+        self.is_provable = evidence.find_provable_markers(
+            self.alignment, self.is_evidence, self.get_coordinator, self.tolerances
+        )
+        self._is_doubtful = evidence.find_doubtful_transactions(
+            self.alignment, self.is_evidence & ~self.is_provable, self.select_by_producer
+        )
+        self._unmarked = np.flatnonzero(self.alignment.first_marker < 0)
+
+    def get_coordinator(self, partition: int) -> CoordinatorCoverage:
+        """Returns the coverage of a coordinator partition, or of all together if the partition is `NONE`."""
+        if partition == NONE:
+            return self._all_coverage.everything.get(self._copy, NO_COORDINATOR)
+        return self._all_coverage.coordinators.get((self._copy, partition), NO_COORDINATOR)
+
+    def get_expected_marker(self, row: int) -> ExpectedMarker:
+        """Returns one transaction as plain values."""
+        numbers = (to_optional(getattr(self.expected, name).item(row)) for name in _COPIED_FIELDS)
+        has_marker, is_doubtful = self.alignment.first_marker[row] >= 0, self._is_doubtful[row]
+        return ExpectedMarker._make(
+            (self._get_transactional_id(row), has_marker, is_doubtful, self.statuses[row], *numbers)
+        )
+
+    def get_coordinator_time(self, marker: int) -> tuple[int, int]:
+        """Returns the earliest and the latest time of a marker on the coordinator's clock."""
+        ms = self.markers.ms[marker]
+        return int(ms - self.alignment.high_ms[marker]), int(ms - self.alignment.low_ms[marker])
+
+    def is_late(self, markers: Longs) -> Mask:
+        """Whether matched markers follow their transaction's Complete* by more than two clocks may differ."""
+        end_ms = self.expected.end_ms[self.alignment.matches[markers]]
+        return self.markers.ms[markers] > end_ms + self.tolerances.clock_skew_ms
+
+    def select_by_producer(self, producer_id: int) -> Longs:
+        """Returns a producer's transactions in log order. There may be a million, so never scan them per marker."""
+        rows, producer_ids = self._by_producer
+        return rows[
+            producer_ids.searchsorted(producer_id) : producer_ids.searchsorted(producer_id, "right")
+        ]
+
+    @cached_property
+    def _by_producer(self) -> tuple[Longs, Longs]:
+        rows = np.lexsort((self.expected.transaction_offset, self.expected.producer_id))
+        return rows, self.expected.producer_id[rows]
+
+    @cached_property
+    def awaiting_commit(self) -> dict[tuple[int, int], list[int]]:
+        """Producer id and marker epoch -> complete transactions that a late COMMIT may belong to, by time."""
+        expected, rows = self.expected, defaultdict(list)
+        for row in sorted(self._unmarked.tolist(), key=expected.complete_ms.item):
+            if awaits_commit_marker(
+                self.get_expected_marker(row), self.whole_from_ms, self.tolerances
+            ):
+                rows[expected.producer_id[row], expected.prepare_epoch[row]].append(row)
+        return rows
+
+    def _judge_unmarked(self) -> None:
+        txns, expected = self.txns, self.expected
+        is_relevant = txns.first_offset >= self.coverage.history_start_offset
+        is_relevant &= np.isin(txns.producer_id, expected.producer_id[self._unmarked])
+        # Open data can only belong to the last transaction of their producer.
+        with_open_data = {
+            self.select_by_producer(producer_id)[-1]
+            for producer_id in txns.producer_id[is_relevant & (txns.is_open > 0)]
+        }
+        sessions_with_data = {
+            session
+            for epochs in (txns.min_epoch, txns.max_epoch)
+            for session in zip(txns.producer_id[is_relevant].tolist(), epochs[is_relevant].tolist())
+        }
+        late, kept_ms = self._find_marked_late(), self._find_earliest_completions()
+        decisions = self._find_newest_decisions()
+        marked_until_ms = max(
+            (decision.prepare_ms for decision in decisions.values()), default=NEVER
+        )
+        for row in self._unmarked.tolist():
+            if row in late:
+                self.reasons[row] = "its marker came after Complete*"
+                continue
+            coordinator_partition = expected.coordinator_partition[row]
+            session = (expected.producer_id[row], expected.producer_epoch[row])
+            self.statuses[row], self.reasons[row] = MarkerJudge(
+                expected=self.get_expected_marker(row),
+                partition=self.coverage,
+                coordinator=self.get_coordinator(coordinator_partition),
+                tolerances=self.tolerances,
+                history_from_ms=self.history_from_ms,
+                has_open_data=row in with_open_data,
+                has_epoch_data=session in sessions_with_data,
+                kept_ms=kept_ms.get((coordinator_partition, expected.leader_epoch[row])),
+                newest_marked=decisions.get(coordinator_partition),
+                marked_until_ms=marked_until_ms,
+            ).judge()
+
+    def _find_marked_late(self) -> set[int]:
+        """Returns the transactions whose COMMIT is unmatched because it came after Complete*."""
+        markers = self.markers
+        commits = self.alignment.find_unexplained(self.is_provable & (markers.type == COMMIT))
+        newest_ms = {
+            (markers.producer_id[marker], markers.producer_epoch[marker]): markers.ms[marker]
+            for marker in sorted(commits, key=markers.ms.item)
+        }
+        return {
+            row
+            for session, ms in newest_ms.items()
+            for row in self.awaiting_commit.get(session, ())
+            if self.expected.complete_ms[row] < ms
+        }
+
+    def _find_earliest_completions(self) -> dict[tuple[int, int], int]:
+        """Maps coordinator partition and epoch to the earliest Complete* whose marker lies in complete history."""
+        expected, first_marker = self.expected, self.alignment.first_marker
+        has_one_clock = expected.complete_leader_epoch == expected.leader_epoch
+        rows = np.flatnonzero((first_marker >= 0) & (expected.end_ms != OPEN_END) & has_one_clock)
+        is_kept = self.markers.offset[first_marker[rows]] >= self.coverage.history_start_offset
+        rows = rows[is_kept & ~self.is_late(first_marker[rows])]
+        partitions, epochs = expected.coordinator_partition[rows], expected.leader_epoch[rows]
+        return {
+            (partitions[group[0]], epochs[group[0]]): int(expected.end_ms[rows[group]].min())
+            for group in group_row_numbers(partitions, epochs)
+        }
+
+    def _find_newest_decisions(self) -> dict[int, Decision]:
+        """Maps each coordinator partition to its newest decision whose marker certainly lies here."""
+        expected, decisions = self.expected, {}
+        rows = np.flatnonzero(
+            (self.alignment.first_marker >= 0) & (expected.prepare_offset != NONE)
+        )
+        rows = rows[np.argsort(expected.prepare_offset[rows])]
+        for group in group_row_numbers(expected.coordinator_partition[rows]):
+            if (position := evidence.find_last_certain(self.alignment, rows[group])) is not None:
+                row = rows[group[position]]
+                decision = Decision(
+                    int(expected.prepare_offset[row]), int(expected.prepare_ms[row])
+                )
+                decisions[expected.coordinator_partition[row]] = decision
+        return decisions

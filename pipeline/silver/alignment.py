@@ -1,0 +1,313 @@
+"""Applies the rules of `pipeline.replay.markers` to one data partition, and makes its rows of silver.
+
+Arrays settle the ordinary cases. Only unusual markers and partition transactions become Python objects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cached_property
+from itertools import product
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from pipeline.replay.columns import Longs, group_row_numbers
+from pipeline.replay.coordinator.transaction_state import COMPLETE
+from pipeline.replay.coverage import Coverage
+from pipeline.replay.markers.clock import is_crowded
+from pipeline.replay.markers.evidence import is_late_by_order
+from pipeline.replay.markers.expected_markers import ExpectedMarker
+from pipeline.replay.markers.intervals import (
+    NONE,
+    OPEN_END,
+    ExpectedMarkers,
+    take_or_none,
+    to_optional,
+)
+from pipeline.replay.markers.partition import Key, Partition, PartitionTransactions
+from pipeline.replay.markers.torn import find_foreign_markers
+from pipeline.replay.markers.txn_judgement import (
+    ClosingMarker,
+    Judgement,
+    OwnerState,
+    PartitionTransaction,
+)
+from pipeline.replay.markers.unmatched_markers import UnmatchedMarker
+from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.arrow_arrays import build_batch, to_longs
+from schemas import silver
+from schemas.table import Table
+
+_OUTPUT_ROWS = 1 << 15
+"""Rows that are put together at a time. A busy partition has millions."""
+_SCHEMA = build_arrow_schema(silver.PARTITION_HISTORY)
+
+
+def judge_partition(
+    key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage
+) -> Iterator[pa.RecordBatch]:
+    """Judges a partition's partition transactions, with their owners, and the transactions that list it."""
+    has_markers = txns["marker_offset"].null_count < len(txns)
+    if not (len(expected) or has_markers or pc.any(txns["is_transactional"]).as_py()):
+        # Most partitions of a cluster see no transaction, and matching has a fixed cost.
+        yield from _build_rows(silver.PARTITION_TXN, txns, {"alignment": ["none"] * len(txns)})
+        return
+    ids = expected["transactional_id"]
+    arrays = PartitionTransactions(
+        *(to_longs(txns[name], NONE) for name in PartitionTransactions._fields)
+    )
+    partition = Partition(
+        key, arrays, _read_expected(expected), lambda row: ids[row].as_py(), coverage
+    )
+    if len(txns):
+        yield from _build_rows(silver.PARTITION_TXN, txns, _TxnJudge(partition, txns).judge(ids))
+    markers, first_marker = partition.markers, partition.alignment.first_marker
+    columns = {
+        "marker_offset": _to_nullable(take_or_none(markers.offset, first_marker)),
+        "marker_type": _to_nullable(take_or_none(markers.type, first_marker)),
+        "marker_epoch": _to_nullable(take_or_none(markers.producer_epoch, first_marker)),
+        "marker_ms": _to_nullable(take_or_none(markers.ms, first_marker)),
+        "marker_count": partition.alignment.marker_count,
+        "status": partition.statuses,
+        "reason": partition.reasons,
+    }
+    yield from _build_rows(silver.TRANSACTION_PARTITION, expected, columns)
+
+
+def _read_expected(rows: pa.Table) -> ExpectedMarkers:
+    columns = {name: to_longs(rows[name], NONE) for name in ExpectedMarkers._fields[:-1]}
+    is_complete = np.isin(columns["state"], COMPLETE) & (columns["complete_ms"] != NONE)
+    return ExpectedMarkers(
+        **columns, end_ms=np.where(is_complete, columns["complete_ms"], OPEN_END)
+    )
+
+
+def _to_nullable(values: Longs) -> pa.Array:
+    return pa.array(values, mask=values == NONE)
+
+
+def _build_rows(
+    table: Table, rows: pa.Table, computed: Mapping[str, Any]
+) -> Iterator[pa.RecordBatch]:
+    for start in range(0, len(rows), _OUTPUT_ROWS):
+        part = rows.slice(start, _OUTPUT_ROWS)
+        columns = dict(zip(part.column_names, part.columns, strict=True))
+        columns |= {name: values[start : start + len(part)] for name, values in computed.items()}
+        yield build_batch(_SCHEMA, columns | {"kind": pa.repeat(table.name, len(part))}, len(part))
+
+
+class _ProducerTimeline:
+    """Finds the few transactions of one producer that a rule needs, because it may have a million.
+
+    Attributes:
+        first: The transaction that listed the partition first, if any.
+    """
+
+    def __init__(self, expected: ExpectedMarkers, rows: Longs) -> None:
+        added_ms = expected.added_ms[rows]
+        listed_ms = np.where(added_ms == NONE, expected.prepare_ms[rows], added_ms)
+        rows = rows[np.argsort(listed_ms, kind="stable")][np.count_nonzero(listed_ms == NONE) :]
+        self.first: list[int] = rows[:1].tolist()
+        rows = rows[expected.added_ms[rows] != NONE]
+        is_decided = expected.prepare_ms[rows] != NONE
+        self._undecided, self._decided = rows[~is_decided], rows[is_decided]
+        self._added_ms = expected.added_ms[self._decided]
+        self._latest_prepare_ms = np.maximum.accumulate(expected.prepare_ms[self._decided])
+
+    def find_ongoing(self, earliest_ms: int, latest_ms: int) -> list[int]:
+        """Returns the transactions that may have been ongoing between two times."""
+        start = np.searchsorted(self._latest_prepare_ms, earliest_ms)
+        end = np.searchsorted(self._added_ms, latest_ms, side="right")
+        return [*self._undecided, *self._decided[start:end]]
+
+
+class _TxnJudge:
+    """Classifies the markers of a partition, and then its partition transactions."""
+
+    def __init__(self, partition: Partition, rows: pa.Table) -> None:
+        self._partition, self._rows = partition, rows
+        self._timelines: dict[int, _ProducerTimeline] = {}
+        self._matches = partition.alignment.matches.copy()
+        self._alignments = np.full(len(self._matches), None)
+
+    def judge(self, transactional_ids: pa.ChunkedArray) -> dict[str, Any]:
+        """Returns the computed columns of `silver.partition_txn`."""
+        partition, txns = self._partition, self._partition.txns
+        self._classify_markers()
+        foreign_markers = find_foreign_markers(partition, self._alignments)
+        for foreign in foreign_markers:
+            self._alignments[foreign.marker] = foreign.alignment
+            self._matches[foreign.marker] = foreign.transaction
+        marker_of = np.full(len(self._rows), -1)
+        marker_of[partition.txn_of_marker] = np.arange(len(self._matches))
+        alignments = np.append(self._alignments, "none")[marker_of]
+        matches = np.append(self._matches, -1)[marker_of]
+        transaction_epoch = take_or_none(partition.expected.producer_epoch, matches)
+
+        is_unusual = (txns.is_open > 0) | np.isin(alignments, ("manual_abort", "unexpected"))
+        is_unusual |= (txns.min_epoch != txns.max_epoch) | (transaction_epoch > txns.max_epoch)
+        if not partition.is_offsets:
+            is_unusual |= txns.first_append_ms != NONE
+        judgements = np.full((len(Judgement._fields), len(self._rows)), None)
+        for txn in np.flatnonzero(is_unusual & (txns.is_transactional > 0)).tolist():
+            judgements[:, txn] = self._describe_txn(txn, marker_of[txn]).judge()
+        columns: dict[str, Any] = dict(zip(Judgement._fields, judgements, strict=True))
+        for foreign in foreign_markers:
+            columns["reason"][partition.txn_of_marker[foreign.marker]] = foreign.reason
+        matched_ids = transactional_ids.take(pa.array(matches, mask=matches < 0))
+        return columns | {
+            "transactional_id": pc.coalesce(self._rows["transactional_id"], matched_ids),
+            "transaction_offset": _to_nullable(
+                take_or_none(partition.expected.transaction_offset, matches)
+            ),
+            "transaction_epoch": _to_nullable(transaction_epoch),
+            "alignment": alignments,
+            "before_ms": _to_nullable(partition.before_ms),
+            "after_ms": _to_nullable(partition.after_ms),
+        }
+
+    def _classify_markers(self) -> None:
+        alignment, alignments = self._partition.alignment, self._alignments
+        is_matched, is_first = self._matches >= 0, np.zeros(len(alignments), np.bool_)
+        is_first[alignment.first_marker[alignment.first_marker >= 0]] = True
+        has_other_clock = alignment.is_untimed & self._partition.is_evidence
+        alignments[is_first] = "aligned"
+        alignments[alignment.is_ambiguous] = "ambiguous"
+        alignments[has_other_clock] = "other_clock"
+        alignments[is_matched & ~is_first] = "resent"
+        self._compare_with_decisions(np.flatnonzero(is_first))
+        for marker in np.flatnonzero(~is_matched & ~alignment.is_ambiguous & ~has_other_clock):
+            alignments[marker] = self._classify_unmatched(int(marker))
+
+    def _compare_with_decisions(self, first_markers: Longs) -> None:
+        """Flags first markers whose type, epoch or time contradicts what the coordinator wrote."""
+        partition, rows = self._partition, self._matches[first_markers]
+        markers, expected, alignment = partition.markers, partition.expected, partition.alignment
+        marker_type, outcome = markers.type[first_markers], expected.outcome[rows]
+        is_wrong_outcome = (marker_type != outcome) & (marker_type != NONE) & (outcome != NONE)
+        is_wrong_epoch = markers.producer_epoch[first_markers] != expected.prepare_epoch[rows]
+        self._alignments[first_markers[is_wrong_epoch]] = "wrong_epoch"
+        self._alignments[first_markers[is_wrong_outcome]] = "wrong_outcome"
+
+        is_late = partition.is_late(first_markers) & ~alignment.is_untimed[first_markers]
+        is_late &= ~is_wrong_outcome & ~is_wrong_epoch
+        # An earlier marker may have been cut away, unless the history covers the time of the decision.
+        is_late &= expected.prepare_ms[rows] - alignment.skew_ms > partition.whole_from_ms
+        if not is_late.any():
+            return
+        # A crowd of late markers is due to the clock of one of the two brokers.
+        brokers = (
+            markers.leader_epoch[first_markers],
+            markers.coordinator_partition[first_markers],
+        )
+        for group in group_row_numbers(*brokers):
+            is_late[group] &= ~is_crowded(is_late[group])
+        has_rival = is_late & alignment.has_rival(rows)
+        self._alignments[first_markers[has_rival]] = "ambiguous"
+        is_late &= ~has_rival
+        # After a stop nothing follows that could prove it. For running brokers, a later copy will.
+        is_sure = bool(partition.coverage.stamps) | is_late_by_order(
+            alignment, first_markers, is_late
+        )
+        self._alignments[first_markers[is_late & is_sure]] = "early_completion"
+        self._alignments[first_markers[is_late & ~is_sure]] = "other_clock"
+
+    def _classify_unmatched(self, marker: int) -> str:
+        partition, markers = self._partition, self._partition.markers
+        txn, coordinator_time = (
+            partition.txn_of_marker[marker],
+            partition.get_coordinator_time(marker),
+        )
+        producer_id, producer_epoch = markers.producer_id[marker], markers.producer_epoch[marker]
+        rows = []
+        if partition.is_evidence[marker]:
+            timeline = self._get_timeline(producer_id)
+            rows = timeline.first + timeline.find_ongoing(*coordinator_time)
+            rows += partition.awaiting_commit.get((producer_id, producer_epoch), [])[:1]
+        label = UnmatchedMarker(
+            ms=to_optional(markers.ms[marker]),
+            type=to_optional(markers.type[marker]),
+            producer_epoch=to_optional(producer_epoch),
+            coordinator_time=coordinator_time,
+            is_below_history=markers.offset[marker] < partition.coverage.history_start_offset,
+            has_data=partition.txns.first_offset[txn] != NONE,
+            before_ms=to_optional(partition.before_ms[txn]),
+            whole_from_ms=partition.whole_from_ms,
+            transactions=self._list_transactions(rows),
+            coordinator=partition.get_coordinator(markers.coordinator_partition[marker]),
+            tolerances=partition.tolerances,
+        ).classify()
+        is_fault = label in ("torn", "unexpected", "early_completion")
+        return "in_flight" if is_fault and not partition.is_provable[marker] else label
+
+    def _describe_txn(self, txn: int, marker: int) -> PartitionTransaction:
+        partition, txns = self._partition, self._partition.txns
+        producer_id, min_epoch = txns.producer_id[txn], int(txns.min_epoch[txn])
+        closing = None if marker < 0 else self._describe_marker(marker)
+        if closing is None:
+            # A producer has at most one open partition transaction, so all its transactions can be scanned.
+            own = partition.select_by_producer(producer_id)
+            rows = list(own[partition.alignment.first_marker[own] < 0])
+        else:
+            keys = product([producer_id], (min_epoch, min_epoch + 1), (False, True))
+            rows = [self._missing[key] for key in keys if key in self._missing]
+            if partition.alignment.matches[marker] < 0:
+                rows += self._get_timeline(producer_id).find_ongoing(*closing.coordinator_time)
+        owner = (self._rows[f"owner_{name}"][txn].as_py() for name in OwnerState._fields)
+        return PartitionTransaction(
+            first_offset=int(txns.first_offset[txn]),
+            min_epoch=min_epoch,
+            max_epoch=int(txns.max_epoch[txn]),
+            max_epoch_before=to_optional(txns.max_epoch_before[txn]),
+            first_append_ms=None
+            if partition.is_offsets
+            else to_optional(txns.first_append_ms[txn]),
+            before_ms=to_optional(partition.before_ms[txn]),
+            after_ms=to_optional(partition.after_ms[txn]),
+            last_ms=partition.last_ms,
+            marker=closing,
+            transactions=self._list_transactions(rows),
+            owner=OwnerState(*owner) if self._rows["transactional_id"][txn].is_valid else None,
+            partition=partition.coverage,
+            coordinator=partition.get_coordinator(txns.coordinator_partition[txn]),
+            tolerances=partition.tolerances,
+        )
+
+    def _describe_marker(self, marker: int) -> ClosingMarker:
+        partition, row, alignment = self._partition, self._matches[marker], self._alignments[marker]
+        if alignment == "manual_abort" and not partition.is_provable[marker]:
+            # The clocks can show a manual abort, but not that no transaction had begun.
+            alignment = "in_flight"
+        return ClosingMarker(
+            alignment,
+            to_optional(partition.markers.ms[marker]),
+            partition.get_coordinator_time(marker),
+            partition.get_expected_marker(row) if row >= 0 else None,
+        )
+
+    @cached_property
+    def _missing(self) -> dict[tuple[int, int, bool], int]:
+        """Producer id, epoch and whether its beginning is known -> the first transaction whose marker is missing."""
+        expected = self._partition.expected
+        return {
+            (
+                expected.producer_id[row],
+                expected.producer_epoch[row],
+                expected.added_ms[row] != NONE,
+            ): row
+            for row in np.flatnonzero(self._partition.statuses == "missing")[::-1].tolist()
+        }
+
+    def _get_timeline(self, producer_id: int) -> _ProducerTimeline:
+        if producer_id not in self._timelines:
+            rows = self._partition.select_by_producer(producer_id)
+            self._timelines[producer_id] = _ProducerTimeline(self._partition.expected, rows)
+        return self._timelines[producer_id]
+
+    def _list_transactions(self, rows: Iterable[int]) -> list[ExpectedMarker]:
+        offsets = self._partition.expected.transaction_offset
+        in_order = sorted(set(rows), key=lambda row: (offsets[row], row))
+        return list(map(self._partition.get_expected_marker, in_order))

@@ -1,1 +1,0 @@
-"""Matches the markers of one data partition with the coordinator's transactions: Arrow in, Arrow out."""
