@@ -1,11 +1,11 @@
-# Faults that somebody has looked at and answers for, until a day. The first entry that fits a finding takes it: it is
-# shown as suppressed and the gate does not count it. An entry that is past its day holds nothing; one that fits nothing
-# is reported. Everything is required; of scope at least one of class, topic, partition, transactional_id, group_id,
-# producer_id, finding_id (topic and ids are shell patterns).
+# Findings that somebody has reviewed and accepts until a date. The first matching entry suppresses a finding: it is
+# still shown, but the gate does not count it. An expired entry suppresses nothing, and an unused one is reported.
+# All keys are required. The scope needs at least one of class, topic, partition, transactional_id, group_id,
+# producer_id and finding_id (at least 12 characters). topic, transactional_id and group_id are shell patterns.
 #
 #   - code: zombie_write
 #     scope: {class: tv1_window, topic: "audit-*"}
 #     reason: known since the upgrade, consumers deduplicate (TICKET-812)
 #     owner: payments
-#     expires: 2027-01-31            # the last day on which it holds, in UTC
+#     expires: 2027-01-31            # the last day on which it applies, in UTC
 suppressions: []

@@ -14,22 +14,9 @@ from pydantic.fields import FieldInfo
 from jobs import options
 from pipeline.settings import values
 from pipeline.settings.config import Config
-from pipeline.settings.record_rules import Count, RecordRules, SameKeys, Unique
-from pipeline.settings.sections import Gate, Health, Report, Rule, Selection
 from pipeline.settings.suppressions import Suppression
+from pipeline.settings.validation import list_sections
 
-SECTIONS: tuple[tuple[str, type[BaseModel]], ...] = (
-    ("", Config),
-    ("gate", Gate),
-    ("gate.rules[]", Rule),
-    ("gate.records", RecordRules),
-    ("gate.records.unique[]", Unique),
-    ("gate.records.same_keys[]", SameKeys),
-    ("gate.records.counts[]", Count),
-    ("report", Report),
-    ("health", Health),
-    ("selection", Selection),
-)
 _NAMES = {int: "whole number", float: "number", str: "text", bool: "true or false"}
 _READ_AS = {
     values.Time: "time",
@@ -42,8 +29,8 @@ _READ_AS = {
 _HEAD = """\
 # Configuration
 
-Settings stand in a YAML file that is given with `--conf`; without it `conf/audit.yaml` counts, with all defaults.
-An option of the command line goes before the file. Unknown keys, wrong types and values out of range are refused with
+Pass a YAML file with `--conf`. Without it, the defaults apply, which `conf/audit.yaml` lists.
+Options on the command line override the file. Unknown keys, wrong types and values out of range are refused with
 file and line (exit code 2) before anything is read. A key without a value has its default.
 
 | values | written as |
@@ -52,32 +39,32 @@ file and line (exit code 2) before anything is read. A key without a value has i
 | time | with an offset or `Z`, as `2026-11-26T02:10:00Z`; also as `date` prints it, and seconds since 1970 |
 | patterns | with `*`, `?` and `[...]`; several as a list or with commas between them: `"orders-*, payments"` |
 | list of texts | `[a, b]`, or with commas between them |
-| whole number | digits; zeros before them mean nothing |
+| whole number | digits; leading zeros are ignored |
 | version | of Apache Kafka: `3.9` or `3.9.1` |
 
-Letters' case counts in names of topics, groups and ids; it does not in words such as `major` or `true`.
+Names of topics, groups and ids are case-sensitive. Words such as `major` and `true` are not.
 
 ```
 $ ./spark-submit.sh --conf own.yaml
 error: own.yaml:2: unknown setting gate.severty (did you mean 'severity'?)
 ```
 
-`./spark-submit.sh --help` lists the options. Everything behind `--spark` goes to spark-submit: [clusters](cluster.md).
-What counts towards a run's name and its comparison with the run before is everything but `inputs`, `output`,
-`run_id`, `keep_runs`, `now_ms`, `stage`, `report` and `max_examples`.
+`./spark-submit.sh --help` lists the options. Everything after `--spark` goes to spark-submit: [clusters](cluster.md).
+All settings influence the name of a run except `inputs`, `output`, `run_id`, `keep_runs`, `now_ms`, `stage`,
+`report`, `max_examples`, `read_all` and `redact_key_file`.
 """
 _TAIL = """\
 ## Suppressions
 
-The file that `suppressions` names, an entry a fault:
+Each entry in the file that `suppressions` names has these keys:
 
 | key | meaning |
 |---|---|
 | `code` | the detector |
 | `scope` | at least one of `class`, `topic`, `partition`, `transactional_id`, `group_id`, `producer_id`, `finding_id` |
-| `reason` | why it is let through |
-| `owner` | who answers for it |
-| `expires` | last day; afterwards it takes nothing and is reported |
+| `reason` | why the finding is accepted |
+| `owner` | who is responsible for it |
+| `expires` | the last day; after it, the entry suppresses nothing and is reported |
 
 All five are required. Examples: [CI](ci.md).
 
@@ -89,22 +76,20 @@ All five are required. Examples: [CI](ci.md).
 
 
 def render_page() -> str:
-    """The page as text.
-
-    Raises:
-        ValueError: a setting is not explained in its model's docstring.
-    """
+    """Returns the page. Raises `ValueError` if a model's docstring does not explain one of its settings."""
     by_name = _collect_options()
     lines = [_HEAD]
-    for prefix, model in SECTIONS:
+    for prefix, model in list_sections(Config):
+        if prefix.startswith("suppressions"):
+            continue
         lines += [f"## {prefix or 'General'}", "", _read_summary(model), ""]
         lines += ["| setting | values | default | option | meaning |", "|---|---|---|---|---|"]
         meanings = _read_meanings(model)
         for name, field in model.model_fields.items():
-            if name not in meanings:
-                raise ValueError(f"{model.__name__}.{name} is not explained in its docstring")
             if _is_section(field):
                 continue
+            if name not in meanings:
+                raise ValueError(f"{model.__name__}.{name} is not explained in its docstring")
             full = f"{prefix}.{field.alias or name}" if prefix else name
             option = by_name.pop(full.replace(".", "__"), None)
             shown = "" if option is None else f"`{option.opts[0]}`"
@@ -121,7 +106,7 @@ def render_page() -> str:
 
 
 def _collect_options() -> dict[str, click.Option]:
-    """Name of the setting, dots as `__` -> the option that overrides it."""
+    """Returns the option that overrides each setting. Dots in its name are written as `__`."""
     options_by_setting: dict[str, click.Option] = {}
     groups = (options.READING, options.SELECTION, options.POLICY, options.PAGE, options.COMMON)
     for decorate in (decorator for group in groups for decorator in group):
@@ -140,14 +125,14 @@ def _read_summary(model: type[BaseModel]) -> str:
 
 
 def _read_meanings(model: type[BaseModel]) -> dict[str, str]:
-    """Setting -> its line under `Attributes:`."""
+    """Returns each setting's text under `Attributes:`."""
     text = (model.__doc__ or "").partition("Attributes:")[2]
     attributes = re.findall(r"^        (\w+): (.*(?:\n {12}.*)*)", text, re.MULTILINE)
     return {name: _format_cell(words) for name, words in attributes}
 
 
 def _format_cell(words: str) -> str:
-    """One cell of a table, as somebody writes YAML; without the default that click writes behind the help."""
+    """Formats a table cell in YAML's words, without the default that click appends to a help text."""
     text = " ".join(words.partition("[default:")[0].split()).replace("|", "\\|")
     return re.sub(r"\bNone\b", "null", text)
 
@@ -157,7 +142,7 @@ def _is_section(field: FieldInfo) -> bool:
 
 
 def _describe_values(field: FieldInfo) -> str:
-    """What a setting may hold: its type, and its bounds."""
+    """Describes the type and the bounds of a setting."""
     annotation: Any = field.annotation
     for kind in _READ_AS:
         # Pydantic takes a type that is not part of another one apart.
@@ -189,7 +174,7 @@ def _describe_type(annotation: Any) -> list[str]:
         inner = arguments[0]
         if inner is Suppression:
             return ["file"]
-        return ["list of rules" if issubclass(inner, BaseModel) else f"list of {_NAMES[inner]}s"]
+        return ["list of rules" if hasattr(inner, "model_fields") else "list of texts"]
     if origin in (typing.Union, UnionType):
         return [word for argument in arguments for word in _describe_type(argument)]
     return [_NAMES[annotation]]

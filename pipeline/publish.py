@@ -1,4 +1,4 @@
-"""What a run concludes and the files that say it: the same summary for every output, `summary.json` last."""
+"""Judges a run and writes its files. They all show the same summary, and `summary.json` is written last."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 from pipeline import findings as finding_rows
 from pipeline.coverage_report import count_findings
 from pipeline.gate.frames import Judged
-from pipeline.gate.policy import find_idle_rules, is_failing, suppress
+from pipeline.gate.policy import Finding, find_idle_rules, is_failing, suppress
 from pipeline.gate.records.suite import find_dropped_rules
 from pipeline.gate.result import combine_outcomes
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
@@ -22,12 +22,10 @@ from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
-from pipeline.settings.sections import Selection
+from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import store, stored
 from pipeline.verdict import Verdict
 from schemas import gold, silver
-
-Finding = dict[str, Any]
 
 
 @dataclass(frozen=True)
@@ -43,21 +41,15 @@ class AuditResult:
 
 
 def explain_unmet_requirements(
-    require: tuple[str, ...] | list[str] | None, detectors: Mapping[str, str]
+    require: Iterable[str] | None, detectors: Mapping[str, str]
 ) -> list[str]:
-    """Why detectors that the gate requires could not judge; one that does not exist could not either."""
+    """Returns the reason for each required detector that could not judge or does not exist."""
     states = {code: detectors.get(code, "there is no such detector") for code in require or ()}
     return [f"{code} is required: {state}" for code, state in states.items() if state != "judged"]
 
 
 def explain_unproved(findings: list[Finding], lost: Mapping[str, str], config: Config) -> list[str]:
-    """Say what is missing to check earlier findings that would fail the run, except suppressed ones.
-
-    Args:
-        findings: Of the run.
-        lost: `lost_proofs` of the summary.
-        config: The policy.
-    """
+    """Returns the `lost_proofs` of those earlier findings that would fail the run and are not suppressed."""
     unseen = [
         finding | {"status": "open"} for finding in findings if finding["status"] == "not_seen"
     ]
@@ -70,7 +62,7 @@ def explain_unproved(findings: list[Finding], lost: Mapping[str, str], config: C
 
 
 def select_findings(findings: list[Finding], selection: Selection) -> list[Finding]:
-    """Applies a selection. `--since` leaves out neither what has not ended nor its consequences."""
+    """Applies a selection. `--since` keeps the faults that have not ended, and their consequences."""
     ongoing_ids = set()
     if selection.since_ms is not None:
         unresolved = [row | {"status": "open"} for row in findings if row["status"] != "resolved"]
@@ -96,12 +88,7 @@ def conclude(
 ) -> AuditResult:
     """Judges a run whose tables are written.
 
-    Args:
-        facts: What `summary.json` says of the run but for the verdict: `run_id`, `coverage`,
-            `detectors`, `could_not_judge` (without what the gate requires), `lost_proofs` and provenance.
-        config: The policy and where the output is.
-        findings: All findings of the run with their status.
-        suppressions: What became of each suppression.
+    `facts` are the parts of the summary that do not depend on the gate, and `suppressions` is the usage of each entry.
     """
     shown = select_findings(findings, config.selection)
     doubts = [
@@ -124,22 +111,12 @@ def conclude(
 
     checks = checkpoint.judge(judged, config.gate)
     verdict = combine_outcomes(check.outcome for check in checks)
-    failing = [finding for finding in shown if is_failing(finding, config.gate)]
-    policy = config.gate.model_dump(mode="json")
-    strict = config.gate.model_copy(update={"rules": []})
-    excused = sum(
-        is_failing(finding, strict) and not is_failing(finding, config.gate) for finding in shown
-    )
-    policy |= {"failing": len(failing), "effects": len(find_effects(failing)), "excused": excused}
-    replicas = stored.read_rows(silver.REPLICA, config.output, facts["run_id"], ("topic",))
-    policy["idle_rules"] = find_idle_rules(config.gate, set(replicas["topic"].to_pylist()))
-    policy["idle_rules"] += find_dropped_rules(config.gate.records, facts.get("records", {}))
     summary = {
         **facts,
         "selection": config.selection.model_dump(exclude_none=True),
         "verdict": verdict.value,
         "exit_code": verdict.exit_code,
-        "gate": policy,
+        "gate": _summarise_policy(judged, config.gate),
         "counts": count_findings(shown),
         "could_not_judge": doubts,
         "expectations": [check.to_dict() for check in checks],
@@ -148,6 +125,24 @@ def conclude(
     add_overview(summary, findings, config)
     directory = store.join(config.output, "runs", facts["run_id"])
     return AuditResult(facts["run_id"], verdict, verdict.exit_code, summary, shown, directory)
+
+
+def _summarise_policy(run: Judged, gate: Gate) -> dict[str, Any]:
+    failing = [row for row in run.shown if is_failing(row, gate)]
+    without_rules = gate.model_copy(update={"rules": ()})
+    excused = sum(is_failing(row, without_rules) and not is_failing(row, gate) for row in run.shown)
+    idle_rules = find_idle_rules(gate, read_topics(run.output, run.run_id))
+    return gate.model_dump(mode="json") | {
+        "failing": len(failing),
+        "effects": len(find_effects(failing)),
+        "excused": excused,
+        "idle_rules": idle_rules + find_dropped_rules(gate.records, run.records or {}),
+    }
+
+
+def read_topics(output: str, run_id: str) -> set[str]:
+    """Returns the topics that a run replayed."""
+    return set(stored.read_rows(silver.REPLICA, output, run_id, ["topic"])["topic"].to_pylist())
 
 
 def add_overview(summary: dict[str, Any], findings: list[Finding], config: Config) -> None:
@@ -161,7 +156,7 @@ def add_overview(summary: dict[str, Any], findings: list[Finding], config: Confi
 
 
 def write_files(result: AuditResult, config: Config) -> None:
-    """All files of the run but `summary.json`."""
+    """Writes all files of the run except `summary.json`."""
     visible = [{**finding, "run_id": result.run_id} for finding in result.examples]
     files = {
         "findings.jsonl": format_finding_lines(visible),
@@ -191,21 +186,14 @@ def _render_files(
 
 
 def write_summary(result: AuditResult) -> None:
-    """`summary.json`, after everything else: whoever sees it sees a whole run."""
+    """Writes `summary.json`. It comes last, because its presence shows that the run is complete."""
     write_json(store.join(result.output_dir, "summary.json"), result.summary)
 
 
 def write_result(
     result: AuditResult, output: str, sequence: int, also: tuple[str, ...] = ()
 ) -> None:
-    """The run's row, then `summary.json`: whoever sees it sees a whole run.
-
-    Args:
-        result: What the run concluded; its files are written.
-        output: Output root.
-        sequence: Its place among the runs of the output root.
-        also: Runs whose rows go with the same commit.
-    """
+    """Writes the run's row and then `summary.json`. The same commit removes the rows of the runs in `also`."""
     summary = result.summary
     row = (
         result.run_id,

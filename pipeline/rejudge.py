@@ -1,7 +1,4 @@
-"""The gate and the report again, over tables that an earlier run wrote: no log is read.
-
-Neither needs Spark or Java. A judgement is written back to the tables only if it changed.
-"""
+"""Judges or renders a completed run again from its tables. This reads no log and needs neither Spark nor Java."""
 
 from __future__ import annotations
 
@@ -9,21 +6,11 @@ import json
 from typing import Any, NamedTuple
 
 from pipeline import findings as finding_rows
+from pipeline import publish
 from pipeline.errors import UsageError
-from pipeline.gate.policy import suppress
+from pipeline.gate.policy import Finding, suppress
 from pipeline.ingest import redaction
-from pipeline.publish import (
-    AuditResult,
-    Finding,
-    add_overview,
-    conclude,
-    explain_unmet_requirements,
-    render,
-    select_findings,
-    write_files,
-    write_result,
-    write_summary,
-)
+from pipeline.publish import AuditResult
 from pipeline.report.causes import find_consequences
 from pipeline.report.latest import update_latest
 from pipeline.selection import check, check_read_topics, check_topics
@@ -33,21 +20,14 @@ from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import commits, store, stored, unfinished
 from pipeline.text import sanitise, sanitise_command_line
 from pipeline.verdict import Verdict
-from schemas import gold, silver
+from schemas import gold
 
-_OF_THE_RUN = ("verdict", "exit_code", "gate", "counts", "expectations", "suppressions")
-_VARIES = ("timing", "judged_by", "has_unfinished_audit")
+_JUDGEMENT_KEYS = ("verdict", "exit_code", "gate", "counts", "expectations", "suppressions")
+_VARYING_KEYS = ("timing", "judged_by", "has_unfinished_audit")
 
 
 class CompletedRun(NamedTuple):
-    """A completed run as its tables hold it.
-
-    Attributes:
-        run_id: The run.
-        sequence: Its place among the runs of the output root.
-        summary: The content of its `summary.json`.
-        findings: Its findings with their evidence.
-    """
+    """A completed run as its tables hold it. `sequence` is its position among the runs of the output."""
 
     run_id: str
     sequence: int
@@ -56,15 +36,7 @@ class CompletedRun(NamedTuple):
 
 
 def load(output: str, run_id: str | None) -> CompletedRun:
-    """Reads a completed run.
-
-    Args:
-        output: Output root.
-        run_id: The run; the newest completed one when None.
-
-    Raises:
-        UsageError: There is no such run, or it stopped before it judged anything.
-    """
+    """Reads a completed run, by default the newest. Raises `UsageError` if there is no such run with a verdict."""
     rows = stored.read_completed_runs(output)
     chosen = [row for row in rows if run_id is None or row["run_id"] == run_id]
     if not chosen:
@@ -88,74 +60,67 @@ def load(output: str, run_id: str | None) -> CompletedRun:
 @commits.remember_listings()
 def report(config: Config) -> AuditResult:
     """Renders the page, `junit.xml` and `summary.md` of a run again; nothing is judged."""
-    stored_run = load(config.output, config.run_id)
-    config = redaction.redact_policy_for_rejudge(config, stored_run.summary)
-    _check_selection(config, stored_run)
-    directory = store.join(config.output, "runs", stored_run.run_id)
-    verdict = Verdict(stored_run.summary["verdict"])
-    summary = stored_run.summary | {"shown": config.selection.model_dump(exclude_none=True)}
+    run = load(config.output, config.run_id)
+    config = redaction.redact_policy_for_rejudge(config, run.summary)
+    _check_selection(config, run)
+    directory = store.join(config.output, "runs", run.run_id)
+    verdict = Verdict(run.summary["verdict"])
+    summary = run.summary | {"shown": config.selection.model_dump(exclude_none=True)}
     judged_selection = Selection.model_construct(**summary.get("selection", {}))
     if not summary["shown"]:
         config = config.model_copy(update={"selection": judged_selection})
-    shown = select_findings(stored_run.findings, config.selection)
-    add_overview(summary, stored_run.findings, config)
-    result = AuditResult(
-        stored_run.run_id, verdict, summary["exit_code"], summary, shown, directory
-    )
-    gate = {
-        key: value for key, value in stored_run.summary["gate"].items() if key in Gate.model_fields
-    }
-    judged_with = config.gate.model_validate(gate, strict=False)
-    judged = select_findings(stored_run.findings, judged_selection)
-    render(result, config.model_copy(update={"gate": judged_with}), judged)
+    shown = publish.select_findings(run.findings, config.selection)
+    publish.add_overview(summary, run.findings, config)
+    result = AuditResult(run.run_id, verdict, summary["exit_code"], summary, shown, directory)
+    gate = {key: value for key, value in run.summary["gate"].items() if key in Gate.model_fields}
+    judged_with = config.gate.model_validate(gate)
+    judged = publish.select_findings(run.findings, judged_selection)
+    publish.render(result, config.model_copy(update={"gate": judged_with}), judged)
     return result
 
 
 @commits.remember_listings()
 def gate(config: Config, arguments: list[str]) -> AuditResult:
-    """Judges a run again with the policy of now, and writes what changed.
-
-    Args:
-        config: The policy; `output` and `run_id` say which run.
-        arguments: What was typed behind the program.
-    """
-    stored_run = load(config.output, config.run_id)
-    summary = stored_run.summary
+    """Judges a run with the present settings, and updates its tables if the judgement changed."""
+    run = load(config.output, config.run_id)
+    summary = run.summary
     is_private = "redaction" in summary
     config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, summary), summary)
-    _check_selection(config, stored_run)
-    before = _read_statuses_before(config.output, stored_run)
+    _check_selection(config, run)
+    earlier_ids = _read_earlier_ids(config.output, run)
     findings = [
-        {**finding, "status": before.get(finding["finding_id"], "new")}
+        {**finding, "status": "open" if finding["finding_id"] in earlier_ids else "new"}
         if finding["status"] == "suppressed"
         else finding
-        for finding in stored_run.findings
+        for finding in run.findings
     ]
     findings, suppressions = suppress(
         findings, config.suppressions, config.now_ms, find_consequences(findings)
     )
-    facts = {key: value for key, value in summary.items() if key not in _OF_THE_RUN}
-    asked = explain_unmet_requirements(summary["gate"].get("require"), summary["detectors"])
+    facts = {key: value for key, value in summary.items() if key not in _JUDGEMENT_KEYS}
+    unmet = publish.explain_unmet_requirements(summary["gate"].get("require"), summary["detectors"])
     lost = facts.setdefault("lost_proofs", {})
-    policed = {*asked, *lost.values()}
-    facts["could_not_judge"] = [why for why in summary["could_not_judge"] if why not in policed]
+    policy_doubts = {*unmet, *lost.values()}
+    facts["could_not_judge"] = [
+        why for why in summary["could_not_judge"] if why not in policy_doubts
+    ]
     # The table still holds the statuses of the last judgement, and the same number of rows.
-    result = conclude(facts, config, findings, suppressions)
+    result = publish.conclude(facts, config, findings, suppressions)
     result.summary["judged_by"] = {
         "command_line": sanitise_command_line(arguments, is_private=is_private),
         "configuration": config.fingerprint(),
     }
-    write_files(result, config)
+    publish.write_files(result, config)
     if (
         _drop_varying_keys(result.summary) != _drop_varying_keys(summary)
-        or findings != stored_run.findings
+        or findings != run.findings
     ):
-        rows = finding_rows.to_stored_rows(findings, stored_run.run_id)
-        stored.replace_rows(rows, gold.FINDING, config.output, stored_run.run_id)
-        write_result(result, config.output, stored_run.sequence)
+        rows = finding_rows.to_stored_rows(findings, run.run_id)
+        stored.replace_rows(rows, gold.FINDING, config.output, run.run_id)
+        publish.write_result(result, config.output, run.sequence)
     else:
-        write_summary(result)
-    update_latest(config.output, stored_run.run_id)
+        publish.write_summary(result)
+    update_latest(config.output, run.run_id)
     return result
 
 
@@ -169,15 +134,14 @@ def _keep_record_rules(config: Config, summary: dict[str, Any]) -> Config:
             f"run {summary['run_id']} was audited with gate.records, but does not hold these rules: "
             "give them with --conf"
         )
-    rules = RecordRules.model_validate(settings, strict=False)
+    rules = RecordRules.model_validate(settings)
     return config.model_copy(update={"gate": config.gate.model_copy(update={"records": rules})})
 
 
-def _check_selection(config: Config, stored_run: CompletedRun) -> None:
+def _check_selection(config: Config, run: CompletedRun) -> None:
     """Refuse a selection of something that the run did not read, because it would always pass."""
-    run_id, _, summary, findings = stored_run
-    replicas = stored.read_rows(silver.REPLICA, config.output, run_id, ("topic",))
-    topics, selection = set(replicas["topic"].to_pylist()), config.selection
+    run_id, _, summary, findings = run
+    topics, selection = publish.read_topics(config.output, run_id), config.selection
     read_patterns = summary["input"].get("topics")
     try:
         check_topics(selection, config.gate, topics)
@@ -195,15 +159,13 @@ def _check_selection(config: Config, stored_run: CompletedRun) -> None:
 
 
 def _drop_varying_keys(summary: dict[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in summary.items() if key not in _VARIES}
+    return {key: value for key, value in summary.items() if key not in _VARYING_KEYS}
 
 
-def _read_statuses_before(output: str, stored_run: CompletedRun) -> dict[str, str]:
-    """Finding id -> `open`, for what the completed run before had already."""
-    earlier = [
-        row for row in stored.read_completed_runs(output) if row["sequence"] < stored_run.sequence
-    ]
+def _read_earlier_ids(output: str, run: CompletedRun) -> set[str]:
+    """Returns the ids of the findings that were unresolved in the previous completed run."""
+    earlier = [row for row in stored.read_completed_runs(output) if row["sequence"] < run.sequence]
     if not earlier:
-        return {}
+        return set()
     rows = stored.read_rows(gold.FINDING, output, earlier[-1]["run_id"], ("finding_id", "status"))
-    return {row["finding_id"]: "open" for row in rows.to_pylist() if row["status"] != "resolved"}
+    return {row["finding_id"] for row in rows.to_pylist() if row["status"] != "resolved"}

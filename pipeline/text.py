@@ -1,4 +1,4 @@
-r"""The one sanitiser between text that a stranger controls and every sink.
+r"""Makes untrusted text safe to show, and formats numbers for messages.
 
 Transactional, group and client ids, host names, file names and checkpoint text come out of copied
 files and may hold terminal escapes, line breaks or characters that reorder what a person reads.
@@ -7,6 +7,7 @@ Here they become visible ``\xNN`` text.
 
 from __future__ import annotations
 
+import difflib
 import re
 import unicodedata
 from collections.abc import Sequence
@@ -35,12 +36,6 @@ def sanitise(text: str) -> str:
     Control characters (C0, DEL, C1), format and bidirectional characters, line and paragraph
     separators, private and unassigned code points and lone surrogates become ``\xNN`` of their
     UTF-8 bytes. A backslash stays as it is, so sanitising twice changes nothing.
-
-    Args:
-        text: anything.
-
-    Returns:
-        Text that holds printable characters only.
     """
     if _SAFE_ASCII.fullmatch(text):
         return text
@@ -48,34 +43,17 @@ def sanitise(text: str) -> str:
 
 
 def redact(text: str) -> str:
-    """Remove secrets from an address or a command line argument.
-
-    Args:
-        text: for instance ``s3://key:secret@bucket/path`` or ``fs.s3a.secret.key=abc``.
-
-    Returns:
-        The same with user information and the values of secret-looking parameters replaced by
-        ``***``.
-    """
+    """Replaces the credentials in an address, and the values of secret-looking parameters, with `***`."""
     without_values = _SECRET_PARAMETER.sub(r"\1=***", text)
     scheme, separator, rest = without_values.partition("://")
-    if not separator or "@" not in rest.partition("/")[0]:
+    if not scheme or not separator or "@" not in rest.partition("/")[0]:
         return without_values
     parts = urlsplit(without_values)
-    return (
-        urlunsplit(parts._replace(netloc="***@" + parts.netloc.rpartition("@")[2]))
-        if scheme
-        else without_values
-    )
+    return urlunsplit(parts._replace(netloc="***@" + parts.netloc.rpartition("@")[2]))
 
 
 def sanitise_command_line(words: Sequence[str], *, is_private: bool = False) -> list[str]:
-    """A command line, fit to be shown.
-
-    Args:
-        words: what was typed behind the program.
-        is_private: values of options and paths are hidden as well.
-    """
+    """Returns the command line without secrets. If it is private, all values and paths are hidden."""
     if not is_private:
         return [PROGRAM, *map(redact, words)]
     shown = [
@@ -86,23 +64,17 @@ def sanitise_command_line(words: Sequence[str], *, is_private: bool = False) -> 
 
 
 def plural(count: int, singular: str, many: str = "") -> str:
-    """The word that fits a number.
-
-    Args:
-        count: how many.
-        singular: the word for one.
-        many: the word for any other number; default `singular` with an s.
-    """
+    """Returns the singular or the plural for a number. The default plural adds an s."""
     return singular if count == 1 else many or f"{singular}s"
 
 
 def format_count(count: int, singular: str, many: str = "") -> str:
-    """A number with the word that fits it: `1 batch`, `2,000 batches`."""
+    """Formats a number with its noun: `1 batch`, `2,000 batches`."""
     return f"{count:,} {plural(count, singular, many)}"
 
 
 def format_span(milliseconds: int) -> str:
-    """A time span as people say it."""
+    """Formats a length of time in a suitable unit."""
     for unit, size in (("days", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1_000)):
         if milliseconds >= 2 * size:
             return f"{format_figure(milliseconds / size)} {unit}"
@@ -110,21 +82,11 @@ def format_span(milliseconds: int) -> str:
 
 
 def format_figure(value: float) -> str:
-    """A measure with three digits that count, and whole from a thousand on."""
+    """Formats a number with three significant digits, or as a whole number from 1,000 on."""
     return f"{value:.3g}" if abs(value) < 999.5 else f"{value:,.0f}"
 
 
 def suggest_nearest(word: str, candidates: list[str]) -> str:
-    """Suggest the known name that a mistyped one probably meant.
-
-    Args:
-        word: what was written.
-        candidates: the names that exist.
-
-    Returns:
-        ``" (did you mean 'x'?)"``, or nothing when no name is close.
-    """
-    import difflib
-
+    """Returns ` (did you mean 'x'?)` for a mistyped name, or nothing if no candidate is close."""
     close = difflib.get_close_matches(word, candidates, n=1, cutoff=0.5)
     return f" (did you mean {close[0]!r}?)" if close else ""

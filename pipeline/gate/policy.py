@@ -1,4 +1,4 @@
-"""Which findings fail a run: thresholds by severity and certainty, and what is suppressed."""
+"""Decides which findings fail a run, by thresholds and suppressions."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def is_failing(finding: Finding, gate: Gate) -> bool:
 
 
 def find_thresholds(finding: Finding, gate: Gate) -> tuple[str, str]:
-    """Severity (`none`: never fails) and certainty from which on a finding fails."""
+    """Returns the lowest severity and certainty at which a finding fails. The severity `none` never fails."""
     for rule in gate.rules:
         has_topic = rule.topic is None or (
             finding["topic"] is not None and fits(finding["topic"], rule.topic)
@@ -41,7 +41,7 @@ def find_thresholds(finding: Finding, gate: Gate) -> tuple[str, str]:
 
 
 def find_idle_rules(gate: Gate, topics: Collection[str]) -> list[str]:
-    """Rules whose topics are not there, in words."""
+    """Describes the rules whose topics are not in the run."""
     return [
         f"rule for {sanitise(unmatched)} fits no topic"
         for rule in gate.rules
@@ -55,96 +55,63 @@ def suppress(
     now_ms: int | None,
     causes: Mapping[str, str] = MappingProxyType({}),
 ) -> tuple[list[Finding], list[dict[str, Any]]]:
-    """Gives current findings that a suppression takes the status `suppressed`; one that is not seen keeps its own.
+    """Gives new and open findings the status `suppressed` if an entry matches them or their cause.
 
-    What takes a finding takes its consequences too, but none that is more severe.
-
-    Args:
-        findings: Of this run, with their status.
-        suppressions: In the order of the file.
-        now_ms: The clock; without one every suppression counts as expired.
-        causes: Finding id -> finding id of what it is a consequence of (`pipeline.report.causes.find_consequences`).
+    `causes` maps the id of a consequence to that of its cause. A consequence that is more severe is not suppressed.
 
     Returns:
-        The findings in the same order, and for each suppression what became of it: `used`,
-        `expired`, `shadowed` (all that it fits was taken by entries before it) or `unused`.
+        The findings in the same order, and the usage of each entry: `used`, `expired`, `unused`, or `shadowed` if
+        earlier entries suppressed all that it matches.
     """
-    taken = [0] * len(suppressions)
-    fitting = [0] * len(suppressions)
     by_id = {finding["finding_id"]: finding for finding in findings}
-    holders: dict[str, int] = {}
-    for finding_id, finding in by_id.items():
-        if finding["status"] not in (*CURRENT, "not_seen"):
-            continue
-        fits = [
-            number for number, suppression in enumerate(suppressions) if suppression.fits(finding)
-        ]
-        for number in fits:
-            fitting[number] += 1
-        holder = next((index for index in fits if not suppressions[index].is_expired(now_ms)), None)
-        if holder is not None:
-            holders[finding_id] = holder
-    result = []
-    for finding in findings:
-        holder = _find_holder(finding, holders, causes, by_id)
-        if holder is None:
-            result.append(finding)
-        else:
-            taken[holder] += 1
-            is_current = finding["status"] in CURRENT
-            result.append({**finding, "status": "suppressed"} if is_current else finding)
-    reported = [
-        {
-            "code": sanitise(suppression.code),
-            "line": suppression.line,
-            "state": _classify_suppression(
-                suppression.is_expired(now_ms), taken[number], fitting[number]
-            ),
-            "count": taken[number],
-            "hint": "" if fitting[number] else _explain_unused(suppression, findings),
-            "reason": sanitise(suppression.reason),
-            "owner": sanitise(suppression.owner),
-            "expires": _format_last_day(suppression.expires_ms),
-        }
-        for number, suppression in enumerate(suppressions)
+    candidates = [finding for finding in findings if finding["status"] in (*CURRENT, "not_seen")]
+    matches = [
+        {row["finding_id"] for row in candidates if entry.fits(row)} for entry in suppressions
     ]
-    return result, reported
+    entry_by_id: dict[str, int] = {}
+    for number, entry in enumerate(suppressions):
+        if not entry.is_expired(now_ms):
+            entry_by_id = dict.fromkeys(matches[number], number) | entry_by_id
 
+    def find_entry(finding_id: str | None, severity: int) -> int | None:
+        while (
+            finding_id is not None and SEVERITIES.index(by_id[finding_id]["severity"]) <= severity
+        ):
+            if finding_id in entry_by_id:
+                return entry_by_id[finding_id]
+            finding_id = causes.get(finding_id)
+        return None
 
-def _find_holder(
-    finding: Finding,
-    holders: Mapping[str, int],
-    causes: Mapping[str, str],
-    by_id: Mapping[str, Finding],
-) -> int | None:
-    """The suppression that takes a finding, or what it is a consequence of."""
-    finding_id: str | None = finding["finding_id"]
-    severity = SEVERITIES.index(finding["severity"])
-    while finding_id is not None and SEVERITIES.index(by_id[finding_id]["severity"]) <= severity:
-        if finding_id in holders:
-            return holders[finding_id]
-        finding_id = causes.get(finding_id)
-    return None
-
-
-def _classify_suppression(is_expired: bool, taken: int, fitting: int) -> str:
-    if is_expired:
-        return "expired"
-    if taken:
-        return "used"
-    return "shadowed" if fitting else "unused"
+    numbers = [find_entry(row["finding_id"], SEVERITIES.index(row["severity"])) for row in findings]
+    judged = [
+        row | {"status": "suppressed"} if number is not None and row["status"] in CURRENT else row
+        for row, number in zip(findings, numbers, strict=True)
+    ]
+    usage = []
+    for number, entry in enumerate(suppressions):
+        state = "used" if number in numbers else "shadowed" if matches[number] else "unused"
+        usage.append(
+            {
+                "code": sanitise(entry.code),
+                "line": entry.line,
+                "state": "expired" if entry.is_expired(now_ms) else state,
+                "count": numbers.count(number),
+                "hint": "" if matches[number] else _explain_unused(entry, findings),
+                "reason": sanitise(entry.reason),
+                "owner": sanitise(entry.owner),
+                "expires": f"{datetime.fromtimestamp(entry.expires_ms / 1000 - 1, UTC):%Y-%m-%d}",
+            }
+        )
+    return judged, usage
 
 
 def _explain_unused(suppression: Suppression, findings: Iterable[Finding]) -> str:
-    """The part of a scope that fits no finding of its detector though others are near: a typing error, perhaps."""
+    """Names a part of the scope that matches no finding but is close to one, which suggests a typing mistake."""
     same = [finding for finding in findings if finding["code"] == suppression.code]
-    for name, patterns in suppression.scope.patterns().items():
+    scope = suppression.scope.model_dump(by_alias=True)
+    for name in filter(scope.get, ("class", "topic", "transactional_id", "group_id")):
         values = {finding[name] for finding in same if finding[name] is not None}
-        unmatched = find_unmatched(patterns, values)
+        unmatched = find_unmatched(scope[name], values)
         if unmatched is not None and (hint := suggest(unmatched, values)):
             return f"{name} {sanitise(unmatched)}{hint}"
     return ""
-
-
-def _format_last_day(expires_ms: int) -> str:
-    return datetime.fromtimestamp(expires_ms / 1000 - 1, UTC).strftime("%Y-%m-%d")

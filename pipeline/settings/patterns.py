@@ -1,6 +1,6 @@
-"""Shell patterns that select by name; several stand in one text with commas between them.
+"""Matches names against shell patterns that are separated by commas.
 
-Transactional ids and groups may hold commas themselves, so the whole text counts as a pattern too.
+Transactional ids and groups may contain commas themselves, so the whole text counts as a pattern too.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from pipeline.text import suggest_nearest
 
 @lru_cache(maxsize=1024)
 def split(patterns: str) -> tuple[str, ...]:
-    """The patterns of a text, without the text as a whole."""
+    """Returns the patterns between the commas."""
     return tuple(part.strip() for part in patterns.split(",") if part.strip())
 
 
 def fits(name: str | None, patterns: str) -> bool:
-    """Whether a name fits one of the patterns; what has no name fits as an empty one does."""
+    """Whether a name matches one of the patterns. None is treated as an empty name."""
     text = name or ""
     return fnmatch.fnmatchcase(text, patterns) or any(
         fnmatch.fnmatchcase(text, pattern) for pattern in split(patterns)
@@ -28,7 +28,7 @@ def fits(name: str | None, patterns: str) -> bool:
 
 
 def find_unmatched(patterns: str, names: Collection[str]) -> str | None:
-    """The first pattern that fits none of the names; None where each fits one."""
+    """Returns the first pattern that matches none of the names, if there is one."""
     if any(fnmatch.fnmatchcase(name, patterns) for name in names):
         return None
     parts = split(patterns) or (patterns,)
@@ -36,10 +36,10 @@ def find_unmatched(patterns: str, names: Collection[str]) -> str | None:
 
 
 def find_misspelt(patterns: str, names: Collection[str]) -> str | None:
-    """The first pattern that fits no name for a slip of the keyboard; None where another reason is as likely.
+    """Returns the first unmatched pattern if a typing mistake is the likely reason.
 
-    A slip is another letters' case, or in a word of five letters or more one that is missing, wrong or too much, or two
-    that changed places. Short words and numbers (`eu`, `us`, `orders-2`) tell real names apart.
+    That means wrong case, or one missing, wrong, extra or swapped letter in a word of at least five letters. Short
+    words and numbers (`eu`, `us`, `orders-2`) are left alone, because real names differ in them.
     """
     unmatched = find_unmatched(patterns, names)
     if unmatched is None:
@@ -62,7 +62,7 @@ def _undo_typos(pattern: str) -> Iterator[str]:
 
 
 def suggest(pattern: str, names: Collection[str]) -> str:
-    """The name that was probably meant, first one that differs in its letters' case alone."""
+    """Suggests the name that was probably meant, and prefers one that differs only in case."""
     word = pattern.lower()
     same = [name for name in sorted(names) if fnmatch.fnmatchcase(name.lower(), word)]
     return f" (did you mean {same[0]!r}?)" if same else suggest_nearest(pattern, sorted(names))

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, model_validator
 
-from pipeline.settings.strict import Strict, WithoutBlanks
+from pipeline.settings.validation import Strict, WithoutBlanks
 from pipeline.settings.values import ANY_CASE, AS_LIST, Text, Whole
 from schemas.codes import INTERNAL_TOPICS
 
@@ -43,7 +43,7 @@ class _Comparison(WithoutBlanks):
 
 
 class Unique(_Comparison):
-    """Nothing stands twice in a topic. The name of a topic alone is such a rule too.
+    """Nothing occurs twice in a topic. The short form is the name of the topic.
 
     Attributes:
         by: what is compared, byte by byte; `record` is key, value and headers.
@@ -59,12 +59,10 @@ class Unique(_Comparison):
 
     @property
     def name(self) -> str:
-        """Name of its expectation."""
         return f"records.unique.{self.topic}{self._suffix}"
 
     @property
     def topics(self) -> tuple[str, ...]:
-        """The topics that it reads."""
         return (self.topic,)
 
 
@@ -90,12 +88,10 @@ class SameKeys(_Comparison):
 
     @property
     def name(self) -> str:
-        """Name of its expectation."""
         return f"records.same_keys.{self.source}:{self.topic}{self._suffix}"
 
     @property
     def topics(self) -> tuple[str, ...]:
-        """The topics that it reads."""
         return (self.source, self.topic)
 
 
@@ -104,8 +100,8 @@ class Count(WithoutBlanks):
 
     Attributes:
         topic: the topic, with all its partitions.
-        min: at least so many.
-        max: at most so many.
+        min: the lowest number that passes.
+        max: the highest number that passes.
     """
 
     topic: Topic
@@ -115,19 +111,17 @@ class Count(WithoutBlanks):
     @model_validator(mode="after")
     def _check_bounds(self) -> Self:
         if self.min is None and self.max is None:
-            raise ValueError("a number, min or max is expected, as invoices: 40")
+            raise ValueError("a number, min or max is expected, such as invoices: 40")
         if self.max is not None and (self.min or 0) > self.max:
             raise ValueError("min is greater than max")
         return self
 
     @property
     def name(self) -> str:
-        """Name of its expectation."""
         return f"records.counts.{self.topic}"
 
     @property
     def topics(self) -> tuple[str, ...]:
-        """The topics that it reads."""
         return (self.topic,)
 
 
@@ -136,7 +130,7 @@ def _read_counts(value: Any) -> list[Any]:
     rules: list[Any] = []
     for entry in value if isinstance(value, list | tuple) else [value]:
         if not isinstance(entry, dict):
-            raise ValueError("topics with their numbers are expected, as {invoices: 40}")
+            raise ValueError("topics with their numbers are expected, such as {invoices: 40}")
         if "topic" in entry and entry.keys() & {"min", "max"}:
             rules.append(entry)
         else:
@@ -147,20 +141,21 @@ def _read_counts(value: Any) -> list[Any]:
 
 
 RecordRule = Unique | SameKeys | Count
+"""Each rule has the `name` of its expectation, and the `topics` that it reads."""
 
 
 class RecordRules(WithoutBlanks):
-    """What the records that a read_committed consumer gets have to fulfil: [lost or doubled records](records.md).
+    """Rules for the records that a read_committed consumer receives. See [lost or doubled records](records.md).
 
     Attributes:
-        unique: topics in which each key stands once.
+        unique: topics in which each key occurs once.
         same_keys: pairs of topics that hold the same keys.
         counts: topics with their numbers of records.
     """
 
-    unique: Annotated[tuple[Unique, ...], Field(strict=False), AS_LIST] = ()
-    same_keys: Annotated[tuple[SameKeys, ...], Field(strict=False), AS_LIST] = ()
-    counts: Annotated[tuple[Count, ...], Field(strict=False), BeforeValidator(_read_counts)] = ()
+    unique: Annotated[tuple[Unique, ...], AS_LIST] = ()
+    same_keys: Annotated[tuple[SameKeys, ...], AS_LIST] = ()
+    counts: Annotated[tuple[Count, ...], BeforeValidator(_read_counts)] = ()
 
     @model_validator(mode="after")
     def _refuse_repeated_rules(self) -> Self:
@@ -172,7 +167,6 @@ class RecordRules(WithoutBlanks):
 
     @property
     def rules(self) -> tuple[RecordRule, ...]:
-        """All rules."""
         return (*self.unique, *self.same_keys, *self.counts)
 
     @property
@@ -181,7 +175,7 @@ class RecordRules(WithoutBlanks):
         return sorted({topic for rule in self.rules for topic in rule.topics})
 
     def rename_topics(self, rename: Callable[[str], str]) -> RecordRules:
-        """The same rules for topics that a run knows by other names."""
+        """Returns the same rules with other names for the topics."""
 
         def rename_in(rule: Strict) -> Strict:
             topics = {field: rename(name) for field, name in rule if field in ("source", "topic")}

@@ -1,4 +1,4 @@
-"""The key under which names become pseudonyms: from the environment or a file, never shown and in no table."""
+"""The key that turns names into pseudonyms. It is never shown or stored."""
 
 from __future__ import annotations
 
@@ -15,13 +15,10 @@ _RANDOM_BYTES = 32
 
 
 def read(file: str | None) -> bytes | None:
-    """The key that was given; the environment goes before the file; None when neither has one.
-
-    Args:
-        file: `redact_key_file` of the settings.
+    """Returns the key from the environment, or else from the file, or else None.
 
     Raises:
-        ConfigError: No such file, or a key that can be guessed.
+        ConfigError: The file cannot be read, or the key is short enough to be guessed.
     """
     text = os.environ.get(VARIABLE)
     source = VARIABLE
@@ -30,15 +27,15 @@ def read(file: str | None) -> bytes | None:
         try:
             text = Path(file).read_text(encoding="utf-8")
         except (OSError, UnicodeDecodeError):
-            raise ConfigError(f"{source}: there is no such file of text") from None
+            raise ConfigError(f"{source}: no such file, or it cannot be read as text") from None
     if text is None:
         return None
     key = text.strip().encode()
     if len(key) < LEAST_BYTES:
-        raise ConfigError(f"{source}: a key has {LEAST_BYTES} characters or more")
+        raise ConfigError(f"{source}: a key needs {LEAST_BYTES} characters or more")
     return key
 
 
 def generate_key() -> bytes:
-    """A key for one run."""
+    """Returns a random key for one run."""
     return secrets.token_bytes(_RANDOM_BYTES)

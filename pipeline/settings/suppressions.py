@@ -1,22 +1,10 @@
-"""Suppressions: findings that somebody has reviewed and accepts until a given day.
-
-A file lists them under `suppressions`, each with the detector, where it holds, why, who answers for
-it and until when:
-
-    suppressions:
-      - code: zombie_write
-        scope: {class: tv1_window, topic: "audit-*"}
-        reason: known since the upgrade, consumers deduplicate (TICKET-812)
-        owner: payments
-        expires: 2027-01-31
-
-The first entry that fits a finding takes it. An expired entry suppresses nothing; one that fits
-nothing, or only what entries before it took, is reported, so that the list does not rot.
-"""
+"""Suppressions accept reviewed findings until a date. `conf/suppressions.yaml` explains the file."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import operator
+import re
+from collections.abc import Callable, Collection
 from datetime import date, timedelta
 from typing import Annotated, Any
 
@@ -25,17 +13,24 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationEr
 from pipeline.errors import ConfigError
 from pipeline.settings import yaml_file
 from pipeline.settings.patterns import fits
-from pipeline.settings.values import Patterns, Text, Whole, parse_day
-from pipeline.text import sanitise, suggest_nearest
+from pipeline.settings.validation import Strict, describe_mistake
+from pipeline.settings.values import DetectorCode, Patterns, Text, Whole, parse_day, require_format
 
 _EPOCH = date(1970, 1, 1)
-_PATTERNS = ("topic", "transactional_id", "group_id")
-_VALUES = ("partition", "producer_id")
+_MATCHERS: dict[str, Callable[[Any, Any], bool]] = {
+    "topic": fits,
+    "transactional_id": fits,
+    "group_id": fits,
+    "finding_id": str.startswith,
+}
 _MAX_LENGTH = 1000
+FindingId = Annotated[
+    str, require_format("[0-9a-f]{12,64}", "at least 12 characters of an id are expected")
+]
 
 
 def _parse_end_of_day(value: Any) -> Any:
-    """A date as the first millisecond after it in UTC."""
+    """Returns the first millisecond after a date in UTC."""
     if not isinstance(value, str):
         raise ValueError("a date is expected: 2027-01-31")
     return (parse_day(value) - _EPOCH + timedelta(days=1)) // timedelta(milliseconds=1)
@@ -43,22 +38,12 @@ def _parse_end_of_day(value: Any) -> Any:
 
 class _SuppressionModel(BaseModel):
     model_config = ConfigDict(
-        extra="forbid", frozen=True, strict=True, str_strip_whitespace=True, populate_by_name=True
+        extra="forbid", frozen=True, str_strip_whitespace=True, populate_by_name=True
     )
 
 
 class Scope(_SuppressionModel):
-    """Where a suppression holds: everything that is given has to fit; at least one thing is given.
-
-    Attributes:
-        class_: class of the detector (`class` in the file).
-        topic: shell pattern.
-        partition: partition.
-        transactional_id: shell pattern.
-        group_id: shell pattern.
-        producer_id: producer id.
-        finding_id: a finding's id, or its first 12 characters or more.
-    """
+    """The findings that a suppression applies to. Every field that is set has to match."""
 
     class_: Text | None = Field(default=None, alias="class", max_length=_MAX_LENGTH)
     topic: Patterns | None = Field(default=None, max_length=_MAX_LENGTH)
@@ -66,48 +51,26 @@ class Scope(_SuppressionModel):
     transactional_id: Patterns | None = Field(default=None, max_length=_MAX_LENGTH)
     group_id: Patterns | None = Field(default=None, max_length=_MAX_LENGTH)
     producer_id: Whole | None = None
-    finding_id: str | None = Field(default=None, pattern=r"\A[0-9a-f]{12,64}\z")
+    finding_id: FindingId | None = None
 
     @model_validator(mode="after")
     def _refuse_empty(self) -> Scope:
         if all(value is None for value in self.model_dump().values()):
-            raise ValueError("an empty scope would take every finding of the detector")
+            raise ValueError("an empty scope would suppress every finding of the detector")
         return self
 
-    def patterns(self) -> dict[str, str]:
-        """Column of findings -> what its texts have to fit, for those that are given."""
-        patterns_by_column = {"class": self.class_} | {
-            name: getattr(self, name) for name in _PATTERNS
-        }
-        return {name: value for name, value in patterns_by_column.items() if value is not None}
-
     def fits(self, finding: dict[str, Any]) -> bool:
-        """Whether a finding lies in it."""
-        if self.class_ is not None and finding["class"] != self.class_:
-            return False
-        if self.finding_id is not None and not finding["finding_id"].startswith(self.finding_id):
-            return False
-        wanted = {name: getattr(self, name) for name in (*_PATTERNS, *_VALUES)}
+        """Whether a finding is in this scope."""
         return all(
-            value is None
-            or (fits(finding[name], str(value)) if name in _PATTERNS else finding[name] == value)
-            for name, value in wanted.items()
+            _MATCHERS.get(column, operator.eq)(finding[column], value)
+            for column, value in self.model_dump(by_alias=True, exclude_none=True).items()
         )
 
 
 class Suppression(_SuppressionModel):
-    """One entry.
+    """One entry and its `line` in the file. The file names its last day; `expires_ms` is the moment after it."""
 
-    Attributes:
-        code: the detector.
-        scope: where it holds.
-        reason: why it is no trouble.
-        owner: who answers for it.
-        expires_ms: first millisecond in which it no longer holds (`expires`, the last day, in the file).
-        line: line of the entry in the file.
-    """
-
-    code: Text = Field(max_length=_MAX_LENGTH)
+    code: DetectorCode
     scope: Scope
     reason: Text = Field(max_length=_MAX_LENGTH)
     owner: Text = Field(max_length=_MAX_LENGTH)
@@ -115,7 +78,7 @@ class Suppression(_SuppressionModel):
     line: int = 0
 
     def fits(self, finding: dict[str, Any]) -> bool:
-        """Whether it is about a finding, expired or not."""
+        """Whether it matches a finding, even if it has expired."""
         return bool(finding["code"] == self.code) and self.scope.fits(finding)
 
     def is_expired(self, now_ms: int | None) -> bool:
@@ -123,59 +86,24 @@ class Suppression(_SuppressionModel):
         return now_ms is None or now_ms >= self.expires_ms
 
 
+class _SuppressionFile(Strict):
+    suppressions: tuple[Suppression, ...] = ()
+
+
 def load(path: str, codes: Collection[str] = ()) -> tuple[Suppression, ...]:
-    """Read a file of suppressions.
-
-    Args:
-        path: the file.
-        codes: detectors that exist; any when empty.
-
-    Raises:
-        ConfigError: a wrong entry, in one line with the file's line number.
-    """
-    values, lines = yaml_file.read(path)
-    unknown = next((name for name in values if name != "suppressions"), None)
-    if unknown is not None:
-        where = yaml_file.locate(path, (unknown,), lines)
-        raise ConfigError(
-            f"{where}unknown setting {sanitise(unknown)} (did you mean 'suppressions'?)"
-        )
-    entries = values.get("suppressions") or []
-    if not isinstance(entries, list):
-        where = yaml_file.locate(path, ("suppressions",), lines)
-        raise ConfigError(f"{where}a list of suppressions is expected")
-    return tuple(
-        _parse_entry(path, number, entry, lines, codes) for number, entry in enumerate(entries)
-    )
-
-
-def _parse_entry(
-    path: str, number: int, raw_entry: Any, lines: dict[str, int], codes: Collection[str]
-) -> Suppression:
-    place: tuple[int | str, ...] = ("suppressions", number)
-    line = lines.get(f"suppressions.{number}", 0)
-    if isinstance(raw_entry, dict) and "line" in raw_entry:
-        raise ConfigError(f"{yaml_file.locate(path, (*place, 'line'), lines)}unknown setting line")
+    """Reads a file of suppressions. `codes` and errors are as in `pipeline.settings.config.load`."""
+    file = yaml_file.read(path)
+    file.values["suppressions"] = file.values.get("suppressions") or ()
     try:
-        entry = Suppression.model_validate(
-            {**raw_entry, "line": line} if isinstance(raw_entry, dict) else raw_entry
-        )
+        entries = _SuppressionFile.model_validate(file.values, context=codes).suppressions
     except ValidationError as error:
-        first = error.errors()[0]
-        where = yaml_file.locate(path, (*place, *first["loc"]), lines)
-        name = ".".join(str(part) for part in first["loc"]) or "suppression"
-        if first["type"] == "extra_forbidden":
-            field_names = [*Suppression.model_fields, *Scope.model_fields, "expires", "class"]
-            shown = suggest_nearest(
-                str(first["loc"][-1]),
-                [field_name for field_name in field_names if field_name != "expires_ms"],
-            )
-            raise ConfigError(f"{where}unknown setting {sanitise(name)}{shown}") from None
-        message = first["msg"].removeprefix("Value error, ")
-        raise ConfigError(f"{where}{sanitise(name)}: {sanitise(message)}") from None
-    if codes and entry.code not in codes:
-        where = yaml_file.locate(path, (*place, "code"), lines)
-        raise ConfigError(
-            f"{where}no detector {sanitise(entry.code)!r}{suggest_nearest(entry.code, sorted(codes))}"
-        )
-    return entry
+        message = describe_mistake(error, _SuppressionFile, file)
+        # The line number identifies an entry better than its position in the list.
+        raise ConfigError(re.sub(r" suppressions\.\d+\.", " ", message, count=1)) from None
+    for number, entry in enumerate(entries):
+        if "line" in entry.model_fields_set:
+            raise ConfigError(f"{file.locate('suppressions', number, 'line')}unknown setting line")
+    return tuple(
+        entry.model_copy(update={"line": file.lines[f"suppressions.{number}"]})
+        for number, entry in enumerate(entries)
+    )

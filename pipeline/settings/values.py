@@ -1,25 +1,23 @@
-"""Reads the value of a setting or an option as people write it; what has two meanings is refused with an example.
-
-A settings file gives every value as text (`pipeline.settings.yaml_file`), so that what decides is the type that the
-setting has, and not what YAML would make of `0100`, `12:30` or `3.10`. Values that are no text stay as they are.
-"""
+"""The types of settings. They accept values as people write them, and refuse ambiguous ones with an example."""
 
 from __future__ import annotations
 
 import os
 import re
+from collections.abc import Callable
 from datetime import UTC, date, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from typing import Annotated, Any
 
-from pydantic import BeforeValidator, Field
+from pydantic import AfterValidator, BeforeValidator, ValidationInfo
 
+from pipeline.settings.patterns import find_unmatched, suggest
 from pipeline.text import sanitise
 
 EMPTY = "it is empty: leave it out, or write a value"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _DIGITS_OF_UNITS = {10: 10**9, 13: 10**6, 16: 10**3, 19: 1}
-"""Digits of a number since 1970 -> nanoseconds in its unit; from 2001 to 2286 no two units have as many."""
+"""The unit of a Unix time in nanoseconds, by its number of digits. This holds from 2001 to 2286."""
 _YEAR_FIRST = re.compile(r"\A(\d{4})[-/.](\d{1,2})[-/.](\d{1,2})(?!\d)")
 _DAY_FIRST = re.compile(r"\A(\d{1,2})\.(\d{1,2})\.(\d{4})(?!\d)")
 _OFFSET = re.compile(r"(?<=\d) ?(?:(Z|UTC|GMT)|([+-]\d\d(?::?\d\d)?))\Z", re.IGNORECASE)
@@ -28,32 +26,21 @@ _SPAN = re.compile(
     re.IGNORECASE,
 )
 _UNITS_MS = {1: 1, 2: 1, 3: 1_000, 4: 60_000, 5: 3_600_000, 6: 86_400_000}
-"""Last group of `_SPAN` that fits -> its unit."""
+"""The unit for the last matching group of `_SPAN`."""
 _MAX_SPAN_MS = 10**15
 _MAX_WHOLE = 2**63 - 1
-_FLAGS = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(
-    ("false", "no", "off", "0"), False
-)
 _VERSION = re.compile(
     r"(?:kafka_2\.1\d-|kafka )?v?(\d+(?:\.\d+){1,3})(?:\.x|-[a-z][\w.-]*| \(.*)?", re.IGNORECASE
 )
 _FIRST_OF_CONFLUENT = 5
-"""From this major version on a number is that of Confluent Platform, not of the Kafka in it."""
+"""A major version this high belongs to Confluent Platform, not to Apache Kafka."""
 
 
 def parse_time(text: str) -> int:
-    """Read a point in time.
-
-    Args:
-        text: Date and time with an offset, ``Z`` or ``UTC``, for instance ``2026-11-26T02:10:00Z``, also as ``date``
-            prints them; or a number since 1970, whose digits tell its unit: 10 of seconds, 13 of milliseconds.
-
-    Returns:
-        Milliseconds since 1970-01-01 UTC.
+    """Converts a date and time, also as `date` prints it, or a Unix time to milliseconds since 1970.
 
     Raises:
-        ValueError: not a time, or one without offset (it would mean another moment on another
-            machine).
+        ValueError: It is not a time, or it has no time zone and would mean another moment on another machine.
     """
     words = " ".join(text.split())
     if words.isdecimal() and len(words) in _DIGITS_OF_UNITS:
@@ -70,11 +57,7 @@ def parse_time(text: str) -> int:
 
 
 def parse_day(text: str) -> date:
-    """Read a day.
-
-    Raises:
-        ValueError: not a day, or a time of it.
-    """
+    """Parses a date without a time of day, or raises `ValueError`."""
     words = text.strip()
     moment = None if ":" in words or "T" in words else _read_moment(words)
     if moment is None:
@@ -83,7 +66,7 @@ def parse_day(text: str) -> date:
 
 
 def _read_moment(text: str) -> datetime | None:
-    """Date and time in a form that has one meaning; None for any other text."""
+    """Parses the forms of date and time that have only one meaning. Returns None for any other text."""
     date_first = _DAY_FIRST.sub(r"\3-\2-\1", text)
     date_first = _YEAR_FIRST.sub(lambda at: f"{at[1]}-{at[2]:0>2}-{at[3]:0>2}", date_first)
     if ":" in text or "T" in text:  # The end of a date alone looks like an offset.
@@ -96,137 +79,128 @@ def _read_moment(text: str) -> datetime | None:
     return None
 
 
-def _read_time(value: Any) -> Any:
-    return parse_time(value) if isinstance(value, str) else value
-
-
-def _read_whole(value: Any) -> Any:
-    """A whole number; zeros before it mean nothing."""
-    if not isinstance(value, str):
-        return value
+def _parse_whole(text: str) -> int:
+    """Unlike pydantic, this refuses `1.000`, which means a thousand in many countries."""
     try:
-        number = int(value)
+        number = int(text)
     except ValueError:
-        shown = sanitise(value)
-        raise ValueError(f"a whole number is expected, as 1000, not {shown!r}") from None
+        raise ValueError(f"a whole number is expected, such as 1000, not {text!r}") from None
     if abs(number) > _MAX_WHOLE:
         raise ValueError(f"{number} is too large")
     return number
 
 
-def _read_span(value: Any) -> Any:
-    """A length of time: milliseconds, or a number with its unit."""
-    if not isinstance(value, str):
-        return value
-    written = _SPAN.fullmatch(value.strip())
-    if written is None:
-        shown = sanitise(value)
+def _parse_span(text: str) -> int:
+    match = _SPAN.fullmatch(text.strip())
+    if match is None:
         raise ValueError(
-            f"milliseconds are expected, as 30000, or a number with its unit, as 30s, 10min or 24h, not {shown!r}"
+            f"milliseconds are expected, such as 30000, or a number with a unit: 30s, 10min or 24h, not {text!r}"
         )
-    span_ms = int(written[1]) * _UNITS_MS[written.lastindex or 1]
+    span_ms = int(match[1]) * _UNITS_MS[match.lastindex or 1]
     if span_ms > _MAX_SPAN_MS:
-        raise ValueError(f"{sanitise(value)} is too long")
+        raise ValueError(f"{text} is too long")
     return span_ms
 
 
-def _read_number(value: Any) -> Any:
-    if not isinstance(value, str):
-        return value
-    try:
-        return float(value)
-    except ValueError:
-        shown = sanitise(value)
-        raise ValueError(f"a number with a point is expected, as 0.8, not {shown!r}") from None
+def _parse_version(text: str) -> str:
+    """Returns a version of Apache Kafka without what packagers add to it."""
+    match = _VERSION.fullmatch(text.strip())
+    if match is None:
+        raise ValueError("no version of Kafka; write it as 3.9.1")
+    if int(match[1].partition(".")[0]) >= _FIRST_OF_CONFLUENT:
+        raise ValueError(
+            f"there is no Apache Kafka {match[1]}; for Confluent Platform, write its version of Kafka: 3.5 for 7.5"
+        )
+    return match[1]
 
 
-def _read_flag(value: Any) -> Any:
-    if not isinstance(value, str):
-        return value
-    flag = _FLAGS.get(value.strip().lower())
-    if flag is None:
-        raise ValueError(f"true or false is expected, not {sanitise(value)!r}")
-    return flag
+def _refuse_empty(text: str) -> str:
+    if not text.strip():
+        raise ValueError(EMPTY)
+    return text
 
 
-def _read_choice(value: Any) -> Any:
-    """A word out of a few; its letters' case does not matter."""
+def _parse_path(text: str) -> str:
+    """Expands `~`, which a shell does not do in `--output=~/audits`."""
+    return os.path.expanduser(_refuse_empty(text))
+
+
+def _split_inputs(texts: tuple[str, ...]) -> tuple[str, ...]:
+    """Splits paths at commas, except in addresses and in names that exist."""
+    paths = []
+    for text in texts:
+        is_single = "://" in text or os.path.lexists(text)
+        paths += [text] if is_single else [path.strip() for path in text.split(",")]
+    return tuple(map(_parse_path, paths))
+
+
+def _normalise_choice(value: Any) -> Any:
     if isinstance(value, list | tuple):
         raise ValueError("one word is expected, not a list")
     return "_".join(value.lower().split()) if isinstance(value, str) else value
 
 
-def _read_text(value: Any) -> Any:
-    if isinstance(value, str) and not value.strip():
-        raise ValueError(EMPTY)
-    if isinstance(value, list | tuple | dict):
-        raise ValueError("one text is expected")
+def _join_patterns(value: Any) -> Any:
+    texts = value if isinstance(value, list | tuple) else [value]
+    if texts and all(isinstance(text, str) for text in texts):
+        return ",".join(map(_refuse_empty, texts))
     return value
 
 
-def _read_path(value: Any) -> Any:
-    """A path, which may begin at the home folder: a shell leaves `--output=~/audits` as it is."""
-    return os.path.expanduser(_read_text(value)) if isinstance(value, str) else _read_text(value)
-
-
-def _read_inputs(value: Any) -> Any:
-    """Paths; a text may name several with commas between them, unless something has that name."""
-    texts = [value] if isinstance(value, str) else value
-    if not isinstance(texts, list | tuple):
-        return value
-    paths: list[Any] = []
-    for text in texts:
-        is_one = not isinstance(text, str) or "://" in text or os.path.lexists(text)
-        paths += [text] if is_one else [path.strip() for path in text.split(",")]
-    return [_read_path(path) for path in paths]
-
-
-def _read_patterns(value: Any) -> Any:
-    """Shell patterns, as a list or with commas between them (`pipeline.settings.patterns`)."""
-    if (
-        isinstance(value, list | tuple)
-        and value
-        and all(isinstance(pattern, str) for pattern in value)
-    ):
-        return ",".join(_read_text(pattern) for pattern in value)
-    return _read_text(value)
-
-
-def _read_list(value: Any) -> Any:
-    """A list; a single entry may stand without brackets, and texts with commas between them."""
+def _wrap_in_list(value: Any) -> Any:
+    """Accepts a single entry without brackets, and texts with commas between them."""
     if isinstance(value, str):
-        return [word.strip() for word in _read_text(value).split(",")]
+        return [word.strip() for word in _refuse_empty(value).split(",")]
     return [value] if isinstance(value, dict) else value
 
 
-def _read_version(value: Any) -> Any:
-    """A version of Apache Kafka; what packagers add behind it means nothing here."""
-    written = _VERSION.fullmatch(value.strip()) if isinstance(value, str) else None
-    if written is None:
-        return value
-    if int(written[1].partition(".")[0]) >= _FIRST_OF_CONFLUENT:
-        raise ValueError(
-            f"there is no Apache Kafka {written[1]}; of Confluent Platform write the version of Kafka in it: "
-            "3.5 for 7.5"
-        )
-    return written[1]
+def _check_code(code: str, info: ValidationInfo) -> str:
+    """Refuses an unknown detector, which would silently have no effect. The context holds the codes that exist."""
+    if info.context and code not in info.context:
+        raise ValueError(f"no detector {code!r}{suggest(code, info.context)}")
+    return code
 
 
-def _read_address(value: Any) -> Any:
-    return value.strip().rstrip("/") if isinstance(value, str) else value
+def _check_code_patterns(patterns: str, info: ValidationInfo) -> str:
+    if unmatched := find_unmatched(patterns, info.context or ()):
+        _check_code(unmatched, info)
+    return patterns
 
 
-Time = Annotated[int, BeforeValidator(_read_time)]
-Whole = Annotated[int, BeforeValidator(_read_whole)]
-Milliseconds = Annotated[int, BeforeValidator(_read_span)]
-Number = Annotated[float, BeforeValidator(_read_number), Field(allow_inf_nan=False)]
-Flag = Annotated[bool, BeforeValidator(_read_flag)]
-Text = Annotated[str, BeforeValidator(_read_text)]
-FilePath = Annotated[str, BeforeValidator(_read_path)]
-Version = Annotated[str, BeforeValidator(_read_version)]
-Address = Annotated[str, BeforeValidator(_read_address)]
-Patterns = Annotated[str, BeforeValidator(_read_patterns)]
-ANY_CASE = BeforeValidator(_read_choice)
-"""For a type of a few words."""
-AS_LIST = BeforeValidator(_read_list)
-AS_INPUTS = BeforeValidator(_read_inputs)
+def require_format(pattern: str, message: str) -> AfterValidator:
+    """Returns a validator that refuses a text with this message unless it matches a regular expression."""
+
+    def check(text: str) -> str:
+        if not re.fullmatch(pattern, text):
+            raise ValueError(message)
+        return text
+
+    return AfterValidator(check)
+
+
+def _convert_text(parse: Callable[[str], Any]) -> BeforeValidator:
+    return BeforeValidator(lambda value: parse(value) if isinstance(value, str) else value)
+
+
+Time = Annotated[int, _convert_text(parse_time)]
+Whole = Annotated[int, _convert_text(_parse_whole)]
+Milliseconds = Annotated[int, _convert_text(_parse_span)]
+Text = Annotated[str, _convert_text(_refuse_empty)]
+FilePath = Annotated[str, AfterValidator(_parse_path)]
+Inputs = Annotated[
+    tuple[str, ...], _convert_text(lambda text: [text]), AfterValidator(_split_inputs)
+]
+Version = Annotated[str, AfterValidator(_parse_version)]
+Patterns = Annotated[str, BeforeValidator(_join_patterns)]
+DetectorCode = Annotated[Text, AfterValidator(_check_code)]
+DetectorPatterns = Annotated[Patterns, AfterValidator(_check_code_patterns)]
+WebAddress = Annotated[
+    str,
+    AfterValidator(lambda text: text.strip().rstrip("/")),
+    require_format(
+        r"https?://[A-Za-z0-9._~:/-]+[A-Za-z0-9]",
+        "no address of a web page; write it as https://git.example/audit/docs",
+    ),
+]
+ANY_CASE = BeforeValidator(_normalise_choice)
+AS_LIST = BeforeValidator(_wrap_in_list)

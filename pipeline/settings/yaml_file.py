@@ -1,13 +1,13 @@
-"""Reads a settings file: strict YAML whose values are all text, and the line of every key for messages.
+"""Reads a YAML file with all values as text, and keeps the line of every key for messages.
 
-What YAML makes of a value depends on its looks: `0100` is 64, `12:30` is 750, `3.10` is 3.1 and `no` is false. Here the
-type of the setting decides (`pipeline.settings.values`).
+YAML would guess types: `0100` is 64, `12:30` is 750, `3.10` is 3.1 and `no` is false. Here the type of the setting
+decides instead (`pipeline.settings.values`).
 """
 
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import yaml
 
@@ -19,11 +19,11 @@ _NULL = "tag:yaml.org,2002:null"
 
 
 class Blank(str):
-    """The value of a key that has none; `null` and an empty text in quotes are something else."""
+    """Marks a key without a value, which differs from `null` and from an empty text in quotes."""
 
 
 class _Loader(yaml.SafeLoader):
-    """Safe YAML without aliases, which expand without bound; a value is null or text."""
+    """Loads only nulls and texts. It refuses aliases, because they can expand without limit."""
 
     yaml_implicit_resolvers = {  # noqa: RUF012 - as the library declares it
         first: [(tag, pattern) for tag, pattern in resolvers if tag == _NULL]
@@ -32,13 +32,8 @@ class _Loader(yaml.SafeLoader):
 
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         if self.check_event(yaml.AliasEvent):
-            event = self.peek_event()
-            raise yaml.composer.ComposerError(
-                None,
-                None,
-                "aliases are not allowed; a text that begins with * stands in quotes",
-                event.start_mark,
-            )
+            problem = "aliases are not allowed; a text that begins with * needs quotes"
+            raise yaml.MarkedYAMLError(problem=problem, problem_mark=self.peek_event().start_mark)
         return super().compose_node(parent, index)
 
     def construct_yaml_null(self, node: yaml.ScalarNode) -> Blank | None:
@@ -47,25 +42,33 @@ class _Loader(yaml.SafeLoader):
 
 _Loader.add_constructor(_NULL, _Loader.construct_yaml_null)
 _HINTS = {
-    "expected alphabetic or numeric character": "a text that begins with * or & stands in quotes",
+    "expected alphabetic or numeric character": "a text that begins with * or & needs quotes",
     "found character '\\t'": "indent with spaces, not with tabs",
-    "that cannot start any token": "a text that begins with this character stands in quotes",
-    "mapping values are not allowed": "a colon too many, or another indent than the line above",
+    "that cannot start any token": "a text that begins with this character needs quotes",
+    "mapping values are not allowed": "there is an extra colon, or the indentation differs from the line above",
 }
-"""Words of the YAML library -> what to write."""
+"""Advice to add to messages of the YAML library."""
 
 
-def read(path: str) -> tuple[dict[str, Any], dict[str, int]]:
-    """Read a file that holds one mapping.
+class YamlFile(NamedTuple):
+    """A file that was read. `lines` has the line of each dotted key, in which list entries count from 0."""
 
-    Args:
-        path: the file.
+    path: str
+    values: dict[str, Any]
+    lines: dict[str, int]
 
-    Returns:
-        Its values, and dotted key -> line number; entries of a list are counted from 0.
+    def locate(self, *keys: int | str) -> str:
+        """Returns `file:line: ` for a key or the nearest key that encloses it, or nothing if there is none."""
+        if line := self.lines.get(".".join(map(str, keys))):
+            return f"{sanitise(self.path)}:{line}: "
+        return self.locate(*keys[:-1]) if keys else ""
+
+
+def read(path: str) -> YamlFile:
+    """Reads a file that holds one mapping.
 
     Raises:
-        ConfigError: it cannot be read, is no YAML mapping, too large, or sets a key twice.
+        ConfigError: The file is unreadable or too large, is not a YAML mapping, or sets a key twice.
     """
     shown = sanitise(path)
     try:
@@ -80,9 +83,8 @@ def read(path: str) -> tuple[dict[str, Any], dict[str, int]]:
     except UnicodeDecodeError:
         raise ConfigError(f"{shown}: not in UTF-8; save it with that encoding") from None
     except (OSError, RecursionError, ValueError) as error:
-        raise ConfigError(
-            f"{shown}: {getattr(error, 'strerror', None) or sanitise(str(error))}"
-        ) from None
+        reason = getattr(error, "strerror", None) or str(error).partition("\n")[0]
+        raise ConfigError(f"{shown}: {sanitise(reason)}") from None
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         problem = error.problem or "not YAML"
@@ -91,26 +93,15 @@ def read(path: str) -> tuple[dict[str, Any], dict[str, int]]:
     except yaml.YAMLError as error:
         raise ConfigError(f"{shown}: {sanitise(str(error).splitlines()[0])}") from None
     if values is None:
-        return {}, {}
+        values = {}
     if not isinstance(values, dict) or not all(isinstance(key, str) for key in values):
         raise ConfigError(
-            f"{shown}: a mapping of settings is expected, each as NAME: VALUE with a space behind the colon"
+            f"{shown}: a mapping of settings is expected, each as NAME: VALUE with a space after the colon"
         )
-    return values, lines
-
-
-def locate(path: str, parts: tuple[int | str, ...], lines: dict[str, int]) -> str:
-    """`file:line: ` of the nearest key that encloses a place, for a message."""
-    names = [str(part) for part in parts]
-    line = next(
-        (lines[key] for n in range(len(names), 0, -1) if (key := ".".join(names[:n])) in lines),
-        None,
-    )
-    return f"{sanitise(path)}:{line}: " if line else f"{sanitise(path)}: "
+    return YamlFile(path, values, lines)
 
 
 def _map_key_lines(node: yaml.Node | None, prefix: str, shown: str) -> dict[str, int]:
-    """Dotted key -> line number."""
     lines_by_key: dict[str, int] = {}
     if isinstance(node, yaml.SequenceNode):
         for index, value in enumerate(node.value):

@@ -85,4 +85,5 @@ def test_every_expectation_is_explained() -> None:
 def test_the_count_of_faults_is_true() -> None:
     from tests.gate.test_never_open import FAULTS
 
+    assert len(FAULTS) >= 30
     assert f"\n{len(FAULTS)} induced faults" in (DOCS / "ci.md").read_text(encoding="utf-8")

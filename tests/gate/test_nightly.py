@@ -1,13 +1,10 @@
 """The scripts of `docs/nightly.md`, on local folders and with a chat on the loopback interface."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
 import subprocess
 import threading
-from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
@@ -16,15 +13,14 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = ROOT / "docs" / "examples" / "nightly"
 BROKER = ROOT / "tests" / "recordings" / "06-hanging-transaction-3.9" / "logs" / "broker-1"
-Chat = tuple[str, list[str]]
 
 
 @pytest.fixture
-def chat() -> Iterator[Chat]:
+def chat():
     messages: list[str] = []
 
     class Handler(BaseHTTPRequestHandler):
-        def do_POST(self) -> None:
+        def do_POST(self):
             messages.append(
                 json.loads(self.rfile.read(int(self.headers["Content-Length"])))["text"]
             )
@@ -37,20 +33,18 @@ def chat() -> Iterator[Chat]:
         server.shutdown()
 
 
-def run_script(folder: Path, name: str, *arguments: object) -> subprocess.CompletedProcess[str]:
+def run_script(folder, name, *arguments):
     environment = {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}", "no_proxy": "127.0.0.1"}
     command = [SCRIPTS / name, *map(str, arguments)]
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
 
-def write_program(file: Path, text: str) -> None:
+def write_program(file, text):
     file.write_text(f"#!/bin/sh\n{text}\n")
     file.chmod(0o755)
 
 
-def run_night(
-    folder: Path, url: str, audit: str | None, source: Path = BROKER
-) -> subprocess.CompletedProcess[str]:
+def run_night(folder, url, audit, source=BROKER):
     settings = (SCRIPTS / "nightly.conf").read_text() + (
         f"LOG_DIRS=('{source}')\nCOPIES='{folder}/copies'\nOUTPUT='{folder}/out'\n"
         f"SETTINGS='{ROOT}/conf/audit.yaml'\nWEBHOOK_URL={url}\n"
@@ -62,7 +56,7 @@ def run_night(
     return run_script(folder, "nightly.sh", folder / "nightly.conf")
 
 
-def test_each_step_is_done_on_all_brokers_before_the_next(tmp_path: Path) -> None:
+def test_each_step_is_done_on_all_brokers_before_the_next(tmp_path):
     names = [
         ".kafka_cleanshutdown",
         "meta.properties",
@@ -90,19 +84,19 @@ def test_each_step_is_done_on_all_brokers_before_the_next(tmp_path: Path) -> Non
     assert "needs a new folder" in run_script(tmp_path, "take-copies.sh", *arguments).stderr
 
 
-def test_a_night_that_passes_is_silent_and_keeps_no_copy(tmp_path: Path, chat: Chat) -> None:
+def test_a_night_that_passes_is_silent_and_keeps_no_copy(tmp_path, chat):
     process = run_night(tmp_path, chat[0], 'test -f "$2/log-dir-1/meta.properties"')
     assert (process.returncode, process.stdout, process.stderr, chat[1]) == (0, "", "", [])
     assert not list((tmp_path / "copies").iterdir())
 
 
-def test_a_copy_that_fails_is_reported_and_not_audited(tmp_path: Path, chat: Chat) -> None:
+def test_a_copy_that_fails_is_reported_and_not_audited(tmp_path, chat):
     assert run_night(tmp_path, chat[0], "exit 0", tmp_path / "absent").returncode == 4
     assert "could not be copied" in chat[1][0]
     assert not list((tmp_path / "copies").iterdir())
 
 
-def test_a_chat_that_refuses_hides_nothing_but_its_address(tmp_path: Path, chat: Chat) -> None:
+def test_a_chat_that_refuses_hides_nothing_but_its_address(tmp_path, chat):
     process = run_night(tmp_path, chat[0] + "-secret", "exit 2")
     assert process.returncode == 2
     assert "did not finish (exit code 2)" in process.stdout
@@ -112,7 +106,7 @@ def test_a_chat_that_refuses_hides_nothing_but_its_address(tmp_path: Path, chat:
 
 @pytest.mark.full
 @pytest.mark.spark
-def test_a_whole_night(tmp_path: Path, chat: Chat) -> None:
+def test_a_whole_night(tmp_path, chat):
     process = run_night(tmp_path, chat[0], None)
     assert process.returncode == 1, process.stderr
     (message,) = chat[1]

@@ -1,17 +1,12 @@
 """`gate.records` on logs with one case in each topic; all cases of a copy share one audit."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections import Counter
-from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 import junitparser
 import pytest
-from pyspark.sql import SparkSession
 
 from jobs import cli
 from pipeline import audit
@@ -28,42 +23,29 @@ SECRET = b"private-payload-"
 APPLICATION = "<b>app</b>"
 
 
-def make_records(keys: str) -> list[Rec]:
+def make_records(keys):
     return [Rec(SECRET + key.encode(), SECRET) for key in keys]
 
 
-def plain(keys: str, offset: int = 0) -> bytes:
+def plain(keys, offset=0):
     return batch(offset, make_records(keys), codec=builders.GZIP)
 
 
-def transaction(
-    keys: str, offset: int, outcome: int | None, epoch: int = 0, producer: int = 1
-) -> list[bytes]:
+def transaction(keys, offset, outcome, epoch=0, producer=1):
     writer = {"producer_id": producer, "producer_epoch": epoch}
     data = batch(offset, make_records(keys), transactional=True, base_sequence=0, **writer)
     return [data] if outcome is None else [data, marker(offset + len(keys), outcome, **writer)]
 
 
-def write_restart(broker: LogDir) -> None:
+def write_restart(broker):
     """The application commits two keys, calls InitProducerId, and commits them again."""
     steps: list[bytes] = []
     for epoch in (0, 1):
-        for state in (
-            builders.EMPTY,
-            builders.ONGOING,
-            builders.PREPARE_COMMIT,
-            builders.COMPLETE_COMMIT,
-        ):
-            listed = (
-                [("restarted", 0)] if state in (builders.ONGOING, builders.PREPARE_COMMIT) else []
-            )
-            value = builders.txn_value(
-                state,
-                producer_id=7,
-                producer_epoch=epoch,
-                partitions=listed,
-                start_ms=builders.NOW_MS,
-            )
+        writer = {"producer_id": 7, "producer_epoch": epoch, "start_ms": builders.NOW_MS}
+        open_states = (builders.ONGOING, builders.PREPARE_COMMIT)
+        for state in (builders.EMPTY, *open_states, builders.COMPLETE_COMMIT):
+            listed = [("restarted", 0)] if state in open_states else []
+            value = builders.txn_value(state, partitions=listed, **writer)
             steps.append(builders.txn_entry(len(steps), APPLICATION, value))
     broker.segment("__transaction_state", 0, steps)
     broker.segment(
@@ -71,19 +53,19 @@ def write_restart(broker: LogDir) -> None:
     )
 
 
-def run_audit(spark: SparkSession, root: Path, rules: Any, **settings: Any) -> audit.AuditResult:
+def run_audit(spark, root, rules, **settings):
     places = {"inputs": [str(root / "logs")], "output": str(root / "out")}
     return audit.run(spark, load(None, {**places, "gate.records": rules, **settings}))
 
 
-def assert_answer(summary: dict[str, Any], name: str, outcome: str, words: str) -> None:
+def assert_answer(summary, name, outcome, words):
     (check,) = [check for check in summary["expectations"] if check["name"] == f"records.{name}"]
     assert check["outcome"] == outcome, check
     assert words in check["evidence"][0]
 
 
-def rules_of(cases: Sequence[tuple[str, str, str]]) -> dict[str, Any]:
-    rules: dict[str, Any] = {"unique": [], "same_keys": []}
+def build_rules(cases):
+    rules = {"unique": [], "same_keys": []}
     for name, _, _ in cases:
         kind, _, rest = name.partition(".")
         topics, _, part = rest.partition(":by_")
@@ -148,7 +130,7 @@ COUNTED = [
 
 
 @pytest.fixture(scope="module")
-def stopped(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> audit.AuditResult:
+def stopped(spark, tmp_path_factory):
     root = tmp_path_factory.mktemp("records")
     data, abort = transaction("ab", 0, ABORT)
     logs = {
@@ -185,18 +167,16 @@ def stopped(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> au
         broker.finish()
     unfinished.mark(str(root / "out"))
     return run_audit(
-        spark, root, rules_of(STOPPED) | {"counts": COUNTS}, selection={"topics": "[!x]*"}
+        spark, root, build_rules(STOPPED) | {"counts": COUNTS}, selection={"topics": "[!x]*"}
     )
 
 
 @pytest.mark.parametrize(("name", "outcome", "words"), STOPPED + COUNTED)
-def test_stopped_brokers(stopped: audit.AuditResult, name: str, outcome: str, words: str) -> None:
+def test_stopped_brokers(stopped, name, outcome, words):
     assert_answer(stopped.summary, name, outcome, words)
 
 
-def test_every_output_begins_with_the_failure(
-    stopped: audit.AuditResult, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_every_output_begins_with_the_failure(stopped, capsys):
     terminal.show(stopped, "text")
     first_lines = " ".join(" ".join(capsys.readouterr().out.splitlines()[:10]).split())
     assert RESTARTED in first_lines
@@ -218,12 +198,12 @@ def test_every_output_begins_with_the_failure(
     assert cases["records.unique.empty"].is_error
 
 
-def test_no_key_or_value_is_stored(stopped: audit.AuditResult) -> None:
+def test_no_key_or_value_is_stored(stopped):
     for file in Path(stopped.output_dir).parents[1].rglob("*"):
         assert file.is_dir() or SECRET not in file.read_bytes(), file
 
 
-def test_a_finished_run_under_other_rules(stopped: audit.AuditResult, tmp_path: Path) -> None:
+def test_a_finished_run_under_other_rules(stopped, tmp_path):
     output = shutil.copytree(Path(stopped.output_dir).parents[1], tmp_path / "out")
     settings = tmp_path / "audit.yaml"
     settings.write_text("gate: {records: {unique: [restarted, retried], counts: {orders: 3}}}")
@@ -243,12 +223,12 @@ def test_a_finished_run_under_other_rules(stopped: audit.AuditResult, tmp_path: 
         assert_answer(summary, *case)
 
 
-def test_a_finished_audit_clears_the_mark_of_a_killed_one(stopped: audit.AuditResult) -> None:
+def test_a_finished_audit_clears_the_mark_of_a_killed_one(stopped):
     assert not unfinished.is_marked(str(Path(stopped.output_dir).parents[1]))
 
 
 @pytest.mark.full
-def test_high_watermarks_and_running_brokers(spark: SparkSession, tmp_path: Path) -> None:
+def test_high_watermarks_and_running_brokers(spark, tmp_path):
     running, follower = LogDir(tmp_path / "logs", 1), LogDir(tmp_path / "logs", 2)
     for topic, keys in {"orders": "abc", "behind": "ab", "level": "cba", "stale": "aa"}.items():
         running.segment(topic, 0, [plain(keys)])
@@ -265,7 +245,7 @@ def test_high_watermarks_and_running_brokers(spark: SparkSession, tmp_path: Path
         ),
         ("same_keys.orders:level", "passed", "stands once"),
     ]
-    summary = run_audit(spark, tmp_path, rules_of(cases)).summary
+    summary = run_audit(spark, tmp_path, build_rules(cases)).summary
     for case in cases:
         assert_answer(summary, *case)
 
@@ -274,7 +254,7 @@ def test_high_watermarks_and_running_brokers(spark: SparkSession, tmp_path: Path
 @pytest.mark.parametrize(
     "words", ["several copies", "dump text", "no replication-offset-checkpoint", "lacks a broker"]
 )
-def test_inputs_that_cannot_pass(spark: SparkSession, tmp_path: Path, words: str) -> None:
+def test_inputs_that_cannot_pass(spark, tmp_path, words):
     broker = LogDir(tmp_path / "logs" / "monday")
     broker.segment("orders", 0, [plain("ab")])
     if words == "lacks a broker":
@@ -297,7 +277,7 @@ def test_inputs_that_cannot_pass(spark: SparkSession, tmp_path: Path, words: str
 
 
 @pytest.mark.full
-def test_redaction_covers_rules_and_their_answers(spark: SparkSession, tmp_path: Path) -> None:
+def test_redaction_covers_rules_and_their_answers(spark, tmp_path):
     broker, topic = LogDir(tmp_path / "logs"), "payroll-store-changelog"
     write_restart(broker)
     broker.segment(topic, 0, [plain("aa")])
@@ -312,9 +292,7 @@ def test_redaction_covers_rules_and_their_answers(spark: SparkSession, tmp_path:
 
 @pytest.mark.full
 @pytest.mark.parametrize("number", ["01", "06", "14a", "41a"])
-def test_counts_are_what_a_real_consumer_got(
-    spark: SparkSession, tmp_path: Path, number: str
-) -> None:
+def test_counts_are_what_a_real_consumer_got(spark, tmp_path, number):
     truth = json.loads((recording(number) / "truth.json").read_text())
     consumed: Counter[str] = Counter()
     for partition in truth["serverFacts"]["partitions"]:

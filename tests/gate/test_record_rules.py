@@ -1,20 +1,14 @@
 """The section `gate.records` as people write it."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
 
-from jobs import cli
 from pipeline.errors import ConfigError
 from pipeline.gate import checkpoint
 from pipeline.settings.config import load
 from pipeline.settings.sections import Gate
-from tests import stored_output
 
 
-def load_gate(folder: Path, line: str) -> Gate:
+def load_gate(folder, line):
     (folder / "audit.yaml").write_text(f"gate:\n  records:\n    {line}\n")
     return load(str(folder / "audit.yaml"), {}).gate
 
@@ -31,7 +25,7 @@ def load_gate(folder: Path, line: str) -> Gate:
         ("counts: [{a: 4}, {topic: b, max: 2}]", "counts.a counts.b"),
     ],
 )
-def test_rules_are_read_and_survive_the_summary(tmp_path: Path, line: str, names: str) -> None:
+def test_rules_are_read_and_survive_the_summary(tmp_path, line, names):
     gate = load_gate(tmp_path, line)
     assert [rule.name.removeprefix("records.") for rule in gate.records.rules] == names.split()
     assert Gate.model_validate(gate.model_dump(mode="json"), strict=False) == gate
@@ -55,23 +49,19 @@ def test_rules_are_read_and_survive_the_summary(tmp_path: Path, line: str, names
         ("counts: {a: {min: 2, max: 1}}", "greater than max"),
     ],
 )
-def test_mistakes_are_refused_with_their_place(tmp_path: Path, line: str, words: str) -> None:
+def test_mistakes_are_refused_with_their_place(tmp_path, line, words):
     with pytest.raises(ConfigError, match=rf"audit.yaml:[23]: .*{words}"):
         load_gate(tmp_path, line)
 
 
-def test_a_suite_that_crashes_is_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    load_gate(tmp_path, "counts: {orders: 1}")
-    measured = {"topics": {"orders": {"records": 1, "gaps": [], "is_final": True}}}
-    output = stored_output.write(
-        tmp_path / "out", stored_output.tables(), stored_output.summary(records=measured)
-    )
-    arguments = ["gate", "--output", output, "--conf", str(tmp_path / "audit.yaml")]
-    assert cli.run(arguments) == 0
+def test_a_suite_that_crashes_is_unknown(output, monkeypatch):
+    settings = "gate: {records: {counts: {orders: 1}}}"
+    output.write(records={"topics": {"orders": {"records": 1, "gaps": [], "is_final": True}}})
+    assert output.run("gate", conf=settings) == 0
     validate = checkpoint._validate
 
     def lose_column(source, frame, expectation):
         return validate(source, frame.rename(columns={"value": "other"}), expectation)
 
     monkeypatch.setattr(checkpoint, "_validate", lose_column)
-    assert cli.run(arguments) == 3
+    assert output.run("gate", conf=settings) == 3

@@ -1,33 +1,23 @@
 """Configuration: every mistake is one line with its place."""
 
-from __future__ import annotations
-
 import operator
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
 
 from pipeline.errors import ConfigError
 from pipeline.settings.config import Config, load
-from pipeline.settings.sections import parse_time
+from pipeline.settings.values import parse_time
 
 BUNDLED = Path(__file__).resolve().parents[2] / "conf" / "audit.yaml"
 
 
-def test_bundled_file_says_the_defaults() -> None:
+def test_bundled_file_holds_the_defaults():
     assert load(str(BUNDLED), {}) == Config()
 
 
-def test_bundled_file_explains_every_setting() -> None:
-    text = BUNDLED.read_text()
-    of_the_command_line = {"inputs", "output", "stage", "run_id", "now_ms"}
-    for name in set(Config.model_fields) - of_the_command_line:
-        assert f"\n{name}:" in text, name
-
-
-def test_the_command_line_goes_before_the_file() -> None:
+def test_the_command_line_overrides_the_file():
     config = load(
         str(BUNDLED), {"keep_runs": 3, "selection.topics": "orders*", "inputs": ("a", "b")}
     )
@@ -57,13 +47,44 @@ def test_the_command_line_goes_before_the_file() -> None:
             "redact: !!python/object/apply:os.system ['true']\n",
             ":1: could not determine a constructor",
         ),
+        ("as_of_ms: 20261126", "needs an offset or Z: '20261126'; if that is UTC, write 2026-11-26T00:00:00Z"),
+        ("as_of_ms: 26.11.2026 02:10", "write 2026-11-26T02:10:00Z"),
+        ("as_of_ms: 12:30", "not a time: '12:30'; write it as"),
+        ("marker_grace_ms: 1.000", "milliseconds are expected, such as 30000"),
+        ("marker_grace_ms: 10:00", "milliseconds are expected, such as 30000"),
+        ("marker_grace_ms: 99999999999999999999999", "is too long"),
+        ("kafka_version: 7.5.0-ce", "there is no Apache Kafka 7.5.0; for Confluent Platform, write"),
+        ("kafka_version: 2.13-3.9.1", "no version of Kafka; write it as 3.9.1"),
+        ("gate: {severity: warn}", "'minor' or 'info', not 'warn'"),
+        ("gate: {severity: [critical, major]}", "gate.severity: one word is expected, not a list"),
+        ("gate: {rules: [{topic: , severity: none}]}", "topic: it is empty: leave it out, or write a value"),
+        ("gate.severity: critical", "(did you mean 'severity' in the section 'gate'?)"),
+        ("gate: {rules: [{topics: a}]}", "(did you mean 'topic'?)"),
+        ("gate: {keep_runs: 3}", "(did you mean 'keep_runs' outside of all sections?)"),
+        ("selection: {topics: ''}", "selection.topics: it is empty"),
+        ("selection: {topics: *}", "a text that begins with * or & needs quotes"),
+        ("selection: {since_ms: 2026-11-26T02:10Z, until_ms: 2026-11-25T02:10Z}", "since is later than until"),
+        ("health: {near_timeout_share: 80%}", "a number with a point is expected, such as 0.8"),
+        ("output: ''", "output: it is empty"),
+        ("keep_runs=3", "each as NAME: VALUE with a space after the colon"),
+        ("suppressions: absent.yaml", "absent.yaml: No such file"),
+        ("suppressions: .", "is a folder, not a file"),
+        ("keep_runs: 1.000", "a whole number is expected"),
+        ("deep: maybe", "true or false is expected, not 'maybe'"),
+        ("gate:\n  require: [zombie]", ":2: gate.require.0: no detector 'zombie' (did you mean 'zombie_write'?)"),
+        ("gate:\n  rules:\n    - {code: x*}", ":3: gate.rules.0.code: no detector 'x*'"),
+        ("gate:\n  rules:\n    - {codes: x}", ":3: unknown setting gate.rules.0.codes"),
+        ("gate:\n  rules:\n    - {severity: all}", ":3: gate.rules.0.severity"),
+        ("suppressions: [a]", ":1: suppressions: a file is expected"),
+        pytest.param("# " + "x" * (1 << 20), "larger than", id="large"),
+        pytest.param("[" * 20_000, "recursion", id="deep"),
     ],
-)
-def test_names_the_mistake_and_its_place(tmp_path: Path, text: str, message: str) -> None:
+)  # fmt: skip
+def test_names_the_mistake_and_its_place(tmp_path, text, message):
     file = tmp_path / "audit.yaml"
     file.write_text(text)
     with pytest.raises(ConfigError) as error:
-        load(str(file), {})
+        load(str(file), {"gate.certainty": "proven"}, ["zombie_write"])
     assert str(error.value).startswith(str(file))
     assert message in str(error.value)
     assert "\n" not in str(error.value)
@@ -100,65 +121,18 @@ def test_names_the_mistake_and_its_place(tmp_path: Path, text: str, message: str
         ("report: {docs_url: 'https://git.example/docs/'}", "report.docs_url", "https://git.example/docs"),
     ],
 )  # fmt: skip
-def test_reads_a_value_as_the_setting_means_it(
-    tmp_path: Path, text: str, name: str, value: object
-) -> None:
+def test_reads_a_value_as_the_setting_means_it(tmp_path, text, name, value):
     file = tmp_path / "audit.yaml"
     file.write_text(text)
     assert operator.attrgetter(name)(load(str(file), {})) == value
 
 
-@pytest.mark.parametrize(
-    ("text", "message"),
-    [
-        ("as_of_ms: 20261126", "needs an offset or Z: '20261126'; if that is UTC, write 2026-11-26T00:00:00Z"),
-        ("as_of_ms: 26.11.2026 02:10", "write 2026-11-26T02:10:00Z"),
-        ("as_of_ms: 12:30", "not a time: '12:30'; write it as"),
-        ("marker_grace_ms: 1.000", "milliseconds are expected, as 30000"),
-        ("marker_grace_ms: 10:00", "milliseconds are expected, as 30000"),
-        ("marker_grace_ms: 99999999999999999999999", "is too long"),
-        ("kafka_version: 7.5.0-ce", "there is no Apache Kafka 7.5.0; of Confluent Platform write"),
-        ("kafka_version: 2.13-3.9.1", "no version of Kafka; write it as 3.9.1"),
-        ("gate: {severity: warn}", "'minor' or 'info', not 'warn'"),
-        ("gate: {severity: [critical, major]}", "gate.severity: one word is expected, not a list"),
-        ("gate: {rules: [{topic: , severity: none}]}", "topic: it is empty: leave it out, or write a value"),
-        ("gate.severity: critical", "(did you mean 'severity' in the section 'gate'?)"),
-        ("gate: {rules: [{topics: a}]}", "(did you mean 'topic'?)"),
-        ("gate: {keep_runs: 3}", "(did you mean 'keep_runs' outside of all sections?)"),
-        ("selection: {topics: ''}", "selection.topics: it is empty"),
-        ("selection: {topics: *}", "a text that begins with * or & stands in quotes"),
-        ("selection: {since_ms: 2026-11-26T02:10Z, until_ms: 2026-11-25T02:10Z}", "since is later than until"),
-        ("health: {near_timeout_share: 80%}", "a number with a point is expected, as 0.8"),
-        ("output: ''", "output: it is empty"),
-        ("keep_runs=3", "each as NAME: VALUE with a space behind the colon"),
-        ("suppressions: absent.yaml", "absent.yaml: No such file"),
-        ("suppressions: .", "is a folder, not a file"),
-    ],
-)  # fmt: skip
-def test_says_what_to_write_where_a_value_has_no_one_meaning(
-    tmp_path: Path, text: str, message: str
-) -> None:
-    file = tmp_path / "audit.yaml"
-    file.write_text(text)
-    with pytest.raises(ConfigError) as error:
-        load(str(file), {"gate.certainty": "proven"})
-    assert message in str(error.value)
-    assert "\n" not in str(error.value)
-
-
-def test_a_copy_of_the_bundled_file_works_in_any_folder(tmp_path: Path) -> None:
+def test_a_copy_of_the_bundled_file_works_in_any_folder(tmp_path):
     copied = tmp_path / "my.yaml"
     copied.write_text(BUNDLED.read_text())
     assert load(str(copied), {}) == Config()
     with pytest.raises(ConfigError, match=r"--suppressions: .*: No such file"):
         load(str(copied), {"suppressions": str(tmp_path / "suppressions.yaml")})
-
-
-def test_a_section_that_is_none_is_refused_under_an_option_of_it(tmp_path: Path) -> None:
-    file = tmp_path / "audit.yaml"
-    file.write_text("gate: major")
-    with pytest.raises(ConfigError, match=":1: gate: a mapping of settings is expected"):
-        load(str(file), {"gate.severity": "minor"})
 
 
 @pytest.mark.parametrize(
@@ -169,28 +143,18 @@ def test_a_section_that_is_none_is_refused_under_an_option_of_it(tmp_path: Path)
         ("run_id", "../x", "--run-id: letters, digits,"),
     ],
 )
-def test_an_option_is_named_and_no_line_of_the_file_that_it_replaces(
-    name: str, value: object, message: str
-) -> None:
+def test_a_wrong_option_is_named_without_a_line(name, value, message):
     with pytest.raises(ConfigError) as error:
         load(str(BUNDLED), {name: value})
     assert str(error.value).startswith(message)
 
 
-def test_a_file_that_cannot_be_used(tmp_path: Path) -> None:
+def test_a_missing_file_is_refused(tmp_path):
     with pytest.raises(ConfigError, match="No such file"):
         load(str(tmp_path / "none.yaml"), {})
-    large = tmp_path / "large.yaml"
-    large.write_text("# " + "x" * (1 << 20))
-    with pytest.raises(ConfigError, match="larger than"):
-        load(str(large), {})
-    deep = tmp_path / "deep.yaml"
-    deep.write_text("[" * 20_000)
-    with pytest.raises(ConfigError):
-        load(str(deep), {})
 
 
-def test_an_empty_file_is_the_defaults(tmp_path: Path) -> None:
+def test_an_empty_file_is_the_defaults(tmp_path):
     (tmp_path / "empty.yaml").write_text("# nothing\n")
     assert load(str(tmp_path / "empty.yaml"), {}) == Config()
 
@@ -211,12 +175,12 @@ def test_an_empty_file_is_the_defaults(tmp_path: Path) -> None:
         ("1795659000000000000", 1_795_659_000_000),
     ],
 )
-def test_reads_times(text: str, milliseconds: int) -> None:
+def test_reads_times(text, milliseconds):
     assert parse_time(text) == milliseconds
 
 
 @pytest.mark.parametrize("run_id", ["../x", "a/b", "", "x\n", "a" * 81])
-def test_a_run_id_names_a_folder_and_nothing_else(run_id: str) -> None:
+def test_a_run_id_names_a_folder_and_nothing_else(run_id):
     with pytest.raises(ConfigError):
         load(None, {"run_id": run_id})
 
@@ -232,19 +196,10 @@ def test_a_run_id_names_a_folder_and_nothing_else(run_id: str) -> None:
         ({"selection.topics": "a*"}, False),
     ],
 )
-def test_the_fingerprint_is_of_what_influences_results(
-    changed: dict[str, Any], is_same: bool
-) -> None:
+def test_the_fingerprint_covers_what_influences_results(changed, is_same):
     assert (load(None, changed).fingerprint() == Config().fingerprint()) is is_same
 
 
-def test_the_bundled_file_holds_all_settings_but_those_of_one_run() -> None:
-    """README names these five."""
-    bundled_names = set(yaml.safe_load(BUNDLED.read_text(encoding="utf-8")))
-    assert set(Config.model_fields) - bundled_names == {
-        "inputs",
-        "output",
-        "run_id",
-        "now_ms",
-        "stage",
-    }
+def test_the_bundled_file_holds_all_settings_but_those_of_one_run():
+    missing = Config.model_fields.keys() - yaml.safe_load(BUNDLED.read_text()).keys()
+    assert missing == {"inputs", "output", "run_id", "now_ms", "stage"}

@@ -1,9 +1,5 @@
 """The key of pseudonyms comes from outside and is not shown."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
 
 from pipeline.errors import ConfigError
@@ -13,9 +9,7 @@ from pipeline.settings.config import load
 LONG = "a key that is long enough"
 
 
-def test_the_environment_goes_before_the_file(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_environment_overrides_the_file(tmp_path, monkeypatch):
     monkeypatch.delenv(secret.VARIABLE, raising=False)
     file = tmp_path / "key"
     file.write_text(f"{LONG}\n")
@@ -26,9 +20,7 @@ def test_the_environment_goes_before_the_file(
     assert secret.generate_key() != secret.generate_key()
 
 
-def test_a_bad_key_is_refused_before_anything_is_read(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_bad_key_is_refused_before_anything_is_read(tmp_path, monkeypatch):
     monkeypatch.setenv(secret.VARIABLE, "short-one")
     with pytest.raises(ConfigError, match="16 characters") as refused:
         load(None, {"redact": True})
@@ -39,7 +31,7 @@ def test_a_bad_key_is_refused_before_anything_is_read(
         load(None, {"redact": True, "redact_key_file": str(tmp_path / "none")})
 
 
-def test_the_key_is_no_part_of_the_fingerprint(tmp_path: Path) -> None:
+def test_the_key_is_not_part_of_the_fingerprint(tmp_path):
     first, other = (tmp_path / name for name in "ab")
     for file in (first, other):
         file.write_text(LONG + file.name)

@@ -19,7 +19,7 @@ def test_numbers_have_the_word_that_fits() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given_text", "shown"),
+    ("text", "shown"),
     [
         ("payments-tx-7", "payments-tx-7"),
         ("größe 東京", "größe 東京"),
@@ -33,8 +33,8 @@ def test_numbers_have_the_word_that_fits() -> None:
         ("C:\\x41", "C:\\x41"),
     ],
 )
-def test_shows_what_it_was(given_text: str, shown: str) -> None:
-    assert sanitise(given_text) == shown
+def test_escapes_unsafe_characters(text: str, shown: str) -> None:
+    assert sanitise(text) == shown
 
 
 @given(st.text(st.characters(codec=None)))
@@ -48,7 +48,7 @@ def test_lets_only_printable_text_through_and_is_stable(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("given_text", "shown"),
+    ("text", "shown"),
     [
         ("s3://key:secret@bucket/path", "s3://***@bucket/path"),
         ("s3://bucket/a@b", "s3://bucket/a@b"),
@@ -57,8 +57,8 @@ def test_lets_only_printable_text_through_and_is_stable(text: str) -> None:
         ("--input=/copies/1", "--input=/copies/1"),
     ],
 )
-def test_redacts_secrets(given_text: str, shown: str) -> None:
-    assert redact(given_text) == shown
+def test_redacts_secrets(text: str, shown: str) -> None:
+    assert redact(text) == shown
 
 
 def test_suggests_only_what_is_near() -> None:

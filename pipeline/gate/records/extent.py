@@ -1,4 +1,4 @@
-"""Which offsets of a topic a read_committed consumer gets, and why the copy may show fewer than were written."""
+"""Finds the offsets that a read_committed consumer receives, and why the copy may hold fewer than were written."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class TopicExtent:
 
 
 def find_extents(run: Run) -> dict[str, TopicExtent]:
-    """The extent of each topic that a rule names; the run's silver has to be written."""
+    """Returns the extent of each topic that a rule names. The silver tables must be written."""
     topics = run.config.gate.records.topics
     if len({replica.copy for replica in run.facts if replica.topic in topics}) > 1:
         reason = "the input holds several copies of the cluster; audit one copy at a time"
@@ -43,7 +43,7 @@ def find_extents(run: Run) -> dict[str, TopicExtent]:
 
 
 class _Copy:
-    """What a run knows of its input, indexed once for all topics."""
+    """Indexes the input of a run once for all topics."""
 
     def __init__(self, run: Run) -> None:
         self.run = run
@@ -82,7 +82,7 @@ class _Copy:
         return extent
 
     def _find_obstacle(self, topic: str, replicas: list[ReplicaFacts]) -> str | None:
-        """Why no record of the topic can be compared."""
+        """Returns the reason why no record of the topic can be compared, if there is one."""
         if topic not in self.partitions:
             return f"the copy has no topic {topic}{suggest(topic, self.partitions)}"
         if not fits(topic, self.run.config.selection.topics or "*"):
@@ -134,7 +134,7 @@ class _Copy:
         return missing
 
     def _list_limits(self, replica: ReplicaFacts) -> Iterator[tuple[int, str]]:
-        """Offsets that a consumer does not pass, each with its cause."""
+        """Yields the offsets at which a consumer stops, each with its cause."""
         yield replica.log_end_offset, "the log ends there"
         if replica.replica_id in self.stable_offsets:
             yield self.stable_offsets[replica.replica_id], "a transaction is still open there"
@@ -148,7 +148,7 @@ class _Copy:
 
 
 def _list_partitions(run: Run) -> dict[str, set[int]]:
-    """Topic -> partitions that a folder, a checkpoint or, for topics of the rules, a transaction names."""
+    """Returns the partitions of each topic that a folder, a checkpoint or a transaction names."""
     named = {
         (replica.topic, replica.partition) for replica in run.plan.replicas if not replica.suffix
     }

@@ -23,7 +23,7 @@ from schemas import silver
 from schemas.codes import TransactionState
 
 EXAMPLES = 20
-"""Records that are named, for each rule and kind of offence."""
+"""How many records are named for each rule and kind of offence."""
 
 _HASHED = (
     "topic string, partition int, replica_id bigint, producer_id bigint, producer_epoch int, "
@@ -31,8 +31,8 @@ _HASHED = (
     "key_hash binary, value_hash binary, record_hash binary"
 )
 
-# Epochs cannot tell a restart, as transaction version 2 raises them with every transaction. InitProducerId can: it
-# alone writes the state Empty.
+# Epochs do not reveal a restart, as transaction version 2 raises them with every transaction. Only
+# InitProducerId writes the state Empty.
 _TRANSACTION_STARTS = f"""
 WITH steps AS (
   SELECT copy, coordinator_partition, offset AS transaction_offset,
@@ -105,11 +105,10 @@ class _Range(NamedTuple):
 
 
 def measure_records(run: Run) -> dict[str, Any]:
-    """What `summary.json` keeps under `records`, so that a finished run can be judged again; nothing without rules.
+    """Returns `records` for the summary, from which a finished run can be judged again. Without rules it is absent.
 
-    Returns:
-        Under `records`: the names of the `rules` and their `settings`; `topics`, with counts and gaps; `comparisons`,
-        rule -> kind of offence (`repeated`, `missing`, `extra`) -> counts and examples.
+    It holds the names of the `rules`, their `settings`, the counts and gaps of the `topics`, and under `comparisons`
+    the `repeated`, `missing` and `extra` records of each rule, with examples.
     """
     rules = run.config.gate.records
     if not rules.rules:
@@ -143,9 +142,9 @@ def measure_records(run: Run) -> dict[str, Any]:
 
 
 def _read_records(run: Run, extents: Mapping[str, TopicExtent]) -> DataFrame:
-    """One row for each offset below the last stable offset, with the outcome of its transaction.
+    """Returns one row for each offset below the last stable offset, with the outcome of its transaction.
 
-    Reading begins behind the last hole: an ABORT marker in a hole would make aborted records look committed.
+    Reading begins after the last hole: an ABORT marker in a hole would make aborted records look committed.
     """
     ends = {
         replica: end for extent in extents.values() for replica, end in extent.visible_ends.items()
@@ -172,7 +171,7 @@ def _read_records(run: Run, extents: Mapping[str, TopicExtent]) -> DataFrame:
 def _hash_file(
     ranges: Mapping[int, _Range], task: Task, hash_key: bytes
 ) -> Iterator[tuple[Any, ...]]:
-    """Rows of `_HASHED`. Markers get a row too, so that every offset can be accounted for."""
+    """Yields rows of `_HASHED`. Markers get a row too, so that every offset can be accounted for."""
     partition, start_offset, end_offset = ranges[task.segment_id]
     for chunk in read_chunks(task):
         batches = chunk.arrays

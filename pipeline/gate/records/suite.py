@@ -1,7 +1,7 @@
-"""What a rule expects of the measured numbers, and the words for each outcome.
+"""Turns a record rule into bounds on the measured numbers, with a message for each outcome.
 
-A record that is there proves a fault in any copy. A record that is absent proves one only where its topic is whole
-and the brokers were stopped.
+A record that is present proves a fault in any copy. An absent record proves one only if its topic is complete and the
+brokers were stopped.
 """
 
 from __future__ import annotations
@@ -17,15 +17,12 @@ _NOT_MEASURED = "the audit of this run did not measure it; audit the logs again 
 
 
 class NumberExpectation(NamedTuple):
-    """One expectation on one number.
+    """A measured number and its inclusive bounds.
 
     Attributes:
-        value: The measured number.
-        failure: What to say when it is out of bounds.
-        examples: Places of the first offending records.
-        doubts: Why such a number would prove nothing; empty where it is proof.
-        min_value: Lowest number that passes.
-        max_value: Highest number that passes; None for any.
+        failure: The message if it is out of bounds.
+        examples: The places of the first records that break the rule.
+        doubts: Why a number out of bounds would prove nothing.
     """
 
     value: int
@@ -50,7 +47,7 @@ class RecordSuite(NamedTuple):
 
 
 def describe_promise(rule: RecordRule) -> str:
-    """What a rule expects, in one sentence; the topics stand in its name."""
+    """Describes what a rule expects. The name of the rule holds its topics."""
     if isinstance(rule, Count):
         return f"the number of committed records is {_describe_range(rule)}"
     if isinstance(rule, Unique):
@@ -59,7 +56,7 @@ def describe_promise(rule: RecordRule) -> str:
 
 
 def build_suite(rule: RecordRule, measured: Measured) -> RecordSuite:
-    """The suite of a rule, from `records` of the run's summary."""
+    """Builds the suite of a rule from `records` in the run's summary."""
     if isinstance(rule, Count):
         if rule.topic in measured.get("topics", ()):
             return _build_count(rule, measured["topics"][rule.topic])
@@ -69,7 +66,7 @@ def build_suite(rule: RecordRule, measured: Measured) -> RecordSuite:
 
 
 def find_dropped_rules(rules: RecordRules, measured: Measured) -> list[str]:
-    """Rules that the audit of a run had and the settings that judge it again lack, in words."""
+    """Describes the rules that the audit had, but the present settings lack."""
     names = {rule.name for rule in rules.rules}
     return [
         f"rule {name} was not judged: the audit had it, these settings do not"

@@ -1,0 +1,106 @@
+"""The base classes of all settings, and the messages for mistakes in them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from difflib import get_close_matches
+from typing import Any, get_args
+
+from pydantic import BaseModel, ConfigDict, ValidationError, model_validator
+
+from pipeline.settings.values import EMPTY
+from pipeline.settings.yaml_file import Blank, YamlFile
+from pipeline.text import sanitise, suggest_nearest
+
+_MESSAGES = {
+    "missing": "this setting is missing",
+    "model_type": "a mapping of settings is expected",
+    "tuple_type": "a list is expected",
+    "string_type": "one text is expected",
+    "bool_parsing": "true or false is expected, not {input!r}",
+    "float_parsing": "a number with a point is expected, such as 0.8, not {input!r}",
+    "value_error": "{ctx[error]}",
+}
+"""Replacements for pydantic's messages, by type of error."""
+_OPTIONS = {"gate.severity": "fail-on", "inputs": "input"}
+"""Options whose name differs from that of their setting."""
+_CLOSE_MATCH = 0.75
+
+
+class Strict(BaseModel):
+    """An immutable model that refuses unknown settings and uses the default for a setting without a value."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _leave_out_nulls(cls, values: Any) -> Any:
+        if not isinstance(values, dict):
+            return values
+        return {
+            name: value
+            for name, value in values.items()
+            if name not in cls.model_fields or not (value is None or isinstance(value, Blank))
+        }
+
+
+class WithoutBlanks(Strict):
+    """Refuses a setting without a value: in a rule, its default would silently change what is judged."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _refuse_blanks(cls, values: Any) -> Any:
+        for name, value in values.items() if isinstance(values, dict) else ():
+            if isinstance(value, Blank):
+                raise ValueError(f"{name}: {EMPTY}")
+        return values
+
+
+def list_sections(model: type[BaseModel], name: str = "") -> Iterator[tuple[str, type[BaseModel]]]:
+    """Yields a model and all models inside it with their dotted names. The name of a list ends in `[]`."""
+    yield name, model
+    for key, field in model.model_fields.items():
+        item_types = get_args(field.annotation)
+        inner, suffix = (item_types[0], "[]") if item_types else (field.annotation, "")
+        if isinstance(inner, type) and issubclass(inner, BaseModel):
+            yield from list_sections(inner, f"{name}.{key}{suffix}".lstrip("."))
+
+
+def describe_mistake(
+    error: ValidationError, model: type[BaseModel], file: YamlFile, overrides: Collection[str] = ()
+) -> str:
+    """Describes the first mistake in one line, with its line in the file or the option that caused it."""
+    mistake = error.errors()[0]
+    keys = mistake["loc"]
+    name, place = ".".join(map(str, keys)), file.locate(*keys)
+    if mistake["type"] == "extra_forbidden":
+        return sanitise(f"{place}unknown setting {name}{_suggest_setting(model, keys)}")
+    if name in overrides:
+        option = _OPTIONS.get(name, str(keys[-1]).removesuffix("_ms"))
+        name, place = "--" + option.replace("_", "-"), ""
+    elif mistake["type"] == "value_error" and any(key.startswith(f"{name}.") for key in overrides):
+        place = ""
+    message = _MESSAGES.get(mistake["type"], "{msg}, not {input!r:.80}").format(**mistake)
+    return sanitise(f"{place}{name}: {message}")
+
+
+def _suggest_setting(model: type[BaseModel], keys: tuple[int | str, ...]) -> str:
+    """Suggests a similar setting of the same section, unless only another section has a close match."""
+    *parents, typed = [key for key in keys if isinstance(key, str)]
+    settings = [
+        (section.replace("[]", ""), field.alias or name)
+        for section, inner in list_sections(model)
+        for name, field in inner.model_fields.items()
+        # Suppressions have a file of their own, so they are suggested only there.
+        if section.startswith("suppressions") == (keys[0] == "suppressions")
+    ]
+    neighbours = [name for section, name in settings if section == ".".join(parents)]
+    by_spelling = {
+        spelling: setting for setting in settings for spelling in (setting[1], ".".join(setting))
+    }
+    matches = get_close_matches(typed, by_spelling, cutoff=_CLOSE_MATCH)
+    if not matches or get_close_matches(typed, neighbours, cutoff=_CLOSE_MATCH):
+        return suggest_nearest(typed, neighbours)
+    section, name = by_spelling[matches[0]]
+    place = f"in the section {section!r}" if section else "outside of all sections"
+    return f" (did you mean {name!r} {place}?)"
