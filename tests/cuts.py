@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pipeline.wire.batch import Batch
-from pipeline.wire.segment import iterate
 from tests.planting.copied import Row, split
+from tests.segments import read_segment
 
 CHECKPOINTS = (
     "recovery-point-offset-checkpoint", "replication-offset-checkpoint",
@@ -142,7 +142,7 @@ def _cut_partition(folder: Path, moment: float | None, rng: random.Random) -> No
             continue
         data = log.read_bytes()[: max(left, 0)]
         log.write_bytes(data)
-        batches = [batch for batch in iterate(data) if isinstance(batch, Batch)]
+        batches = [batch for batch in read_segment(data) if isinstance(batch, Batch)]
         end = batches[-1].last_offset + 1 if batches else int(log.stem)
         _cut_sidecars(folder, log, len(data), end, rng)
 

@@ -14,8 +14,10 @@ from pipeline.ingest.chunk_rows import build_chunk_rows
 from pipeline.ingest.entry import (
     Row,
     build_detail_batch,
+    build_entry_batch,
     build_unreadable_row,
 )
+from pipeline.ingest.read_txn import build_matching_rows
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
 from pipeline.inputs.exports import scan_export
@@ -28,6 +30,8 @@ from schemas.codes import TXN_TOPIC
 
 MAX_ROWS = 20_000_000
 """The limit for the records of one partition, which are sorted in memory."""
+SLICE_ROWS = 100_000
+"""The number of records that are decoded together."""
 
 
 def read_export_rows(task: Task) -> Iterator[pa.RecordBatch]:
@@ -42,9 +46,26 @@ def read_export_rows(task: Task) -> Iterator[pa.RecordBatch]:
             headers = _build_headers(table)
             stats.add(headers)
             stats.size = int(headers.size_bytes.sum())
-            records, unreadable = _decode_records(task, table, headers.base_offset.tolist())
-            rows, _ = build_chunk_rows(task, Chunk(headers, b"", 0), stats.formats, records)
-            yield from rows
+            chunk = Chunk(headers, b"", 0)
+            for start in range(0, len(table), SLICE_ROWS):
+                piece = table.slice(start, SLICE_ROWS)
+                indices = headers.position[start : start + SLICE_ROWS]
+                if task.topic == TXN_TOPIC:
+                    keys, values = (
+                        piece[name].cast(pa.large_binary()).combine_chunks()
+                        for name in ("key", "value")
+                    )
+                    columns, matched = build_matching_rows(chunk, indices, keys, values)
+                    if len(matched):
+                        yield build_entry_batch(
+                            task, "txn_state", stats.formats.note_values(columns)
+                        )
+                    indices = np.setdiff1d(indices, matched, assume_unique=True)
+                records, failures = _decode_records(
+                    task, piece.take(indices - start), indices.tolist()
+                )
+                unreadable += failures
+                yield from build_chunk_rows(task, chunk, stats.formats, records)[0]
     except (pa.ArrowException, OSError, ValueError, TypeError) as error:
         why = str(error) if isinstance(error, WireError) else "cannot be read as an export"
         unreadable.append(build_unreadable_row(task.name, "io", why))
@@ -119,14 +140,14 @@ def _build_headers(table: pa.Table) -> BatchArrays:
 
 
 def _decode_records(
-    task: Task, table: pa.Table, offsets: list[int]
+    task: Task, table: pa.Table, indices: list[int]
 ) -> tuple[Decoded[Any], list[Row]]:
     """Returns the decoded records, and a row of `bronze.unreadable` for each of the others."""
     decode = txn_state.decode if task.topic == TXN_TOPIC else group_offsets.decode
     records: Decoded[Any] = Decoded([], [], [], [])
     unreadable = []
-    keys, values = table["key"].to_pylist(), table["value"].to_pylist()
-    for index, (offset, key, value) in enumerate(zip(offsets, keys, values, strict=True)):
+    columns = (table[name].to_pylist() for name in ("offset", "key", "value"))
+    for index, offset, key, value in zip(indices, *columns, strict=True):
         try:
             records.entries.append(decode(key, value))
             records.batch_index.append(index)

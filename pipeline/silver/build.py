@@ -133,10 +133,7 @@ def _plan_coordinator_job(run: Run) -> arrow_shuffle.Job:
     record_counts = sum_by_replica(run, "record_count")
     record_count = sum(record_counts[replica_id] for replica_id in logs)
     share_count = arrow_shuffle.count_shares(record_count, count_tasks(run))
-    source = coordinator_rows.make_source(logs.keys(), run.ingested.keep_from, share_count)
-    return arrow_shuffle.Job(
-        [source], [None] * share_count, coordinator_rows.make_packed_replayer(logs)
-    )
+    return coordinator_rows.make_job(logs, run.ingested.keep_from, share_count)
 
 
 PLANNERS = {

@@ -1,264 +1,176 @@
-"""Arrow in, Arrow out: the coordinator replay over sorted `__transaction_state` rows of one task."""
+"""Runs the coordinator replay over `bronze.txn_state` and makes the rows of `silver.coordinator`.
+
+All records of a transactional id go to one task. They arrive there in windows of offsets, so a task that gets an id
+with millions of records replays them in several rounds and never holds them all.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+import dataclasses
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain, groupby, islice
+from operator import attrgetter
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.replay.coordinator.id_history import replay_id
-from pipeline.replay.coordinator.state_machine import Step
-from pipeline.replay.coordinator.transaction_state import TxnRecord
+from pipeline.replay.coordinator.state_machine import IdReplay, Owner, Step
+from pipeline.replay.coordinator.transaction import Transaction
+from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
 from pipeline.replay.coverage import CoordinatorLog
 from pipeline.silver import arrow_shuffle
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.arrow_arrays import build_batch
+from pipeline.storage.arrow_arrays import build_batch, to_longs
 from schemas.bronze import TXN_STATE
 from schemas.silver import COORDINATOR
 
-INPUT = (
-    "replica_id",
-    "transactional_id",
-    "base_offset",
-    "max_timestamp_ms",
-    "partition_leader_epoch",
-    "value_version",
-    "state",
-    "producer_id",
-    "producer_epoch",
-    "txn_timeout_ms",
-    "partitions",
-    "start_ms",
-    "next_producer_id",
-    "client_transaction_version",
-)
-"""Columns that the function reads, in this order, sorted by `ORDER`."""
-ORDER = INPUT[:3]
+WINDOW_OFFSETS = 1 << 17
+ROUND_ROWS = 2 * arrow_shuffle.SHARE_ROWS
+"""A round ends with the window in which it reaches this size. A usual share needs only one round."""
+SLICE_ROWS = 10_000
+"""The number of records that are Python objects at the same time."""
 
-FLUSH_ROWS = 20_000
+_SCHEMA = build_arrow_schema(COORDINATOR)
+_RECORD_FIELDS = [field.name for field in dataclasses.fields(TxnRecord)]
+_ID_KEY = ["replica_id", "transactional_id"]
+BRONZE_NAMES = {
+    "offset": "base_offset",
+    "append_ms": "max_timestamp_ms",
+    "leader_epoch": "partition_leader_epoch",
+}
+_COPIED_TO_STEP = (*BRONZE_NAMES, "state", "producer_id", "producer_epoch", "txn_timeout_ms")
+
+Logs = Mapping[int, CoordinatorLog]
+"""The replayed replicas of `__transaction_state`, by replica id."""
+Replays = dict[tuple[int, str], IdReplay]
 
 
-def make_source(
-    logs: Collection[int], keep_from: dict[int, int], shares: int
-) -> arrow_shuffle.Source:
-    """Records of the replayed replicas, all of an id in one share.
-
-    Args:
-        logs: Replicas that are replayed.
-        keep_from: As `arrow_shuffle.drop_overlaps`.
-        shares: Number of tasks.
-    """
-    replica_ids = pa.array(sorted(logs), pa.int64())
+def make_job(logs: Logs, keep_from: Mapping[int, int], share_count: int) -> arrow_shuffle.Job:
+    """Makes the job that routes the records by their transactional id and replays them."""
+    replica_ids = pa.array(list(logs), pa.int64())
+    names = _ID_KEY + _RECORD_FIELDS
+    columns = [BRONZE_NAMES.get(name, name) for name in names]
 
     def route(rows: pa.Table) -> arrow_shuffle.Routed:
-        rows = rows.filter(pc.is_in(rows["replica_id"], value_set=replica_ids))
-        rows = arrow_shuffle.drop_overlaps(rows, keep_from)
-        share = arrow_shuffle.hash_to_shares(rows["transactional_id"], shares)
-        return arrow_shuffle.Routed(rows.select(INPUT), share)
+        rows = rows.filter(pc.is_in(rows["replica_id"], replica_ids))
+        rows = arrow_shuffle.drop_overlaps(rows, keep_from).select(columns).rename_columns(names)
+        share = arrow_shuffle.hash_to_shares(rows["transactional_id"], share_count)
+        return arrow_shuffle.Routed(rows, share, rows["offset"].to_numpy() // WINDOW_OFFSETS)
 
-    return arrow_shuffle.Source(TXN_STATE, ("segment_id", *INPUT), route)
-
-
-def make_packed_replayer(
-    logs: dict[int, CoordinatorLog],
-) -> Callable[[None, Iterator[arrow_shuffle.Pack]], Iterator[pa.RecordBatch]]:
-    """The same as `make_replayer` for packs in any order.
-
-    Args:
-        logs: By replica id.
-    """
-    replay = make_replayer(logs)
-    keys = [(name, "ascending") for name in ORDER]
-
-    def run(_share: None, packs: Iterator[arrow_shuffle.Pack]) -> Iterator[pa.RecordBatch]:
-        pack_tables = [pack.rows for pack in packs]
-        if pack_tables:
-            rows = pa.concat_tables(pack_tables)
-            rows = rows.take(pc.sort_indices(rows, sort_keys=keys)).combine_chunks()
-            yield from replay(iter(rows.to_batches(FLUSH_ROWS)))
-
-    return run
+    source = arrow_shuffle.Source(TXN_STATE, ("segment_id", *columns), route)
+    return arrow_shuffle.Job([source], [logs] * share_count, _replay_share)
 
 
-def make_replayer(
-    logs: dict[int, CoordinatorLog],
-) -> Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]]:
-    """The function for `mapInArrow`: rows of `INPUT` sorted by replica, id and offset -> rows of `COORDINATOR`.
+def _replay_share(logs: Logs, packs: Iterator[arrow_shuffle.Pack]) -> Iterator[pa.RecordBatch]:
+    replays: Replays = {}
+    pieces: list[pa.Table] = []
+    row_count = 0
+    for _, window in groupby(packs, attrgetter("place")):
+        if row_count >= ROUND_ROWS:
+            for rows in _drain_in_id_order(pieces):
+                yield from _replay_slice(logs, replays, rows, is_last_round=False)
+            row_count = 0
+        for pack in window:
+            pieces.append(pack.rows)
+            row_count += len(pack.rows)
+    for rows in _drain_in_id_order(pieces):
+        yield from _replay_slice(logs, replays, rows, is_last_round=True)
+    output = _Output()
+    for (replica_id, transactional_id), replay in replays.items():
+        output.add(logs[replica_id], transactional_id, [], *replay.finish())
+    yield from output.build_batches({})
 
-    Args:
-        logs: By replica id.
-    """
 
-    def run(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        out = _Output()
-        key: tuple[int, str] | None = None
-        rows: list[tuple[Any, ...]] = []
-        for batch in batches:
-            out.pending.append(batch)
-            columns = [batch.column(index).to_pylist() for index in range(len(INPUT))]
-            for row in zip(*columns, strict=True):
-                if key is None or row[1] != key[1] or row[0] != key[0]:
-                    if key is not None:
-                        out.add(logs[key[0]], key[1], rows)
-                    key, rows = (row[0], row[1]), []
-                rows.append(row)
-            if len(out.facts) >= FLUSH_ROWS:
-                yield from out.flush()
-        if key is not None:
-            out.add(logs[key[0]], key[1], rows)
-        yield from out.flush()
+def _drain_in_id_order(pieces: list[pa.Table]) -> Iterator[pa.Table]:
+    """Empties the list and yields its rows in slices, sorted by replica, id and offset."""
+    if pieces:
+        rows = pa.concat_tables(pieces).combine_chunks()
+        pieces.clear()
+        order = pc.sort_indices(rows, [(name, "ascending") for name in (*_ID_KEY, "offset")])
+        for start in range(0, len(order), SLICE_ROWS):
+            yield rows.take(order[start : start + SLICE_ROWS])
 
-    return run
+
+def _replay_slice(
+    logs: Logs, replays: Replays, rows: pa.Table, *, is_last_round: bool
+) -> Iterator[pa.RecordBatch]:
+    """Replays sorted rows. The ids that may have more records stay in `replays`."""
+    records = map(TxnRecord, *(_to_list(rows[name]) for name in _RECORD_FIELDS))
+    keys = list(zip(*(_to_list(rows[name]) for name in _ID_KEY), strict=True))
+    output = _Output()
+    for key, record_count in Counter(keys).items():
+        replica_id, transactional_id = key
+        replay = replays.pop(key, None) or IdReplay(transactional_id, logs[replica_id])
+        steps, transactions = replay.replay(islice(records, record_count))
+        owners: list[Owner] = []
+        if is_last_round and key != keys[-1]:
+            last_transactions, owners = replay.finish()
+            transactions += last_transactions
+        else:
+            replays[key] = replay
+        output.add(logs[replica_id], transactional_id, steps, transactions, owners)
+    return output.build_batches({name: rows[name] for name in _COPIED_TO_STEP})
+
+
+def _to_list(column: pa.ChunkedArray) -> list[Any]:
+    """Does what `to_pylist` does, several times as fast."""
+    if pa.types.is_string(column.type):
+        return list(column.to_numpy())
+    values = to_longs(column, 0).astype(object)
+    if column.null_count:
+        values[column.is_null().to_numpy()] = None
+    return list(values.tolist())
 
 
 class _Output:
-    """Rows of the three kinds until they are flushed.
-
-    Step rows are the input's own columns with what the replay found beside them, so the input is held until its ids are
-    complete.
-    """
+    """Collects the results of several ids and converts them to Arrow together."""
 
     def __init__(self) -> None:
-        self.schema = build_arrow_schema(COORDINATOR)
-        self.pending: list[pa.RecordBatch] = []
-        self._start()
+        self._ids: list[tuple[int, int, str]] = []
+        self._results: list[tuple[list[Step], list[Transaction], list[Owner]]] = []
 
-    def _start(self) -> None:
-        self.facts: list[Step] = []
-        self.places: list[tuple[int, int]] = []
-        self.transactions: list[tuple[Any, ...]] = []
-        self.owners: list[tuple[Any, ...]] = []
+    def add(
+        self,
+        log: CoordinatorLog,
+        transactional_id: str,
+        steps: list[Step],
+        transactions: list[Transaction],
+        owners: list[Owner],
+    ) -> None:
+        self._ids.append((log.copy, log.partition, transactional_id))
+        self._results.append((steps, transactions, owners))
 
-    def add(self, log: CoordinatorLog, transactional_id: str, rows: list[tuple[Any, ...]]) -> None:
-        """Replays one id and keeps what it found."""
-        history = replay_id(
-            transactional_id,
-            [TxnRecord._make(row[2:]) for row in rows],
-            coordinator_partition=log.partition,
-            partition_count=log.partition_count,
-            frontier_offset=log.frontier_offset,
-            is_complete=log.is_complete,
-        )
-        place = (log.copy, log.partition)
-        self.facts += history.steps
-        self.places += [place] * len(rows)
-        for txn in history.transactions:
-            *fields, added = txn
-            self.transactions.append((*place, transactional_id, *fields, len(added), added))
-        for owner in history.owners:
-            listed = [name.replace("\x00", "-") for name in owner.partitions]
-            self.owners.append((*place, transactional_id, *owner[:-1], listed))
-
-    def flush(self) -> Iterator[pa.RecordBatch]:
-        """Batches in the one physical schema; nulls where a kind has no such column."""
-        if self.facts:
-            yield self._flush_steps()
-        for kind, names, rows in (
-            ("transaction", _TRANSACTION, self.transactions),
-            ("owner", _OWNER, self.owners),
-        ):
-            if rows:
-                columns: dict[str, Any] = dict(zip(names, zip(*rows, strict=True), strict=True))
-                if "partitions" in columns:
-                    kept = self.schema.field("partitions").type
-                    columns["partitions"] = _build_partition_lists(columns["partitions"], kept)
-                yield self._build_batch(kind, columns, len(rows))
-        self._start()
-
-    def _flush_steps(self) -> pa.RecordBatch:
-        count = len(self.facts)
-        pending = pa.Table.from_batches(self.pending)
-        done = pending.slice(0, count)
-        self.pending = pending.slice(count).to_batches()
-        columns: dict[str, Any] = {
-            name: done.column(source).combine_chunks() for name, source in _FROM_INPUT.items()
-        }
-        columns |= dict(zip(Step._fields, zip(*self.facts, strict=True), strict=True))
-        columns["copy"], columns["coordinator_partition"] = zip(*self.places, strict=True)
-        return self._build_batch("coordinator_step", columns, count)
-
-    def _build_batch(self, kind: str, columns: dict[str, Any], count: int) -> pa.RecordBatch:
-        return build_batch(self.schema, columns | {"kind": pa.repeat(kind, count)}, count)
+    def build_batches(self, record_columns: Mapping[str, Any]) -> Iterator[pa.RecordBatch]:
+        names = ("copy", "coordinator_partition", "transactional_id")
+        ids = pa.table(dict(zip(names, zip(*self._ids))))
+        kinds = ("coordinator_step", "transaction", "owner")
+        for kind, rows_by_id in zip(kinds, zip(*self._results)):
+            rows = list(chain.from_iterable(rows_by_id))
+            if not rows:
+                continue
+            id_numbers = np.repeat(np.arange(len(ids)), list(map(len, rows_by_id)))
+            columns = dict(
+                zip(names, ids.take(id_numbers).columns), kind=pa.repeat(kind, len(rows))
+            )
+            for field in dataclasses.fields(rows[0]):
+                columns[field.name] = list(map(attrgetter(field.name), rows))
+            if kind == "coordinator_step":
+                columns |= record_columns
+            elif kind == "transaction":
+                columns["partitions"] = _build_partition_lists(columns["partitions"])
+                columns["partition_count"] = columns["partitions"].value_lengths()
+            yield build_batch(_SCHEMA, columns, len(rows))
 
 
-def _build_partition_lists(
-    lists: Sequence[Sequence[tuple[str, int | None]]], kept: pa.ListType
-) -> pa.ListArray:
-    """Lists of partitions and when they were added, without a dictionary for each.
-
-    Args:
-        lists: Topic, a zero byte and the partition, and milliseconds.
-        kept: The type of the lists: topic, partition and milliseconds.
-    """
-    ends = np.cumsum([0, *map(len, lists)])
-    names = [name for partitions in lists for name, _ in partitions]
-    split = {
-        name: (name.rpartition("\x00")[0], int(name.rpartition("\x00")[2])) for name in set(names)
-    }
-    columns = (
-        [split[name][0] for name in names],
-        [split[name][1] for name in names],
-        [added_ms for partitions in lists for _, added_ms in partitions],
-    )
-    fields = list(kept.value_type)
-    arrays = [pa.array(column, field.type) for column, field in zip(columns, fields, strict=True)]
-    values = pa.StructArray.from_arrays(arrays, fields=fields)
-    return pa.ListArray.from_arrays(pa.array(ends, pa.int32()), values)
-
-
-_FROM_INPUT = {
-    "offset": "base_offset",
-    "transactional_id": "transactional_id",
-    "append_ms": "max_timestamp_ms",
-    "leader_epoch": "partition_leader_epoch",
-    "state": "state",
-    "producer_id": "producer_id",
-    "producer_epoch": "producer_epoch",
-    "txn_timeout_ms": "txn_timeout_ms",
-}
-"""Columns of a step -> columns of the input that they are."""
-_TRANSACTION = (
-    "copy",
-    "coordinator_partition",
-    "transactional_id",
-    "first_step_offset",
-    "producer_id",
-    "producer_epoch",
-    "prepare_epoch",
-    "state",
-    "outcome",
-    "cause",
-    "transaction_version",
-    "txn_timeout_ms",
-    "start_ms",
-    "ongoing_ms",
-    "ongoing_leader_epoch",
-    "prepare_offset",
-    "prepare_ms",
-    "prepare_leader_epoch",
-    "complete_offset",
-    "complete_ms",
-    "complete_leader_epoch",
-    "has_start",
-    "is_ended",
-    "partition_count",
-    "partitions",
-)
-_OWNER = (
-    "copy",
-    "coordinator_partition",
-    "transactional_id",
-    "producer_id",
-    "is_current",
-    "state",
-    "producer_epoch",
-    "transaction_version",
-    "txn_timeout_ms",
-    "append_ms",
-    "start_ms",
-    "leader_epoch",
-    "listed_partitions",
-)
+def _build_partition_lists(lists: Sequence[dict[str, int | None]]) -> pa.ListArray:
+    """Converts `Transaction.partitions` to lists of topic, partition and time."""
+    names = pa.array(list(chain.from_iterable(lists)), pa.string())
+    parts = pc.split_pattern(names, PARTITION_SEPARATOR, max_splits=1, reverse=True)
+    topics, numbers = pc.list_element(parts, 0), pc.list_element(parts, 1).cast(pa.int32())
+    added_ms = pa.array(list(chain.from_iterable(map(dict.values, lists))), pa.int64())
+    fields = list(_SCHEMA.field("partitions").type.value_type)
+    values = pa.StructArray.from_arrays([topics, numbers, added_ms], fields=fields)
+    return pa.ListArray.from_arrays(np.cumsum([0, *map(len, lists)], dtype=np.int32), values)

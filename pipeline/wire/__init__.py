@@ -1,5 +1,5 @@
-"""Bytes of copied Kafka log directories to named tuples.
+"""Decodes the files of Kafka's log directories.
 
-Nothing here knows Spark, a clock or a logger. Bad bytes in a log are data (`batch.Damage`); a
-structure that cannot be decoded raises `errors.WireError`, and nothing else.
+Nothing here uses Spark, a clock or a logger. Bad bytes in a log are returned as `batch.Damage`. Any other structure
+that cannot be decoded raises `errors.WireError` and no other exception.
 """

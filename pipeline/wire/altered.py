@@ -1,8 +1,10 @@
-"""Recognises files that something changed between the broker and the audit.
+"""Recognises files that were changed on their way from the broker to the audit.
 
-Git, FTP in text mode, shells and web servers leave files of the right name with other bytes. To the reader of batches
-they look like a broken disk, and the advice for a broken disk costs a replica. So bytes that make no sense are
-looked at again here. A conversion counts when undoing it gives a batch with the right checksum, which no accident does.
+Git, FTP in text mode, shells and web servers leave files with the right name and the wrong bytes. Such files look like
+a broken disk, and the advice for a broken disk costs a replica, so unreadable bytes get a second look here. A
+conversion is reported only if undoing it gives a batch with a valid checksum, which does not happen by accident.
+
+A cause says what the file is and what to do. It completes the sentence "The file is ...".
 """
 
 from __future__ import annotations
@@ -12,14 +14,13 @@ import binascii
 import re
 from collections.abc import Callable, Collection, Iterator
 
-from pipeline.wire.batch import Batch, Damage
+from pipeline.wire.batch import Damage
 from pipeline.wire.dump_text.reader import is_dump
-from pipeline.wire.examine import ReadAt, Window, examine
+from pipeline.wire.examine import ReadAt, Verified, Window, examine
 from pipeline.wire.header import HEADER, LENGTH, LENGTH_AT, LOG_OVERHEAD
 from pipeline.wire.limits import DEFAULT_LIMITS
 
 ALTERED = "altered"
-"""Reason of a file that is not as a broker wrote it because of the way it took."""
 HEAD_BYTES = 64 << 10
 _BINARY = "copy it again in binary mode"
 _BEGINNINGS = (
@@ -37,7 +38,6 @@ _BEGINNINGS = (
     (rb"\xff\xfe|\xfe\xff", f"saved as UTF-16 text, as PowerShell does; {_BINARY}"),
     (rb"(?i)\s*(?:<!doctype html|<html|<head|<\?xml|<error)", "a page of a web server; download the file again"),
 )  # fmt: skip
-"""How a file begins -> what it is, and what to do."""
 _CONVERTED = (
     (b"\r\n", b"\n", f"converted as text (each line feed became CR LF); {_BINARY}, in git with *.log binary"),
     (b"\r", b"\n", f"converted as text (each line feed became CR); {_BINARY}"),
@@ -63,19 +63,14 @@ _SUFFIXES = (
     ((".part", ".partial", ".filepart", ".crdownload", ".download"), "not copied to its end; copy it again"),
 )  # fmt: skip
 _TRIED_BYTES = 16 << 20
-"""Checked while the line feeds of a batch are tried as former CR LF."""
-_SAMPLE = re.compile(rb"[0-9A-Za-z+/=\r\n]+")
-_DIGITS = re.compile(rb"[0-9A-Fa-f\s]+")
+"""The most bytes that are checksummed in the search for a lost CR."""
+_BASE64_DIGITS = re.compile(rb"[0-9A-Za-z+/=\r\n]+")
+_HEX_DIGITS = re.compile(rb"[0-9A-Fa-f\s]+")
 _CONTROL = re.compile(rb"[\x00-\x08\x0e-\x1a\x1c-\x1f]")
 
 
 def find_cause_in_name(name: str, others: Collection[str]) -> str | None:
-    """Why a file that looks like a segment does not have the name of one.
-
-    Args:
-        name: Name of a file that is none of a log.
-        others: Names of all files in its folder: what lies beside the segment itself is a left-over.
-    """
+    """Returns why a file is named almost like a segment, unless the segment is among the `others` in its folder."""
     match = _RENAMED.fullmatch(name)
     if match is None or f"{match['offset']}.log" in others:
         return None
@@ -87,21 +82,13 @@ def find_cause_in_name(name: str, others: Collection[str]) -> str | None:
 
 
 def is_altered(reason: str) -> bool:
-    """Whether the reason of an unreadable file is that something altered it."""
     return reason in (ALTERED, f"sidecar_{ALTERED}")
 
 
 def find_cause(read_at: ReadAt, size: int, damage: Damage, *, is_active: bool = True) -> str | None:
-    """Why bytes of a log make no sense, where the way that the file took explains it.
+    """Returns the alteration that explains the damage of a log file, or None for real damage.
 
-    Args:
-        read_at: Gives bytes of the file at a position.
-        size: Bytes of the file.
-        damage: What could not be read.
-        is_active: No newer segment follows: a broker fills the active one with zeros beforehand (`log.preallocate`).
-
-    Returns:
-        What the file is and what to do, as words behind "is"; None for damage.
+    An active segment may consist of zeros, because a broker can preallocate it (`log.preallocate`).
     """
     if damage.reason == "zero_tail":
         return None if damage.position or is_active else _ZEROS
@@ -117,7 +104,7 @@ def find_cause(read_at: ReadAt, size: int, damage: Damage, *, is_active: bool = 
 
 
 def find_cause_in_sidecar(data: bytes) -> str | None:
-    """The same for a file beside the logs that makes no sense."""
+    """Returns the alteration that explains an unreadable index or snapshot."""
     head = data[:HEAD_BYTES]
     if data.count(b"\r\n") == data.count(b"\n") > 0:
         return _CONVERTED[0][2]
@@ -125,40 +112,35 @@ def find_cause_in_sidecar(data: bytes) -> str | None:
 
 
 def find_cause_in_text(data: bytes) -> str | None:
-    """The same for a small text of the broker, such as a checkpoint, that makes no sense."""
+    """Returns the alteration that explains an unreadable text file of the broker, such as a checkpoint."""
     if b"\r" in data and b"\n" not in data:
         return _CONVERTED[1][2]
     return next((cause for pattern, cause in _BEGINNINGS if re.match(pattern, data)), None)
 
 
 def _find_cause_in_head(head: bytes) -> str | None:
-    """What a file begins with, where that alone tells."""
     for pattern, cause in _BEGINNINGS:
         if re.match(pattern, head):
             return cause
     if _CONTROL.search(head) is None:
-        return _find_cause_without_bytes(head) if head.strip() else None
+        return _classify_text(head) if head.strip() else None
     return _REPLACED if "\ufffd".encode() in head and _is_utf8(head) else None
 
 
-def _find_cause_without_bytes(head: bytes) -> str:
+def _classify_text(head: bytes) -> str:
     if is_dump(head):
         return _DUMP
     for pattern, decode, cause in (
-        (_DIGITS, _decode_hex, _HEX),
-        (_SAMPLE, base64.b64decode, _BASE64),
+        (_HEX_DIGITS, binascii.unhexlify, _HEX),
+        (_BASE64_DIGITS, base64.b64decode, _BASE64),
     ):
         if pattern.fullmatch(head) and _begins_with_header(_decode_first_bytes(head, decode)):
             return cause
     return _TEXT
 
 
-def _decode_hex(text: bytes) -> bytes:
-    return binascii.unhexlify(b"".join(text.split()))
-
-
 def _decode_first_bytes(text: bytes, decode: Callable[[bytes], bytes]) -> bytes:
-    """The first bytes that a text stands for; nothing where it stands for none."""
+    """Decodes the beginning of a text. The result is empty if the text is not in that encoding."""
     digits = b"".join(text.split())[: 4 * HEADER.size]
     try:
         return decode(digits[: len(digits) // 4 * 4])
@@ -174,7 +156,7 @@ def _begins_with_header(data: bytes) -> bool:
 
 
 def _is_utf8(head: bytes) -> bool:
-    """Whether bytes are whole UTF-8 but for a cut last character."""
+    """Whether bytes are valid UTF-8, apart from a cut last character."""
     try:
         head.decode("utf-8")
     except UnicodeDecodeError as error:
@@ -183,9 +165,9 @@ def _is_utf8(head: bytes) -> bool:
 
 
 def _find_conversion(data: bytes) -> str | None:
-    """The conversion that, undone, leaves a whole batch at the beginning."""
-    for written, was, cause in _CONVERTED:
-        if written in data and _is_batch(data.replace(written, was)):
+    """Returns the conversion whose reversal gives a valid batch at the beginning of the data."""
+    for written, original, cause in _CONVERTED:
+        if written in data and _is_batch(data.replace(written, original)):
             return cause
     if any(map(_is_batch, _restore_cr(data))):
         return _SHORTENED
@@ -196,7 +178,7 @@ def _find_conversion(data: bytes) -> str | None:
 
 
 def _restore_cr(data: bytes) -> Iterator[bytes]:
-    """The first batch with one CR put back, in turn at each line feed of it."""
+    """Yields the first batch once for each of its line feeds, with a CR put back before that one."""
     if len(data) < HEADER.size:
         return
     size = LOG_OVERHEAD + int(LENGTH.unpack_from(data, LENGTH_AT)[0]) - 1
@@ -216,4 +198,4 @@ def _is_batch(data: bytes) -> bool:
     window = Window(
         lambda position, length: data[position : position + length], len(data), DEFAULT_LIMITS
     )
-    return isinstance(examine(window, 0, DEFAULT_LIMITS), Batch)
+    return isinstance(examine(window, 0, DEFAULT_LIMITS), Verified)

@@ -1,8 +1,8 @@
-"""Batches of one piece of a segment as arrays."""
+"""Holds the batches of one piece of a segment as arrays."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -70,48 +70,41 @@ class BatchArrays(NamedTuple):
 
 
 class Chunk(NamedTuple):
-    """Batches that follow each other, with the bytes they lie in.
-
-    Attributes:
-        arrays: the batches.
-        data: bytes of the file from `data_position` to the end of the last batch, or a little more.
-        data_position: byte position of `data` in the file.
-    """
+    """Batches in file order, and the bytes of the file that hold them. `data` begins at `data_position`."""
 
     arrays: BatchArrays
     data: bytes
     data_position: int
 
     def batch_bytes(self, index: int) -> bytes:
-        """Bytes of one batch."""
         start = int(self.arrays.position[index]) - self.data_position
         return self.data[start : start + int(self.arrays.size_bytes[index])]
 
 
-def gather(data: bytes, dtype: np.dtype[Any], places: Array) -> Array:
-    """Copy a structure from each of many byte positions.
+def build_dtype(fields: Mapping[str, str]) -> np.dtype[Any]:
+    """Returns the big-endian structure of fields that are declared with the letters of `struct`."""
+    return np.dtype([(name, f">{code}") for name, code in fields.items()])
 
-    Copying opaque elements first is ten times as fast as copying structured ones.
-    """
-    opaque = np.dtype(f"V{dtype.itemsize}")
-    count = max(len(data) - dtype.itemsize + 1, 0)
-    return np.ndarray((count,), opaque, data, strides=(1,))[places].view(dtype)
+
+def gather(data: bytes | Array, dtype: np.dtype[Any], positions: Array) -> Array:
+    """Copies a structure from each of many byte positions."""
+    return _view_at_every_byte(data, dtype.itemsize)[positions].view(dtype)
+
+
+def scatter(data: Array, positions: Array, structures: Array) -> None:
+    """Writes a structure to each of many byte positions."""
+    view = _view_at_every_byte(data, structures.itemsize)
+    view[positions] = structures.view(view.dtype)
+
+
+def _view_at_every_byte(data: bytes | Array, size: int) -> Array:
+    # NumPy copies opaque elements ten times as fast as structured ones.
+    return np.ndarray((max(len(data) - size + 1, 0),), f"V{size}", data, strides=(1,))
 
 
 def from_batches(batches: Sequence[Batch]) -> BatchArrays:
-    """Turn tuples into arrays."""
     columns = zip(*batches, strict=True) if batches else ((),) * len(DTYPES)
     return BatchArrays._make(
         np.array([-1 if value is None else value for value in column], dtype=dtype)
         for column, dtype in zip(columns, DTYPES.values(), strict=True)
     )
-
-
-def to_batches(arrays: BatchArrays) -> list[Batch]:
-    """Turn arrays into tuples."""
-    nullable = ("delete_horizon_ms", "control_type", "coordinator_epoch")
-    columns: list[list[Any]] = []
-    for name, array in zip(BatchArrays._fields, arrays, strict=True):
-        values = array.tolist()
-        columns.append([None if v == -1 else v for v in values] if name in nullable else values)
-    return list(map(Batch._make, zip(*columns, strict=True)))

@@ -1,4 +1,4 @@
-"""What one batch header says, and what could not be read.
+"""The results of reading a segment: batches, their records, and damage.
 
 Source: `DefaultRecordBatch` (magic 2) and `AbstractLegacyRecordBatch` (magic 0 and 1).
 """
@@ -21,25 +21,10 @@ TIMESTAMP_TYPE_MASK = 0x08
 TRANSACTIONAL_MASK = 0x10
 CONTROL_MASK = 0x20
 DELETE_HORIZON_MASK = 0x40
-
-REASONS = (
-    "crc",  # checksum differs from the bytes
-    "torn_tail",  # the file ends inside a batch
-    "zero_tail",  # nothing but zeros up to the end (preallocated, or lost by a crash)
-    "bad_length",  # a batch length that no batch can have, or that leads nowhere
-    "bad_magic",  # an unknown message format
-    "bad_record",  # header or records contradict themselves although the checksum is right
-    "offset_regression",  # base offset at or below the end of an earlier batch
-    "too_large",  # beyond a limit of `wire.limits`
-    "codec",  # broken compression
-    "bad_version",  # a version, message format, compression or state that is not known
-    "unknown_type",  # a record of a type that is not known, which brokers pass over as well
-    "io",  # the file could not be read
-    "altered",  # not as the broker wrote it: converted, packed or replaced on its way here
-)
+ATTRIBUTES_MASK = 0x7F
 
 NOT_JUDGED = ("too_large", "bad_version")
-"""Reasons that the files of a healthy broker may give, if it is larger or newer than what is known here."""
+"""A healthy broker's files can have these reasons if they are larger or newer than this reader supports."""
 PASSED_OVER = "unknown_type"
 
 
@@ -54,77 +39,82 @@ def is_damage(reason: str) -> bool:
 
 
 class Batch(NamedTuple):
-    """One verified batch.
+    """One verified batch. An epoch, id, sequence or time that the batch lacks is -1.
 
     Attributes:
-        position: byte position in the file.
-        size_bytes: whole size, the 12 bytes of offset and length included.
-        base_offset: first offset (survives compaction).
-        last_offset: last offset, inclusive (survives compaction).
-        partition_leader_epoch: -1 when none; not covered by the checksum.
-        magic: 0, 1 or 2.
-        crc: stored checksum, unsigned.
-        attributes: raw attribute bits.
-        codec: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
-        timestamp_type: 0 CreateTime, 1 LogAppendTime.
-        is_transactional: bit 4.
-        is_control: bit 5.
-        delete_horizon_ms: set by the cleaner, stored in place of the base timestamp; -1 is None.
-        base_timestamp_ms: as stored (equals delete_horizon_ms when that is set).
-        max_timestamp_ms: as stored, -1 when none.
-        producer_id: -1 when none.
-        producer_epoch: -1 when none.
-        base_sequence: -1 when none.
-        last_sequence: base_sequence plus the last offset delta, wrapped as Kafka wraps; -1 if none.
-        records_count: 0 in a batch that compaction emptied.
-        control_type: 0 ABORT, 1 COMMIT, others as read; None when there is no control record.
-        coordinator_epoch: of an ABORT or COMMIT marker, else None; -1 is None.
+        position: The byte position in the file.
+        size_bytes: Includes the 12 bytes of offset and length.
+        last_offset: Inclusive. Compaction changes neither it nor `base_offset`.
+        delete_horizon_ms: The cleaner stores it in place of the base timestamp, so the two are then equal.
+        records_count: 0 if compaction has emptied the batch.
+        control_type: None if there is no control record.
+        coordinator_epoch: None unless an ABORT or COMMIT marker has one other than -1.
     """
 
     position: int
     size_bytes: int
     base_offset: int
     last_offset: int
-    partition_leader_epoch: int
-    magic: int
-    crc: int
-    attributes: int
-    codec: int
-    timestamp_type: int
-    is_transactional: bool
-    is_control: bool
-    delete_horizon_ms: int | None
-    base_timestamp_ms: int
-    max_timestamp_ms: int
-    producer_id: int
-    producer_epoch: int
-    base_sequence: int
-    last_sequence: int
-    records_count: int
-    control_type: int | None
-    coordinator_epoch: int | None
+    partition_leader_epoch: int = -1
+    magic: int = 2
+    crc: int = 0
+    attributes: int = 0
+    codec: int = CODEC_NONE
+    timestamp_type: int = CREATE_TIME
+    is_transactional: bool = False
+    is_control: bool = False
+    delete_horizon_ms: int | None = None
+    base_timestamp_ms: int = NO_TIMESTAMP
+    max_timestamp_ms: int = NO_TIMESTAMP
+    producer_id: int = NO_PRODUCER_ID
+    producer_epoch: int = -1
+    base_sequence: int = NO_SEQUENCE
+    last_sequence: int = NO_SEQUENCE
+    records_count: int = 1
+    control_type: int | None = None
+    coordinator_epoch: int | None = None
+
+
+class Record(NamedTuple):
+    """One record without its headers. Its time is the batch's append time where the broker has set one."""
+
+    offset: int
+    timestamp_ms: int
+    key: bytes | None
+    value: bytes | None
 
 
 class Damage(NamedTuple):
     """Bytes that were skipped.
 
     Attributes:
-        position: first skipped byte.
-        size_bytes: skipped bytes.
-        reason: one of `REASONS`.
-        detail: short text, never user data.
-        next_offset_hint: base offset of the next readable batch, None when there is none.
+        reason: One of the following.
+            `crc`: the checksum differs from the bytes.
+            `torn_tail`: the file ends inside a batch.
+            `zero_tail`: only zeros follow, because the file is preallocated or a crash lost its end.
+            `bad_length`: no batch can have this length, or it leads to no next batch.
+            `bad_magic`: the message format is invalid.
+            `bad_record`: the header or the records contradict themselves although the checksum is right.
+            `offset_regression`: the base offset is at or below the end of an earlier batch.
+            `too_large`: a limit of `wire.limits` is exceeded.
+            `codec`: the compressed data is broken.
+            `bad_version`: a version, message format, compression or state is unknown.
+            `unknown_type`: the type of a record is unknown; brokers skip such records too.
+            `io`: the file could not be read.
+            `altered`: the file was converted, packed or replaced after it left the broker.
+        detail: A short explanation that never holds user data.
+        next_offset_hint: The base offset of the next readable batch, if there is one.
     """
 
     position: int
     size_bytes: int
     reason: str
     detail: str
-    next_offset_hint: int | None
+    next_offset_hint: int | None = None
 
 
 def increment_sequence(sequence: int, increment: int) -> int:
-    """Add as `DefaultRecordBatch.incrementSequence` does: 0 follows 2147483647."""
+    """Adds as `DefaultRecordBatch.incrementSequence` does: 0 follows 2147483647."""
     if sequence > MAX_SEQUENCE - increment:
         return increment - (MAX_SEQUENCE - sequence) - 1
     return sequence + increment

@@ -1,4 +1,4 @@
-"""Decompression with a bound.
+"""Decompresses the records of a batch within a limit.
 
 Source: `CompressionType`; snappy comes in the framing of snappy-java (xerial) or raw.
 """
@@ -24,20 +24,16 @@ _SNAPPY_MAX_RATIO = 64
 
 
 def decompress(codec: int, data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> bytes:
-    """Decompress the records of one batch.
-
-    Args:
-        codec: as in the batch attributes.
-        data: the bytes behind the batch header.
-        limits: `max_decompressed_bytes` bounds the result and the memory used on the way.
+    """Decompresses the bytes after a batch header. The limit bounds both the result and the memory used.
 
     Raises:
-        WireError: reason `codec` (broken), `bad_version` (unknown), or `too_large`.
+        WireError: `codec` for broken data, `bad_version` for an unknown codec, or `too_large`.
     """
     if codec == CODEC_NONE:
         return data
+    limit = limits.max_decompressed_bytes
     if codec == CODEC_SNAPPY:
-        return _decompress_snappy(data, limits)
+        return _decompress_snappy(data, limit)
     name = _STREAM_CODECS.get(codec)
     if name is None:
         raise WireError(f"compression {codec}", "bad_version")
@@ -48,31 +44,29 @@ def decompress(codec: int, data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -
             # `read` would leak its 64 KiB whenever the stream is broken; `read_buffer` does not.
             while (piece := stream.read_buffer(_PIECE_BYTES)).size:
                 size += piece.size
-                if size > limits.max_decompressed_bytes:
-                    raise _make_excess_error(limits.max_decompressed_bytes)
+                if size > limit:
+                    raise _make_excess_error(limit)
                 pieces.append(piece)
     except (pa.ArrowException, OSError) as error:
         raise WireError(f"broken {name}: {type(error).__name__}", "codec") from None
     except MemoryError:
-        raise _make_excess_error(limits.max_decompressed_bytes) from None
+        raise _make_excess_error(limit) from None
     return b"".join(pieces)
 
 
 def _make_excess_error(limit: int) -> WireError:
-    what = describe_excess("a batch that unpacks to more bytes than are read", limit)
-    return WireError(what, "too_large")
+    message = describe_excess("a batch that unpacks to more bytes than are read", limit)
+    return WireError(message, "too_large")
 
 
-def _decompress_snappy(data: bytes, limits: DecodeLimits) -> bytes:
+def _decompress_snappy(data: bytes, limit: int) -> bytes:
     if not data.startswith(_XERIAL_MAGIC):
-        return _decompress_snappy_block(
-            data, limits.max_decompressed_bytes, limits.max_decompressed_bytes
-        )
+        return _decompress_snappy_block(data, limit, limit)
     if len(data) < _XERIAL_HEADER.size:
         raise WireError("broken snappy: short framing header", "codec")
     at = _XERIAL_HEADER.size
     pieces: list[bytes] = []
-    room = limits.max_decompressed_bytes
+    room = limit
     while at < len(data):
         if at + _BLOCK_SIZE.size > len(data):
             raise WireError("broken snappy: ends inside a block size", "codec")
@@ -80,16 +74,14 @@ def _decompress_snappy(data: bytes, limits: DecodeLimits) -> bytes:
         at += _BLOCK_SIZE.size
         if not 0 < size <= len(data) - at:
             raise WireError("broken snappy: impossible block size", "codec")
-        pieces.append(
-            _decompress_snappy_block(data[at : at + size], room, limits.max_decompressed_bytes)
-        )
+        pieces.append(_decompress_snappy_block(data[at : at + size], room, limit))
         room -= len(pieces[-1])
         at += size
     return b"".join(pieces)
 
 
 def _decompress_snappy_block(block: bytes, room: int, limit: int) -> bytes:
-    """Decompress one raw block, whose own length announcement is checked before it is believed."""
+    """Decompresses one raw block after checking the length that it announces."""
     try:
         announced, start = read_uvarint(block, 0)
     except WireError:

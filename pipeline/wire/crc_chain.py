@@ -1,12 +1,10 @@
-"""Verify the checksums of many small batches with one call.
+"""Verifies the checksums of many small batches with one call.
 
-A CRC-32C register that has read a right batch holds the complement of its stored checksum. So
-the 21 bytes between the covered parts of two batches can be replaced by 17 zeros and four bytes
-that lead the register from where it should be to its initial value; a chunk of right batches then
-ends with the checksum of the last one. Every step is invertible, so a wrong batch leaves a
-difference that nothing behind it removes, unless a second wrong batch of the chunk happens to
-cancel it: one case in 2**32, as with the checksum itself. Which batch is wrong is then for the
-caller to find out one by one.
+After reading a valid batch, a CRC-32C register holds the complement of the stored checksum. The 21 bytes between the
+covered parts of two batches are replaced by 17 zeros and four bytes that take the register from that value back to its
+initial value. A chunk of valid batches then has the checksum of its last batch. Every step is invertible, so a damaged
+batch changes the result, unless a second one happens to cancel the change. That is one case in 2**32, as with the
+checksum itself. The caller then checks the batches one by one to find the damaged one.
 """
 
 from __future__ import annotations
@@ -14,13 +12,12 @@ from __future__ import annotations
 import google_crc32c
 import numpy as np
 
-from pipeline.wire.arrays import Array
+from pipeline.wire.arrays import Array, scatter
 from pipeline.wire.header import CRC_COVERS_FROM
 
 _POLYNOMIAL = 0x82F63B78
 _INITIAL = 0xFFFFFFFF
 _PATCH = np.dtype([("zeros", f"V{CRC_COVERS_FROM - 4}"), ("lead", "<u4")])
-_OPAQUE = np.dtype(f"V{CRC_COVERS_FROM}")
 
 
 def _build_byte_table() -> Array:
@@ -31,14 +28,14 @@ def _build_byte_table() -> Array:
 
 
 def _advance(registers: Array, zeros: int) -> Array:
-    """Let registers read a number of zero bytes."""
+    """Returns the registers after they have read some zero bytes."""
     for _ in range(zeros):
         registers = _TABLE[registers & 0xFF] ^ registers >> 8
     return registers
 
 
 def _retreat(register: int, zeros: int) -> int:
-    """The register that reads `zeros` zero bytes and then is `register`."""
+    """Returns the value that a register had before it read some zero bytes."""
     top_bytes = (_TABLE >> 24).tolist()
     for _ in range(zeros):
         index = top_bytes.index(register >> 24)
@@ -47,7 +44,7 @@ def _retreat(register: int, zeros: int) -> int:
 
 
 _TABLE = _build_byte_table()
-# What a register becomes behind the zeros, by each of its four bytes (the step is linear).
+# The step over the zeros is linear, so each of a register's four bytes has its own table.
 _BEHIND_ZEROS = [
     _advance(np.arange(256, dtype=np.uint32) << np.uint32(8 * place), CRC_COVERS_FROM - 4)
     for place in range(4)
@@ -61,15 +58,8 @@ class Verifier:
     def __init__(self) -> None:
         self._scratch = np.empty(0, np.uint8)
 
-    def are_all_valid(self, data: bytes, places: Array, stop: int, stored: Array) -> bool:
-        """Whether all checksums of a chunk are right.
-
-        Args:
-            data: the chunk, not changed.
-            places: start of each batch, ascending and contiguous.
-            stop: end of the last batch.
-            stored: checksum of each batch.
-        """
+    def are_all_valid(self, data: bytes, positions: Array, stop: int, stored: Array) -> bool:
+        """Whether the adjacent batches that begin at `positions` and end at `stop` have the `stored` checksums."""
         if self._scratch.size < stop:
             self._scratch = np.empty(stop, np.uint8)
         scratch = self._scratch[:stop]
@@ -81,7 +71,6 @@ class Verifier:
         for place in range(4):
             lead ^= _BEHIND_ZEROS[place][octets[:, place]]
         patches["lead"] = lead
-        gaps = np.ndarray((stop - CRC_COVERS_FROM + 1,), _OPAQUE, scratch, strides=(1,))
-        gaps[places[1:]] = patches.view(_OPAQUE)
-        covered = scratch[int(places[0]) + CRC_COVERS_FROM :]
+        scatter(scratch, positions[1:], patches)
+        covered = scratch[int(positions[0]) + CRC_COVERS_FROM :]
         return bool(google_crc32c.value(covered) == int(stored[-1]))

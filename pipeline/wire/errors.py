@@ -4,11 +4,7 @@ from __future__ import annotations
 
 
 class WireError(ValueError):
-    """Bytes that are not what their format says.
-
-    Attributes:
-        reason: one of `batch.REASONS`.
-    """
+    """Bytes do not follow their format. `batch.Damage` lists the values of `reason`."""
 
     def __init__(self, message: str, reason: str = "bad_record") -> None:
         super().__init__(message)

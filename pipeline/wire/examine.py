@@ -1,4 +1,4 @@
-"""One batch at one position: verified, or what is wrong with it."""
+"""Verifies the batch at one position, or says message is wrong with it."""
 
 from __future__ import annotations
 
@@ -10,16 +10,10 @@ import numpy as np
 
 from pipeline.wire import legacy
 from pipeline.wire.batch import (
+    ATTRIBUTES_MASK,
     CODEC_MASK,
     CODEC_ZSTD,
     CONTROL_MASK,
-    DELETE_HORIZON_MASK,
-    NO_PRODUCER_ID,
-    NO_SEQUENCE,
-    TIMESTAMP_TYPE_MASK,
-    TRANSACTIONAL_MASK,
-    Batch,
-    increment_sequence,
 )
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import (
@@ -33,24 +27,39 @@ from pipeline.wire.header import (
     MAGIC_END,
     MIN_LENGTH,
     Header,
+    is_consistent,
+    read_header,
 )
 from pipeline.wire.limits import DecodeLimits, describe_excess
-from pipeline.wire.record import read_control_marker
+from pipeline.wire.record import NO_MARKER, read_control_marker
 
 ReadAt = Callable[[int, int], bytes]
-MAX_OFFSET = 2**63 - 1
-ATTRIBUTES_MASK = 0x7F
-_VIEW_FROM_BYTES = 8192
+VIEW_FROM_BYTES = 8192
+"""From this size on, a NumPy view of a batch is cheaper than a copy."""
+
+
+class Verified(NamedTuple):
+    """A batch whose checksum and header are valid."""
+
+    position: int
+    header: Header
+    marker: tuple[int, int] = NO_MARKER
+
+    @property
+    def size_bytes(self) -> int:
+        return LOG_OVERHEAD + self.header.batch_length
+
+    @property
+    def last_offset(self) -> int:
+        return self.header.base_offset + self.header.last_offset_delta
 
 
 class Flaw(NamedTuple):
-    """Why there is no batch at a position.
+    """Why there is no valid batch at a position.
 
     Attributes:
-        reason: one of `batch.REASONS`.
-        detail: short text.
-        size_bytes: what the length field says when those bytes are in the file, else 0.
-        is_crc_right: the bytes are as written, so the length can be trusted.
+        size_bytes: The size that the length field announces, or 0 if the file is shorter.
+        is_crc_right: The bytes are as they were written, so the length can be trusted.
     """
 
     reason: str
@@ -60,11 +69,7 @@ class Flaw(NamedTuple):
 
 
 class Window:
-    """The file by position, holding one piece of it.
-
-    Attributes:
-        size: bytes of the file; shrinks when it turns out to be shorter than announced.
-    """
+    """Reads a file by position and caches one piece. `size` shrinks if the file turns out to be shorter."""
 
     def __init__(self, read_at: ReadAt, size: int, limits: DecodeLimits) -> None:
         self._read_at = read_at
@@ -74,7 +79,7 @@ class Window:
         self.size = size
 
     def get(self, position: int, length: int) -> bytes:
-        """Give `length` bytes, fewer only where the file ends."""
+        """Returns `length` bytes, or fewer at the end of the file."""
         start = position - self._origin
         if start >= 0 and start + length <= len(self._piece):
             return self._piece[start : start + length]
@@ -89,8 +94,7 @@ class Window:
         return self._piece[start : start + length]
 
 
-def examine(window: Window, position: int, limits: DecodeLimits) -> Batch | Flaw:
-    """Verify the batch at a position."""
+def examine(window: Window, position: int, limits: DecodeLimits) -> Verified | Flaw:
     head = window.get(position, HEADER.size)
     if len(head) < MAGIC_END:
         return Flaw("torn_tail", f"{len(head)} bytes")
@@ -107,18 +111,23 @@ def examine(window: Window, position: int, limits: DecodeLimits) -> Batch | Flaw
             return Flaw("bad_version", f"message format {magic}", size, True)
         return Flaw("bad_magic", f"magic {magic}", size)
     if size > limits.max_batch_bytes:
-        what = describe_excess(f"a batch of {size:,} bytes", limits.max_batch_bytes)
-        return Flaw("too_large", what, size)
+        message = describe_excess(f"a batch of {size:,} bytes", limits.max_batch_bytes)
+        return Flaw("too_large", message, size)
     data = window.get(position, size)
     if len(data) < size:
         return Flaw("torn_tail", f"batch of {size} bytes, {len(data)} left")
-    if magic == 2:
-        return decode(data, position, limits)
-    return _decode_legacy(data, position, limits)
+    if not (is_crc_valid(data) if magic == 2 else legacy.is_crc_valid(data)):
+        return Flaw("crc", "checksum differs", size)
+    try:
+        if magic == 2:
+            return _check_content(data, position, limits)
+        return Verified(position, legacy.convert_header(data, limits))
+    except WireError as error:
+        return Flaw(error.reason, str(error), size, is_crc_right=True)
 
 
 def _is_newer_format(window: Window, position: int, size: int, limits: DecodeLimits) -> bool:
-    """A whole batch of a format that is not known, and what follows it is of the same one; a changed byte is alone."""
+    """Whether an unknown magic is a newer format. A damaged magic byte would differ from that of the next batch."""
     magic = window.get(position, MAGIC_END)[MAGIC_AT]
     following = window.get(position + size, MAGIC_END)
     is_end = len(following) < MAGIC_END or not any(following)
@@ -127,145 +136,53 @@ def _is_newer_format(window: Window, position: int, size: int, limits: DecodeLim
     if size > limits.max_batch_bytes:
         return True
     data = window.get(position, size)
-    return len(data) < HEADER.size or compute_checksum(data) != HEADER.unpack_from(data)[4]
+    return len(data) < HEADER.size or not is_crc_valid(data)
 
 
 def could_begin(head: bytes, newest_magic: int) -> bool:
-    """Whether these first bytes, at least up to the message format, may be those of a batch that is cut behind them."""
+    """Whether these bytes, which reach at least to the magic, could be the beginning of a batch."""
     if head[0] > 0x7F or head[MAGIC_AT] > newest_magic:
         return False
     if len(head) < HEADER.size or head[MAGIC_AT] != 2:
         return True
-    header = Header._make(HEADER.unpack_from(head))
-    return 0 <= header.attributes <= ATTRIBUTES_MASK and find_header_error(header) is None
+    header = read_header(head)
+    return 0 <= header.attributes <= ATTRIBUTES_MASK and bool(is_consistent(header))
 
 
-def find_header_error(header: Header) -> str | None:
-    """Name what no broker writes, in a header whose checksum is right."""
-    if header.last_offset_delta < 0 or header.base_offset > MAX_OFFSET - header.last_offset_delta:
-        return f"last offset delta {header.last_offset_delta}"
-    if not 0 <= header.records_count <= header.last_offset_delta + 1:
-        return f"{header.records_count} records, last offset delta {header.last_offset_delta}"
-    return None
+def is_crc_valid(batch: bytes) -> bool:
+    """Whether a whole batch of magic 2 has the checksum that it stores."""
+    view = batch if len(batch) < VIEW_FROM_BYTES else np.frombuffer(batch, np.uint8)
+    stored = int.from_bytes(batch[MAGIC_END:CRC_COVERS_FROM])
+    return bool(google_crc32c.value(view[CRC_COVERS_FROM:]) == stored)
 
 
-def compute_checksum(data: bytes) -> int:
-    """CRC-32C of the covered part of a whole batch; large ones are not copied for it."""
-    if len(data) < _VIEW_FROM_BYTES:
-        return int(google_crc32c.value(data[CRC_COVERS_FROM:]))
-    return int(google_crc32c.value(np.frombuffer(data, np.uint8)[CRC_COVERS_FROM:]))
-
-
-def decode(data: bytes, position: int, limits: DecodeLimits) -> Batch | Flaw:
-    """Verify one whole magic 2 batch and decode its header, and its marker if it has one."""
-    header = Header._make(HEADER.unpack_from(data))
-    size = len(data)
-    if compute_checksum(data) != header.crc:
-        return Flaw("crc", "checksum differs", size)
-    attributes = header.attributes
-    codec = attributes & CODEC_MASK
-    if codec > CODEC_ZSTD:
-        return Flaw("bad_version", f"compression {codec}", size, True)
-    error = find_header_error(header)
-    if error is not None:
-        return Flaw("bad_record", error, size, True)
-    is_control = bool(attributes & CONTROL_MASK)
-    control_type = coordinator_epoch = None
-    if is_control:
+def _check_content(batch: bytes, position: int, limits: DecodeLimits) -> Verified:
+    header = read_header(batch)
+    if (codec := header.attributes & CODEC_MASK) > CODEC_ZSTD:
+        raise WireError(f"compression {codec}", "bad_version")
+    if not is_consistent(header):
+        raise WireError(
+            f"{header.records_count} records, last offset delta {header.last_offset_delta}"
+        )
+    if header.attributes & CONTROL_MASK:
         try:
-            control_type, coordinator_epoch = read_control_marker(data, limits)
-        except WireError as problem:
-            return Flaw(problem.reason, f"control batch: {problem}", size, True)
-        if coordinator_epoch == -1:
-            coordinator_epoch = None
-    sequence = header.base_sequence
-    has_horizon = bool(attributes & DELETE_HORIZON_MASK)
-    return Batch(
-        position,
-        size,
-        header.base_offset,
-        header.base_offset + header.last_offset_delta,
-        header.partition_leader_epoch,
-        header.magic,
-        header.crc,
-        attributes,
-        codec,
-        (attributes & TIMESTAMP_TYPE_MASK) >> 3,
-        bool(attributes & TRANSACTIONAL_MASK),
-        is_control,
-        header.base_timestamp_ms if has_horizon and header.base_timestamp_ms != -1 else None,
-        header.base_timestamp_ms,
-        header.max_timestamp_ms,
-        header.producer_id,
-        header.producer_epoch,
-        sequence,
-        NO_SEQUENCE
-        if sequence == NO_SEQUENCE
-        else increment_sequence(sequence, header.last_offset_delta),
-        header.records_count,
-        control_type,
-        coordinator_epoch,
-    )
+            return Verified(position, header, read_control_marker(batch, limits))
+        except WireError as error:
+            raise WireError(f"control batch: {error}", error.reason) from None
+    return Verified(position, header)
 
 
-def _decode_legacy(data: bytes, position: int, limits: DecodeLimits) -> Batch | Flaw:
-    if not legacy.is_crc_valid(data):
-        return Flaw("crc", "checksum differs", len(data))
-    try:
-        offset, crc, magic, attributes, timestamp_ms = legacy.read_header(data)
-        first, count = offset, 1
-        if attributes & CODEC_MASK:
-            inner = legacy.decode_messages(data, limits)
-            first, count = inner[0].offset, len(inner)
-    except WireError as problem:
-        return Flaw(problem.reason, str(problem), len(data), True)
-    timestamp_type = (attributes & TIMESTAMP_TYPE_MASK) >> 3 if magic == 1 else 0
-    return Batch(
-        position,
-        len(data),
-        first,
-        offset,
-        -1,
-        magic,
-        crc,
-        attributes,
-        attributes & CODEC_MASK,
-        timestamp_type,
-        False,
-        False,
-        None,
-        timestamp_ms,
-        timestamp_ms,
-        NO_PRODUCER_ID,
-        -1,
-        NO_SEQUENCE,
-        NO_SEQUENCE,
-        count,
-        None,
-        None,
-    )
-
-
-def is_plausible(window: Window, position: int, above: int) -> int | None:
-    """Judge by its header alone whether a batch starts at a position.
-
-    Args:
-        window: the file.
-        position: where.
-        above: the base offset has to be greater.
-
-    Returns:
-        Its base offset, None when there is no batch.
-    """
+def peek_base_offset(window: Window, position: int, above: int) -> int | None:
+    """Returns the base offset at a position if the header there looks valid and the offset is greater than `above`."""
     head = window.get(position, HEADER.size)
     if len(head) < HEADER.size:
         return None
-    header = Header._make(HEADER.unpack_from(head))
+    header = read_header(head)
     if header.base_offset <= above or LOG_OVERHEAD + header.batch_length > window.size - position:
         return None
     if header.magic == 2:
-        is_known = 0 <= header.attributes <= ATTRIBUTES_MASK
-        fits = header.batch_length >= MIN_LENGTH and find_header_error(header) is None
-        return header.base_offset if is_known and fits else None
-    is_legacy = header.magic in (0, 1) and header.batch_length >= LEGACY_MIN_LENGTH
-    return header.base_offset if is_legacy and head[MAGIC_END] <= 0x0F else None
+        is_plausible = header.batch_length >= MIN_LENGTH and could_begin(head, 2)
+    else:
+        is_legacy = header.magic in (0, 1) and head[MAGIC_END] <= 0x0F
+        is_plausible = is_legacy and header.batch_length >= LEGACY_MIN_LENGTH
+    return header.base_offset if is_plausible else None

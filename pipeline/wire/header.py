@@ -1,4 +1,4 @@
-"""Layout of a batch header, once for `struct` and once for numpy.
+"""The layout of a batch header.
 
 Source: `DefaultRecordBatch` (magic 2). The checksum covers everything from the attributes to the
 end of the batch: base offset, length and leader epoch are not protected.
@@ -7,32 +7,16 @@ end of the batch: base offset, length and leader epoch are not protected.
 from __future__ import annotations
 
 import struct
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-import numpy as np
-
-_FIELDS = (
-    ("base_offset", "q", ">i8"),
-    ("batch_length", "i", ">i4"),  # bytes behind this field
-    ("partition_leader_epoch", "i", ">i4"),
-    ("magic", "b", "i1"),
-    ("crc", "I", ">u4"),
-    ("attributes", "h", ">i2"),
-    ("last_offset_delta", "i", ">i4"),
-    ("base_timestamp_ms", "q", ">i8"),
-    ("max_timestamp_ms", "q", ">i8"),
-    ("producer_id", "q", ">i8"),
-    ("producer_epoch", "h", ">i2"),
-    ("base_sequence", "i", ">i4"),
-    ("records_count", "i", ">i4"),
-)
+from pipeline.wire.arrays import build_dtype
 
 
 class Header(NamedTuple):
     """The 61 bytes before the records of a magic 2 batch, as stored."""
 
     base_offset: int
-    batch_length: int
+    batch_length: int  # the bytes after this field
     partition_leader_epoch: int
     magic: int
     crc: int
@@ -46,42 +30,25 @@ class Header(NamedTuple):
     records_count: int
 
 
-def _find_field_end(field: str) -> int:
-    """Bytes up to and including a field."""
-    names = [name for name, _, _ in _FIELDS]
-    return struct.calcsize(">" + "".join(code for _, code, _ in _FIELDS[: names.index(field) + 1]))
-
-
-HEADER = struct.Struct(">" + "".join(code for _, code, _ in _FIELDS))
-HEADER_DTYPE = np.dtype([(name, code) for name, _, code in _FIELDS])
-assert HEADER_DTYPE.itemsize == HEADER.size
-
-LENGTH_AT = _find_field_end("base_offset")
-LOG_OVERHEAD = _find_field_end("batch_length")
-MAGIC_AT = _find_field_end("partition_leader_epoch")
-CRC_COVERS_FROM = _find_field_end("crc")
-MAGIC_END = MAGIC_AT + 1
-MIN_LENGTH = HEADER.size - LOG_OVERHEAD
-
+HEADER = struct.Struct(">qiibIhiqqqhii")
+HEADER_DTYPE = build_dtype(dict(zip(Header._fields, HEADER.format[1:], strict=True)))
 LENGTH = struct.Struct(">i")
-
-# The records of a magic 2 batch with one EndTxn marker as brokers write it (17 bytes).
-MARKER_DTYPE = np.dtype(
-    [
-        ("prefix", "S5"),  # length 16, attributes 0, timestamp delta 0, offset delta 0, key size 4
-        ("key_version", ">i2"),
-        ("control_type", ">i2"),
-        ("value_size", "u1"),
-        ("value_version", ">i2"),
-        ("coordinator_epoch", ">i4"),
-        ("header_count", "u1"),
-    ]
-)
-MARKER_PREFIX = b"\x20\x00\x00\x00\x08"
-MARKER_VALUE_SIZE = 0x0C  # zig-zag of 6
-MARKER_BATCH_SIZE = HEADER.size + MARKER_DTYPE.itemsize
-
-# Legacy entries: offset, size, then crc (CRC-32 of everything behind it), magic, attributes.
-LEGACY_CRC_AT = LOG_OVERHEAD
-LEGACY_CRC_COVERS_FROM = LEGACY_CRC_AT + 4
+LENGTH_AT = 8
+LOG_OVERHEAD = 12
+MAGIC_AT = 16
+MAGIC_END = 17
+CRC_COVERS_FROM = 21
+MIN_LENGTH = HEADER.size - LOG_OVERHEAD
 LEGACY_MIN_LENGTH = 4 + 1 + 1 + 4 + 4  # crc, magic, attributes, key size, value size
+_MAX_OFFSET = 2**63 - 1
+
+
+def read_header(data: bytes) -> Header:
+    return Header._make(HEADER.unpack_from(data))
+
+
+def is_consistent(header: Header) -> Any:
+    """Whether offsets and record count fit each other. For a header whose fields are arrays, the answer is an array."""
+    delta, count = header.last_offset_delta, header.records_count
+    has_valid_offsets = (delta >= 0) & (header.base_offset <= _MAX_OFFSET - delta)
+    return has_valid_offsets & (count >= 0) & (count <= delta + 1)

@@ -1,4 +1,4 @@
-"""Message sets of magic 0 and 1, as brokers before 0.11 wrote them.
+"""Decodes message sets of magic 0 and 1, which brokers before 0.11 wrote.
 
 Source: `LegacyRecord`, `AbstractLegacyRecordBatch`. They carry no producer, so they matter only as
 part of an older segment. A compressed entry holds a message set; its own offset is that of the
@@ -12,25 +12,23 @@ import struct
 import zlib
 from typing import NamedTuple
 
-from pipeline.wire.batch import CODEC_LZ4, CODEC_MASK, CODEC_NONE, NO_TIMESTAMP, TIMESTAMP_TYPE_MASK
+from pipeline.wire.batch import (
+    CODEC_LZ4,
+    CODEC_MASK,
+    CODEC_NONE,
+    NO_TIMESTAMP,
+    TIMESTAMP_TYPE_MASK,
+    Record,
+)
 from pipeline.wire.codecs import decompress
 from pipeline.wire.cursor import Cursor
 from pipeline.wire.errors import WireError
-from pipeline.wire.header import LEGACY_CRC_COVERS_FROM, LEGACY_MIN_LENGTH
+from pipeline.wire.header import LEGACY_MIN_LENGTH, LOG_OVERHEAD, MAGIC_AT, Header
 from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, describe_excess
 
-_CRC = struct.Struct(">I")
+_HEAD = struct.Struct(">IbB")  # CRC-32 of everything after it, magic, attributes
 _LZ4_FLAGS_AT = 4
 _LZ4_HAS_SIZE = 0x08
-
-
-class Message(NamedTuple):
-    """One message; timestamp_ms is -1 in magic 0."""
-
-    offset: int
-    timestamp_ms: int
-    key: bytes | None
-    value: bytes | None
 
 
 class _LegacyEntry(NamedTuple):
@@ -44,32 +42,42 @@ class _LegacyEntry(NamedTuple):
 
 
 def is_crc_valid(entry: bytes) -> bool:
-    """Whether the stored CRC-32 is that of the bytes behind it."""
-    stored: int = _CRC.unpack_from(entry, LEGACY_CRC_COVERS_FROM - _CRC.size)[0]
-    return zlib.crc32(entry[LEGACY_CRC_COVERS_FROM:]) == stored
+    return zlib.crc32(entry[MAGIC_AT:]) == int.from_bytes(entry[LOG_OVERHEAD:MAGIC_AT])
 
 
-def read_header(entry: bytes) -> tuple[int, int, int, int, int]:
-    """Read (offset, crc, magic, attributes, timestamp_ms) of one whole entry.
+def convert_header(entry: bytes, limits: DecodeLimits) -> Header:
+    """Describes an entry with the header of a batch that has no producer."""
+    outer = _read_entry(Cursor(entry))
+    messages = decode_messages(entry, limits) if outer.attributes & CODEC_MASK else [outer]
+    return Header(
+        base_offset=messages[0].offset,
+        batch_length=len(entry) - LOG_OVERHEAD,
+        partition_leader_epoch=-1,
+        magic=outer.magic,
+        crc=outer.crc,
+        attributes=outer.attributes & (CODEC_MASK | (TIMESTAMP_TYPE_MASK if outer.magic else 0)),
+        last_offset_delta=outer.offset - messages[0].offset,
+        base_timestamp_ms=outer.timestamp_ms,
+        max_timestamp_ms=outer.timestamp_ms,
+        producer_id=-1,
+        producer_epoch=-1,
+        base_sequence=-1,
+        records_count=len(messages),
+    )
 
-    Raises:
-        WireError: not one entry.
-    """
-    return _read_entry(Cursor(entry))[:5]
 
-
-def decode_messages(entry: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> list[Message]:
-    """Decode one entry: a message, or the messages inside a compressed one.
+def decode_messages(entry: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> list[Record]:
+    """Returns the message of an entry, or the messages inside a compressed one.
 
     Raises:
         WireError: `bad_record`, `codec` or `too_large`.
     """
     cursor = Cursor(entry)
     outer = _read_entry(cursor)
-    cursor.end()
+    cursor.expect_end()
     codec = outer.attributes & CODEC_MASK
     if codec == CODEC_NONE:
-        return [Message(outer.offset, outer.timestamp_ms, outer.key, outer.value)]
+        return [Record(outer.offset, outer.timestamp_ms, outer.key, outer.value)]
     if outer.value is None:
         raise WireError("compressed entry without a value")
     value = outer.value
@@ -79,11 +87,11 @@ def decode_messages(entry: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> list
     if not inner:
         raise WireError("compressed entry without messages")
     shift = outer.offset - inner[-1].offset if outer.magic == 1 else 0
-    append_time = outer.magic == 1 and outer.attributes & TIMESTAMP_TYPE_MASK
+    is_append_time = outer.magic == 1 and outer.attributes & TIMESTAMP_TYPE_MASK
     messages = [
-        Message(
+        Record(
             message.offset + shift,
-            outer.timestamp_ms if append_time else message.timestamp_ms,
+            outer.timestamp_ms if is_append_time else message.timestamp_ms,
             message.key,
             message.value,
         )
@@ -105,8 +113,10 @@ def _read_inner_entries(data: bytes, magic: int, limits: DecodeLimits) -> list[_
         if entry.magic != magic or entry.attributes & CODEC_MASK != CODEC_NONE:
             raise WireError("compressed entry inside a compressed one")
         if len(inner) >= limits.max_records_per_batch:
-            what = describe_excess("a set of more messages", limits.max_records_per_batch)
-            raise WireError(what, "too_large")
+            message = describe_excess(
+                "a message set with too many messages", limits.max_records_per_batch
+            )
+            raise WireError(message, "too_large")
         inner.append(entry)
     return inner
 
@@ -117,27 +127,17 @@ def _read_entry(cursor: Cursor) -> _LegacyEntry:
     if size < LEGACY_MIN_LENGTH or size > cursor.remaining:
         raise WireError("message of an impossible size")
     body = Cursor(cursor.take(size))
-    crc = body.read_int32() & 0xFFFFFFFF
-    magic, attributes = body.read_int8(), body.read_int8() & 0xFF
+    crc, magic, attributes = body.unpack(_HEAD)
     if magic not in (0, 1):
         raise WireError("not a message of magic 0 or 1")
     timestamp_ms = body.read_int64() if magic == 1 else NO_TIMESTAMP
-    key, value = _read_nullable_bytes(body), _read_nullable_bytes(body)
-    body.end()
+    key, value = body.read_nullable_bytes(), body.read_nullable_bytes()
+    body.expect_end()
     return _LegacyEntry(offset, crc, magic, attributes, timestamp_ms, key, value)
 
 
-def _read_nullable_bytes(cursor: Cursor) -> bytes | None:
-    size = cursor.read_int32()
-    return None if size == -1 else cursor.take(size)
-
-
 def _fix_lz4_header_checksum(frame: bytes) -> bytes:
-    """Put the frame's header checksum right.
-
-    With magic 0 Kafka computed it over the frame's magic number too (KAFKA-3160), and decoders
-    refuse that.
-    """
+    """Corrects the header checksum, which Kafka computed over too many bytes in magic 0 (KAFKA-3160)."""
     if len(frame) <= _LZ4_FLAGS_AT:
         return frame
     flags = frame[_LZ4_FLAGS_AT]
@@ -147,7 +147,7 @@ def _fix_lz4_header_checksum(frame: bytes) -> bytes:
 
 
 def _compute_xxh32(data: bytes) -> int:
-    """XXH32 with seed 0 of fewer than 16 bytes."""
+    """Computes XXH32 with seed 0 for fewer than 16 bytes."""
     value = (0x165667B1 + len(data)) & 0xFFFFFFFF
     whole = len(data) // 4 * 4
     for (word,) in struct.iter_unpack("<I", data[:whole]):

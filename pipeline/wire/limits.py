@@ -1,11 +1,13 @@
 """Bounds on everything that a file may claim about its own size.
 
-They lie above what healthy clusters write. What exceeds one is not judged: it takes no memory, and it is no damage.
+They lie above what healthy clusters write. Anything larger is not read, and counts as "not judged", not as damage.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
+
+from pipeline.wire.errors import WireError
 
 MIB = 1 << 20
 
@@ -38,5 +40,10 @@ DEFAULT_LIMITS = DecodeLimits()
 
 
 def describe_excess(what: str, limit: int) -> str:
-    """Says what is too large, and for what; the same words for every limit."""
     return f"{what}, the limit is {limit:,}"
+
+
+def check_sidecar_size(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> None:
+    if len(data) > limits.max_sidecar_bytes:
+        message = describe_excess(f"a file of {len(data):,} bytes", limits.max_sidecar_bytes)
+        raise WireError(message, "too_large")

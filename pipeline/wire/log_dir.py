@@ -1,4 +1,4 @@
-"""Names of directories and files in a log directory.
+"""Parses the names of directories and files in a log directory.
 
 Source: `LogFileUtils`, `UnifiedLog.parseTopicPartitionName`, `Utils.abs`,
 `TransactionStateManager.partitionFor`.
@@ -53,7 +53,7 @@ class SegmentFile(NamedTuple):
 
 
 def parse_name(name: str) -> PartitionDir | None:
-    """Split a directory name at its last dash; None when it is no partition directory."""
+    """Parses the name of a partition directory. Returns None for any other name."""
     match = _DIRECTORY.fullmatch(name)
     if match is None or match["topic"] in (".", ".."):
         return None
@@ -64,7 +64,7 @@ def parse_name(name: str) -> PartitionDir | None:
 
 
 def parse_file(name: str) -> SegmentFile | None:
-    """Read a segment file's name; None for every other file."""
+    """Parses the name of a segment's file. Returns None for any other name."""
     match = _FILE.fullmatch(name)
     if match is None or ("-" in name) != (match["kind"] == "checkpoint"):
         return None
@@ -75,20 +75,14 @@ def parse_file(name: str) -> SegmentFile | None:
 
 
 def complete_swaps(names: Iterable[str]) -> dict[str, SegmentFile]:
-    """Files that make up a log once its broker has started, with what they are then.
+    """Returns the files of a partition directory that its broker would use after a start, by their present names.
 
-    To replace segments, a broker writes `.cleaned` files, renames them to `.swap`, renames the old segments from the
-    first on to `.deleted`, and then takes `.swap` off. When it starts it completes what was interrupted, unless a
-    `.cleaned` file with a lower offset tells that not all new segments were written. An old segment that is still there
-    holds all that the new one holds.
+    To replace segments, a broker writes `.cleaned` files and renames them to `.swap`. It then renames the old segments
+    to `.deleted`, the first one first, and removes the suffix `.swap`. At its start it completes an interrupted swap,
+    unless a `.cleaned` file with a lower offset shows that not all new segments were written. As long as the first old
+    segment exists, the old segments hold everything that the new one holds.
 
     Source: `LocalLog.replaceSegments`, `LogLoader.removeTempFilesAndCollectSwapFiles`.
-
-    Args:
-        names: Of all files in a partition's directory.
-
-    Returns:
-        Name -> the file without its suffix.
     """
     files = {name: file for name in names if (file := parse_file(name)) is not None}
     current = {name: file for name, file in files.items() if not file.suffix}
@@ -114,34 +108,25 @@ def complete_swaps(names: Iterable[str]) -> dict[str, SegmentFile]:
 
 
 def is_of_remote_storage(folder: str, name: str) -> bool:
-    """Whether tiered storage keeps a file for itself: an index that it fetched, or its place in its own topic.
+    """Whether a file, named without `.tmp`, is a cached index or a bookmark of tiered storage.
 
     Source: `RemoteIndexCache`; `ConsumerManager` and `RemoteLogMetadataSnapshotFile` up to 3.7.
-
-    Args:
-        folder: Name of the directory.
-        name: Name of the file, without `.tmp`.
     """
     return folder == _REMOTE_INDEXES or name in _REMOTE_METADATA
 
 
 def compute_java_hash(text: str) -> int:
-    """`String.hashCode` over UTF-16 code units, as a signed 32-bit value."""
+    """Computes `String.hashCode`, a signed 32-bit hash of the UTF-16 code units."""
     value = 0
-    if text.isascii():
-        for unit in text.encode("ascii"):
-            value = (31 * value + unit) & 0xFFFFFFFF
-    else:
-        units = text.encode("utf-16-be", "surrogatepass")
-        for high, low in zip(units[::2], units[1::2], strict=True):
-            value = (31 * value + (high << 8 | low)) & 0xFFFFFFFF
+    for unit in memoryview(text.encode("utf-16", "surrogatepass")).cast("H")[1:]:
+        value = (31 * value + unit) & 0xFFFFFFFF
     return value - (1 << 32) if value & 0x80000000 else value
 
 
-def partition_for(id: str, n: int) -> int:
-    """Partition of a transactional or group id in an internal topic of `n` partitions.
+def partition_for(key: str, partition_count: int) -> int:
+    """Returns the partition of an internal topic that holds a transactional id or group id.
 
-    Source: `Utils.abs(id.hashCode) % n`, where the absolute of the smallest int is 0.
+    Kafka's `Utils.abs` maps the smallest int to 0.
     """
-    value = compute_java_hash(id)
-    return (0 if value == -(2**31) else abs(value)) % n
+    value = compute_java_hash(key)
+    return (0 if value == -(2**31) else abs(value)) % partition_count

@@ -1,8 +1,7 @@
-"""Scan a segment as arrays: the hot path.
+"""Reads the batch headers of a segment as arrays. Every reader of a log file begins here.
 
-Lengths are walked in Python, everything else is one numpy gather per chunk. Batches up to the
-first imperfection of a chunk are taken as they are; from there `segment.Walker` goes on for a
-while, so that damage has one meaning, whichever way it is read.
+Python follows the lengths, and NumPy does the rest for a whole chunk at once. At the first batch that fails a check,
+`recovery.Walker` takes over for a while: it names the damage and finds the next valid batch.
 """
 
 from __future__ import annotations
@@ -11,35 +10,38 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from pipeline.wire import arrays as columns
-from pipeline.wire.arrays import Array, BatchArrays, Chunk, gather
+from pipeline.wire.arrays import Array, BatchArrays, Chunk
 from pipeline.wire.batch import (
-    CODEC_MASK,
-    CODEC_ZSTD,
-    Batch,
     Damage,
 )
 from pipeline.wire.crc_chain import Verifier
-from pipeline.wire.examine import MAX_OFFSET, ReadAt, examine
+from pipeline.wire.examine import ReadAt, Verified, examine
 from pipeline.wire.header import (
     HEADER,
-    HEADER_DTYPE,
     LENGTH,
     LENGTH_AT,
     LOG_OVERHEAD,
     MIN_LENGTH,
+    Header,
 )
 from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, describe_excess
 from pipeline.wire.order import split_regressions
-from pipeline.wire.segment import Walker, describe_regression, merge
-from pipeline.wire.vector import build_arrays, compute_checksums, read_markers, walk
+from pipeline.wire.recovery import Walker, merge_damage
+from pipeline.wire.vector import (
+    build_arrays,
+    compute_checksums,
+    gather_headers,
+    is_readable,
+    read_markers,
+    walk,
+)
 
 # Below this mean size one checksum over the whole chunk is cheaper than one per batch.
 _CHAIN_BELOW_BYTES = 2048
-# The careful way takes this share of a chunk, and twice as much each time it is needed again;
-# at most a quarter, because it holds a tuple per batch.
-_CAREFUL_SHARE = 16
-_CAREFUL_MOST = 4
+# A walk covers a sixteenth of a chunk, and twice as much each time that it is needed again. It covers at most a
+# quarter, because it holds a tuple for each batch.
+_FIRST_WALK_DIVISOR = 16
+_LONGEST_WALK_DIVISOR = 4
 _HELD_BACK = 2
 
 
@@ -52,21 +54,19 @@ def scan(
     limits: DecodeLimits = DEFAULT_LIMITS,
     first_offset: int = 0,
 ) -> Iterator[Chunk | Damage]:
-    """Read, verify and decode all batch headers of a segment, or of a part of it.
+    """Verifies and decodes the batch headers of a segment, or of a part of it.
 
-    Never raises on bytes, and answers a failing read with damage of reason `io`.
+    Bad bytes and failed reads are returned as damage, never raised.
 
     Args:
-        read_at: gives `length` bytes at a position, fewer only at the end of the file.
-        size: bytes of the file.
-        start: byte position of a batch (0, or a verified index position).
-        end: batches that start at or behind it belong to the next split; None is `size`.
-        limits: bounds.
-        first_offset: offsets below it are `offset_regression` (the segment's base offset).
+        read_at: Takes a position and a length. It returns fewer bytes only at the end of the file.
+        size: The size of the file.
+        start: The position of a batch: 0, or a verified position from the index.
+        end: Batches that begin at or after this position belong to the next part.
+        first_offset: The base offset of the segment. A lower offset is an `offset_regression`.
 
     Yields:
-        Chunks in file order, each followed by the damage that lies within or behind it. Damage
-        that touches and has one reason is one row within a chunk.
+        Chunks in file order, each followed by the damage that lies within or after it.
     """
     scanner = _Scanner(read_at, size, size if end is None else min(end, size), limits)
     scanner.position = start
@@ -76,12 +76,12 @@ def scan(
             yield from scanner.step()
     except OSError as error:
         rest = scanner.end - scanner.position
-        yield Damage(scanner.position, rest, "io", type(error).__name__, None)
+        yield Damage(scanner.position, rest, "io", type(error).__name__)
         return
     if size > limits.max_segment_bytes and scanner.end == limits.max_segment_bytes:
         rest = size - limits.max_segment_bytes
-        what = describe_excess(f"a segment of {size:,} bytes", limits.max_segment_bytes)
-        yield Damage(limits.max_segment_bytes, rest, "too_large", what, None)
+        message = describe_excess(f"a segment of {size:,} bytes", limits.max_segment_bytes)
+        yield Damage(limits.max_segment_bytes, rest, "too_large", message)
 
 
 class _Scanner:
@@ -90,27 +90,27 @@ class _Scanner:
         self._read_at = read_at
         self._walker = Walker(read_at, size, limits)
         self._verifier = Verifier()
-        self._careful_bytes = limits.chunk_bytes // _CAREFUL_SHARE
+        self._walk_bytes = limits.chunk_bytes // _FIRST_WALK_DIVISOR
         self.position = 0
         self.end = min(end, limits.max_segment_bytes)
         self.last_offset = -1
 
     def step(self) -> Iterator[Chunk | Damage]:
-        """Take the next chunk, the fast way as far as it is clean."""
+        """Reads the next chunk as far as it is valid, and walks on from there."""
         data, positions, stop = self._load()
         if positions:
-            chunk, clean = self._decode(data, positions, stop)
+            chunk, valid_count = self._decode(data, positions, stop)
             if chunk is not None:
-                self.position += stop if clean == len(positions) else positions[clean]
+                self.position += stop if valid_count == len(positions) else positions[valid_count]
                 self.last_offset = int(chunk.arrays.last_offset[-1])
                 yield chunk
-            if clean == len(positions):
-                self._careful_bytes = self._limits.chunk_bytes // _CAREFUL_SHARE
+            if valid_count == len(positions):
+                self._walk_bytes = self._limits.chunk_bytes // _FIRST_WALK_DIVISOR
                 return
         yield from self._walk_batches()
 
     def _load(self) -> tuple[bytes, list[int], int]:
-        """Read a chunk and walk its lengths; a batch beyond the chunk is read whole."""
+        """Reads a chunk and finds its batches. A batch that is larger than a chunk is read whole."""
         size = self._walker.window.size
         wanted = min(self._limits.chunk_bytes, size - self.position)
         data = self._read_at(self.position, wanted)
@@ -123,49 +123,37 @@ class _Scanner:
         return data, positions, stop
 
     def _decode(self, data: bytes, positions: list[int], stop: int) -> tuple[Chunk | None, int]:
-        """Decode the batches before the first imperfect one.
-
-        Returns:
-            The chunk, and how many batches it holds.
-        """
-        places = np.array(positions, np.int64)
-        heads = gather(data, HEADER_DTYPE, places)
-        sizes = np.diff(np.append(places, stop))
-        base = heads["base_offset"].astype(np.int64)
-        delta = heads["last_offset_delta"].astype(np.int64)
-        last = base + delta
-        previous = np.concatenate(([self.last_offset], last[:-1]))
-        count = heads["records_count"]
-        attributes = heads["attributes"].astype(np.int16)
-        good = heads["magic"] == 2
-        good &= self._verify_checksums(data, places, positions, stop, heads["crc"])
-        good &= (delta >= 0) & (base <= MAX_OFFSET - delta) & (base > previous)
-        good &= (count >= 0) & (count <= delta + 1) & ((attributes & CODEC_MASK) <= CODEC_ZSTD)
-        good &= sizes <= self._limits.max_batch_bytes
-        marked = read_markers(data, places, sizes, count, attributes, good, self._limits)
+        """Returns the batches before the first invalid one, and their number."""
+        starts = np.array(positions, np.int64)
+        headers = gather_headers(data, starts)
+        last_offsets = headers.base_offset + headers.last_offset_delta
+        is_valid = is_readable(headers, self._limits)
+        is_valid &= self._verify_checksums(data, starts, positions, stop, headers.crc)
+        is_valid &= headers.base_offset > np.append(self.last_offset, last_offsets[:-1])
+        markers = read_markers(data, starts, headers, is_valid, self._limits)
         upcoming = self._peek_offsets(self.position + stop)
-        if upcoming and upcoming[0] <= last[-1]:
-            good[-1] = False
-        clean = len(positions)
-        if not good.all():
+        if upcoming and upcoming[0] <= last_offsets[-1]:
+            is_valid[-1] = False
+        valid_count = len(positions)
+        if not is_valid.all():
             # The batches just before may be to blame, and are judged with those that follow.
-            clean = max(int(good.argmin()) - _HELD_BACK, 0)
-            if clean == 0:
+            valid_count = max(int(is_valid.argmin()) - _HELD_BACK, 0)
+            if valid_count == 0:
                 return None, 0
-        every = build_arrays(self.position, places, sizes, heads, base, last, attributes, marked)
-        whole = every if clean == len(positions) else BatchArrays._make(f[:clean] for f in every)
-        return Chunk(whole, data, self.position), clean
+        arrays = build_arrays(starts + self.position, headers, markers)
+        arrays = BatchArrays._make(field[:valid_count] for field in arrays)
+        return Chunk(arrays, data, self.position), valid_count
 
     def _verify_checksums(
-        self, data: bytes, places: Array, positions: list[int], stop: int, stored: Array
+        self, data: bytes, starts: Array, positions: list[int], stop: int, stored: Array
     ) -> Array | bool:
         is_small = stop < _CHAIN_BELOW_BYTES * len(positions)
-        if is_small and self._verifier.are_all_valid(data, places, stop, stored):
+        if is_small and self._verifier.are_all_valid(data, starts, stop, stored):
             return True
         return np.asarray(stored == compute_checksums(data, positions, stop))
 
     def _peek_offsets(self, position: int) -> list[int]:
-        """Base offsets of the next two batches, as far as their headers make sense."""
+        """Returns the base offsets of up to two following batches whose headers are plausible."""
         base_offsets: list[int] = []
         for _ in range(2):
             if position + HEADER.size > self._walker.window.size:
@@ -181,26 +169,26 @@ class _Scanner:
         return base_offsets
 
     def _peek_verified_offsets(self, position: int) -> list[int]:
-        """Base offsets of the next two batches, as far as they are right."""
+        """Returns the base offsets of up to two following batches that are valid."""
         base_offsets: list[int] = []
         while len(base_offsets) < 2 and position < self._walker.window.size:
             batch = examine(self._walker.window, position, self._limits)
-            if not isinstance(batch, Batch):
+            if not isinstance(batch, Verified):
                 break
-            base_offsets.append(batch.base_offset)
+            base_offsets.append(batch.header.base_offset)
             position += batch.size_bytes
         return base_offsets
 
     def _walk_batches(self) -> Iterator[Chunk | Damage]:
-        """Go on batch by batch for a share of a chunk."""
+        """Goes on batch by batch for a part of a chunk."""
         origin = self.position
-        stop = min(origin + self._careful_bytes, self.end)
-        most = self._limits.chunk_bytes // _CAREFUL_MOST
-        self._careful_bytes = min(2 * self._careful_bytes, most)
-        batches: list[Batch] = []
+        stop = min(origin + self._walk_bytes, self.end)
+        longest = self._limits.chunk_bytes // _LONGEST_WALK_DIVISOR
+        self._walk_bytes = min(2 * self._walk_bytes, longest)
+        batches: list[Verified] = []
         damages: list[Damage] = []
         for item in self._walker.walk(origin, max(stop, origin + 1), self.last_offset):
-            if isinstance(item, Batch):
+            if isinstance(item, Verified):
                 batches.append(item)
             else:
                 damages.append(self._clip(item))
@@ -213,11 +201,21 @@ class _Scanner:
         )
         if kept:
             self.last_offset = kept[-1].last_offset
-            first, tail = kept[0].position, kept[-1].position + kept[-1].size_bytes
-            data = self._read_at(first, tail - first)
-            yield Chunk(columns.from_batches(kept), data, first)
-        yield from merge(damages + [describe_regression(batch) for batch in regressed])
+            yield self._build_chunk(kept)
+        for batch in regressed:
+            detail = f"base offset {batch.header.base_offset} out of order"
+            damages.append(Damage(batch.position, batch.size_bytes, "offset_regression", detail))
+        yield from merge_damage(damages)
+
+    def _build_chunk(self, batches: list[Verified]) -> Chunk:
+        start, end = batches[0].position, batches[-1].position + batches[-1].size_bytes
+        positions = np.array([batch.position for batch in batches])
+        headers = Header._make(np.array([batch.header for batch in batches], np.int64).T.copy())
+        markers = np.array([batch.marker for batch in batches]).T.copy()
+        return Chunk(
+            build_arrays(positions, headers, markers), self._read_at(start, end - start), start
+        )
 
     def _clip(self, damage: Damage) -> Damage:
-        """The next split starts at its own batch, whatever was lost before."""
+        """Cuts damage at the end of this part, because the next part begins at a batch of its own."""
         return damage._replace(size_bytes=min(damage.size_bytes, self.end - damage.position))

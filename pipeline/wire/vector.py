@@ -1,41 +1,48 @@
-"""Many batch headers at once, from their positions in one piece of a segment."""
+"""Decodes many batch headers at once from one piece of a segment."""
 
 from __future__ import annotations
 
+from typing import Any
+
 import google_crc32c
 import numpy as np
+import pyarrow as pa
 
 from pipeline.wire.arrays import DTYPES, Array, BatchArrays, gather
 from pipeline.wire.batch import (
     CODEC_MASK,
-    CONTROL_COMMIT,
+    CODEC_ZSTD,
     CONTROL_MASK,
     DELETE_HORIZON_MASK,
+    MAX_SEQUENCE,
+    NO_SEQUENCE,
     TIMESTAMP_TYPE_MASK,
     TRANSACTIONAL_MASK,
 )
 from pipeline.wire.errors import WireError
+from pipeline.wire.examine import VIEW_FROM_BYTES
 from pipeline.wire.header import (
     CRC_COVERS_FROM,
     HEADER,
+    HEADER_DTYPE,
     LENGTH,
     LENGTH_AT,
     LOG_OVERHEAD,
-    MARKER_BATCH_SIZE,
-    MARKER_DTYPE,
-    MARKER_PREFIX,
-    MARKER_VALUE_SIZE,
     MIN_LENGTH,
+    Header,
+    is_consistent,
 )
 from pipeline.wire.limits import DecodeLimits
 from pipeline.wire.record import read_control_marker
 
-# Above this mean size the checksum runs over views; below, a copy is cheaper than a view.
-_VIEW_FROM_BYTES = 8192
+Headers = Any
+"""A `Header` whose fields are arrays of int64."""
+_MARKER_RECORD = np.dtype("S17")
+"""The size of the record in a marker as brokers write it."""
 
 
 def walk(data: bytes, limit: int) -> tuple[list[int], int]:
-    """Give the start of every whole batch before `limit`, and where the walk ended."""
+    """Returns the position of every whole batch that begins before `limit`, and the end of the last one."""
     positions: list[int] = []
     append = positions.append
     length_at = LENGTH.unpack_from
@@ -56,89 +63,77 @@ def compute_checksums(data: bytes, positions: list[int], stop: int) -> Array:
     starts = [at + CRC_COVERS_FROM for at in positions]
     ends = [*positions[1:], stop]
     bytes_like: bytes | Array = data
-    if stop > _VIEW_FROM_BYTES * len(positions):
+    if stop > VIEW_FROM_BYTES * len(positions):
         bytes_like = np.frombuffer(data, np.uint8)  # slices of an array are not copied
     pieces = map(bytes_like.__getitem__, map(slice, starts, ends))
     return np.fromiter(map(google_crc32c.value, pieces), np.uint32, len(positions))
 
 
-def build_arrays(
-    origin: int,
-    places: Array,
-    sizes: Array,
-    heads: Array,
-    base: Array,
-    last: Array,
-    attributes: Array,
-    markers: tuple[Array, Array],
-) -> BatchArrays:
-    sequence = heads["base_sequence"].astype(np.int64)
-    wrapped = (sequence + (last - base)) & 0x7FFFFFFF
-    plain = sequence + (last - base)
-    last_sequence = np.where(sequence == -1, -1, np.where(plain > 0x7FFFFFFF, wrapped, plain))
-    base_timestamp = heads["base_timestamp_ms"].astype(np.int64)
-    has_horizon = (attributes & DELETE_HORIZON_MASK) != 0
-    values = (
-        places + origin,
-        sizes,
-        base,
-        last,
-        heads["partition_leader_epoch"],
-        heads["magic"],
-        heads["crc"],
-        attributes,
-        attributes & CODEC_MASK,
-        (attributes & TIMESTAMP_TYPE_MASK) >> 3,
-        (attributes & TRANSACTIONAL_MASK) != 0,
-        (attributes & CONTROL_MASK) != 0,
-        np.where(has_horizon, base_timestamp, -1),
-        base_timestamp,
-        heads["max_timestamp_ms"],
-        heads["producer_id"],
-        heads["producer_epoch"],
-        heads["base_sequence"],
-        last_sequence,
-        heads["records_count"],
-        *markers,
-    )
+def gather_headers(data: bytes, positions: Array) -> Headers:
+    stored = gather(data, HEADER_DTYPE, positions)
+    return Header._make(stored[name].astype(np.int64) for name in Header._fields)
+
+
+def is_readable(headers: Headers, limits: DecodeLimits) -> Array:
+    """Whether each header is a consistent one of magic 2, with a known codec and a size within the limit."""
+    result: Array = (headers.magic == 2) & (headers.attributes & CODEC_MASK <= CODEC_ZSTD)
+    result &= headers.batch_length >= MIN_LENGTH
+    result &= headers.batch_length <= limits.max_batch_bytes - LOG_OVERHEAD
+    result &= is_consistent(headers)
+    return result
+
+
+def build_arrays(positions: Array, headers: Headers, markers: Array) -> BatchArrays:
+    """Derives the fields of `Batch` from stored headers and the result of `read_markers`."""
+    attributes = headers.attributes.astype(np.int16)
+    last_sequence = headers.base_sequence + headers.last_offset_delta
+    last_sequence[last_sequence > MAX_SEQUENCE] -= MAX_SEQUENCE + 1
+    last_sequence[headers.base_sequence == NO_SEQUENCE] = NO_SEQUENCE
+    has_horizon = attributes & DELETE_HORIZON_MASK
+    fields = headers._asdict() | {
+        "position": positions,
+        "size_bytes": headers.batch_length + LOG_OVERHEAD,
+        "last_offset": headers.base_offset + headers.last_offset_delta,
+        "codec": attributes & CODEC_MASK,
+        "timestamp_type": attributes & TIMESTAMP_TYPE_MASK != 0,
+        "is_transactional": attributes & TRANSACTIONAL_MASK,
+        "is_control": attributes & CONTROL_MASK,
+        "delete_horizon_ms": np.where(has_horizon, headers.base_timestamp_ms, -1),
+        "last_sequence": last_sequence,
+        "control_type": markers[0],
+        "coordinator_epoch": markers[1],
+    }
     return BatchArrays._make(
-        value.astype(dtype, copy=False)
-        for value, dtype in zip(values, DTYPES.values(), strict=True)
+        fields[name].astype(dtype, copy=False) for name, dtype in DTYPES.items()
     )
 
 
 def read_markers(
-    data: bytes,
-    places: Array,
-    sizes: Array,
-    count: Array,
-    attributes: Array,
-    good: Array,
-    limits: DecodeLimits,
-) -> tuple[Array, Array]:
-    """Read control type and coordinator epoch; what cannot be read is no longer good."""
-    control_type = np.full(len(places), -1, np.int16)
-    coordinator_epoch = np.full(len(places), -1, np.int32)
-    control = np.flatnonzero(((attributes & CONTROL_MASK) != 0) & good)
-    if not control.size:
-        return control_type, coordinator_epoch
-    common = (sizes[control] == MARKER_BATCH_SIZE) & (count[control] == 1)
-    common &= (attributes[control] & CODEC_MASK) == 0
-    usual = control[common]
-    body = gather(data, MARKER_DTYPE, places[usual] + HEADER.size)
-    is_usual = (body["prefix"] == MARKER_PREFIX) & (body["value_size"] == MARKER_VALUE_SIZE)
-    is_usual &= (body["key_version"] >= 0) & (body["value_version"] >= 0)
-    is_usual &= (body["header_count"] == 0) & (body["control_type"] >= 0)
-    is_usual &= body["control_type"] <= CONTROL_COMMIT
-    control_type[usual[is_usual]] = body["control_type"][is_usual]
-    coordinator_epoch[usual[is_usual]] = body["coordinator_epoch"][is_usual]
-    for index in [*control[~common].tolist(), *usual[~is_usual].tolist()]:
-        place = int(places[index])
+    data: bytes, positions: Array, headers: Headers, is_valid: Array, limits: DecodeLimits
+) -> Array:
+    """Returns the control types and the coordinator epochs of the valid batches as two rows, with -1 for none.
+
+    Clears `is_valid` for a marker that cannot be decoded. Usual markers with equal records are decoded only once.
+    """
+    markers = np.full((2, len(positions)), -1, np.int32)
+    control = np.flatnonzero((headers.attributes & CONTROL_MASK != 0) & is_valid)
+    if not len(control):
+        return markers
+    is_usual = headers.batch_length[control] == MIN_LENGTH + _MARKER_RECORD.itemsize
+    is_usual &= (headers.records_count[control] == 1) & (headers.last_offset_delta[control] == 0)
+    is_usual &= headers.attributes[control] & CODEC_MASK == 0
+    usual = control[is_usual]
+    records = gather(data, _MARKER_RECORD, positions[usual] + HEADER.size)
+    distinct = pa.array(records, pa.binary(records.itemsize)).dictionary_encode()
+    numbers = distinct.indices.to_numpy()
+    samples = np.empty(len(distinct.dictionary), np.int64)
+    samples[numbers] = usual
+    for index in [*samples.tolist(), *control[~is_usual].tolist()]:
+        end = positions[index] + LOG_OVERHEAD + headers.batch_length[index]
         try:
-            kind, epoch = read_control_marker(data[place : place + int(sizes[index])], limits)
+            markers[:, index] = read_control_marker(data[positions[index] : end], limits)
         except WireError:
-            good[index] = False
-            continue
-        control_type[index] = -1 if kind is None else kind
-        coordinator_epoch[index] = -1 if epoch is None else epoch
-    return control_type, coordinator_epoch
+            is_valid[index] = False
+    for column in (*markers, is_valid):
+        column[usual] = column[samples][numbers]
+    return markers

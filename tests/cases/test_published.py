@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from pipeline.replay.coordinator.transaction_state import COMPLETE_ABORT, ONGOING, PREPARE_ABORT
 from pipeline.wire.batch import Batch
-from pipeline.wire.segment import iterate
 from tests import builders
 from tests.producer_history import History
+from tests.segments import read_segment
 from tests.unit.replay.histories import EMPTY, row
-from tests.unit.replay.histories import replayed as steps_of
+from tests.unit.replay.histories import replay as steps_of
 
 ABORT, COMMIT = builders.ABORT, builders.COMMIT
 
@@ -29,7 +29,7 @@ def _marker(offset: int, outcome: int, producer: int, epoch: int) -> bytes:
 
 
 def _batches(*parts: bytes) -> list[Batch]:
-    batches = list(iterate(b"".join(parts)))
+    batches = list(read_segment(b"".join(parts)))
     assert all(isinstance(item, Batch) for item in batches)
     return [item for item in batches if isinstance(item, Batch)]
 

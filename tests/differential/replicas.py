@@ -9,11 +9,12 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay
-from pipeline.wire import log_dir, record, segment
+from pipeline.wire import log_dir, record
 from pipeline.wire.batch import Batch
 from pipeline.wire.internal_topics import group_offsets
 from pipeline.wire.sidecars import checkpoints
 from tests.producer_history import History
+from tests.segments import read_segment
 
 OFFSETS_TOPIC = "__consumer_offsets"
 
@@ -49,7 +50,7 @@ class Replica:
         last = -1
         for path in sorted(self.folder.glob("*.log")):
             content = path.read_bytes()
-            for item in segment.iterate(content):
+            for item in read_segment(content):
                 if isinstance(item, Batch) and item.base_offset > last:
                     last = item.last_offset
                     if item.magic == 2:

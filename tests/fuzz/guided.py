@@ -1,9 +1,8 @@
-"""Coverage-guided inputs of every decoder: `make fuzz`, or with a count `make fuzz RUNS=1000000`.
+"""Fuzzes every decoder with coverage guidance: `make fuzz RUNS=1000000`.
 
-atheris keeps what reaches new code and goes on from there. Each decoder runs in a process of its own, from the seeds
-of `tests.fuzz.targets`; batches are tried with their checksum put right too. What crashes a decoder ends the
-decoder's runs with its bytes; inputs that it kept stay in the folder of `AUDIT_CORPUS`, when that is given. No decoder
-runs longer than `AUDIT_FUZZ_SECONDS`, when that is given. `python -m tests.fuzz.guided RUNS NAME ...` takes only some.
+Each decoder runs under atheris in its own process, starting from the seeds of `tests.fuzz.targets`. A crash ends that
+decoder's run and prints the input. `AUDIT_CORPUS` names a folder that keeps the inputs which reached new code, and
+`AUDIT_FUZZ_SECONDS` limits the time of each decoder. `python -m tests.fuzz.guided RUNS NAME ...` selects decoders.
 """
 
 from __future__ import annotations
@@ -27,8 +26,8 @@ RUNS_OF_A_PROCESS = 30_000
 some 16 to 22 KiB a run there. Their next process goes on from the inputs that the last one kept."""
 
 
-def fuzz(name: str, runs: int, most_s: int, corpus: Path) -> None:
-    """Runs one decoder in this process, which ends with it; `most_s` of 0 is without end."""
+def fuzz(name: str, runs: int, limit_s: int, corpus: Path) -> None:
+    """Runs one decoder and then ends this process. A time limit of 0 means none."""
     import atheris
 
     with atheris.instrument_imports(include=["pipeline.wire"]):
@@ -40,7 +39,7 @@ def fuzz(name: str, runs: int, most_s: int, corpus: Path) -> None:
     for number, seed in enumerate(target.seeds):
         (corpus / f"seed-{number}").write_bytes(seed)
 
-    def once(data: bytes) -> None:
+    def try_input(data: bytes) -> None:
         tried = [data]
         if target.has_crc and len(data) >= builders.HEADER_BYTES:
             tried.append(builders.with_crc(bytearray(data)))
@@ -51,12 +50,13 @@ def fuzz(name: str, runs: int, most_s: int, corpus: Path) -> None:
                 continue
 
     atheris.Setup(
-        [sys.argv[0], f"-runs={runs}", f"-max_total_time={most_s}", *LIMITS, str(corpus)], once
+        [sys.argv[0], f"-runs={runs}", f"-max_total_time={limit_s}", *LIMITS, str(corpus)],
+        try_input,
     )
     atheris.Fuzz()
 
 
-def guided(name: str, runs: int) -> tuple[int, str]:
+def fuzz_in_processes(name: str, runs: int) -> tuple[int, str]:
     """Runs one decoder in processes of its own, one after the other.
 
     Returns:
@@ -94,7 +94,7 @@ def guided(name: str, runs: int) -> tuple[int, str]:
 
 
 def main() -> int:
-    """All decoders or the named ones; behind `--one`, `NAME RUNS SECONDS FOLDER` for one in this process."""
+    """Fuzzes the selected decoders. `--one NAME RUNS SECONDS FOLDER` is the command of a child process."""
     if sys.argv[1:2] == [ONE]:
         fuzz(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]), Path(sys.argv[5]))
         return 0
@@ -103,7 +103,7 @@ def main() -> int:
     runs = int(sys.argv[1]) if len(sys.argv) > 1 else 100_000
     worst = 0
     for name in sys.argv[2:] or [target.name for target in make_targets()]:
-        code, output = guided(name, runs)
+        code, output = fuzz_in_processes(name, runs)
         print(output, flush=True)
         worst = max(worst, code)
     return 1 if worst else 0

@@ -1,9 +1,7 @@
-"""Mutated inputs of every wire format: no exception but WireError, nothing slow.
+"""Gives mutated inputs to every decoder, which must be quick and raise nothing but `WireError`.
 
-A plain loop, as fast as it gets: bytes are changed blindly or field by field, and for batches the
-checksum is put right again, so that the decoders behind it see the damage. Run it as a
-program, or as a test with a small count; `AUDIT_FUZZ_COUNT` sets the count and
-`AUDIT_FUZZ_SEED` the seed.
+Bytes are changed blindly or field by field. The checksum of a batch is then corrected, so that the decoders behind the
+check see the change. `AUDIT_FUZZ_COUNT` and `AUDIT_FUZZ_SEED` set the count and the seed.
 """
 
 from __future__ import annotations
@@ -18,26 +16,12 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from pipeline.wire.errors import WireError
+from pipeline.wire.header import HEADER_DTYPE
 from tests import builders
 from tests.fuzz.targets import Target, make_targets
 
 SLOW_SECONDS = 1.0
 _INTERESTING = (0, 1, -1, 2, 127, 128, 255, 0x7FFF, -0x8000, 2**31 - 1, -(2**31), 2**63 - 1)
-# Offset and struct code of the header fields that are changed on purpose.
-_HEADER_FIELDS = (
-    (0, ">q"),
-    (8, ">i"),
-    (12, ">i"),
-    (16, ">b"),
-    (21, ">h"),
-    (23, ">i"),
-    (27, ">q"),
-    (35, ">q"),
-    (43, ">q"),
-    (51, ">h"),
-    (53, ">i"),
-    (57, ">i"),
-)
 
 Mutate = Callable[[bytearray, random.Random], None]
 
@@ -61,7 +45,7 @@ def run(count: int, seed: int) -> Result:
     started = time.perf_counter()
     for number in range(count):
         target = targets[number % len(targets)]
-        data = mutated(target, rng)
+        data = mutate_seed(target, rng)
         before = time.process_time()
         try:
             target.run(data)
@@ -74,12 +58,12 @@ def run(count: int, seed: int) -> Result:
     return Result(count, refused, foreign, slowest, time.perf_counter() - started)
 
 
-def mutated(target: Target, rng: random.Random) -> bytes:
+def mutate_seed(target: Target, rng: random.Random) -> bytes:
     """Change one seed a few times; put the checksum right in two cases of three."""
     data = bytearray(rng.choice(target.seeds))
     for _ in range(rng.choice((1, 1, 1, 2, 3, 8))):
-        kinds: tuple[Mutate, ...] = (flip, overwrite, number, cut, insert, duplicate)
-        rng.choice(kinds + ((header,) * 3 if target.has_crc else ()))(data, rng)
+        kinds: tuple[Mutate, ...] = (flip, overwrite, put_number, cut, insert, duplicate)
+        rng.choice(kinds + ((put_header_field,) * 3 if target.has_crc else ()))(data, rng)
     if target.has_crc and len(data) >= 61 and rng.random() < 0.67:
         if rng.random() < 0.8:
             data[8:12] = struct.pack(">i", len(data) - 12)
@@ -98,10 +82,10 @@ def overwrite(data: bytearray, rng: random.Random) -> None:
         data[at : at + rng.randrange(1, 9)] = rng.randbytes(rng.randrange(1, 9))
 
 
-def number(data: bytearray, rng: random.Random) -> None:
+def put_number(data: bytearray, rng: random.Random) -> None:
     if len(data) >= 8:
-        code = rng.choice((">b", ">h", ">i", ">q"))
-        put(data, rng.randrange(len(data) - 7), code, rng.choice(_INTERESTING))
+        size = rng.choice((1, 2, 4, 8))
+        put(data, rng.randrange(len(data) - 7), size, rng.choice(_INTERESTING))
 
 
 def cut(data: bytearray, rng: random.Random) -> None:
@@ -121,27 +105,24 @@ def duplicate(data: bytearray, rng: random.Random) -> None:
         data[at:at] = data[at : at + rng.randrange(1, 200)]
 
 
-def header(data: bytearray, rng: random.Random) -> None:
-    at, code = rng.choice(_HEADER_FIELDS)
+def put_header_field(data: bytearray, rng: random.Random) -> None:
+    dtype, at = HEADER_DTYPE.fields[rng.choice(HEADER_DTYPE.names)]
     if len(data) >= 61:
-        put(data, at, code, rng.choice((*_INTERESTING, rng.getrandbits(64))))
+        put(data, at, dtype.itemsize, rng.choice((*_INTERESTING, rng.getrandbits(64))))
 
 
-def put(data: bytearray, at: int, code: str, value: int) -> None:
-    bits = struct.calcsize(code) * 8
-    wrapped = (value + (1 << bits - 1)) % (1 << bits) - (1 << bits - 1)
-    struct.pack_into(code, data, at, wrapped)
+def put(data: bytearray, at: int, size: int, value: int) -> None:
+    data[at : at + size] = (value % 256**size).to_bytes(size)
 
 
-def from_environment(default_count: int) -> tuple[int, int]:
-    """Count and seed of this run."""
+def read_environment(default_count: int) -> tuple[int, int]:
+    """Returns the count and the seed of this run."""
     environment = os.environ
     count = int(environment.get("AUDIT_FUZZ_COUNT", str(default_count)))
     return count, int(environment.get("AUDIT_FUZZ_SEED", "20261128"))
 
 
 def describe(result: Result, seed: int) -> str:
-    """One line of figures."""
     return (
         f"seed {seed}: {result.count} mutated inputs in {result.seconds:.1f} s, "
         f"{result.refused} refused, {result.foreign.total()} foreign exceptions, "
@@ -150,7 +131,7 @@ def describe(result: Result, seed: int) -> str:
 
 
 def main() -> int:
-    count, seed = from_environment(1_000_000)
+    count, seed = read_environment(1_000_000)
     result = run(count, seed)
     print(describe(result, seed))
     for text, times in result.foreign.most_common(20):

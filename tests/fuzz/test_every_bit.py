@@ -11,13 +11,11 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.wire import scan
-from pipeline.wire.arrays import Chunk
 from tests import builders
+from tests.segments import read_and_split
 
 pytestmark = pytest.mark.slow
-COVERED_FROM = 16
-"""Bytes of a batch before it are not protected: base offset, length and leader epoch. Magic, at 16, has few values."""
+# The end and the name of each field that the checksum does not cover.
 FIELDS = ((8, "base offset"), (12, "length"), (16, "leader epoch"))
 SEED = 20261128
 
@@ -29,7 +27,7 @@ class Read(NamedTuple):
     damaged: list[tuple[int, int]]
 
 
-def segment() -> bytes:
+def build_segment() -> bytes:
     """Batches of all codecs and sizes, with markers between them, a little more than 16 KB."""
     rng = random.Random(SEED)
     parts: list[bytes] = []
@@ -49,26 +47,13 @@ def segment() -> bytes:
 
 
 def read(data: bytes) -> Read:
-    """Both are told apart; no exception leaves the scan."""
-    batches: list[tuple[int, int, int]] = []
-    damaged: list[tuple[int, int]] = []
-    for item in scan.scan(lambda at, size: data[at : at + size], len(data)):
-        if isinstance(item, Chunk):
-            headers = item.arrays
-            batches += zip(
-                headers.position.tolist(),
-                headers.size_bytes.tolist(),
-                headers.crc.tolist(),
-                strict=True,
-            )
-        else:
-            damaged.append((item.position, item.size_bytes))
-    assert sum(batch[1] for batch in batches) + sum(damage[1] for damage in damaged) == len(data)
-    return Read(batches, damaged)
+    batches, damages = read_and_split(data)
+    places = [(batch.position, batch.size_bytes, batch.crc) for batch in batches]
+    return Read(places, [damage[1:] for damage in damages])
 
 
 def test_every_truncation() -> None:
-    data = segment()
+    data = build_segment()
     whole = read(data).batches
     for size in range(len(data)):
         prefix = [batch for batch in whole if batch[0] + batch[1] <= size]
@@ -82,11 +67,8 @@ def test_every_truncation() -> None:
 @pytest.mark.parametrize("every", ["one bit a byte", pytest.param("all", marks=pytest.mark.full)])
 @pytest.mark.timeout(1800)
 def test_flipped_bits(every: str) -> None:
-    """A covered flip loses its own batch and no other; one that is not covered may be seen or not, and is counted.
-
-    None makes a batch of what was none, as the bytes that name its place, size and checksum are in their places.
-    """
-    data = bytearray(segment())
+    """A flip under the checksum loses only its own batch. Other flips may go unnoticed, but never invent a batch."""
+    data = bytearray(build_segment())
     whole = read(bytes(data)).batches
     rng = random.Random(SEED)
     flips: Counter[str] = Counter()

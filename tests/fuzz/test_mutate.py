@@ -8,15 +8,16 @@ import sys
 
 import pytest
 
-from pipeline.wire import arrays, record, scan
+from pipeline.wire import record
 from pipeline.wire.errors import WireError
 from pipeline.wire.sidecars import producer_snapshot
 from tests.fuzz import mutate
 from tests.fuzz.targets import Target, make_targets
+from tests.segments import read_and_split
 
 
 def test_mutated_inputs() -> None:
-    count, seed = 20_000, mutate.from_environment(0)[1]
+    count, seed = 20_000, mutate.read_environment(0)[1]
     result = mutate.run(count, seed)
     print(mutate.describe(result, seed))
     assert not result.foreign, next(iter(result.foreign))
@@ -29,7 +30,7 @@ def test_mutated_inputs() -> None:
 @pytest.mark.timeout(1800)
 def test_a_million_mutated_inputs() -> None:
     """Half a million in each of two processes."""
-    count, seed = mutate.from_environment(1_000_000)
+    count, seed = mutate.read_environment(1_000_000)
     command = [sys.executable, "-m", "tests.fuzz.mutate"]
     halves = [
         subprocess.Popen(
@@ -59,18 +60,16 @@ def test_a_decoder_reads_its_seeds(target: Target) -> None:
 
 @pytest.mark.parametrize("name", ["segment", "batch in a segment"])
 def test_seeds_of_segments_are_batches(name: str) -> None:
-    """Damage is no error there, so what is told of a seed is looked at."""
+    """A scan never raises, so a seed that is only damage would go unnoticed."""
     target = next(target for target in make_targets() if target.name == name)
     for seed in target.seeds:
-        items = list(scan.scan(lambda at, size, data=seed: data[at : at + size], len(seed)))
-        assert isinstance(items[0], arrays.Chunk), items
-        assert all(
-            item.reason == "zero_tail" for item in items if not isinstance(item, arrays.Chunk)
-        )
+        batches, damages = read_and_split(seed)
+        assert batches
+        assert all(reason == "zero_tail" for reason, _, _ in damages)
 
 
 @pytest.mark.parametrize("name", ["batch", "legacy"])
-def test_a_marker_is_looked_for_in_what_has_no_records(
+def test_the_marker_reader_also_gets_batches_whose_records_are_refused(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_: object) -> object:

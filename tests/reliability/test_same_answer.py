@@ -18,11 +18,11 @@ from pyspark.sql import SparkSession
 from pipeline.inputs import input_scanner
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
-from pipeline.wire import segment
 from pipeline.wire.batch import Batch
 from tests import builders, harness
 from tests.recordings import recording
 from tests.reliability.stored import stored
+from tests.segments import read_segment
 from tests.spark.audited import audited
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -104,7 +104,7 @@ def with_times(source: Path, target: Path, rng: random.Random) -> None:
             continue
         data = file.read_bytes()
         parts = []
-        for item in segment.iterate(data):
+        for item in read_segment(data):
             part = bytearray(data[item.position : item.position + item.size_bytes])
             if isinstance(item, Batch) and item.magic == 2 and rng.random() < 0.7:
                 struct.pack_into(">q", part, BASE_AT, rng.choice(TIMES))

@@ -1,13 +1,14 @@
-"""How long a coordinator provably lived after an event, by the times of its own records.
+"""Measures how much time certainly passed on a coordinator after an event, from the times of its own records.
 
-Its clock may jump: NTP steps it, a virtual machine wakes up. What lies between two records then is not time
-that passed. So of all stretches between an event and the newest record the longest one proves nothing, and the others
-do: one jump, wherever it lies, adds nothing to them. A record that a later one contradicts by an earlier time bears a
-clock that was ahead and was put back: it proves nothing at all.
+A clock can jump, as when NTP steps it or a virtual machine wakes up. So the longest_gap_ms gap between two records
+is never counted: a single jump then adds nothing, wherever it lies. A record that is followed by an earlier time is
+ignored, because the clock was ahead and has been put back.
 
-Kafka looks for timed-out transactions every `transaction.abort.timed.out.transaction.cleanup.interval.ms` of time that
-passed (`TransactionCoordinator.startup`), by the clock (`TransactionStateManager.timedOutTransactions`): behind a jump
-beyond the deadline a transaction is open for up to that long, legally.
+Kafka looks for timed-out transactions every `transaction.abort.timed.out.transaction.cleanup.interval.ms` of elapsed
+time (`TransactionCoordinator.startup`), but judges them by the clock (`TransactionStateManager.timedOutTransactions`).
+After a jump past its deadline, a transaction may therefore stay open for up to that interval.
+
+All functions take `times` in milliseconds and in the order of the records' offsets.
 """
 
 from __future__ import annotations
@@ -20,22 +21,22 @@ import numpy as np
 from numpy.typing import NDArray
 
 PULSE_MS = 1_000
-"""One record of each such span is kept; so much shorter than it was a wait may look."""
+"""One record is kept for each span of this length, so a wait may look shorter by this much."""
 PULSES = 1_000
-"""So many are kept: over 16 minutes of a busy coordinator."""
+"""The number of records that are kept. They cover over 16 minutes of a busy coordinator."""
 STUCK_MS = 60_000
-"""A coordinator whose clock went on so far beyond the last marker of a transaction has forgotten its Complete*."""
+"""Complete* is overdue when the coordinator's clock is this far past the last marker of the transaction."""
 STUCK_LIFE_MS = 10_000
-"""Of which so much has to have passed for certain; Complete* follows the last marker within milliseconds."""
+"""This much of it must certainly have passed. Complete* normally follows the last marker within milliseconds."""
 
 
 class CoordinatorActivity(NamedTuple):
-    """One epoch of a coordinator's partition.
+    """The record times of one leader epoch of a `__transaction_state` partition.
 
     Attributes:
         newest_ms: time of its newest record.
         pulse: times of its last records, ascending, one for each `PULSE_MS`.
-        is_put_back: its clock was set to an earlier time: what it stamped before compares with nothing.
+        is_put_back: its clock was set to an earlier time, so its older timestamps cannot be compared.
     """
 
     newest_ms: int
@@ -44,27 +45,19 @@ class CoordinatorActivity(NamedTuple):
 
 
 def measure_activity(times: NDArray[np.int64]) -> CoordinatorActivity:
-    """What the times of an epoch's records prove.
-
-    Args:
-        times: In ms, in the order of their offsets, at least one.
-    """
+    """Summarises the record times of one leader epoch, which has at least one record."""
     kept = times[_find_lasting_records(times)]
     is_put_back = bool(times.max() - times[-1] > PULSE_MS)
     return CoordinatorActivity(int(times[-1]), tuple(kept.tolist()), is_put_back)
 
 
 def find_needed_records(times: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Which records of a part of a log `measure_activity` may need of the whole, ascending.
-
-    Args:
-        times: In ms, in the order of their offsets, at least one.
-    """
+    """Returns the indices in a non-empty part of a log that `measure_activity` may need for the whole log."""
     return np.asarray(np.union1d(_find_lasting_records(times), times.argmax()))
 
 
 def _find_lasting_records(times: NDArray[np.int64]) -> NDArray[np.int64]:
-    """The last records that no later one contradicts, one for each `PULSE_MS`."""
+    """Returns the last records that no earlier time follows, one for each `PULSE_MS`."""
     lasting = np.flatnonzero(times == np.minimum.accumulate(times[::-1])[::-1])
     seconds = times[lasting] // PULSE_MS
     is_newest = np.append(seconds[1:] != seconds[:-1], True)
@@ -72,15 +65,7 @@ def _find_lasting_records(times: NDArray[np.int64]) -> NDArray[np.int64]:
 
 
 def compute_known_until_ms(times: NDArray[np.int64], margin_ms: int) -> int | None:
-    """Until when a file certainly goes, for rules that wait for a margin: one jump of its clock adds nothing.
-
-    Args:
-        times: Of its records, in ms, in the order of their offsets.
-        margin_ms: So much time has to have passed behind an event.
-
-    Returns:
-        A time in ms; None where it proves nothing.
-    """
+    """Returns the time that a file certainly reaches, for rules that wait `margin_ms` after an event, or None."""
     settled = compute_settled_ms(measure_activity(times), margin_ms) if len(times) else None
     return None if settled is None else settled + margin_ms
 
@@ -88,29 +73,23 @@ def compute_known_until_ms(times: NDArray[np.int64], margin_ms: int) -> int | No
 def compute_waited_ms(
     activity: CoordinatorActivity, since_ms: int, until_ms: int | None = None
 ) -> int:
-    """Time that passed for certain between an event and the newest record: all of it but the longest stretch.
-
-    Args:
-        activity: The coordinator.
-        since_ms: Time of the event, by its clock.
-        until_ms: Records behind it do not count; None for all.
-    """
+    """Returns the time that certainly passed between `since_ms` and the newest record up to `until_ms`."""
     end = len(activity.pulse) if until_ms is None else bisect_right(activity.pulse, until_ms)
-    seen = [since_ms, *activity.pulse[bisect_right(activity.pulse, since_ms) : end]]
-    gaps = [later - earlier for earlier, later in pairwise(seen)]
+    times = [since_ms, *activity.pulse[bisect_right(activity.pulse, since_ms) : end]]
+    gaps = [later - earlier for earlier, later in pairwise(times)]
     return sum(gaps) - max(gaps, default=0)
 
 
 def compute_settled_ms(activity: CoordinatorActivity, patience_ms: int) -> int | None:
-    """Newest time of an event after which more than so much time passed for certain; None without one."""
-    longest = 0
+    """Returns the latest time after which more than `patience_ms` certainly passed, or None."""
+    longest_gap_ms = 0
     for number in range(len(activity.pulse) - 1, -1, -1):
         at = activity.pulse[number]
-        behind = activity.newest_ms - at
-        if behind > patience_ms:
-            before = max(patience_ms - behind + longest + 1, 0)
-            if number == 0 or at - before > activity.pulse[number - 1]:
-                return at - before
+        age_ms = activity.newest_ms - at
+        if age_ms > patience_ms:
+            shortfall_ms = max(patience_ms - age_ms + longest_gap_ms + 1, 0)
+            if number == 0 or at - shortfall_ms > activity.pulse[number - 1]:
+                return at - shortfall_ms
         if number:
-            longest = max(longest, at - activity.pulse[number - 1])
+            longest_gap_ms = max(longest_gap_ms, at - activity.pulse[number - 1])
     return None

@@ -1,46 +1,39 @@
-"""The transaction coordinator's state machine, replayed from `__transaction_state`.
+"""Replays the `__transaction_state` records of one transactional id.
 
-A record is an attempt: when followers lag, the coordinator drops its pending state while the
-record stays in the log, and
-the step is written again (Kafka: `TransactionStateManager.appendTransactionToLog`). A step counts once the next
-regular one follows; failed attempts get the cause `repeated_append` and are never reported as violations.
-
-Sources: `TransactionMetadata.prepareTransition` and `completeTransitionTo`, `TransactionCoordinator`, KIP-98, KIP-360,
-KIP-890.
+A record is only an attempt. When followers lag, the coordinator drops its pending state although the record stays in
+the log, and goes on from the state before it (Kafka: `TransactionStateManager.appendTransactionToLog`). The replay
+therefore remembers two records. It reports a violation only where no failed append explains a step.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
 
-from pipeline.replay.coordinator.failed_append import (
-    has_waited,
-    is_failed_attempt,
-    is_plain_repeat,
-    is_repeat,
-)
-from pipeline.replay.coordinator.transaction import (
-    Transaction,
-    apply_complete,
-    apply_prepare,
-    begin_transaction,
-    end_without_complete,
-    undo_complete,
-    undo_prepare,
-)
+from pipeline.replay.coordinator.transaction import Transaction, begin_transaction
 from pipeline.replay.coordinator.transaction_state import (
     COMPLETE,
+    COMPLETE_ABORT,
     EMPTY,
-    LEGAL_PREVIOUS,
-    MAX_EPOCH,
+    IN_PROGRESS,
     ONGOING,
+    PARTITION_SEPARATOR,
     PREPARE,
     PREPARE_COMMIT,
     TxnRecord,
     get_state_name,
     list_partitions,
 )
-from pipeline.replay.coordinator.transition_rules import find_violation as rule_broken
+from pipeline.replay.coordinator.transition_rules import (
+    could_have_failed,
+    explain_impossible_record,
+    find_violation,
+    infer_cause,
+    is_of_later_transaction,
+    is_repeat,
+)
+from pipeline.replay.coverage import CoordinatorLog
+from pipeline.wire.log_dir import partition_for
 
 FENCE_FOLLOW_UP_MS = 30_000
 """An `Empty` this soon after CompleteAbort is the retried InitProducerId that fenced (version 2)."""
@@ -63,254 +56,252 @@ CAUSES = {
 }
 
 
-class Step(NamedTuple):
-    """What one record means: cause, feature level, and the rule that it offends (None when legal)."""
+@dataclass(slots=True)
+class Step:
+    """The columns of `silver.coordinator_step` that the replay adds to a record."""
 
     cause: str
     transaction_version: int
-    previous_state: int | None
-    previous_producer_epoch: int | None
-    violation: str | None
-    explanation: str | None
+    previous_state: int | None = None
+    previous_producer_epoch: int | None = None
+    violation: str | None = None
+    explanation: str | None = None
 
 
-class IdState(NamedTuple):
-    """State of one transactional id: the last two records that count, and its transaction in progress."""
+@dataclass(slots=True)
+class Owner:
+    """A row of `silver.owner`: a producer id that the transactional id has or once had."""
 
-    last: TxnRecord | None = None
-    before: TxnRecord | None = None
-    transaction: Transaction | None = None
-    earlier: Transaction | None = None
-
-
-NEW = IdState()
-
-
-def apply_record(
-    state: IdState, record: TxnRecord, *, frontier_offset: int, is_complete: bool
-) -> tuple[IdState, Step, Transaction | None]:
-    """Takes one record.
-
-    Args:
-        state: The id's state; unchanged.
-        record: The next record of the same id by offset.
-        frontier_offset: Offset from which the partition's history is complete; a step is judged only when the
-            record before it lies at or above.
-        is_complete: The file is complete from offset 0, so a first record must be the first ever.
-
-    Returns:
-        The new state, what the record means, and the transaction that it ended, if it ended one.
-    """
-    last = state.last
-    never = _explain_impossible_record(record)
-    if never is not None:
-        fact = Step(
-            "first_retained" if last is None else "init_retry",
-            0,
-            last.state if last else None,
-            last.producer_epoch if last else None,
-            "impossible_state_on_disk",
-            never,
-        )
-        return state, fact, None
-    if last is None or last.state is None:
-        if last is not None and _is_alive(state, record):
-            state = IdState(state.before)
-            return apply_record(
-                state, record, frontier_offset=frontier_offset, is_complete=is_complete
-            )
-        return _apply_first(state, record, frontier_offset, is_complete)
-    if last.offset < frontier_offset and _is_severed(last, record):
-        return _apply_first(NEW, record, frontier_offset, False)
-    version = _infer_version(record, last, (state.transaction, state.earlier))
-    problem = rule_broken(last, record, version)
-    if problem is not None:
-        if is_repeat(last, record, problem[0]):
-            return _apply_repeated(state, record, version)
-        if state.before is not None and is_failed_attempt(state.before, last, record, version):
-            previous = state.earlier if state.earlier is not None else None
-            retried = IdState(state.before, None, _undo_last(state, previous), None)
-            after, fact, done = apply_record(
-                retried, record, frontier_offset=frontier_offset, is_complete=is_complete
-            )
-            return after, fact, done
-        if state.before is None and not is_complete and has_waited(last, record):
-            # What came before is gone, and the record may follow from it: the one between was a failed attempt.
-            return _apply_first(NEW, record, frontier_offset, False)
-        if last.offset < frontier_offset:
-            problem = None
-    elif is_plain_repeat(last, record):
-        return _apply_repeated(state, record, version)
-    cause = _infer_cause(last, record, version, state.transaction)
-    fact = Step(cause, version, last.state, last.producer_epoch, *(problem or (None, None)))
-    transaction, done = _advance(state, record, cause, version)
-    return IdState(record, last, transaction, done or state.earlier), fact, done
+    producer_id: int
+    transaction_version: int
+    state: int | None
+    producer_epoch: int | None
+    append_ms: int | None
+    leader_epoch: int | None
+    listed_partitions: list[str]
+    is_current: bool = False
+    txn_timeout_ms: int | None = None
+    start_ms: int | None = None
 
 
-def _explain_impossible_record(record: TxnRecord) -> str | None:
-    """Why no coordinator writes such a record (Kafka: `TransactionLog.valueToBytes`); None where one may."""
-    if record.state is not None and record.state not in LEGAL_PREVIOUS:
-        return f"{get_state_name(record.state)} is never written to the log"
-    if record.state == EMPTY and record.partitions:
-        return "Empty is never written with partitions"
-    return None
+class IdReplay:
+    """The state of one transactional id. It does not grow with the number of records or transactions."""
 
+    def __init__(self, transactional_id: str, log: CoordinatorLog) -> None:
+        self._transactional_id = transactional_id
+        self._log = log
+        self._last: TxnRecord | None = None
+        self._before_last: TxnRecord | None = None
+        self._previous_offset: int | None = None
+        self._open: Transaction | None = None
+        self._reopenable: Transaction | None = None
+        self._ended: list[Transaction] = []
+        self._producer_ids: dict[int, None] = {}
+        self._version = 0
 
-def _is_severed(last: TxnRecord, record: TxnRecord) -> bool:
-    """What lay between the two is gone, and the later one is of another transaction.
+    def replay(self, records: Iterable[TxnRecord]) -> tuple[list[Step], list[Transaction]]:
+        """Applies the next records in offset order.
 
-    A file that was copied before the cleaner merged its neighbours into it, and the neighbours after: nothing of
-    them is in the copy. A transaction keeps its start until it is complete (Kafka:
-    `TransactionMetadata.txnStartTimestamp`), and its Prepare* is newer than what it began with.
-    """
-    if last.state not in (ONGOING, *PREPARE) or record.state not in (ONGOING, *PREPARE, *COMPLETE):
-        return False
-    if record.state in COMPLETE and last.state == ONGOING:
-        return True
-    return None not in (last.start_ms, record.start_ms) and last.start_ms != record.start_ms
+        Returns:
+            One step for each record, and the transactions that no later record can change any more.
+        """
+        steps = []
+        for record in records:
+            if record.state == EMPTY and self._ended:
+                self._recognise_fence(record)
+            explanation = explain_impossible_record(record)
+            step = self._apply(record) if explanation is None else self._reject(explanation)
+            if explanation is None and record.state is not None:
+                self._producer_ids[record.producer_id] = None
+                self._version = step.transaction_version
+            if self._previous_offset is None:
+                self._check_partition(step)
+            self._previous_offset = record.offset
+            steps.append(step)
+        settled, self._ended = self._ended[:-1], self._ended[-1:]
+        return steps, settled
 
+    def finish(self) -> tuple[list[Transaction], list[Owner]]:
+        """Returns the remaining transactions and the id's producer ids at the end of the log."""
+        if self._open is not None:
+            self._keep(self._open)
+        return self._ended, [self._build_owner(producer_id) for producer_id in self._producer_ids]
 
-def _apply_first(
-    state: IdState, record: TxnRecord, frontier_offset: int, is_complete: bool
-) -> tuple[IdState, Step, None]:
-    version = (
-        0 if record.value_version in (None, 0) else max(1, record.client_transaction_version or 0)
-    )
-    previous = state.last.state if state.last else None
-    must_be_empty = is_complete if state.last is None else state.last.offset >= frontier_offset
-    violation = explanation = None
-    if must_be_empty and record.state not in (EMPTY, None):
-        violation = "illegal_transition"
-        explanation = (
-            f"{get_state_name(record.state)} is the first record of the id; it has to be Empty"
-        )
-    if record.state is None:
-        cause = "expiry"
-    else:
-        cause = "init" if record.state == EMPTY and must_be_empty else "first_retained"
-    transaction = None
-    if record.state in (ONGOING, *PREPARE):
-        transaction = begin_transaction(record, version, cause)
-    fact = Step(cause, version, previous, None, violation, explanation)
-    before = state.before if record.state is None else None
-    return IdState(record, before, transaction, None), fact, None
+    def _apply(self, record: TxnRecord) -> Step:
+        last, frontier_offset = self._last, self._log.frontier_offset
+        if last is None:
+            return self._restart(record, must_be_empty=self._log.is_complete)
+        if last.state is None:
+            return self._apply_after_tombstone(last, record)
+        # Below the frontier, compaction may have removed the records between the two.
+        is_adjacent = last.offset >= frontier_offset
+        if not is_adjacent and is_of_later_transaction(last, record):
+            return self._restart(record)
+        version = self._infer_version(last, record)
+        violation = find_violation(last, record, version)
+        if violation is None:
+            if record.state == last.state == ONGOING and record.partitions == last.partitions:
+                return self._repeat(last, record, version)
+        elif is_repeat(last, record, violation[0]):
+            return self._repeat(last, record, version)
+        elif could_have_failed(last, record):
+            before = self._before_last
+            if before is None and not self._log.is_complete:
+                # The record may follow from an earlier one that the log no longer holds.
+                return self._restart(record)
+            if before is not None and find_violation(before, record, version) is None:
+                self._undo(last, before)
+                return self._apply(record)
+        cause = infer_cause(last, record, version, self._open.ongoing_ms if self._open else None)
+        step = Step(cause, version, last.state, last.producer_epoch)
+        if violation is not None and is_adjacent:
+            step.violation, step.explanation = violation
+        self._last, self._before_last = record, last
+        self._advance_transaction(record, cause, version)
+        return step
 
+    def _apply_after_tombstone(self, tombstone: TxnRecord, record: TxnRecord) -> Step:
+        """Begins the id anew, unless it goes on with its producer id, which no expired id gets again.
 
-def _is_alive(state: IdState, record: TxnRecord) -> bool:
-    """The tombstone before the record was an attempt: no id gets a producer id that it had before it expired.
+        When the append of a tombstone fails, the coordinator keeps the id and tries again an hour later
+        (Kafka: `TransactionStateManager.removeExpiredTransactionalIds`).
+        """
+        before, self._reopenable = self._before_last, None
+        if (
+            before is not None
+            and record.state is not None
+            and record.producer_id == before.producer_id
+            and could_have_failed(tombstone, record)
+            and find_violation(before, record, self._infer_version(before, record)) is None
+        ):
+            self._undo(tombstone, before)
+            return self._apply(record)
+        return self._restart(record, must_be_empty=tombstone.offset >= self._log.frontier_offset)
 
-    When the append of a tombstone fails, the coordinator keeps the id and tries an hour later
-    (Kafka: `TransactionStateManager.removeExpiredTransactionalIds`).
-    """
-    before, last = state.before, state.last
-    if before is None or last is None or record.producer_id != before.producer_id:
-        return False
-    return record.state is not None and is_failed_attempt(
-        before, last, record, _infer_version(record, before)
-    )
+    def _restart(self, record: TxnRecord, *, must_be_empty: bool = False) -> Step:
+        """Applies a record that has no known predecessor."""
+        version = max(1, record.client_transaction_version or 0) if record.value_version else 0
+        self._last, self._open, self._reopenable = record, None, None
+        if record.state is None:
+            return Step("expiry", version)
+        self._before_last = None
+        step = Step("first_retained", version)
+        if must_be_empty and record.state == EMPTY:
+            step.cause = "init"
+        elif must_be_empty:
+            state_name = get_state_name(record.state)
+            step.violation = "illegal_transition"
+            step.explanation = f"{state_name} is the first record of the id; it has to be Empty"
+        self._advance_transaction(record, step.cause, version)
+        return step
 
+    def _repeat(self, last: TxnRecord, record: TxnRecord, version: int) -> Step:
+        """Puts a record in the place of the last one, whose append failed."""
+        if self._open is not None and record.state in PREPARE:
+            self._advance_transaction(record, self._open.cause or "client_abort", version)
+        self._last = record
+        return Step("repeated_append", version, last.state, last.producer_epoch)
 
-def _infer_version(
-    record: TxnRecord, last: TxnRecord, recent: tuple[Transaction | None, ...] = ()
-) -> int:
-    """transaction.version of a step; `recent` are the id's open transaction and the last one that ended.
+    def _undo(self, failed: TxnRecord, before: TxnRecord) -> None:
+        """Returns to the state before a record whose append failed."""
+        if failed.state in COMPLETE and self._reopenable is not None:
+            self._open = self._reopenable.reopen(before.state)
+        elif self._open is None or self._open.first_step_offset > before.offset:
+            self._open = None
+        elif failed.state in PREPARE:
+            self._open.undo_prepare()
+        self._last, self._before_last, self._reopenable = before, None, None
 
-    A producer that runs on while transaction.version is taken back to 0 ends its transactions as under version 2 until
-    it connects anew (Kafka: `KafkaApis.handleEndTxnRequest` takes the client's version, `TransactionLog.valueToBytes`
-    the cluster's): value version 0, epoch bumped.
-    """
-    if record.value_version is None:
+    def _reject(self, explanation: str) -> Step:
+        """Returns the step of a record that no coordinator writes. The state stays as it is."""
+        if self._last is None:
+            step = Step("first_retained", 0)
+        else:
+            step = Step("init_retry", 0, self._last.state, self._last.producer_epoch)
+        step.violation, step.explanation = "impossible_state_on_disk", explanation
+        return step
+
+    def _advance_transaction(self, record: TxnRecord, cause: str, version: int) -> None:
+        transaction, state = self._open, record.state
+        if transaction is not None:
+            if state in PREPARE or state == transaction.state == ONGOING:
+                if version > transaction.transaction_version:
+                    transaction.transaction_version = version
+                if state == ONGOING:
+                    transaction.add_partitions(record)
+                else:
+                    transaction.prepare(record, cause)
+                return
+            # Any other record ends the transaction, even if its Complete* is missing from the log.
+            if state in COMPLETE:
+                transaction.complete(record)
+            transaction.is_ended = True
+            self._keep(transaction)
+            self._open, self._reopenable = None, transaction
+        if state in IN_PROGRESS:
+            self._open = begin_transaction(record, version, cause)
+            if state in PREPARE:
+                self._open.prepare(record, cause)
+
+    def _keep(self, transaction: Transaction) -> None:
+        """Adds a transaction to the result. One that was reopened replaces its earlier row."""
+        if self._ended and self._ended[-1].first_step_offset == transaction.first_step_offset:
+            self._ended.pop()
+        self._ended.append(transaction)
+
+    def _infer_version(self, last: TxnRecord, record: TxnRecord) -> int:
+        """Returns the transaction.version of a step.
+
+        After a downgrade to version 0, a running producer ends its transactions as under version 2 until it
+        reconnects: the value has version 0, but the epoch is bumped (Kafka: `KafkaApis.handleEndTxnRequest` takes the
+        client's version, `TransactionLog.valueToBytes` the cluster's).
+        """
+        is_bumped = record.producer_epoch == last.producer_epoch + 1
+        if record.value_version:
+            is_bumped_commit = is_bumped and record.state == PREPARE_COMMIT
+            return 2 if is_bumped_commit or record.client_transaction_version == 2 else 1
+        if is_bumped and record.value_version == 0 and record.state in PREPARE:
+            for recent in (self._open, self._reopenable):
+                if recent is not None and recent.transaction_version == 2:
+                    return 2
         return 0
-    if record.value_version == 0:
-        bumped = record.state in PREPARE and record.producer_epoch == last.producer_epoch + 1
-        was_2 = any(
-            transaction is not None and transaction.transaction_version == 2
-            for transaction in recent
+
+    def _recognise_fence(self, empty: TxnRecord) -> None:
+        """Under version 2, a fence looks like a client's abort until an InitProducerId follows it at once."""
+        aborted = self._ended[-1]
+        if (
+            aborted.complete_offset == self._previous_offset
+            and (aborted.state, aborted.cause) == (COMPLETE_ABORT, "client_abort")
+            and aborted.transaction_version >= 2
+            and aborted.complete_ms is not None
+            and empty.append_ms is not None
+            and empty.append_ms - aborted.complete_ms <= FENCE_FOLLOW_UP_MS
+        ):
+            self._ended[-1] = replace(aborted, cause="fence")
+
+    def _check_partition(self, first_step: Step) -> None:
+        if count := self._log.partition_count:
+            expected = partition_for(self._transactional_id, count)
+            if expected != self._log.partition:
+                first_step.violation = "wrong_partition"
+                first_step.explanation = f"the id hashes to partition {expected} of {count}"
+
+    def _build_owner(self, producer_id: int) -> Owner:
+        last = self._last
+        assert last is not None
+        owner = Owner(
+            producer_id=producer_id,
+            transaction_version=self._version,
+            state=last.state,
+            producer_epoch=None if last.state is None else last.producer_epoch,
+            append_ms=last.append_ms,
+            leader_epoch=last.leader_epoch,
+            listed_partitions=[],
         )
-        return 2 if bumped and was_2 else 0
-    if record.client_transaction_version == 2:
-        return 2
-    bumped = record.state == PREPARE_COMMIT and record.producer_epoch == last.producer_epoch + 1
-    return 2 if bumped else 1
-
-
-def _apply_repeated(
-    state: IdState, record: TxnRecord, version: int
-) -> tuple[IdState, Step, Transaction | None]:
-    last = state.last
-    assert last is not None
-    fact = Step("repeated_append", version, last.state, last.producer_epoch, None, None)
-    transaction = state.transaction
-    if transaction is not None and record.state in PREPARE:
-        transaction = apply_prepare(
-            transaction, record, transaction.cause or "client_abort", version
-        )
-    return IdState(record, state.before, transaction, state.earlier), fact, None
-
-
-def _undo_last(state: IdState, earlier: Transaction | None) -> Transaction | None:
-    """The transaction as it was before a failed attempt."""
-    last, transaction = state.last, state.transaction
-    assert last is not None
-    assert state.before is not None
-    if last.state in COMPLETE and earlier is not None:
-        return undo_complete(earlier, state.before)
-    if transaction is None or transaction.first_step_offset > state.before.offset:
-        return None
-    if last.state in PREPARE:
-        return undo_prepare(transaction)
-    return transaction
-
-
-def _infer_cause(
-    last: TxnRecord, record: TxnRecord, version: int, transaction: Transaction | None
-) -> str:
-    state = record.state
-    if state is None:
-        return "expiry"
-    if state == EMPTY:
-        if record.producer_id != last.producer_id:
-            return "epoch_exhausted" if last.producer_epoch >= MAX_EPOCH - 1 else "init_again"
-        return "init_retry" if record.producer_epoch == last.producer_epoch else "init_again"
-    if state == ONGOING:
-        return "add_partitions"
-    if state in COMPLETE:
-        return "complete"
-    if state == PREPARE_COMMIT:
-        return "client_commit"
-    if last.state != ONGOING:
-        return "empty_abort"
-    start = (
-        record.start_ms if record.start_ms is not None else (transaction and transaction.ongoing_ms)
-    )
-    elapsed = (
-        record.append_ms - start if record.append_ms is not None and start is not None else None
-    )
-    is_bumped = record.producer_epoch > last.producer_epoch
-    if is_bumped and elapsed is not None and elapsed >= record.txn_timeout_ms:
-        return "timeout"
-    if is_bumped and (version < 2 or record.producer_epoch == last.producer_epoch + 2):
-        return "fence"
-    return "client_abort"
-
-
-def _advance(
-    state: IdState, record: TxnRecord, cause: str, version: int
-) -> tuple[Transaction | None, Transaction | None]:
-    """The transaction after the record, and the one that it ended."""
-    open_txn = state.transaction
-    if record.state == ONGOING:
-        if open_txn is None or open_txn.state != ONGOING:
-            return begin_transaction(record, version, cause), end_without_complete(open_txn)
-        added_names = {name for name, _ in open_txn.added}
-        more = tuple(
-            (name, record.append_ms) for name in list_partitions(record) if name not in added_names
-        )
-        version = max(version, open_txn.transaction_version)
-        return open_txn._replace(added=open_txn.added + more, transaction_version=version), None
-    if record.state in PREPARE:
-        base = open_txn if open_txn is not None else begin_transaction(record, version, cause)
-        return apply_prepare(base, record, cause, version), None
-    if record.state in COMPLETE and open_txn is not None:
-        return None, apply_complete(open_txn, record)
-    return None, end_without_complete(open_txn)
+        if last.state is not None and last.producer_id == producer_id:
+            owner.is_current = True
+            owner.txn_timeout_ms, owner.start_ms = last.txn_timeout_ms, last.start_ms
+            owner.listed_partitions = [
+                name.replace(PARTITION_SEPARATOR, "-") for name in list_partitions(last)
+            ]
+        return owner

@@ -1,137 +1,107 @@
-"""One transaction as the coordinator's log tells it."""
+"""One transaction, as far as the coordinator's log shows it."""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from dataclasses import dataclass, replace
 
 from pipeline.replay.coordinator.transaction_state import (
     ONGOING,
-    PREPARE,
-    PREPARE_ABORT,
     PREPARE_COMMIT,
     TxnRecord,
-    get_partition_set,
     list_partitions,
 )
 
 
-class Transaction(NamedTuple):
-    """One transaction so far; `schemas.silver.TRANSACTION` says what each field means."""
+@dataclass(slots=True)
+class Transaction:
+    """A row of `silver.transaction`, whose declaration explains the fields.
+
+    `partitions` maps each partition to the time at which it was added.
+    """
 
     first_step_offset: int
     producer_id: int
     producer_epoch: int
-    prepare_epoch: int | None
-    state: int
-    outcome: int | None
-    cause: str | None
     transaction_version: int
     txn_timeout_ms: int
     start_ms: int | None
     ongoing_ms: int | None
     ongoing_leader_epoch: int | None
-    prepare_offset: int | None
-    prepare_ms: int | None
-    prepare_leader_epoch: int | None
-    complete_offset: int | None
-    complete_ms: int | None
-    complete_leader_epoch: int | None
     has_start: bool
-    is_ended: bool
-    added: tuple[tuple[str, int | None], ...]
+    partitions: dict[str, int | None]
+    state: int | None = ONGOING
+    outcome: int | None = None
+    cause: str | None = None
+    prepare_epoch: int | None = None
+    prepare_offset: int | None = None
+    prepare_ms: int | None = None
+    prepare_leader_epoch: int | None = None
+    complete_offset: int | None = None
+    complete_ms: int | None = None
+    complete_leader_epoch: int | None = None
+    is_ended: bool = False
+
+    def add_partitions(self, record: TxnRecord) -> None:
+        for name in list_partitions(record):
+            if name not in self.partitions:
+                self.partitions[name] = record.append_ms
+
+    def prepare(self, record: TxnRecord, cause: str) -> None:
+        """Applies a Prepare*. A decision that is written again keeps its first cause and time."""
+        outcome = 1 if record.state == PREPARE_COMMIT else 0
+        if outcome != self.outcome:
+            self.outcome = outcome
+            self.cause = None if cause == "first_retained" else cause
+            self.prepare_ms = record.append_ms
+        self.state = record.state
+        self.prepare_epoch = record.producer_epoch
+        self.prepare_offset = record.offset
+        self.prepare_leader_epoch = record.leader_epoch
+        listed = list_partitions(record)
+        if len(listed) != len(self.partitions):
+            # A partition that the decision does not list was added by an append that failed.
+            for name in self.partitions.keys() - listed:
+                del self.partitions[name]
+
+    def undo_prepare(self) -> None:
+        self.state = ONGOING
+        self.outcome = self.cause = None
+        self.prepare_epoch = self.prepare_leader_epoch = None
+        self.prepare_offset = self.prepare_ms = None
+
+    def complete(self, record: TxnRecord) -> None:
+        self.state = record.state
+        self.complete_offset = record.offset
+        self.complete_ms = record.append_ms
+        self.complete_leader_epoch = record.leader_epoch
+
+    def reopen(self, state: int | None) -> Transaction:
+        """Returns a copy as it was before a Complete* whose append failed."""
+        return replace(
+            self,
+            state=state,
+            partitions=dict(self.partitions),
+            complete_offset=None,
+            complete_ms=None,
+            complete_leader_epoch=None,
+            is_ended=False,
+        )
 
 
 def begin_transaction(record: TxnRecord, version: int, cause: str) -> Transaction:
-    """The transaction that a record begins, or whose first record left in the log it is."""
-    is_ongoing = record.state == ONGOING
-    added_ms = record.append_ms if is_ongoing else None
-    transaction = Transaction(
+    """Begins a transaction at the first of its records that the log still holds."""
+    ongoing_ms = record.append_ms if record.state == ONGOING else None
+    has_start = record.state == ONGOING and cause != "first_retained"
+    # The arguments are positional because keywords double the cost of this frequent call.
+    return Transaction(
         record.offset,
         record.producer_id,
         record.producer_epoch,
-        None,
-        record.state or 0,
-        None,
-        None,
         version,
         record.txn_timeout_ms,
         record.start_ms,
-        added_ms,
+        ongoing_ms,
         record.leader_epoch,
-        None,
-        None,
-        None,
-        None,
-        None,
-        None,
-        is_ongoing and cause != "first_retained",
-        False,
-        tuple((name, added_ms) for name in list_partitions(record)),
-    )
-    return transaction if is_ongoing else apply_prepare(transaction, record, cause, version)
-
-
-def apply_prepare(
-    transaction: Transaction, record: TxnRecord, cause: str, version: int
-) -> Transaction:
-    """The transaction after Prepare*."""
-    assert record.state in PREPARE
-    outcome = 1 if record.state == PREPARE_COMMIT else 0
-    is_again = transaction.outcome == outcome
-    added = transaction.added
-    if len(added) != len(list_partitions(record)):
-        # What the decision does not list was an attempt whose append failed.
-        decided = get_partition_set(record)
-        added = tuple(added_partition for added_partition in added if added_partition[0] in decided)
-    return transaction._replace(
-        state=PREPARE_COMMIT if outcome else PREPARE_ABORT,
-        outcome=outcome,
-        prepare_epoch=record.producer_epoch,
-        cause=transaction.cause if is_again else (None if cause == "first_retained" else cause),
-        prepare_offset=record.offset,
-        prepare_ms=transaction.prepare_ms if is_again else record.append_ms,
-        prepare_leader_epoch=record.leader_epoch,
-        transaction_version=max(version, transaction.transaction_version),
-        added=added,
-    )
-
-
-def undo_prepare(transaction: Transaction) -> Transaction:
-    """The transaction before a Prepare* whose append failed."""
-    return transaction._replace(
-        state=ONGOING,
-        outcome=None,
-        cause=None,
-        prepare_epoch=None,
-        prepare_offset=None,
-        prepare_ms=None,
-        prepare_leader_epoch=None,
-    )
-
-
-def apply_complete(transaction: Transaction, record: TxnRecord) -> Transaction:
-    """The transaction after Complete*."""
-    assert record.state is not None
-    return transaction._replace(
-        state=record.state,
-        complete_offset=record.offset,
-        complete_ms=record.append_ms,
-        complete_leader_epoch=record.leader_epoch,
-        is_ended=True,
-    )
-
-
-def end_without_complete(transaction: Transaction | None) -> Transaction | None:
-    """End a transaction whose Complete* is gone from the log, because a later record implies its end."""
-    return None if transaction is None else transaction._replace(is_ended=True)
-
-
-def undo_complete(transaction: Transaction, before: TxnRecord) -> Transaction:
-    """The transaction before a Complete* whose append failed; `before` is the record that counts instead."""
-    return transaction._replace(
-        state=before.state or 0,
-        complete_offset=None,
-        complete_ms=None,
-        complete_leader_epoch=None,
-        is_ended=False,
+        has_start,
+        dict.fromkeys(list_partitions(record), ongoing_ms),
     )

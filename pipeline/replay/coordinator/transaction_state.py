@@ -1,11 +1,11 @@
-"""States of the transaction coordinator and the records that tell them.
+"""The states of the transaction coordinator and the records that store them.
 
 Sources: Kafka's `TransactionState` and `TransactionMetadata`, KIP-98, KIP-890.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from schemas.codes import STATE_NAMES
 
@@ -14,7 +14,9 @@ EMPTY, ONGOING, PREPARE_COMMIT, PREPARE_ABORT, COMPLETE_COMMIT, COMPLETE_ABORT, 
 )
 COMPLETE = (COMPLETE_COMMIT, COMPLETE_ABORT)
 PREPARE = (PREPARE_COMMIT, PREPARE_ABORT)
+IN_PROGRESS = (ONGOING, *PREPARE)
 MAX_EPOCH = 32767
+PARTITION_SEPARATOR, LIST_SEPARATOR = "\x00", "\x01"
 
 LEGAL_PREVIOUS = {
     EMPTY: (EMPTY, COMPLETE_COMMIT, COMPLETE_ABORT),
@@ -24,11 +26,12 @@ LEGAL_PREVIOUS = {
     COMPLETE_COMMIT: (PREPARE_COMMIT,),
     COMPLETE_ABORT: (PREPARE_ABORT,),
 }
-"""State -> states that may stand before it in the log (Kafka: `TransactionState.validPreviousStates`)."""
+"""The states that may precede each state in the log (Kafka: `TransactionState.validPreviousStates`)."""
 
 
-class TxnRecord(NamedTuple):
-    """One `__transaction_state` record, as the replay needs it. Times in ms; null is None."""
+@dataclass(slots=True)
+class TxnRecord:
+    """The fields of a `__transaction_state` record that the replay needs. A tombstone has no state."""
 
     offset: int
     append_ms: int | None
@@ -45,15 +48,9 @@ class TxnRecord(NamedTuple):
 
 
 def list_partitions(record: TxnRecord) -> list[str]:
-    """Partitions that a record lists, topic and number divided by a null character, in its order."""
-    return record.partitions.split("\x01") if record.partitions else []
-
-
-def get_partition_set(record: TxnRecord) -> set[str]:
-    """The same as a set."""
-    return set(list_partitions(record))
+    """Returns the partitions of a record, each as topic, `PARTITION_SEPARATOR` and number."""
+    return record.partitions.split(LIST_SEPARATOR) if record.partitions else []
 
 
 def get_state_name(state: int | None) -> str:
-    """Kafka's name of a state; None is a tombstone."""
     return "tombstone" if state is None else STATE_NAMES.get(state, f"state {state}")

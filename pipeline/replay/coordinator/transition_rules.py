@@ -1,4 +1,4 @@
-"""Which steps of a transactional id the coordinator can take.
+"""Which records may follow each other for one transactional id, and why the coordinator wrote them.
 
 Sources: `TransactionMetadata.prepareTransition` and `completeTransitionTo`, `TransactionCoordinator`, KIP-98, KIP-360,
 KIP-890.
@@ -7,23 +7,38 @@ KIP-890.
 from __future__ import annotations
 
 from pipeline.replay.coordinator.transaction_state import (
+    COMPLETE,
     EMPTY,
+    IN_PROGRESS,
     LEGAL_PREVIOUS,
     MAX_EPOCH,
     ONGOING,
     PREPARE,
     PREPARE_ABORT,
+    PREPARE_COMMIT,
     TxnRecord,
-    get_partition_set,
     get_state_name,
+    list_partitions,
 )
+
+FAILED_APPEND_MS = 1000
+"""An append fails only after a wait for the followers, so two steps that are closer than this both succeeded."""
+
+
+def explain_impossible_record(record: TxnRecord) -> str | None:
+    """Returns why no coordinator writes this record (Kafka: `TransactionLog.valueToBytes`), or None."""
+    if record.state is not None and record.state not in LEGAL_PREVIOUS:
+        return f"{get_state_name(record.state)} is never written to the log"
+    if record.state == EMPTY and record.partitions:
+        return "Empty is never written with partitions"
+    return None
 
 
 def find_violation(last: TxnRecord, record: TxnRecord, version: int) -> tuple[str, str] | None:
-    """Class and explanation of the rule that `last` -> `record` offends, or None."""
+    """Returns the class and explanation of the rule that the step from `last` to `record` breaks."""
     state = record.state
     if state is None:
-        if last.state in (ONGOING, *PREPARE):
+        if last.state in IN_PROGRESS:
             return "illegal_transition", f"tombstone while {get_state_name(last.state)}"
         return None
     if last.state not in LEGAL_PREVIOUS[state]:
@@ -33,14 +48,14 @@ def find_violation(last: TxnRecord, record: TxnRecord, version: int) -> tuple[st
             "illegal_transition",
             f"{get_state_name(last.state)} -> PrepareAbort needs transaction.version 2",
         )
-    problem = _find_epoch_violation(last, record, version)
-    if problem is not None:
-        return problem
-    if state in PREPARE and last.state == ONGOING and record.partitions != last.partitions:
-        return "partition_set_shrank", "Prepare* has to list what Ongoing listed"
-    is_more = state == ONGOING and last.state == ONGOING and record.partitions != last.partitions
-    if is_more and not get_partition_set(last) <= get_partition_set(record):
-        return "partition_set_shrank", "a later Ongoing has to list what the earlier one listed"
+    violation = _find_epoch_violation(last, record, version)
+    if violation is not None:
+        return violation
+    if last.state == ONGOING and record.partitions != last.partitions:
+        if state in PREPARE:
+            return "partition_set_shrank", "Prepare* has to list what Ongoing listed"
+        if not set(list_partitions(record)).issuperset(list_partitions(last)):
+            return "partition_set_shrank", "a later Ongoing has to list what the earlier one listed"
     if state != EMPTY and record.txn_timeout_ms != last.txn_timeout_ms:
         detail = (
             f"timeout {last.txn_timeout_ms} ms -> {record.txn_timeout_ms} ms outside InitProducerId"
@@ -52,28 +67,25 @@ def find_violation(last: TxnRecord, record: TxnRecord, version: int) -> tuple[st
 def _find_epoch_violation(
     last: TxnRecord, record: TxnRecord, version: int
 ) -> tuple[str, str] | None:
-    state, same_id = record.state, record.producer_id == last.producer_id
-    delta = record.producer_epoch - last.producer_epoch
+    state, is_same_id = record.state, record.producer_id == last.producer_id
+    bump = record.producer_epoch - last.producer_epoch
     if state == EMPTY:
         # Only a fence takes the last epoch; InitProducerId takes another producer id instead.
-        is_next = delta >= 0 and record.producer_epoch < MAX_EPOCH
-        is_legal = is_next if same_id else record.producer_epoch == 0
+        is_next = bump >= 0 and record.producer_epoch < MAX_EPOCH
+        is_legal = is_next if is_same_id else record.producer_epoch == 0
     elif state == ONGOING:
-        is_legal = same_id and delta == 0
+        is_legal = is_same_id and bump == 0
     elif state in PREPARE:
-        if same_id and delta == 2 and version == 2 and state == PREPARE_ABORT:
+        if is_same_id and bump == 2 and version == 2 and state == PREPARE_ABORT:
             return "double_epoch_bump", _describe_epoch_step(last, record)
         # Under version 0 and 1 a fence may jump: failed attempts burn epochs in memory (KAFKA-9666).
-        is_burnt = version < 2 and state == PREPARE_ABORT and delta >= 0
-        is_exhausted = last.producer_epoch >= MAX_EPOCH - 1 and delta in (0, 1)
-        is_legal = same_id and (delta == (1 if version == 2 else 0) or is_burnt or is_exhausted)
+        is_burnt = version < 2 and state == PREPARE_ABORT and bump >= 0
+        is_exhausted = last.producer_epoch >= MAX_EPOCH - 1 and bump in (0, 1)
+        is_legal = is_same_id and (bump == (1 if version == 2 else 0) or is_burnt or is_exhausted)
     else:
-        rotated = record.producer_epoch == 0 and last.producer_epoch == MAX_EPOCH
-        is_announced_id = record.producer_id == last.next_producer_id or last.next_producer_id in (
-            None,
-            -1,
-        )
-        is_legal = (same_id and delta == 0) or (not same_id and rotated and is_announced_id)
+        is_rotated = record.producer_epoch == 0 and last.producer_epoch == MAX_EPOCH
+        is_announced_id = last.next_producer_id in (record.producer_id, None, -1)
+        is_legal = (is_same_id and bump == 0) or (not is_same_id and is_rotated and is_announced_id)
     return None if is_legal else ("epoch_rule", _describe_epoch_step(last, record))
 
 
@@ -82,3 +94,66 @@ def _describe_epoch_step(last: TxnRecord, record: TxnRecord) -> str:
         f"producer {last.producer_id} epoch {last.producer_epoch} {get_state_name(last.state)} -> "
         f"producer {record.producer_id} epoch {record.producer_epoch} {get_state_name(record.state)}"
     )
+
+
+def could_have_failed(last: TxnRecord, record: TxnRecord) -> bool:
+    """Whether enough time lies between two records for the append of the first to have failed."""
+    if last.append_ms is None or record.append_ms is None:
+        return False
+    return record.append_ms - last.append_ms >= FAILED_APPEND_MS
+
+
+def is_repeat(last: TxnRecord, record: TxnRecord, violation: str) -> bool:
+    """Whether a record that breaks a rule only repeats the last step, or replaces one Prepare* by another."""
+    if violation == "partition_set_shrank" and not could_have_failed(last, record):
+        return False
+    if record.producer_id != last.producer_id:
+        return False
+    bump = record.producer_epoch - last.producer_epoch
+    if record.state in PREPARE and last.state in PREPARE:
+        # Only a fence takes another epoch the second time. A client repeats EndTxn with the same epoch.
+        return bump == 0 or (bump == 1 and record.state == PREPARE_ABORT)
+    return record.state == last.state and bump == 0
+
+
+def is_of_later_transaction(last: TxnRecord, record: TxnRecord) -> bool:
+    """Whether records between the two are missing, and the second belongs to another transaction.
+
+    This happens when a segment is copied just before the cleaner merges the following segments into it. A transaction
+    keeps its start time until it is complete (Kafka: `TransactionMetadata.txnStartTimestamp`).
+    """
+    if last.state not in IN_PROGRESS or record.state in (EMPTY, None):
+        return False
+    if record.state in COMPLETE and last.state == ONGOING:
+        return True
+    return None not in (last.start_ms, record.start_ms) and last.start_ms != record.start_ms
+
+
+def infer_cause(last: TxnRecord, record: TxnRecord, version: int, ongoing_ms: int | None) -> str:
+    """Returns why the coordinator wrote a record. `ongoing_ms` stands in for a start time that the record lacks."""
+    state = record.state
+    if state == ONGOING:
+        return "add_partitions"
+    if state in COMPLETE:
+        return "complete"
+    if state == PREPARE_COMMIT:
+        return "client_commit"
+    if state is None:
+        return "expiry"
+    bump = record.producer_epoch - last.producer_epoch
+    if state == EMPTY:
+        if record.producer_id != last.producer_id:
+            return "epoch_exhausted" if last.producer_epoch >= MAX_EPOCH - 1 else "init_again"
+        return "init_again" if bump else "init_retry"
+    if last.state != ONGOING:
+        return "empty_abort"
+    if bump <= 0:
+        return "client_abort"
+    start_ms = ongoing_ms if record.start_ms is None else record.start_ms
+    if (
+        start_ms is not None
+        and record.append_ms is not None
+        and record.append_ms - start_ms >= record.txn_timeout_ms
+    ):
+        return "timeout"
+    return "fence" if version < 2 or bump == 2 else "client_abort"

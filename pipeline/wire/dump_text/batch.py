@@ -5,35 +5,22 @@ Source: `DefaultRecordBatch`; the fields that `DumpLogSegments` prints of it by 
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pipeline.wire.batch import Batch, increment_sequence
-from pipeline.wire.dump_text.lines import DumpLine, parse_number
+from pipeline.wire.dump_text.lines import DumpLine, get_number, parse_number
 from pipeline.wire.errors import WireError
 
-_CODECS = {"none": 0, "nocompressioncodec": 0, "gzip": 1, "gzipcompressioncodec": 1, "snappy": 2,
-           "snappycompressioncodec": 2, "lz4": 3, "lz4compressioncodec": 3, "zstd": 4}  # fmt: skip
+_CODECS = {"none": 0, "no": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
 _CONTROL_TYPES = {"ABORT": 0, "COMMIT": 1}
-_JSON_CONTROLS = (
-    ("LeaderChange", 2),
-    ("SnapshotHeader", 3),
-    ("SnapshotFooter", 4),
-    ("KRaftVersion", 5),
-    ("KRaftVoters", 6),
-)
+_JSON_CONTROLS = ("LeaderChange", "SnapshotHeader", "SnapshotFooter", "KRaftVersion", "KRaftVoters")
 _BOOLEANS = {"true": True, "false": False}
 
 
 class TextRecord(NamedTuple):
-    """A record line.
+    """A record line. What the tool did not print is None, or -1 for the time.
 
-    Attributes:
-        offset: None where the tool was told to skip record metadata.
-        timestamp_ms: -1 when not printed.
-        sequence: None when not printed.
-        control: Control type and coordinator epoch of a marker.
-        rest: Key and payload as printed.
-        key_size: As printed; None where it is not.
+    `control` is the control type and coordinator epoch of a marker. `rest` is the printed key and payload.
     """
 
     offset: int | None
@@ -45,11 +32,9 @@ class TextRecord(NamedTuple):
 
 
 def parse_record(line: DumpLine) -> TextRecord:
-    """The record that a line shows."""
-    _, at = _parse_timestamp(line.fields)
     return TextRecord(
         parse_number(line.fields.get("offset")),
-        at,
+        _parse_timestamp(line.fields)[1],
         parse_number(line.fields.get("sequence")),
         _parse_control(line.rest),
         line.rest,
@@ -58,17 +43,14 @@ def parse_record(line: DumpLine) -> TextRecord:
 
 
 def parse_batch(fields: dict[str, str]) -> Batch:
-    """A batch line (0.11 and later); what it does not print is unknown: -1 or None.
+    """Parses a batch line of Kafka 0.11 or later.
 
     Raises:
-        WireError: `crc` when the tool found the checksum wrong, `bad_record` for a line that is
-            not whole or whose fields contradict each other.
+        WireError: `crc` if the tool found the checksum wrong, `bad_record` for an incomplete or contradictory line.
     """
     base, last = _require_number(fields, "baseoffset"), _require_number(fields, "lastoffset")
-    producer_id, epoch = (
-        _require_number(fields, "producerid"),
-        _require_number(fields, "producerepoch"),
-    )
+    producer_id = _require_number(fields, "producerid")
+    epoch = _require_number(fields, "producerepoch")
     sequence = _require_number(fields, "basesequence")
     position, size = _require_number(fields, "position"), _require_number(fields, "size")
     transactional = _parse_flag(fields, "istransactional")
@@ -82,51 +64,74 @@ def parse_batch(fields: dict[str, str]) -> Batch:
     last_sequence = -1 if sequence == -1 else increment_sequence(sequence, max(last - base, 0))
     printed = parse_number(fields.get("lastsequence"))
     if last < base or base < 0:
-        raise WireError("last offset below the first", "bad_record")
+        raise WireError("last offset below the first")
     if count is not None and not 0 <= count <= last - base + 1:
-        raise WireError(f"{count} records between offsets {base} and {last}", "bad_record")
+        raise WireError(f"{count} records between offsets {base} and {last}")
     if printed is not None and printed != last_sequence:
-        raise WireError("last sequence does not fit the offsets", "bad_record")
-    kind, at = _parse_timestamp(fields)
+        raise WireError("last sequence does not fit the offsets")
     horizon = parse_number(fields.get("deletehorizonms"))
-    codec = _parse_codec(fields)
-    bits = (
-        codec | max(kind, 0) << 3 | transactional << 4 | control << 5 | (horizon is not None) << 6
-    )
     return Batch(
-        position, size, base, last, _get_number(fields, "partitionleaderepoch", -1), _require_number(fields, "magic"),
-        crc, bits, codec, max(kind, 0), transactional, control, horizon,
-        -1 if horizon is None else horizon, at, producer_id, epoch, sequence, last_sequence,
-        last - base + 1 if count is None else count, None, None,
-    )  # fmt: skip
+        position,
+        size,
+        base,
+        last,
+        partition_leader_epoch=get_number(fields, "partitionleaderepoch"),
+        crc=crc,
+        base_timestamp_ms=-1 if horizon is None else horizon,
+        producer_id=producer_id,
+        producer_epoch=epoch,
+        base_sequence=sequence,
+        last_sequence=last_sequence,
+        records_count=last - base + 1 if count is None else count,
+        **_parse_attributes(fields, transactional, control, horizon),
+    )
 
 
 def parse_bare_batch(fields: dict[str, str], record: TextRecord) -> Batch:
-    """A batch of one record, of a line that stands for both (message formats 0 and 1; 0.11 to 2.1 deep).
-
-    Raises:
-        WireError: as `parse_batch`.
-    """
+    """Parses a line that is both batch and record, as in message formats 0 and 1 and deep dumps of 0.11 to 2.1."""
     offset, position = _require_number(fields, "offset"), _require_number(fields, "position")
-    magic = _require_number(fields, "magic")
     _check_valid(fields)
-    kind, at = _parse_timestamp(fields)
-    codec = _parse_codec(fields)
-    producer_id = _get_number(fields, "producerid", -1)
-    sequence = _get_number(fields, "sequence", -1)
-    transactional = _BOOLEANS.get(fields.get("istransactional", "false"), False)
-    control = record.control is not None
-    bits = codec | max(kind, 0) << 3 | transactional << 4 | control << 5
+    sequence = get_number(fields, "sequence")
+    is_transactional = fields.get("istransactional") == "true"
     control_type, coordinator_epoch = record.control or (None, None)
     return Batch(
-        position, 0, offset, offset, -1, magic, _get_number(fields, "crc", 0), bits, codec, max(kind, 0),
-        transactional, control, None, at, at, producer_id, _get_number(fields, "producerepoch", -1),
-        sequence, sequence, 1, control_type, coordinator_epoch,
-    )  # fmt: skip
+        position,
+        size_bytes=0,
+        base_offset=offset,
+        last_offset=offset,
+        crc=get_number(fields, "crc", 0),
+        base_timestamp_ms=record.timestamp_ms,
+        producer_id=get_number(fields, "producerid"),
+        producer_epoch=get_number(fields, "producerepoch"),
+        base_sequence=sequence,
+        last_sequence=sequence,
+        control_type=control_type,
+        coordinator_epoch=coordinator_epoch,
+        **_parse_attributes(fields, is_transactional, record.control is not None, None),
+    )
+
+
+def _parse_attributes(
+    fields: dict[str, str], is_transactional: bool, is_control: bool, horizon_ms: int | None
+) -> dict[str, Any]:
+    """Returns the fields of `Batch` that both kinds of line print alike."""
+    codec = _parse_codec(fields)
+    timestamp_type, timestamp_ms = _parse_timestamp(fields)
+    flags = is_transactional << 4 | is_control << 5 | (horizon_ms is not None) << 6
+    return {
+        "magic": _require_number(fields, "magic"),
+        "attributes": codec | timestamp_type << 3 | flags,
+        "codec": codec,
+        "timestamp_type": timestamp_type,
+        "is_transactional": is_transactional,
+        "is_control": is_control,
+        "delete_horizon_ms": horizon_ms,
+        "max_timestamp_ms": timestamp_ms,
+    }
 
 
 def join_batches(batch: Batch, more: Batch) -> Batch:
-    """Two records of one batch, printed without their batch."""
+    """Adds a record to a batch whose own line was not printed."""
     return batch._replace(
         last_offset=more.last_offset,
         max_timestamp_ms=max(batch.max_timestamp_ms, more.max_timestamp_ms),
@@ -136,7 +141,7 @@ def join_batches(batch: Batch, more: Batch) -> Batch:
 
 
 def add_record_fields(batch: Batch, records: list[TextRecord]) -> Batch:
-    """A batch with what only its record lines tell: the marker and the first timestamp."""
+    """Adds what only the record lines show: the marker and the first timestamp."""
     if not records:
         return batch
     if batch.is_control and records[0].control is not None:
@@ -165,7 +170,7 @@ def is_in_range(batch: Batch) -> bool:
 
 
 def find_contradiction(batch: Batch, records: list[TextRecord]) -> str | None:
-    """Describe a contradiction between a batch and its records, a sign of editing; None if they agree."""
+    """Describes a contradiction between a batch and its records, which is a sign of editing."""
     offsets = [record.offset for record in records if record.offset is not None]
     if any(not batch.base_offset <= offset <= batch.last_offset for offset in offsets):
         return "a record outside of its batch"
@@ -190,33 +195,25 @@ def find_contradiction(batch: Batch, records: list[TextRecord]) -> str | None:
 def _require_number(fields: dict[str, str], name: str) -> int:
     value = parse_number(fields.get(name))
     if value is None:
-        raise WireError(f"no {name}: the line is not whole", "bad_record")
+        raise WireError(f"the line is incomplete: it has no {name}")
     return value
-
-
-def _get_number(fields: dict[str, str], name: str, default: int) -> int:
-    value = parse_number(fields.get(name))
-    return default if value is None else value
 
 
 def _parse_flag(fields: dict[str, str], name: str) -> bool:
     value = _BOOLEANS.get(fields.get(name, ""))
     if value is None:
-        raise WireError(f"no {name}: the line is not whole", "bad_record")
+        raise WireError(f"the line is incomplete: it has no {name}")
     return value
 
 
 def _check_valid(fields: dict[str, str]) -> None:
-    is_valid = _BOOLEANS.get(fields.get("isvalid", ""))
-    if is_valid is None:
-        raise WireError("no isvalid: the line is not whole", "bad_record")
-    if not is_valid:
+    if not _parse_flag(fields, "isvalid"):
         raise WireError("the tool found the checksum wrong", "crc")
 
 
 def _parse_codec(fields: dict[str, str]) -> int:
     name = fields.get("compresscodec", fields.get("compresstype", "none"))
-    codec = _CODECS.get(name.lower())
+    codec = _CODECS.get(name.lower().removesuffix("compressioncodec"))
     if codec is None:
         raise WireError("an unknown codec", "codec")
     return codec
@@ -225,14 +222,14 @@ def _parse_codec(fields: dict[str, str]) -> int:
 def _parse_timestamp(fields: dict[str, str]) -> tuple[int, int]:
     for kind, name in enumerate(("createtime", "logappendtime")):
         if name in fields:
-            return kind, _get_number(fields, name, -1)
-    return -1, -1
+            return kind, get_number(fields, name)
+    return 0, -1
 
 
 def _parse_control(rest: str) -> tuple[int | None, int | None] | None:
-    """Control type and coordinator epoch, of a marker; None for data."""
+    """Returns the control type and coordinator epoch of a marker, or None for data."""
     text = rest.strip()
-    for name, control_type in _JSON_CONTROLS:
+    for control_type, name in enumerate(_JSON_CONTROLS, 2):
         if text.startswith((f"{name}: ", f"{name} {{")):
             return control_type, None
     words = text.split(" ")

@@ -1,7 +1,7 @@
-"""Bytes of a text as UTF-8, however it was saved.
+"""Converts a text to UTF-8, however it was saved.
 
-PowerShell writes what a tool prints as UTF-16, and so does Notepad where it is asked for "Unicode".
-Without a byte order mark, the zero beside each ASCII letter tells.
+PowerShell saves a tool's output as UTF-16, and so does Notepad with the setting "Unicode". Without a byte order mark,
+the zero beside each ASCII letter shows the encoding.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ HEAD_BYTES = 16
 
 
 def detect_encoding(head: bytes) -> str:
-    """Encoding of a text by its first `HEAD_BYTES`: `utf-16-le`, `utf-16-be`, else `utf-8`."""
+    """Returns the encoding of a text from its first `HEAD_BYTES`."""
     even, odd = head[:HEAD_BYTES:2], head[1:HEAD_BYTES:2]
     if head.startswith(codecs.BOM_UTF16_LE) or (odd and all(even) and not any(odd)):
         return "utf-16-le"
@@ -23,10 +23,10 @@ def detect_encoding(head: bytes) -> str:
 
 
 def to_utf8(data: bytes, encoding: str) -> bytes:
-    """A piece of a text in UTF-8; what is UTF-8 already stays as it is, also where it is broken."""
+    """Converts a piece of a text. UTF-8 stays as it is, even where it is invalid."""
     return data if encoding == UTF_8 else data.decode(encoding, "replace").encode(UTF_8)
 
 
 def measure_stored_size(text: bytes, encoding: str) -> int:
-    """Bytes that a piece, as `to_utf8` gave it, takes in its file."""
+    """Returns how many bytes a result of `to_utf8` takes in its file."""
     return len(text) if encoding == UTF_8 else len(text.decode(UTF_8).encode(encoding))

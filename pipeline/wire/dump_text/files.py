@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 
 from pipeline.wire.dump_text import lines
-from pipeline.wire.dump_text.lines import DumpLine, parse_number
-from pipeline.wire.dump_text.parts import OFFSETS_TOPIC, TXN_TOPIC
+from pipeline.wire.dump_text.lines import DumpLine, get_number, parse_number
 from pipeline.wire.errors import WireError
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from pipeline.wire.sidecars.txn_index import AbortedTxn
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 SIDECARS = (lines.SNAPSHOT, lines.ABORTED, lines.OFFSET_INDEX, lines.TIME_INDEX)
 CONSOLE = (lines.CONSOLE_TXN, lines.CONSOLE_OFFSETS, lines.CONSOLE_JSON)
@@ -17,12 +17,7 @@ _OPTIONAL = re.compile(r"None|OptionalLong\.empty|(?:Some\(|OptionalLong\[)-?\d+
 
 
 def detect_file_kind(line: DumpLine) -> str | None:
-    """Kind of the dumped file; None for a line that is of none."""
-    if line.kind == lines.SNAPSHOT:
-        return "snapshot"
-    if line.kind == lines.ABORTED:
-        return "txnindex"
-    if line.kind in (lines.OFFSET_INDEX, lines.TIME_INDEX):
+    if line.kind in SIDECARS:
         return line.kind
     if line.kind in CONSOLE:
         return "console"
@@ -30,7 +25,7 @@ def detect_file_kind(line: DumpLine) -> str | None:
 
 
 def detect_topic(rest: str) -> str | None:
-    """Topic by the decoder's notation, for lines whose file is not named."""
+    """Returns the internal topic whose decoder prints a key in this notation."""
     if rest.startswith(
         (" key: transaction_metadata::", ' key: {"type":"0","data":{"transactionalId"')
     ):
@@ -42,11 +37,7 @@ def detect_topic(rest: str) -> str | None:
 
 
 def parse_snapshot(line: DumpLine) -> SnapshotEntry:
-    """A producer of a `.snapshot`.
-
-    Raises:
-        WireError: a field that no version leaves out is missing.
-    """
+    """Parses the line of one producer in a `.snapshot`."""
     get = line.fields.get
     first = get("currenttxnfirstoffset", "")
     producer_id, epoch = parse_number(get("producerid")), parse_number(get("producerepoch"))
@@ -58,32 +49,24 @@ def parse_snapshot(line: DumpLine) -> SnapshotEntry:
         or not _OPTIONAL.fullmatch(first)
         or ("firstSequence:" in line.text and parse_number(get("timestamp")) is None)
     ):
-        raise WireError("a producer that is not whole", "bad_record")
-
-    def parse_optional(value: str | None, default: int) -> int:
-        parsed = parse_number(value)
-        return default if parsed is None else parsed
+        raise WireError("a producer that is incomplete")
 
     return SnapshotEntry(
         producer_id,
         epoch,
-        parse_optional(get("lastsequence"), -1),
-        parse_optional(get("lastoffset"), -1),
-        parse_optional(get("offsetdelta"), 0),
-        parse_optional(get("lasttimestamp", get("timestamp")), -1),
+        get_number(line.fields, "lastsequence"),
+        get_number(line.fields, "lastoffset"),
+        get_number(line.fields, "offsetdelta", 0),
+        get_number(line.fields, "lasttimestamp" if "lasttimestamp" in line.fields else "timestamp"),
         coordinator_epoch,
-        parse_optional(first, -1),
+        get_number(line.fields, "currenttxnfirstoffset"),
     )
 
 
 def parse_aborted(line: DumpLine) -> AbortedTxn:
-    """A transaction of a `.txnindex`.
-
-    Raises:
-        WireError: it is not whole.
-    """
+    """Parses the line of one transaction in a `.txnindex`."""
     names = ("version", "producerid", "firstoffset", "lastoffset", "laststableoffset")
     values = [parse_number(line.fields.get(name)) for name in names]
     if None in values:
-        raise WireError("an aborted transaction that is not whole", "bad_record")
-    return AbortedTxn(*values)  # type: ignore[arg-type]  # none is None
+        raise WireError("an aborted transaction that is incomplete")
+    return AbortedTxn._make(values)

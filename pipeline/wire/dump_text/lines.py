@@ -1,4 +1,4 @@
-"""What one line of `kafka-dump-log` output is, whatever a person put around it.
+"""Classifies one line of `kafka-dump-log` output, whatever a person has put around it.
 
 Source: `DumpLogSegments` of Kafka 0.8 to 4.3, `ConsoleConsumer` with the formatters of
 `TransactionLog` and `GroupMetadataManager`. Tickets and notes number the lines, indent or quote
@@ -13,7 +13,7 @@ from typing import NamedTuple
 from pipeline.wire.dump_text import pasted
 
 DUMPING, BATCH, RECORD, BARE = "dumping", "batch", "record", "bare"
-SNAPSHOT, ABORTED, OFFSET_INDEX, TIME_INDEX = "snapshot", "aborted", "index", "timeindex"
+SNAPSHOT, ABORTED, OFFSET_INDEX, TIME_INDEX = "snapshot", "txnindex", "index", "timeindex"
 CONSOLE_TXN, CONSOLE_OFFSETS, CONSOLE_JSON = "console_txn", "console_offsets", "console_json"
 CHATTER, ELISION, TOOL, BROKEN, OTHER = "chatter", "elision", "tool", "broken", "other"
 IS_DATA = frozenset(
@@ -22,7 +22,7 @@ IS_DATA = frozenset(
 """Kinds of lines that become rows."""
 
 MAX_LINE_BYTES = 4 << 20
-"""A longer line is cut there: the rest is payload."""
+"""A longer line is cut at this size, because its remainder can only be payload."""
 
 _QUOTED = r"(?:(?://|[>#*])[ \t]*)*"
 _LOGGED = (
@@ -53,8 +53,8 @@ _BROKEN = re.compile(
     r"(?:\| )?(?:baseOffset|offset): ?-?\d|producerId: -?\d|version: \d+ producerId: "
 )
 _BEGINNINGS = ("baseOffset: ", "| offset: ", "offset: ")
-_BEGUN = 3
-"""Letters of such a beginning that are no accident."""
+_MIN_BEGINNING = 3
+"""A line that holds at least this many letters of such a beginning counts as a cut line."""
 _CONTINUED = re.compile(
     r"\b(?:isTransactional|isControl|CreateTime|LogAppendTime|magic|compresscodec|isvalid|headerKeys): "
 )
@@ -87,6 +87,7 @@ _HEADERS_END = re.compile(
     r"| SnapshotHeader | SnapshotFooter | KRaftVersion | KRaftVoters |\}?[ \t\r]*$)",
     re.DOTALL,
 )
+_NUMBER = re.compile(r"(?:OptionalLong\[|Some\()?(-?\d{1,20})[\])}]?")
 _FIELD = re.compile(r"(\w+): ?(OptionalLong\[-?\d+\]|Some\(-?\d+\)|\S+)")
 
 
@@ -109,12 +110,12 @@ class DumpLine(NamedTuple):
 
 
 def strip_decoration(raw: str) -> str:
-    """A line without what people and collectors of logs put in front of it."""
+    """Removes what people and log collectors put in front of a line."""
     return _DECORATION.sub("", raw, count=1)
 
 
 def detect_tool(line: str) -> str | None:
-    """The other tool that prints such a line of transactions; rows of tables are known by their heading alone."""
+    """Returns the other tool that prints this line about transactions. A table is recognised by its heading."""
     if _KLOG.match(line):
         return KLOG
     for tool, columns in _HEADINGS:
@@ -169,7 +170,9 @@ def _classify_without_fields(trimmed: str, bare: str) -> DumpLine:
     ):
         if pattern.match(trimmed):
             return DumpLine(kind, trimmed, {}, "")
-    if len(trimmed) >= _BEGUN and any(beginning.startswith(trimmed) for beginning in _BEGINNINGS):
+    if len(trimmed) >= _MIN_BEGINNING and any(
+        beginning.startswith(trimmed) for beginning in _BEGINNINGS
+    ):
         return DumpLine(BROKEN, trimmed, {}, "")
     if detect_tool(trimmed) is not None:
         return DumpLine(TOOL, trimmed, {}, "")
@@ -190,34 +193,39 @@ def _parse_record(kind: str, text: str) -> DumpLine:
 
 
 def is_continuation(raw: str) -> bool:
-    """Whether a line is the rest of a line of the tool that something wrapped."""
+    """Whether a line is the remainder of a wrapped line of the tool."""
     return _CONTINUED.search(raw) is not None and read_line(raw).kind == OTHER
 
 
 def parse_fields(head: str) -> dict[str, str]:
-    """`name: value` pairs, names in lower case (versions write keysize and keySize)."""
+    """Parses `name: value` pairs. Names become lower case, because versions print both keysize and keySize."""
     return {name.lower(): value for name, value in _FIELD.findall(head)}
 
 
 def parse_number(value: str | None) -> int | None:
-    """An integer of up to 64 bits, also as `OptionalLong[5]` and `Some(5)`; else None."""
+    """Parses an int64, also in the forms `OptionalLong[5]` and `Some(5)`. Returns None for anything else."""
     if value is None:
         return None
-    match = re.fullmatch(r"(?:OptionalLong\[|Some\()?(-?\d{1,20})[\])}]?", value)
+    match = _NUMBER.fullmatch(value)
     number = int(match[1]) if match else None
     return number if number is not None and -(2**63) <= number < 2**63 else None
 
 
+def get_number(fields: dict[str, str], name: str, default: int = -1) -> int:
+    value = parse_number(fields.get(name))
+    return default if value is None else value
+
+
 def compute_rest_size(line: DumpLine) -> int | None:
-    """Bytes that ` key: ... payload: ...` must have by the printed sizes; None where none tells."""
+    """Returns the size in bytes that `line.rest` must have according to the printed sizes, if it can be known."""
     key, value = (parse_number(line.fields.get(name)) for name in ("keysize", "valuesize"))
     if value is None:  # message formats 0 and 1 name the key only where there is one
         key, value = key or -1, parse_number(line.fields.get("payloadsize"))
     if key is None or value is None:
         return None
-    wanted = 0
+    key_bytes = 0
     if line.rest.startswith(" key: "):
-        wanted += len(" key: ") + max(key, 0)
+        key_bytes += len(" key: ") + max(key, 0)
     elif not line.rest.startswith(" payload: "):
         return None
-    return wanted if value < 0 else wanted + len(" payload: ") + value
+    return key_bytes if value < 0 else key_bytes + len(" payload: ") + value

@@ -23,7 +23,7 @@ def is_altered(line: str) -> bool:
 
 
 def restore_line(line: str) -> str:
-    """The line as the tool printed it. Key and payload change only in the ways that the fields were changed."""
+    """Returns the line as the tool printed it. In key and payload, only changes that the fields show are undone."""
     line = _unquote(line)
     if "\x1b" in _split_fields(line)[0] or _GREP_COLOUR in line:
         line = _COLOUR.sub("", line)
@@ -37,7 +37,7 @@ def restore_line(line: str) -> str:
 
 
 def split_origin(line: str) -> tuple[str | None, str]:
-    """The file or pod that stands in front of a line, and the line without it."""
+    """Returns the file or pod that is named in front of a line, and the line without it."""
     prefix = _PREFIX.match(line)
     if prefix is None:
         return None, line
@@ -50,7 +50,7 @@ def _split_fields(line: str) -> tuple[str, str]:
 
 
 def _unquote(line: str) -> str:
-    """The text of a CSV cell, or of a line of Docker's json-file log."""
+    """Returns the text of a CSV cell, or of a line of Docker's json-file log."""
     text = line.strip().removeprefix("\ufeff")
     if text.startswith('"') and text.endswith('"'):
         return text[1:-1].replace('""', '"')

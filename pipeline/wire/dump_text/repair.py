@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from pipeline.wire.batch import Batch
-from pipeline.wire.dump_text import keyed
 from pipeline.wire.dump_text.keyed import Entry
 from pipeline.wire.internal_topics.group_offsets import OffsetCommit
 from pipeline.wire.internal_topics.txn_state import TxnEntry
+from schemas.codes import TransactionState
 
-_QUOTED_MOST = 64
-"""How far back the batch may lie that a true one follows."""
+_MAX_QUOTED = 64
+"""How many batches back the predecessor of a real batch is searched."""
 
 
 def has_wrong_key_size(entry: Entry, printed: int | None) -> bool:
@@ -26,10 +26,10 @@ def has_wrong_key_size(entry: Entry, printed: int | None) -> bool:
 def drop_quoted(
     batches: list[Batch], entries: list[tuple[int, int, Entry]]
 ) -> tuple[list[Batch], list[tuple[int, int, Entry]], list[Batch]]:
-    """Drops batch lines that stand inside a payload: the true ones meet around them, to the byte."""
+    """Drops batch lines that are part of a payload. The real batches around them are adjacent in the file."""
     kept: list[int] = []
     for index, batch in enumerate(batches):
-        for back in range(1, min(len(kept), _QUOTED_MOST) + 1):
+        for back in range(1, min(len(kept), _MAX_QUOTED) + 1):
             before = batches[kept[-back]]
             if before.size_bytes > 0 and before.position + before.size_bytes == batch.position:
                 if back > 1 and before.last_offset < batch.base_offset:
@@ -38,44 +38,47 @@ def drop_quoted(
         kept.append(index)
     if len(kept) == len(batches):
         return batches, entries, []
-    place = {index: at for at, index in enumerate(kept)}
-    quoted = [batch for index, batch in enumerate(batches) if index not in place]
-    moved = [(place[index], offset, entry) for index, offset, entry in entries if index in place]
+    new_indices = {index: at for at, index in enumerate(kept)}
+    quoted = [batch for index, batch in enumerate(batches) if index not in new_indices]
+    moved = [
+        (new_indices[index], offset, entry)
+        for index, offset, entry in entries
+        if index in new_indices
+    ]
     return [batches[index] for index in kept], moved, quoted
 
 
 def infer_versions(entries: list[tuple[int, int, Entry]]) -> list[tuple[int, int, Entry]]:
-    """The transaction version, which decoders before 4.1 do not print.
+    """Fills in the transaction version, which decoders before 4.1 do not print.
 
-    Under version 2 (KIP-890) each commit has an epoch of its own, and under none before: an id that
-    once prepares a commit with the epoch behind that of its transaction has version 2.
+    Only version 2 (KIP-890) bumps the epoch with a commit, so an id that does this once has version 2.
     """
     ongoing: dict[str, tuple[int, int]] = {}
-    second: set[str] = set()
+    version_2_ids: set[str] = set()
     for _, _, entry in entries:
         if not isinstance(entry, TxnEntry) or entry.value_version != 0:
             continue
-        name, state = entry.transactional_id, keyed.STATES[entry.state]
-        if state == "Ongoing":
+        name, state = entry.transactional_id, entry.state
+        if state == TransactionState.ONGOING:
             ongoing[name] = (entry.producer_id, entry.producer_epoch)
-        elif state == "PrepareCommit" and (
+        elif state == TransactionState.PREPARE_COMMIT and (
             ongoing.get(name) == (entry.producer_id, entry.producer_epoch - 1)
         ):
-            second.add(name)
-    if not second:
+            version_2_ids.add(name)
+    if not version_2_ids:
         return entries
     return [
         (index, offset, entry._replace(value_version=1, client_transaction_version=2))
         if isinstance(entry, TxnEntry)
         and entry.value_version == 0
-        and entry.transactional_id in second
+        and entry.transactional_id in version_2_ids
         else (index, offset, entry)
         for index, offset, entry in entries
     ]
 
 
 def infer_sizes(batches: list[Batch]) -> list[Batch]:
-    """Sizes that are not printed, from where the next batch begins."""
+    """Fills in sizes that were not printed from the position of the next batch."""
     sized = list(batches)
     for at, batch in enumerate(sized[:-1]):
         gap = sized[at + 1].position - batch.position

@@ -1,10 +1,9 @@
-"""What other tools print: which tool it was, and which transactions it calls open.
+"""Recognises the output of other tools, and the transactions that it shows as open.
 
-Nothing of it is judged: it is what another program concluded. But a person who pastes it instead of
-a dump is told what it is, and an open transaction in it is named.
+This output is never judged, because it is another program's conclusion. A person who pastes it instead of a dump
+learns what it is, and which open transactions it names.
 
-Source: `TransactionsCommand` (3.0 and later), `ConsumerGroupCommand`, `TopicCommand`,
-`LogDirsCommand`; klog prints parsed dumps.
+Source: `TransactionsCommand` (3.0 and later), `ConsumerGroupCommand`, `TopicCommand`, `LogDirsCommand`, klog.
 """
 
 from __future__ import annotations
@@ -26,13 +25,13 @@ _WITHOUT_TXNS = (
     ("kafka-topics.sh", r"Topic: ?\S+\s+(?:TopicId: ?\S+\s+)?PartitionCount: ?\d"),
     ("kafka-log-dirs.sh", r"Querying brokers for log directories information"),
 )
-"""Tool -> how a line of its output begins; it says nothing of transactions."""
+"""Tools that print nothing about transactions, and how a line of their output beginning."""
 _LOGGED = re.compile(r"\[?\d{4}-\d\d-\d\d[ T][\d:.,]+\S* +\[?(?:DEBUG|INFO|WARN|ERROR|FATAL)\b")
 
 _LOGGED_PARTITION = re.compile(
     r"\bpartition (?![\w.-]+-(?:changelog|repartition)-\d)([\w.-]+-\d+)\b", re.ASCII
 )
-"""A partition that a broker names, but of no topic that Kafka Streams names after an application: it may be private."""
+"""A partition in a broker's message. Kafka Streams topics are left out, because an application name may be private."""
 FOLDERS_NAMED = 3
 
 
@@ -52,17 +51,13 @@ class ToolOutput(NamedTuple):
 
 
 def describe_non_dump(lines: Iterable[str]) -> str | None:
-    """What a text without a dump is, where it is something that people take for one.
-
-    Args:
-        lines: Of its beginning.
-    """
+    """Says what a text is, if its first lines show something that people mistake for a dump."""
     is_logged = False
     folders: dict[str, None] = {}
     for raw in lines:
         line = strip_decoration(raw)
-        for tool, begins in _WITHOUT_TXNS:
-            if re.match(begins, line):
+        for tool, beginning in _WITHOUT_TXNS:
+            if re.match(beginning, line):
                 return f"the output of {tool}, not of kafka-dump-log.sh"
         if read_line(raw).kind == DUMPING:
             return "a dump without any batch"
@@ -75,12 +70,11 @@ def describe_non_dump(lines: Iterable[str]) -> str | None:
 
 
 def parse_tool_output(lines: Iterable[str]) -> ToolOutput:
-    """What all lines of a text say together."""
     tools: list[str] = []
     open_txns = []
     idle = 0
     columns: list[str] = []
-    before = 0
+    prefix_words = 0
     for number, raw in enumerate(lines, 1):
         line = strip_decoration(raw)
         tool = detect_tool(line)
@@ -89,11 +83,11 @@ def parse_tool_output(lines: Iterable[str]) -> ToolOutput:
                 tools.append(tool)
             columns = [] if tool == KLOG else line.split()
             # Where a person numbered the lines, the rows have numbers too.
-            before = len(raw.split()) - len(columns)
+            prefix_words = len(raw.split()) - len(columns)
             match = _KLOG_OPEN.match(line)
             description = f"producer {match[1]} from offset {match[2]}" if match else None
         elif columns:
-            row = dict(zip(columns, raw.split()[before:], strict=False))
+            row = dict(zip(columns, raw.split()[prefix_words:], strict=False))
             if not row.get("ProducerId", "").isdecimal():
                 columns = []  # the table is over
                 continue
@@ -107,9 +101,9 @@ def parse_tool_output(lines: Iterable[str]) -> ToolOutput:
 
 
 def _describe_open_txn(row: dict[str, str]) -> str | None:
-    who = f"producer {row['ProducerId']}"
+    producer = f"producer {row['ProducerId']}"
     for name in _START_OFFSETS:
         if row.get(name, "").isdecimal():
-            return f"{who} from offset {row[name]}"
+            return f"{producer} from offset {row[name]}"
     state = row.get("TransactionState")
-    return f"{who} in state {state}" if state in _PENDING else None
+    return f"{producer} in state {state}" if state in _PENDING else None

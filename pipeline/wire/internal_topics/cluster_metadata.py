@@ -1,4 +1,4 @@
-"""Finalized feature levels in `__cluster_metadata` and in snapshots of it.
+"""Reads the finalized feature levels in `__cluster_metadata` and its snapshots.
 
 The log of a busy controller holds millions of other records, so only batches that may hold a level are decoded.
 
@@ -15,10 +15,8 @@ import numpy as np
 
 from pipeline.wire.arrays import Array, Chunk
 from pipeline.wire.cursor import Cursor
-from pipeline.wire.errors import WireError
 from pipeline.wire.examine import ReadAt
 from pipeline.wire.internal_topics.keyed import Decoded, decode_each
-from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits
 from pipeline.wire.record import decode_records
 from pipeline.wire.scan import scan
 
@@ -37,62 +35,40 @@ class FeatureLevel(NamedTuple):
 
 
 class SnapshotLevels(NamedTuple):
-    """The levels of a snapshot.
-
-    Attributes:
-        timestamp_ms: Append time of the last record that it contains; None where it contains none.
-        levels: All features that have one.
-    """
+    """The levels of a snapshot, and the append time of the last record that it contains, if any."""
 
     timestamp_ms: int | None
     levels: list[FeatureLevel]
 
 
-def decode(
-    _: bytes | None, value: bytes | None, limits: DecodeLimits = DEFAULT_LIMITS
-) -> FeatureLevel | None:
-    """A metadata record; None for one that is no feature level.
-
-    Raises:
-        WireError: Bytes that the format does not allow.
-    """
+def decode(_: bytes | None, value: bytes | None) -> FeatureLevel | None:
+    """Decodes a metadata record. Returns None unless it is a feature level."""
     if value is None or not value.startswith(_FRAME):
         return None
-    cursor = Cursor(value, len(_FRAME))
-    name = cursor.read_compact_string()
-    if name is None:
-        raise WireError("feature without a name")
-    level = cursor.read_int16()
+    cursor = Cursor(value, len(_FRAME), is_flexible=True)
+    name, level = cursor.read_string(), cursor.read_int16()
     cursor.read_tagged_fields()
-    cursor.end()
+    cursor.expect_end()
     return FeatureLevel(name, level)
 
 
 def decode_feature_levels(chunk: Chunk) -> Decoded[FeatureLevel | None]:
-    """Records of the batches that may hold a feature level, in file order; what is none is None.
-
-    Never raises on bytes: what cannot be decoded is listed in `failures`.
-    """
-    return decode_each(chunk, _find_candidates(chunk).tolist(), decode, DEFAULT_LIMITS)
+    """Decodes the batches that may hold a feature level. Their other records are None."""
+    return decode_each(chunk, _find_candidates(chunk), decode)
 
 
 def _find_candidates(chunk: Chunk) -> Array:
-    """Batches with the frame of a feature level somewhere in them, and compressed ones."""
+    """Returns the batches that are compressed or contain the frame of a feature level."""
     headers = chunk.arrays
-    places = [match.start() + chunk.data_position for match in _FRAMES.finditer(chunk.data)]
-    named = np.searchsorted(headers.position, np.array(places, np.int64), "right") - 1
-    candidates = np.union1d(named[named >= 0], np.flatnonzero(headers.codec > 0))
+    positions = [match.start() + chunk.data_position for match in _FRAMES.finditer(chunk.data)]
+    matching = np.searchsorted(headers.position, np.array(positions, np.int64), "right") - 1
+    candidates = np.union1d(matching[matching >= 0], np.flatnonzero(headers.codec > 0))
     kept: Array = candidates[~headers.is_control[candidates] & (headers.magic[candidates] == 2)]
     return kept
 
 
 def read_snapshot_levels(read_at: ReadAt, size: int) -> SnapshotLevels:
-    """Reads the beginning of a `.checkpoint`: `MetadataImage` writes features before everything else.
-
-    Args:
-        read_at: Gives bytes of the file.
-        size: Bytes of the file.
-    """
+    """Reads the beginning of a `.checkpoint`, because `MetadataImage` writes the features first."""
     timestamp_ms = None
     for piece in scan(read_at, size):
         if not isinstance(piece, Chunk):

@@ -1,23 +1,19 @@
-"""Records of the internal topics, from the batches of a scanned chunk.
-
-Both coordinators write nearly all their records one to a batch and uncompressed, so those take a
-short way.
-"""
+"""Takes the keys and values of an internal topic from the batches of a chunk."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Sequence
 from typing import Generic, NamedTuple, TypeVar
 
-from pipeline.wire.arrays import Chunk
+import numpy as np
+import pyarrow as pa
+
+from pipeline.wire.arrays import Array, Chunk
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import HEADER
-from pipeline.wire.limits import DecodeLimits
-from pipeline.wire.record import MIN_RECORD_BYTES, decode_records
+from pipeline.wire.record import decode_records
 
 Entry = TypeVar("Entry")
-KeyValue = tuple[int, int, bytes | None, bytes | None]
-Decode = Callable[[bytes | None, bytes | None, DecodeLimits], Entry]
 
 
 class Failure(NamedTuple):
@@ -30,14 +26,7 @@ class Failure(NamedTuple):
 
 
 class Decoded(NamedTuple, Generic[Entry]):
-    """Decoded records of several batches, the first three as parallel lists in file order.
-
-    Attributes:
-        batch_index: index of the batch within the chunk's arrays.
-        offset: offset of the record.
-        entries: the decoded record.
-        failures: what could not be decoded.
-    """
+    """Decoded records as three parallel lists in file order, and the records that could not be decoded."""
 
     batch_index: list[int]
     offset: list[int]
@@ -46,89 +35,65 @@ class Decoded(NamedTuple, Generic[Entry]):
 
 
 def decode_each(
-    chunk: Chunk, indices: Iterable[int], decode: Decode[Entry], limits: DecodeLimits
+    chunk: Chunk,
+    indices: Sequence[int] | Array,
+    decode: Callable[[bytes | None, bytes | None], Entry],
 ) -> Decoded[Entry]:
-    """Decode every record of the given batches of a chunk; never raises on bytes."""
+    """Decodes every record of some batches, whose indices ascend. Errors are returned as failures."""
     result: Decoded[Entry] = Decoded([], [], [], [])
-    add_index, add_offset = result.batch_index.append, result.offset.append
-    add_entry = result.entries.append
-    for index, offset, key, value in _read_keys_and_values(chunk, indices, limits, result.failures):
+    indices = np.asarray(indices, np.int64)
+    sole, keys, values = slice_sole_records(chunk, indices)
+    offsets, times = chunk.arrays.base_offset[sole], chunk.arrays.max_timestamp_ms[sole]
+    sole_records = zip(offsets.tolist(), times.tolist(), keys.to_pylist(), values.to_pylist())
+    sole_indices = set(sole.tolist())
+    for index in indices.tolist():
         try:
-            add_entry(decode(key, value, limits))
+            is_sole = index in sole_indices
+            records = [next(sole_records)] if is_sole else decode_records(chunk.batch_bytes(index))
         except WireError as error:
-            result.failures.append(Failure(index, offset, error.reason, str(error)))
-        else:
-            add_index(index)
-            add_offset(offset)
+            result.failures.append(Failure(index, None, error.reason, str(error)))
+            continue
+        for offset, _, key, value in records:
+            try:
+                result.entries.append(decode(key, value))
+            except WireError as error:
+                result.failures.append(Failure(index, offset, error.reason, str(error)))
+            else:
+                result.batch_index.append(index)
+                result.offset.append(offset)
     return result
 
 
-def _read_keys_and_values(
-    chunk: Chunk,
-    indices: Iterable[int],
-    limits: DecodeLimits,
-    failures: list[Failure],
-) -> Iterator[KeyValue]:
-    """Give (batch index, offset, key, value) of every record of the given batches of a chunk.
+def slice_sole_records(chunk: Chunk, indices: Array) -> tuple[Array, pa.Array, pa.Array]:
+    """Finds the batches that hold one uncompressed record without headers, as most batches of a coordinator do.
 
-    A batch that cannot be decoded is added to `failures` (index, None, reason, detail)
-    and none of its records is given.
+    Returns:
+        The indices of these batches, their keys and their values. `decode_records` reads all other batches.
     """
-    arrays, data, origin = chunk
-    positions, sizes = arrays.position.tolist(), arrays.size_bytes.tolist()
-    offsets = arrays.base_offset.tolist()
-    is_plain = ((arrays.magic == 2) & (arrays.codec == 0) & (arrays.records_count == 1)).tolist()
-    for index in indices:
-        start = positions[index] - origin
-        end = start + sizes[index]
-        if is_plain[index]:
-            pair = _read_sole_record(data, start + HEADER.size, end)
-            if pair is not None:
-                yield index, offsets[index], pair[0], pair[1]
-                continue
-        try:
-            batch_records = decode_records(data[start:end], limits)
-        except WireError as error:
-            failures.append(Failure(index, None, error.reason, str(error)))
-            continue
-        for item in batch_records:
-            yield index, item.offset, item.key, item.value
+    arrays, data = chunk.arrays, np.frombuffer(chunk.data, np.uint8)
+    is_single = (arrays.magic == 2) & (arrays.codec == 0) & (arrays.records_count == 1)
+    indices = indices[is_single[indices]]
+    start = arrays.position[indices] - chunk.data_position
+    end = start + arrays.size_bytes[indices]
+    record_size, at = _read_sizes(data, start + HEADER.size)
+    key_size, key_at = _read_sizes(data, at + 3)
+    value_size, value_at = _read_sizes(data, key_at + key_size)
+    value_end = value_at + np.maximum(value_size, 0)
+    is_sole = (at + record_size == end) & (value_end == end - 1) & (end <= len(data))
+    is_sole &= (key_size >= 0) & (value_size >= -1)
+    for zero_at in (at + 1, at + 2, value_end):  # timestamp delta, offset delta, header count
+        is_sole &= data.take(zero_at, mode="clip") == 0
+    bounds = np.column_stack((key_at, key_at + key_size, value_at, value_end))[is_sole]
+    buffers = [None, pa.py_buffer(np.append(bounds, len(data))), pa.py_buffer(chunk.data)]
+    spans = pa.Array.from_buffers(pa.large_binary(), bounds.size, buffers)
+    key_spans = np.arange(0, bounds.size, 4)
+    value_spans = pa.array(key_spans + 2, mask=value_size[is_sole] < 0)
+    return indices[is_sole], spans.take(key_spans), spans.take(value_spans)
 
 
-def _read_sole_record(data: bytes, at: int, end: int) -> tuple[bytes | None, bytes | None] | None:
-    """Read the only record of a batch whose sizes have at most two bytes, without headers.
-
-    None sends the caller the long way.
-    """
-    if end - at < MIN_RECORD_BYTES + 3:
-        return None
-    size = data[at]
-    at += 1
-    if size > 0x7F:
-        size = size & 0x7F | data[at] << 7
-        at += 1
-    # Attributes are unused; a first record has timestamp delta 0 and offset delta 0.
-    if size != (end - at) << 1 or data[at + 1] or data[at + 2] or data[end - 1]:
-        return None
-    at += 3
-    size = data[at]
-    at += 1
-    if size > 0x7F:
-        size = size & 0x7F | data[at] << 7
-        at += 1
-    if size & 1 or size > 0x7FFF:
-        return None
-    stop = at + (size >> 1)
-    if stop > end - 2:
-        return None
-    key = data[at:stop]
-    size = data[stop]
-    at = stop + 1
-    if size > 0x7F:
-        size = size & 0x7F | data[at] << 7
-        at += 1
-    if size == 1 and at == end - 1:
-        return key, None
-    if size & 1 or size > 0x7FFF or at + (size >> 1) != end - 1:
-        return None
-    return key, data[at : end - 1]
+def _read_sizes(data: Array, at: Array) -> tuple[Array, Array]:
+    """Returns the zig-zag varint at each position, or -2 if it has more than two bytes, and the position after it."""
+    first, second = (data.take(at + shift, mode="clip").astype(np.int32) for shift in (0, 1))
+    is_long = first > 0x7F
+    zigzag = first & 0x7F | (second << 7) * is_long
+    return np.where(zigzag >> 14, -2, (zigzag >> 1) ^ -(zigzag & 1)), at + 1 + is_long

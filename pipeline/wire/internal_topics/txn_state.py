@@ -1,295 +1,125 @@
-"""Records of `__transaction_state`.
+"""Decodes the records of `__transaction_state`.
 
-Source: `TransactionLogKey.json`, `TransactionLogValue.json`, `TransactionLog`. Value version 0 is
-the fixed layout; version 1 (transaction.version 1 and later) is flexible and has tagged fields.
+Value version 0 has classic strings and arrays. Version 1 (transaction.version 1 and later) has compact ones and tags.
+
+Source: `TransactionLogKey.json`, `TransactionLogValue.json`, `TransactionLog`.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
-from functools import lru_cache
-from typing import NamedTuple
+from itertools import repeat
+from typing import Any, NamedTuple
 
-from pipeline.wire.arrays import Chunk
-from pipeline.wire.cursor import Cursor, decode_text, read_uvarint
+from pipeline.wire.cursor import Cursor, decode_text
 from pipeline.wire.errors import WireError
-from pipeline.wire.internal_topics.keyed import Decoded, decode_each
-from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits
+from pipeline.wire.limits import DEFAULT_LIMITS
 
-KEY_VERSION = 0
 HIGHEST_STATE = 7
-"""`TransactionState` of 4.4; a newer broker may have others."""
-TAG_PREVIOUS_PRODUCER_ID = 0
-TAG_NEXT_PRODUCER_ID = 1
-TAG_CLIENT_TRANSACTION_VERSION = 2
-TAG_NEXT_PRODUCER_EPOCH = 3
-
-_KEY = struct.Struct(">hh")  # version, length of the transactional id
-_HEAD = struct.Struct(
-    ">"
-    "h"  # version
-    "q"  # producerId
-    "h"  # producerEpoch
-    "i"  # transactionTimeoutMs
-    "b"  # transactionStatus
-)
-_HEAD_V0 = struct.Struct(_HEAD.format + "i")  # ... and the number of topics, -1 for null
-_TIMES = struct.Struct(">qq")  # lastUpdateTimestampMs, startTimestampMs
-_VERSION = struct.Struct(">h")
-_TAG_LAYOUTS = {
-    TAG_PREVIOUS_PRODUCER_ID: struct.Struct(">q"),
-    TAG_NEXT_PRODUCER_ID: struct.Struct(">q"),
-    TAG_CLIENT_TRANSACTION_VERSION: struct.Struct(">h"),
-    TAG_NEXT_PRODUCER_EPOCH: struct.Struct(">h"),
+"""The highest `TransactionState` of Kafka 4.4. A newer broker may have more."""
+HEAD_FIELDS = {
+    "value_version": "h",
+    "producer_id": "q",
+    "producer_epoch": "h",
+    "txn_timeout_ms": "i",
+    "state": "b",
 }
-_CACHE_ENTRIES = 4096
-_CACHED_BYTES = 4096
-_CACHED_KEY_BYTES = 256
-
-# lastUpdateTimestampMs, startTimestampMs, and the tags that a broker before 4.3 ends with:
-# one, numbered 2, of two bytes.
-_TAIL_V1 = struct.Struct(">qq3xh")
-_ONLY_CLIENT_VERSION = b"\x01\x02\x02"
+TIME_FIELDS = {"last_update_ms": "q", "start_ms": "q"}
+"""A value consists of `HEAD_FIELDS`, the partitions, `TIME_FIELDS` and the tags. The letters are those of `struct`."""
+_TAGS = {
+    0: ("previous_producer_id", 8),
+    1: ("next_producer_id", 8),
+    2: ("client_transaction_version", 2),
+    3: ("next_producer_epoch", 2),
+}
+_KEY = struct.Struct(">hh")  # record type, length of the transactional id
+_HEAD = struct.Struct(">" + "".join(HEAD_FIELDS.values()))
+_TIMES = struct.Struct(">" + "".join(TIME_FIELDS.values()))
 
 Partitions = tuple[tuple[str, int], ...]
-# previous and next producer id, client transaction version, next producer epoch, unknown tags
-Tags = tuple[int, int, int | None, int, bytes]
-_NO_TAGS: Tags = (-1, -1, None, -1, b"")
 
 
 class TxnEntry(NamedTuple):
-    r"""One step of one transactional id.
+    """One record, with the names of `bronze.txn_state`. A tombstone has only its id.
 
-    Attributes:
-        transactional_id: its id; bytes that are not UTF-8 show as `\xNN`.
-        key_version: 0.
-        value_version: 0 or 1; None for a tombstone, whose other fields are their defaults.
-        producer_id: -1 when none.
-        producer_epoch: -1 when none.
-        txn_timeout_ms: transaction timeout of the producer.
-        state: wire id; 0 Empty, 1 Ongoing, 2 PrepareCommit, 3 PrepareAbort, 4 CompleteCommit,
-            5 CompleteAbort. Others are kept: a broker never writes them.
-        partitions: (topic, partition), sorted (brokers write them in hash order).
-        is_partitions_null: null differs from empty; Empty is written with null.
-        last_update_ms: txnLastUpdateTimestamp.
-        start_ms: txnStartTimestamp, -1 when none.
-        previous_producer_id: tag 0, -1 when absent.
-        next_producer_id: tag 1, -1 when absent.
-        client_transaction_version: tag 2, None when absent.
-        next_producer_epoch: tag 3, -1 when absent.
-        unknown_tags: the raw bytes of other tags (tag, size, content), b"" when there is none.
+    `partitions` are sorted; brokers write them in hash order.
     """
 
     transactional_id: str
-    key_version: int
-    value_version: int | None
-    producer_id: int
-    producer_epoch: int
-    txn_timeout_ms: int
-    state: int
-    partitions: Partitions
-    is_partitions_null: bool
-    last_update_ms: int
-    start_ms: int
-    previous_producer_id: int
-    next_producer_id: int
-    client_transaction_version: int | None
-    next_producer_epoch: int
-    unknown_tags: bytes
+    value_version: int | None = None
+    producer_id: int = -1
+    producer_epoch: int = -1
+    txn_timeout_ms: int = -1
+    state: int | None = None
+    partitions: Partitions = ()
+    last_update_ms: int | None = None
+    start_ms: int = -1
+    previous_producer_id: int = -1
+    next_producer_id: int = -1
+    client_transaction_version: int | None = None
+    next_producer_epoch: int = -1
 
 
-def decode(
-    key: bytes | None, value: bytes | None, limits: DecodeLimits = DEFAULT_LIMITS
-) -> TxnEntry:
-    """Decode one record; a null value is a tombstone (`value_version` None).
+def decode(key: bytes | None, value: bytes | None) -> TxnEntry:
+    """Decodes one record.
 
     Raises:
-        WireError: `unknown_type` for what brokers pass over as well (KIP-915), `bad_version` for a version or state
-            that only newer ones write, else bytes that the format does not allow.
+        WireError: `unknown_type` for a record that brokers skip too (KIP-915), `bad_version` for a version or state of
+            a newer broker, `too_large`, or `bad_record`.
     """
-    transactional_id = _decode_transactional_id(key)
-    if value is None:
-        return TxnEntry(
-            transactional_id,
-            KEY_VERSION,
-            None,
-            -1,
-            -1,
-            -1,
-            -1,
-            (),
-            True,
-            -1,
-            -1,
-            -1,
-            -1,
-            None,
-            -1,
-            b"",
-        )
-    try:
-        version = _VERSION.unpack_from(value)[0]
-        if version not in (0, 1):
-            reason = "bad_version" if version > 0 else "bad_record"
-            raise WireError(f"a transaction record of version {version}", reason)
-        entry = (_decode_v1 if version else _decode_v0)(transactional_id, value, limits)
-    except (struct.error, IndexError):
-        raise WireError("transaction record ends early") from None
-    if not 0 <= entry.state <= HIGHEST_STATE:
-        raise WireError(f"a transaction record of state {entry.state}", "bad_version")
-    return entry
+    transactional_id = decode_key(key)
+    return TxnEntry(transactional_id) if value is None else decode_value(value, transactional_id)[0]
 
 
-def decode_batches(
-    chunk: Chunk, indices: Iterable[int], limits: DecodeLimits = DEFAULT_LIMITS
-) -> Decoded[TxnEntry]:
-    """Decode the records of a chunk's batches, one-record batches without detours.
-
-    Never raises on bytes: what cannot be decoded is listed in `failures`.
-
-    Args:
-        chunk: what `scan.scan` gave.
-        indices: batches to decode, usually all of them.
-        limits: bounds for batches that hold more than one record.
-    """
-    return decode_each(chunk, indices, decode, limits)
-
-
-def _decode_transactional_id(key: bytes | None) -> str:
+def decode_key(key: bytes | None) -> str:
+    """Returns the transactional id."""
     if key is None or len(key) < _KEY.size:
         raise WireError("transaction key too short")
-    return _cached_id(key) if len(key) <= _CACHED_KEY_BYTES else _read_id(key)
-
-
-def _read_id(key: bytes) -> str:
-    version, size = _KEY.unpack_from(key)
-    if version != KEY_VERSION:
-        raise WireError(f"a transaction record of type {version}", "unknown_type")
+    record_type, size = _KEY.unpack_from(key)
+    if record_type != 0:
+        raise WireError(f"a transaction record of type {record_type}", "unknown_type")
     if size != len(key) - _KEY.size:
-        raise WireError("transaction key of another length than it says")
+        raise WireError("the length of a transaction key is wrong")
     return decode_text(key[_KEY.size :])
 
 
-_cached_id = lru_cache(_CACHE_ENTRIES)(_read_id)
+def decode_value(value: bytes, transactional_id: str = "") -> tuple[TxnEntry, int]:
+    """Returns the entry, and the number of bytes that follow its `TIME_FIELDS`."""
+    version = Cursor(value).read_int16()
+    if version not in (0, 1):
+        reason = "bad_version" if version > 0 else "bad_record"
+        raise WireError(f"a transaction record of version {version}", reason)
+    cursor = Cursor(value, is_flexible=version == 1)
+    fields: tuple[Any, ...] = (
+        *cursor.unpack(_HEAD),
+        _read_partitions(cursor),
+        *cursor.unpack(_TIMES),
+    )
+    tags_bytes = cursor.remaining
+    entry = TxnEntry(transactional_id, *fields, **_read_known_tags(cursor))
+    cursor.expect_end()
+    if entry.state not in range(HIGHEST_STATE + 1):
+        raise WireError(f"a transaction record of state {entry.state}", "bad_version")
+    return entry, tags_bytes
 
 
-class _PartitionCache:
-    """Decoded partition lists by their bytes: few distinct ones make up most of a log."""
-
-    def __init__(self) -> None:
-        self._lists: dict[bytes, Partitions] = {}
-
-    def get(self, raw: bytes) -> Partitions | None:
-        return self._lists.get(raw)
-
-    def put(self, raw: bytes, partitions: Partitions) -> None:
-        if len(raw) <= _CACHED_BYTES:
-            if len(self._lists) >= _CACHE_ENTRIES:
-                self._lists.clear()
-            self._lists[raw] = partitions
-
-
-_CACHE_V0 = _PartitionCache()
-_CACHE_V1 = _PartitionCache()
-
-
-def _decode_v0(transactional_id: str, value: bytes, limits: DecodeLimits) -> TxnEntry:
-    _, producer_id, producer_epoch, timeout_ms, state, topics = _HEAD_V0.unpack_from(value)
-    end = len(value) - _TIMES.size
-    if end < _HEAD_V0.size:
-        raise WireError("transaction record ends early")
-    last_update_ms, start_ms = _TIMES.unpack_from(value, end)
-    partitions: Partitions = ()
-    if topics > 0:
-        raw = value[_HEAD_V0.size - 4 : end]
-        cached = _CACHE_V0.get(raw)
-        if cached is None:
-            cached = _decode_partitions_v0(raw, limits)
-            _CACHE_V0.put(raw, cached)
-        partitions = cached
-    elif topics < -1 or end != _HEAD_V0.size:
-        raise WireError("transaction record of another length than it says")
-    head = (transactional_id, KEY_VERSION, 0, producer_id, producer_epoch, timeout_ms, state)
-    times = (last_update_ms, start_ms)
-    return TxnEntry._make((*head, partitions, topics == -1, *times, *_NO_TAGS))
-
-
-def _decode_partitions_v0(raw: bytes, limits: DecodeLimits) -> Partitions:
-    cursor = Cursor(raw)
+def _read_partitions(cursor: Cursor) -> Partitions:
     partitions: list[tuple[str, int]] = []
-    for _ in range(cursor.count(cursor.read_int32(), 6, limits.max_partitions)):
+    limit = DEFAULT_LIMITS.max_partitions
+    for _ in range(cursor.read_count(3, limit, is_nullable=True)):
         topic = cursor.read_string()
-        room = limits.max_partitions - len(partitions)
-        for _ in range(cursor.count(cursor.read_int32(), 4, room)):
-            partitions.append((topic, cursor.read_int32()))
-    cursor.end()
+        count = cursor.read_count(4, limit - len(partitions))
+        partitions += zip(repeat(topic), struct.unpack(f">{count}i", cursor.take(4 * count)))
+        cursor.read_tagged_fields()
     return tuple(sorted(partitions))
 
 
-def _decode_v1(transactional_id: str, value: bytes, limits: DecodeLimits) -> TxnEntry:
-    _, producer_id, producer_epoch, timeout_ms, state = _HEAD.unpack_from(value)
-    at = _HEAD.size
-    count = value[at]
-    cached = _CACHE_V1.get(value[at : len(value) - _TAIL_V1.size])
-    if cached is not None and value[-5:-2] == _ONLY_CLIENT_VERSION:
-        # These bytes are one whole partition list, so the rest is times and tags, nothing else.
-        partitions = cached
-        last_update_ms, start_ms, client_version = _TAIL_V1.unpack_from(
-            value, len(value) - _TAIL_V1.size
-        )
-        tags: Tags = (-1, -1, client_version, -1, b"")
-    else:
-        partitions, end = _decode_partitions_v1(value, at, limits)
-        _CACHE_V1.put(value[at:end], partitions)
-        last_update_ms, start_ms = _TIMES.unpack_from(value, end)
-        tags = _read_tags(value, end + _TIMES.size)
-    head = (transactional_id, KEY_VERSION, 1, producer_id, producer_epoch, timeout_ms, state)
-    return TxnEntry._make((*head, partitions, count == 0, last_update_ms, start_ms, *tags))
-
-
-def _decode_partitions_v1(value: bytes, at: int, limits: DecodeLimits) -> tuple[Partitions, int]:
-    cursor = Cursor(value, at)
-    partitions: list[tuple[str, int]] = []
-    topics = max(cursor.read_uvarint() - 1, 0)  # 0 stands for null
-    for _ in range(cursor.count(topics, 3, limits.max_partitions)):
-        topic = cursor.read_compact_string()
-        room = limits.max_partitions - len(partitions)
-        announced, start = read_uvarint(value, cursor.at)
-        cursor.at = start
-        for _ in range(cursor.count(announced - 1, 4, room)):
-            partitions.append((topic, cursor.read_int32()))
-        cursor.read_tagged_fields()
-    return tuple(sorted(partitions)), cursor.at
-
-
-def _read_tags(value: bytes, at: int) -> Tags:
-    """Read the tags that end a value; unknown ones are given as (tag, size, content) bytes."""
-    if len(value) == at + 1 and value[at] == 0:
-        return _NO_TAGS
-    cursor = Cursor(value, at)
-    numbers: dict[int, int] = {}
-    unknown: list[bytes] = []
-    last_tag = -1
-    for _ in range(cursor.count(cursor.read_uvarint(), 2, cursor.remaining)):
-        start = cursor.at
-        tag = cursor.read_uvarint()
-        if tag <= last_tag:
-            raise WireError("tags out of order")
-        last_tag = tag
-        content = cursor.take(cursor.read_uvarint())
-        layout = _TAG_LAYOUTS.get(tag)
-        if layout is None:
-            unknown.append(value[start : cursor.at])
-        elif layout.size != len(content):
-            raise WireError(f"tag {tag} of {len(content)} bytes")
-        else:
-            numbers[tag] = layout.unpack(content)[0]
-    cursor.end()
-    return (
-        numbers.get(TAG_PREVIOUS_PRODUCER_ID, -1),
-        numbers.get(TAG_NEXT_PRODUCER_ID, -1),
-        numbers.get(TAG_CLIENT_TRANSACTION_VERSION),
-        numbers.get(TAG_NEXT_PRODUCER_EPOCH, -1),
-        b"".join(unknown),
-    )
+def _read_known_tags(cursor: Cursor) -> dict[str, Any]:
+    fields = {}
+    for tag, content in cursor.read_tagged_fields().items():
+        if tag in _TAGS:
+            name, size = _TAGS[tag]
+            if len(content) != size:
+                raise WireError(f"tag {tag} has {len(content)} bytes instead of {size}")
+            fields[name] = int.from_bytes(content, signed=True)
+    return fields

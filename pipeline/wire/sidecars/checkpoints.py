@@ -1,4 +1,4 @@
-"""Text files of a log directory.
+"""Reads the text files of a log directory. Each reader raises `WireError` for content that does not fit its format.
 
 Source: `CheckpointFile`, `OffsetCheckpointFile`, `LeaderEpochCheckpointFile`,
 `PartitionMetadataFile`, `MetaProperties`, `CleanShutdownFileHandler`.
@@ -6,14 +6,13 @@ Source: `CheckpointFile`, `OffsetCheckpointFile`, `LeaderEpochCheckpointFile`,
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 from typing import NamedTuple
 
 from pipeline.wire.cursor import decode_text
 from pipeline.wire.errors import WireError
-from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, describe_excess
+from pipeline.wire.limits import check_sidecar_size
 
 _INTEGER = re.compile(r"-?[0-9]{1,19}")
 _TOPIC = re.compile(r"[a-zA-Z0-9._-]{1,249}")
@@ -28,49 +27,26 @@ class CleanShutdown(NamedTuple):
     broker_epoch: int | None
 
 
-def read_offset_checkpoint(
-    data: bytes, limits: DecodeLimits = DEFAULT_LIMITS
-) -> list[tuple[str, int, int]]:
-    """Read a replication, recovery-point, log-start or cleaner offset checkpoint.
-
-    Returns:
-        (topic, partition, offset) in file order; none for an empty file.
-
-    Raises:
-        WireError: not a checkpoint of version 0 with as many entries as it announces.
-    """
+def read_offset_checkpoint(data: bytes) -> list[tuple[str, int, int]]:
+    """Returns (topic, partition, offset) from a replication, recovery-point, log-start or cleaner checkpoint."""
     entries: list[tuple[str, int, int]] = []
-    for fields in _parse_rows(data, 3, limits):
+    for fields in _parse_rows(data, 3):
         if _TOPIC.fullmatch(fields[0]) is None:
             raise WireError("not a topic name")
         entries.append((fields[0], _parse_integer(fields[1]), _parse_integer(fields[2])))
     return entries
 
 
-def read_leader_epoch_checkpoint(
-    data: bytes, limits: DecodeLimits = DEFAULT_LIMITS
-) -> list[tuple[int, int]]:
-    """Read `leader-epoch-checkpoint`.
-
-    Returns:
-        (leader epoch, start offset) in file order.
-
-    Raises:
-        WireError: not a checkpoint of version 0 with as many entries as it announces.
-    """
+def read_leader_epoch_checkpoint(data: bytes) -> list[tuple[int, int]]:
+    """Returns (leader epoch, start offset) in file order."""
     return [
-        (_parse_integer(epoch), _parse_integer(offset))
-        for epoch, offset in _parse_rows(data, 2, limits)
+        (_parse_integer(epoch), _parse_integer(offset)) for epoch, offset in _parse_rows(data, 2)
     ]
 
 
-def read_partition_metadata(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> str:
-    """Read the topic id (URL-safe base64 without padding) of `partition.metadata`.
-
-    Raises:
-        WireError: unknown version or no topic id.
-    """
-    fields = dict(_parse_pairs(data, ":", limits))
+def read_partition_metadata(data: bytes) -> str:
+    """Returns the topic id, which is URL-safe base64 without padding."""
+    fields = dict(_parse_pairs(data, ":"))
     if fields.get("version") != str(_VERSION):
         raise WireError("partition.metadata of an unknown version", "bad_version")
     topic_id = fields.get("topic_id", "")
@@ -79,47 +55,30 @@ def read_partition_metadata(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) 
     return topic_id
 
 
-def format_topic_id(raw: bytes) -> str:
-    """Write 16 bytes as Kafka's `Uuid.toString` does."""
-    return base64.urlsafe_b64encode(raw).decode("ascii").rstrip("=")
+def read_meta_properties(data: bytes) -> dict[str, str]:
+    """Returns the version and the ids of cluster, node or broker, and directory."""
+    return {key: value for key, value in _parse_pairs(data, "=") if key in _KNOWN_PROPERTIES}
 
 
-def read_meta_properties(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> dict[str, str]:
-    """Read the known keys of `meta.properties`: cluster, node or broker, and directory id.
-
-    Raises:
-        WireError: beyond the limit.
-    """
-    return {
-        key: value for key, value in _parse_pairs(data, "=", limits) if key in _KNOWN_PROPERTIES
-    }
-
-
-def read_clean_shutdown(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> CleanShutdown:
-    """Read `.kafka_cleanshutdown`: empty, or JSON with version and broker epoch.
-
-    Raises:
-        WireError: content that is neither.
-    """
-    content = _decode_content(data, limits).strip()
+def read_clean_shutdown(data: bytes) -> CleanShutdown:
+    """Reads `.kafka_cleanshutdown`, which is empty or holds JSON."""
+    content = _decode_content(data).strip()
     if not content:
         return CleanShutdown(None, None)
     try:
         fields = json.loads(content)
     except (ValueError, RecursionError):
-        raise WireError("clean shutdown file is no JSON") from None
+        raise WireError("clean shutdown file is not JSON") from None
     if not isinstance(fields, dict):
-        raise WireError("clean shutdown file is no JSON object")
+        raise WireError("clean shutdown file is not a JSON object")
     version, broker_epoch = fields.get("version"), fields.get("brokerEpoch")
     if type(version) is not int or type(broker_epoch) not in (int, type(None)):
         raise WireError("clean shutdown file without a version")
     return CleanShutdown(version, broker_epoch)
 
 
-def _decode_content(data: bytes, limits: DecodeLimits) -> str:
-    if len(data) > limits.max_sidecar_bytes:
-        what = describe_excess(f"a file of {len(data):,} bytes", limits.max_sidecar_bytes)
-        raise WireError(what, "too_large")
+def _decode_content(data: bytes) -> str:
+    check_sidecar_size(data)
     return decode_text(data)
 
 
@@ -132,17 +91,17 @@ def _parse_integer(field: str) -> int:
     return value
 
 
-def _parse_pairs(data: bytes, separator: str, limits: DecodeLimits) -> list[tuple[str, str]]:
+def _parse_pairs(data: bytes, separator: str) -> list[tuple[str, str]]:
     pairs: list[tuple[str, str]] = []
-    for line in _decode_content(data, limits).split("\n"):
+    for line in _decode_content(data).split("\n"):
         key, matched_separator, value = line.strip().partition(separator)
         if matched_separator and not key.startswith("#"):
             pairs.append((key.strip(), value.strip()))
     return pairs
 
 
-def _parse_rows(data: bytes, width: int, limits: DecodeLimits) -> list[list[str]]:
-    lines = _decode_content(data, limits).replace("\r\n", "\n").split("\n")
+def _parse_rows(data: bytes, width: int) -> list[list[str]]:
+    lines = _decode_content(data).replace("\r\n", "\n").split("\n")
     if lines and lines[-1] == "":
         lines.pop()
     if not lines:

@@ -1,4 +1,4 @@
-"""Producer state at an offset (`.snapshot`).
+"""Reads the state of all producers at an offset (`.snapshot`).
 
 Source: `ProducerStateManager.readSnapshot`, `ProducerSnapshot.json`; version 1 is the only one
 that brokers from 0.11 on write.
@@ -12,7 +12,7 @@ from typing import NamedTuple
 import google_crc32c
 
 from pipeline.wire.errors import WireError
-from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, describe_excess
+from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, check_sidecar_size
 
 _VERSION = 1
 _HEADER = struct.Struct(
@@ -29,8 +29,6 @@ class SnapshotEntry(NamedTuple):
     """State of one producer.
 
     Attributes:
-        producer_id: its id.
-        producer_epoch: its epoch.
         last_sequence: -1 when no data batch is kept.
         last_offset: -1 when the only entry is a marker.
         offset_delta: last minus first sequence of the last batch.
@@ -58,14 +56,12 @@ class Snapshot(NamedTuple):
 
 
 def read(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> Snapshot:
-    """Read a snapshot.
+    """Reads a snapshot.
 
     Raises:
         WireError: too short, too large, unknown version, or a count that differs from the size.
     """
-    if len(data) > limits.max_sidecar_bytes:
-        what = describe_excess(f"a file of {len(data):,} bytes", limits.max_sidecar_bytes)
-        raise WireError(what, "too_large")
+    check_sidecar_size(data, limits)
     if len(data) < _HEADER.size:
         raise WireError(f"snapshot of {len(data)} bytes", "torn_tail")
     version, crc, count = _HEADER.unpack_from(data)

@@ -1,4 +1,4 @@
-"""Aborted transactions of one segment (`.txnindex`).
+"""Reads the aborted transactions of a segment (`.txnindex`).
 
 Source: `AbortedTxn`, `TransactionIndex`.
 """
@@ -6,26 +6,18 @@ Source: `AbortedTxn`, `TransactionIndex`.
 from __future__ import annotations
 
 import struct
+from itertools import takewhile
 from typing import NamedTuple
 
 from pipeline.wire.errors import WireError
-from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, describe_excess
+from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, check_sidecar_size
 
 _ENTRY = struct.Struct(">hqqqq")
 ENTRY_BYTES = _ENTRY.size
-_ZERO_ENTRY = bytes(_ENTRY.size)
 
 
 class AbortedTxn(NamedTuple):
-    """One aborted transaction.
-
-    Attributes:
-        version: 0.
-        producer_id: its producer.
-        first_offset: may lie in an earlier segment.
-        last_offset: offset of the ABORT marker.
-        last_stable_offset: as the broker computed it at that moment.
-    """
+    """An aborted transaction. `last_offset` is its marker, and `first_offset` may lie in an earlier segment."""
 
     version: int
     producer_id: int
@@ -35,29 +27,18 @@ class AbortedTxn(NamedTuple):
 
 
 def read(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> tuple[list[AbortedTxn], int]:
-    """Read all whole entries.
+    """Returns all whole entries and the number of bytes after them.
 
-    An entry of zeros is no entry (its last stable offset would not exceed its last offset): it
-    and what follows are trailing bytes, like the rest of a torn entry.
-
-    Returns:
-        The entries and the number of trailing bytes.
+    The entries end at one of zeros, which no broker writes: its last stable offset would not exceed its last offset.
 
     Raises:
-        WireError: unknown version, or a file beyond the limit.
+        WireError: An entry has an unknown version, or the file exceeds the limit.
     """
-    if len(data) > limits.max_sidecar_bytes:
-        what = describe_excess(f"a file of {len(data):,} bytes", limits.max_sidecar_bytes)
-        raise WireError(what, "too_large")
+    check_sidecar_size(data, limits)
     entries: list[AbortedTxn] = []
-    at = 0
-    while at + _ENTRY.size <= len(data):
-        raw = data[at : at + _ENTRY.size]
-        if raw == _ZERO_ENTRY:
-            break
-        entry = AbortedTxn._make(_ENTRY.unpack(raw))
+    whole_entries = memoryview(data)[: len(data) - len(data) % ENTRY_BYTES]
+    for entry in map(AbortedTxn._make, takewhile(any, _ENTRY.iter_unpack(whole_entries))):
         if entry.version != 0:
             raise WireError(f"aborted transaction of version {entry.version}", "bad_version")
         entries.append(entry)
-        at += _ENTRY.size
-    return entries, len(data) - at
+    return entries, len(data) - len(entries) * ENTRY_BYTES

@@ -9,12 +9,13 @@ import pytest
 from deltalake import DeltaTable, write_deltalake
 
 from pipeline.coverage import certainty_limits
-from pipeline.wire import record, segment
+from pipeline.wire import record
 from pipeline.wire.batch import Batch
 from pipeline.wire.log_dir import parse_name
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import harness
 from tests.recordings import recording
+from tests.segments import read_segment
 from tests.unit.inputs.reading import (
     identify_findings,
     plan_inputs,
@@ -29,7 +30,7 @@ def exported(logs, topic):
         if place is None or place.topic != topic or place.suffix:
             continue
         data = path.read_bytes()
-        for batch in segment.iterate(data):
+        for batch in read_segment(data):
             if isinstance(batch, Batch) and not batch.is_control:
                 rows += [
                     {

@@ -19,9 +19,9 @@ from pipeline.wire.internal_topics.group_offsets import (
     UnknownGroupRecord,
 )
 from pipeline.wire.record import decode_records
-from pipeline.wire.segment import iterate
 from tests import builders
 from tests.builders import Rec
+from tests.segments import read_segment
 
 GROUP = "foo"
 NO_GROUP: dict[str, tuple[int | None, str | None, int | None]] = {}
@@ -39,7 +39,7 @@ class Offsets:
         self.unknown = 0
 
     def takes(self, raw: bytes) -> None:
-        (batch,) = iterate(raw)
+        (batch,) = read_segment(raw)
         assert isinstance(batch, Batch)
         self.end = batch.last_offset + 1
         if batch.is_control:
@@ -54,7 +54,7 @@ class Offsets:
                 self._commit(batch, record.offset, entry)
             elif isinstance(entry, UnknownGroupRecord):
                 self.unknown += 1
-            elif entry.is_tombstone:
+            elif entry.value_version is None:
                 self.groups.pop(entry.group_id, None)
             else:
                 self.groups[entry.group_id] = entry

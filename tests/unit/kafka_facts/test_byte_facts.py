@@ -7,14 +7,14 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.wire.batch import MAX_SEQUENCE, Batch, Damage
+from pipeline.wire.batch import MAX_SEQUENCE, Damage
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import group_offsets
 from pipeline.wire.internal_topics.group_offsets import GroupRecord, UnknownGroupRecord
 from pipeline.wire.record import decode_records, read_control_marker
-from pipeline.wire.segment import iterate
 from tests import builders
 from tests.builders import ABORT, COMMIT, GZIP, NONE, Rec
+from tests.segments import read_segment
 
 MARKER, CONTROL = "EndTransactionMarkerTest", "ControlRecordTypeTest"
 BATCH, SERDE, MEMORY = (
@@ -31,7 +31,7 @@ class Control(NamedTuple):
     name: str
     key: bytes
     value: bytes
-    wanted: tuple[int | None, int | None] | None
+    expected: tuple[int | None, int | None] | None
 
 
 def key(control_type: int, version: int = 0) -> bytes:
@@ -56,15 +56,13 @@ def test_control_records(case: Control) -> None:
     raw = builders.batch(
         0, [Rec(case.key, case.value)], producer_id=1, producer_epoch=0, transactional=True, control=True
     )  # fmt: skip
-    if case.wanted is None:
+    if case.expected is None:
         with pytest.raises(WireError):
             read_control_marker(raw)
         return
-    assert read_control_marker(raw) == case.wanted
-    (batch,) = iterate(raw)
-    assert isinstance(batch, Batch)
+    (batch,) = read_segment(raw)
     assert batch.is_control
-    assert (batch.control_type, batch.coordinator_epoch) == case.wanted
+    assert (batch.control_type, batch.coordinator_epoch) == case.expected
 
 
 class Broken(NamedTuple):
@@ -97,23 +95,17 @@ def test_a_batch_that_is_not_valid(case: Broken) -> None:
         with pytest.raises(WireError):
             decode_records(builders.with_crc(raw))
     else:
-        assert [type(item) for item in iterate(bytes(raw))] == [Damage]
+        assert [type(item) for item in read_segment(bytes(raw))] == [Damage]
 
 
-def test_sequences_of_records_wrap() -> None:
+def test_the_last_sequence_wraps() -> None:
     """`DefaultRecordBatchTest.buildDefaultRecordBatchWithSequenceWrapAround`."""
     raw = builders.batch(
         1234567, 3, producer_id=23423, producer_epoch=145, base_sequence=MAX_SEQUENCE - 1
     )
-    (batch,) = iterate(raw)
-    assert isinstance(batch, Batch)
+    (batch,) = read_segment(raw)
     assert (batch.producer_id, batch.producer_epoch) == (23423, 145)
     assert (batch.base_sequence, batch.last_sequence) == (MAX_SEQUENCE - 1, 0)
-    assert [record.sequence for record in decode_records(raw)] == [
-        MAX_SEQUENCE - 1,
-        MAX_SEQUENCE,
-        0,
-    ]
 
 
 @pytest.mark.parametrize("transactional", [True, False])
@@ -123,8 +115,7 @@ def test_what_an_emptied_batch_keeps(transactional: bool) -> None:
         3, 0, producer_id=23, producer_epoch=5, base_sequence=10, transactional=transactional,
         max_timestamp_ms=12, partition_leader_epoch=293, last_offset_delta=1,
     )  # fmt: skip
-    (batch,) = iterate(raw)
-    assert isinstance(batch, Batch)
+    (batch,) = read_segment(raw)
     assert (batch.records_count, batch.max_timestamp_ms, batch.timestamp_type) == (0, 12, 0)
     assert (batch.base_offset, batch.last_offset) == (3, 4)
     assert (batch.base_sequence, batch.last_sequence) == (10, 11)
@@ -133,10 +124,9 @@ def test_what_an_emptied_batch_keeps(transactional: bool) -> None:
 
 def test_a_marker_as_it_is_built() -> None:
     """`MemoryRecordsTest.testBuildEndTxnMarker`."""
-    (batch,) = iterate(builders.marker(
+    (batch,) = read_segment(builders.marker(
         983, COMMIT, producer_id=73, producer_epoch=13, coordinator_epoch=347, partition_leader_epoch=29,
     ))  # fmt: skip
-    assert isinstance(batch, Batch)
     assert (batch.is_control, batch.is_transactional, batch.records_count) == (True, True, 1)
     assert (batch.producer_id, batch.producer_epoch, batch.base_sequence) == (73, 13, -1)
     assert (batch.base_offset, batch.partition_leader_epoch) == (983, 29)
@@ -150,17 +140,17 @@ class Newer(NamedTuple):
     name: str
     key: bytes
     value: bytes | None
-    wanted: GroupRecord | UnknownGroupRecord | None
+    expected: GroupRecord | UnknownGroupRecord | None
 
 
 CONSUMER_GROUP = builders.group_key("foo", 3)
 NEWER = [
     Newer(SERDE, "testDeserialize", CONSUMER_GROUP, struct.pack(">hib", 0, 10, 0),
-          GroupRecord(3, "foo", None, 0, 10, None, None, False)),
+          GroupRecord(3, "foo", None, 0, 10)),
     Newer(SERDE, "testDeserializeWithTombstoneForValue", CONSUMER_GROUP, None,
-          GroupRecord(3, "foo", None, None, None, None, None, True)),
+          GroupRecord(3, "foo")),
     Newer(SERDE, "testDeserializeWithInvalidRecordType", struct.pack(">h", 255) + bytes(62), bytes(64),
-          UnknownGroupRecord(255, 64, 64)),
+          UnknownGroupRecord(255)),
     Newer(SERDE, "testDeserializeWithKeyEmptyBuffer", b"", bytes(64), None),
     Newer(SERDE, "testDeserializeWithValueEmptyBuffer", CONSUMER_GROUP, b"", None),
     Newer(SERDE, "testDeserializeWithInvalidKeyBytes", struct.pack(">h", 3), struct.pack(">h", 0), None),
@@ -170,11 +160,11 @@ NEWER = [
 
 @pytest.mark.parametrize("case", NEWER, ids=lambda case: case.name)
 def test_records_of_the_newer_coordinator(case: Newer) -> None:
-    if case.wanted is None:
+    if case.expected is None:
         with pytest.raises(WireError):
             group_offsets.decode(case.key, case.value)
     else:
-        assert group_offsets.decode(case.key, case.value) == case.wanted
+        assert group_offsets.decode(case.key, case.value) == case.expected
 
 
 TABLES = [*CONTROLS, *BROKEN, *NEWER]

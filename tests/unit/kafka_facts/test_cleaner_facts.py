@@ -17,11 +17,11 @@ from pipeline.detect import visibility
 from pipeline.detect.common.broker_files import LogPlace
 from pipeline.silver.facts import group_rows
 from pipeline.wire.batch import Batch
-from pipeline.wire.segment import iterate
 from tests import builders
 from tests.broker_entry import append
 from tests.broker_stability import aborted
 from tests.producer_history import History
+from tests.segments import read_segment
 from tests.unit.kafka_facts.partition_story import DUPLICATE
 from tests.unit.replay.rows import ABORT, data, marker
 
@@ -229,7 +229,7 @@ def test_a_record_with_the_key_of_a_marker_is_no_marker() -> None:
                        transactional=True, **epoch),
         builders.marker(3, producer_id=2, **epoch),
     ])  # fmt: skip
-    batches = [item for item in iterate(raw) if isinstance(item, Batch)]
+    batches = [item for item in read_segment(raw) if isinstance(item, Batch)]
     assert [batch.last_offset for batch in batches] == [0, 1, 2, 3]
     assert [batch.control_type for batch in batches] == [None, 1, None, 1]
     actual = [
@@ -240,8 +240,8 @@ def test_a_record_with_the_key_of_a_marker_is_no_marker() -> None:
 
 def test_an_empty_batch_keeps_the_last_offset() -> None:
     """`LogCleanerTest.testCleanSegmentsRetainingLastEmptyBatch`."""
-    (left,) = iterate(builders.batch(9, 0))
-    (active,) = iterate(builders.batch(10))
+    (left,) = read_segment(builders.batch(9, 0))
+    (active,) = read_segment(builders.batch(10))
     assert isinstance(left, Batch)
     assert isinstance(active, Batch)
     assert (left.last_offset, left.records_count) == (active.base_offset - 1, 0)

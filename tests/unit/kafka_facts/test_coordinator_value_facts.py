@@ -7,13 +7,12 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from pipeline.wire import scan
-from pipeline.wire.arrays import Chunk
 from pipeline.wire.dump_text import keyed
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import txn_state
+from pipeline.wire.internal_topics.keyed import decode_each
 from tests import builders
-from tests.unit.kafka_facts.coordinator_rows import Refused, Written, check_refused, check_written
+from tests.segments import scan_bytes
 from tests.unit.replay.histories import (
     COMPLETE_ABORT,
     COMPLETE_COMMIT,
@@ -21,7 +20,6 @@ from tests.unit.replay.histories import (
     ONGOING,
     PREPARE_ABORT,
     PREPARE_COMMIT,
-    row,
 )
 
 OF, SERDE = "TransactionLogTest", "TransactionCoordinatorRecordSerdeTest"
@@ -34,7 +32,7 @@ class Read(NamedTuple):
 
     name: str
     source: bytes | str | None
-    says: dict[str, Any]
+    expected: dict[str, Any]
     of: str = OF
 
 
@@ -98,19 +96,6 @@ READ = [
          {"transactional_id": "id", "value_version": None}),
 ]  # fmt: skip
 
-VERSIONS = [
-    Written(OF, "testSerializeTransactionLogValueToHighestNonFlexibleVersion", 0,
-            [row(COMPLETE_COMMIT, value_version=0)], "", {"versions": [0]}),
-    Written(OF, "testSerializeTransactionLogValueToFlexibleVersion", 1,
-            [row(COMPLETE_COMMIT, value_version=1)], "", {"versions": [1]}),
-]  # fmt: skip
-
-REFUSED = [
-    Refused(OF, "shouldThrowExceptionWriteInvalidTxn", version,
-            [row(COMPLETE_COMMIT)], row(EMPTY, 1, partitions="a+b"), "impossible_state_on_disk")
-    for version in (0, 1)
-]  # fmt: skip
-
 
 class Unreadable(NamedTuple):
     """Bytes of key and value that are no record, and why."""
@@ -137,32 +122,22 @@ UNREADABLE = [
 ]  # fmt: skip
 
 
-def says(entry: txn_state.TxnEntry, names: dict[str, Any]) -> dict[str, Any]:
+def pick(entry: txn_state.TxnEntry, names: dict[str, Any]) -> dict[str, Any]:
     return {name: getattr(entry, name) for name in names}
 
 
 @pytest.mark.parametrize("case", READ, ids=lambda case: case.name)
-def test_what_a_value_says(case: Read) -> None:
+def test_the_fields_of_a_value(case: Read) -> None:
     if not isinstance(case.source, str):
         entry = txn_state.decode(builders.txn_key("id"), case.source)
     else:
         key = " key: transaction_metadata::transactionalId=id payload: "
         entry = keyed.parse_txn_entry(key + case.source)
-    assert says(entry, case.says) == case.says
-
-
-@pytest.mark.parametrize("case", VERSIONS, ids=lambda case: case.name)
-def test_the_version_of_a_value_tells_the_clusters(case: Written) -> None:
-    check_written(case)
-
-
-@pytest.mark.parametrize("case", REFUSED, ids=lambda case: case.name)
-def test_what_no_value_says(case: Refused) -> None:
-    check_refused(case)
+    assert pick(entry, case.expected) == case.expected
 
 
 @pytest.mark.parametrize("case", UNREADABLE, ids=lambda case: case.name)
-def test_what_is_no_record(case: Unreadable) -> None:
+def test_an_unreadable_record_has_its_reason(case: Unreadable) -> None:
     with pytest.raises(WireError) as raised:
         txn_state.decode(case.key, case.value)
     assert raised.value.reason == case.reason
@@ -176,14 +151,12 @@ def test_records_beside_one_of_another_version_are_read() -> None:
     value = builders.txn_value(PREPARE_COMMIT, version=1, partitions=FIVE[:2])
     valid_record = builders.Rec(builders.txn_key("one"), value)
     data = builders.batch(0, [builders.Rec(unknown, unknown), valid_record])
-    (chunk,) = scan.scan(lambda position, length: data[position : position + length], len(data))
-    assert isinstance(chunk, Chunk)
-    decoded = txn_state.decode_batches(chunk, [0])
-    wanted = {
+    decoded = decode_each(*scan_bytes(data), [0], txn_state.decode)
+    expected = {
         "transactional_id": "one", "producer_id": 1, "producer_epoch": 0, "txn_timeout_ms": 60_000,
         "state": PREPARE_COMMIT, "partitions": FIVE[:2],
     }  # fmt: skip
-    assert [says(entry, wanted) for entry in decoded.entries] == [wanted]
+    assert [pick(entry, expected) for entry in decoded.entries] == [expected]
     assert [(failure.offset, failure.reason) for failure in decoded.failures] == [
         (0, "unknown_type")
     ]

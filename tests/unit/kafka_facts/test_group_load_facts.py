@@ -163,7 +163,7 @@ class Value(NamedTuple):
 def offset(
     version: int, value: int = 537, epoch: int = -1, time_ms: int = NOW_MS, expire_ms: int = -1
 ) -> OffsetCommit:
-    return OffsetCommit(GROUP, "bar", 0, version, value, epoch, 8, time_ms, expire_ms, None)
+    return OffsetCommit(GROUP, "bar", 0, version, value, epoch, time_ms, expire_ms)
 
 
 def written(version: int, value: int = 537, **fields: int) -> bytes:
@@ -193,16 +193,16 @@ VALUES = [
     Value("testDeserializeFutureOffsetCommitValue", KEY,
           with_tags(written(4, 1000, commit_ms=2000, leader_epoch=100), FUTURE), offset(4, 1000, 100, 2000)),
     Value("testDeserializeHighestSupportedGroupMetadataValueVersion", STATE,
-          group_value(935, "consumer", 1, version=4), GroupRecord(2, "group", None, 4, 935, 1, "consumer", False)),
+          group_value(935, "consumer", 1, version=4), GroupRecord(2, "group", None, 4, 935, 1, "consumer")),
     Value("testDeserializeFutureGroupMetadataValue", STATE,
           group_value(10, "consumer", 1, version=4, tags={0: builders.string("foo"), 1: struct.pack(">i", 4000)}),
-          GroupRecord(2, "group", None, 4, 10, 1, "consumer", False)),
+          GroupRecord(2, "group", None, 4, 10, 1, "consumer")),
     *(
         Value("testReadFromOldGroupMetadata", STATE, group_value(1, "protocolType", 1, version=version),
-              GroupRecord(2, "group", None, version, 1, 1, "protocolType", False))
+              GroupRecord(2, "group", None, version, 1, 1, "protocolType"))
         for version in (0, 1, 2)
     ),
-    Value("testReadMessageKeyCanReadUnknownMessage", UNKNOWN[0].key or b"", b"", UnknownGroupRecord(32767, 7, 0)),
+    Value("testReadMessageKeyCanReadUnknownMessage", UNKNOWN[0].key or b"", b"", UnknownGroupRecord(32767)),
 ]  # fmt: skip
 
 

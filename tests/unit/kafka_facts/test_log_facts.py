@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pipeline.wire.batch import MAX_SEQUENCE, Batch, increment_sequence
-from pipeline.wire.segment import iterate
 from tests import builders
 from tests.broker_entry import KeptBatch, decrement_sequence
+from tests.segments import read_segment
 from tests.unit.kafka_facts.partition_story import (
     DUPLICATE,
     EPOCH,
@@ -188,7 +188,7 @@ def test_producer_ids_of_one_append() -> None:
         builders.batch(offset, producer_id=pid, producer_epoch=0, base_sequence=sequence)
         for pid, offset, sequence in wanted
     )
-    batches = [item for item in iterate(raw) if isinstance(item, Batch)]
+    batches = [item for item in read_segment(raw) if isinstance(item, Batch)]
     assert [(item.producer_id, item.base_offset, item.base_sequence) for item in batches] == wanted
 
 

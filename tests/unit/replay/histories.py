@@ -1,11 +1,13 @@
-"""Coordinator histories in short: rows with defaults become records, and records become steps."""
+"""A short notation for the records of one transactional id, and their replay."""
 
 from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from pipeline.replay.coordinator.id_history import IdHistory, replay_id
+from pipeline.replay.coordinator.state_machine import IdReplay, Owner, Step
+from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import TxnRecord
+from pipeline.replay.coverage import CoordinatorLog
 
 EMPTY, ONGOING, PREPARE_COMMIT, PREPARE_ABORT, COMPLETE_COMMIT, COMPLETE_ABORT, DEAD, FENCE = range(
     8
@@ -13,6 +15,9 @@ EMPTY, ONGOING, PREPARE_COMMIT, PREPARE_ABORT, COMPLETE_COMMIT, COMPLETE_ABORT, 
 TOMBSTONE = None
 START_MS = 1_795_000_000_000
 TIMEOUT_MS = 60_000
+HIGH, LAST = 32766, 32767
+"""The highest epoch that a producer gets, and the one that only ends its last transaction."""
+NEW_ID = {"producer_id": 2}
 
 
 class Row(NamedTuple):
@@ -37,14 +42,11 @@ def row(state: int | None, epoch: int = 0, *, wait_ms: int = 10, **fields: Any) 
     return Row(state, epoch, wait_ms, fields)
 
 
-def records(rows: list[Row], version: int = 0) -> list[TxnRecord]:
-    """The rows as records, at offsets 0, 1, ...
+INIT, BEGIN = row(EMPTY), row(ONGOING)
 
-    Args:
-        rows: In log order.
-        version: transaction.version: 0 writes value version 0, 1 and 2 write version 1, 2 tells
-            the client's version.
-    """
+
+def build_records(rows: list[Row], version: int = 0) -> list[TxnRecord]:
+    """Turns rows into records at offsets 0, 1, ..., as they are written under a transaction.version."""
     records, now, start = [], START_MS, START_MS
     for offset, (state, epoch, wait_ms, fields) in enumerate(rows):
         now += wait_ms
@@ -70,25 +72,24 @@ def records(rows: list[Row], version: int = 0) -> list[TxnRecord]:
     return records
 
 
-def replayed(
-    rows: list[Row], version: int = 0, *, frontier: int = 0, is_complete: bool = True
-) -> IdHistory:
-    """The rows replayed as one id's whole log."""
-    return replay_id(
-        "id",
-        records(rows, version),
-        coordinator_partition=0,
-        partition_count=None,
-        frontier_offset=frontier,
-        is_complete=is_complete,
-    )
+class IdHistory(NamedTuple):
+    steps: list[Step]
+    transactions: list[Transaction]
+    owners: list[Owner]
 
 
-def violations(history: IdHistory) -> list[tuple[int, str]]:
-    """Which records offend which rule."""
+def replay(rows, version=0, *, frontier=0, is_complete=True, partition_count=None) -> IdHistory:
+    """Replays rows as the whole log of the id "id" in partition 5."""
+    state = IdReplay("id", CoordinatorLog(0, 5, partition_count, frontier, is_complete))
+    steps, transactions = state.replay(build_records(rows, version))
+    last_transactions, owners = state.finish()
+    return IdHistory(steps, transactions + last_transactions, owners)
+
+
+def list_violations(history: IdHistory) -> list[tuple[int, str]]:
+    """Returns the index and the broken rule of each violating record."""
     return [(at, step.violation) for at, step in enumerate(history.steps) if step.violation]
 
 
-def causes(history: IdHistory) -> list[str]:
-    """What made the coordinator write each record."""
+def list_causes(history: IdHistory) -> list[str]:
     return [step.cause for step in history.steps]

@@ -1,4 +1,4 @@
-"""The coordinator's state machine: each violation and its innocent twin."""
+"""The coordinator's state machine: violations, the causes of records, and failed appends."""
 
 from __future__ import annotations
 
@@ -6,35 +6,40 @@ from typing import NamedTuple
 
 import pytest
 
+from pipeline.replay.coordinator.state_machine import CAUSES
 from tests.unit.replay.histories import (
+    BEGIN,
     COMPLETE_ABORT,
     COMPLETE_COMMIT,
     DEAD,
     EMPTY,
     FENCE,
+    HIGH,
+    INIT,
+    LAST,
+    NEW_ID,
     ONGOING,
     PREPARE_ABORT,
     PREPARE_COMMIT,
+    TIMEOUT_MS,
     TOMBSTONE,
     Row,
-    replayed,
+    list_causes,
+    list_violations,
+    replay,
     row,
-    violations,
 )
 
-INIT, BEGIN = row(EMPTY), row(ONGOING)
 COMMIT = [row(PREPARE_COMMIT), row(COMPLETE_COMMIT)]
 ABORT = [row(PREPARE_ABORT), row(COMPLETE_ABORT)]
-HIGH, LAST = 32766, 32767
-NEW_ID = {"producer_id": 2}
 
 
 class Pair(NamedTuple):
-    """The last record of `offends` breaks the rule; `twin` differs by one row and is in order."""
+    """The last record of `illegal` breaks the rule. `twin` is a legal history that differs by one row."""
 
     name: str
     version: int
-    offends: list[Row]
+    illegal: list[Row]
     rule: str
     twin: list[Row]
 
@@ -181,17 +186,13 @@ PAIRS = [
 
 
 @pytest.mark.parametrize("pair", PAIRS, ids=lambda pair: pair.name)
-def test_an_offence_is_found_where_it_is(pair: Pair) -> None:
-    last = len(pair.offends) - 1
-    is_first = pair.offends[0].epoch == HIGH
-    history = replayed(pair.offends, pair.version, is_complete=not is_first)
-    assert violations(history) == [(last, pair.rule)]
+def test_a_violation_is_found_at_its_record_and_not_in_its_twin(pair: Pair) -> None:
+    last = len(pair.illegal) - 1
+    is_first = pair.illegal[0].epoch == HIGH
+    history = replay(pair.illegal, pair.version, is_complete=not is_first)
+    assert list_violations(history) == [(last, pair.rule)]
     assert history.steps[last].explanation
-
-
-@pytest.mark.parametrize("pair", PAIRS, ids=lambda pair: pair.name)
-def test_the_innocent_twin_is_silent(pair: Pair) -> None:
-    assert violations(replayed(pair.twin, pair.version)) == []
+    assert list_violations(replay(pair.twin, pair.version)) == []
 
 
 SHRUNK = [INIT, row(ONGOING, 0, partitions="a+b"), row(ONGOING, 0, partitions="a")]
@@ -199,29 +200,192 @@ SHRUNK = [INIT, row(ONGOING, 0, partitions="a+b"), row(ONGOING, 0, partitions="a
 
 @pytest.mark.parametrize("pair", PAIRS, ids=lambda pair: pair.name)
 def test_a_step_across_the_frontier_is_not_judged(pair: Pair) -> None:
-    actual = violations(replayed(pair.offends, pair.version, frontier=99, is_complete=False))
-    always = [(len(pair.offends) - 1, pair.rule)]
+    actual = list_violations(replay(pair.illegal, pair.version, frontier=99, is_complete=False))
+    always = [(len(pair.illegal) - 1, pair.rule)]
     assert actual == (always if pair.rule == "impossible_state_on_disk" else [])
 
 
-def test_a_set_that_shrank() -> None:
-    assert violations(replayed(SHRUNK)) == [(2, "partition_set_shrank")]
+def test_a_partition_set_may_only_grow() -> None:
+    assert list_violations(replay(SHRUNK)) == [(2, "partition_set_shrank")]
     grown = [INIT, row(ONGOING, 0, partitions="a"), row(ONGOING, 0, partitions="a+b")]
-    assert violations(replayed(grown)) == []
+    assert list_violations(replay(grown)) == []
 
 
-def test_a_tombstone_below_the_frontier_convicts_nobody() -> None:
+def test_a_tombstone_below_the_frontier_is_no_evidence() -> None:
     rows = [row(TOMBSTONE), BEGIN]
-    assert violations(replayed(rows, frontier=1, is_complete=False)) == []
-    assert violations(replayed(rows, frontier=0, is_complete=False)) == [(1, "illegal_transition")]
+    assert list_violations(replay(rows, frontier=1, is_complete=False)) == []
+    assert list_violations(replay(rows, frontier=0, is_complete=False)) == [
+        (1, "illegal_transition")
+    ]
 
 
 @pytest.mark.parametrize("state", [-1, 8, 100])
-def test_a_state_that_does_not_exist_is_an_offence_and_no_exception(state: int) -> None:
-    assert (1, "impossible_state_on_disk") in violations(replayed([INIT, row(state), BEGIN]))
-    assert violations(replayed([row(state), BEGIN]))
+def test_an_unknown_state_is_a_violation(state: int) -> None:
+    assert (1, "impossible_state_on_disk") in list_violations(replay([INIT, row(state), BEGIN]))
+    assert list_violations(replay([row(state), BEGIN]))
 
 
 def test_an_epoch_that_jumps_under_version_0_is_kafka_9666() -> None:
     rows = [INIT, BEGIN, row(PREPARE_ABORT, 4), row(COMPLETE_ABORT, 4)]
-    assert violations(replayed(rows)) == []
+    assert list_violations(replay(rows)) == []
+
+
+LEGAL = {
+    "commit": (0, [INIT, BEGIN, *COMMIT], ["init", "add_partitions", "client_commit", "complete"]),
+    "abort": (0, [INIT, BEGIN, *ABORT], ["init", "add_partitions", "client_abort", "complete"]),
+    "partitions are added one by one": (
+        0, [INIT, BEGIN, row(ONGOING, 0, partitions="a+b"), row(PREPARE_ABORT, 0, partitions="a+b")],
+        ["init", "add_partitions", "add_partitions", "client_abort"],
+    ),
+    "an instance comes back": (
+        0, [INIT, BEGIN, *COMMIT, row(EMPTY, 1), row(EMPTY, 1)],
+        ["init", "add_partitions", "client_commit", "complete", "init_again", "init_retry"],
+    ),
+    "fence": (
+        0, [INIT, BEGIN, row(PREPARE_ABORT, 1), row(COMPLETE_ABORT, 1), row(EMPTY, 2)],
+        ["init", "add_partitions", "fence", "complete", "init_again"],
+    ),
+    "timeout": (
+        0, [INIT, BEGIN, row(PREPARE_ABORT, 1, wait_ms=TIMEOUT_MS + 3), row(COMPLETE_ABORT, 1)],
+        ["init", "add_partitions", "timeout", "complete"],
+    ),
+    "version 1 as version 0": (
+        1, [INIT, BEGIN, *COMMIT, BEGIN, row(PREPARE_ABORT, 1), row(COMPLETE_ABORT, 1)],
+        ["init", "add_partitions", "client_commit", "complete", "add_partitions", "fence",
+         "complete"],
+    ),
+    "version 2": (
+        2, [INIT, BEGIN, row(PREPARE_COMMIT, 1), row(COMPLETE_COMMIT, 1), row(ONGOING, 1)],
+        ["init", "add_partitions", "client_commit", "complete", "add_partitions"],
+    ),
+    "timeout under version 2": (
+        2, [INIT, BEGIN, row(PREPARE_ABORT, 1, wait_ms=TIMEOUT_MS), row(COMPLETE_ABORT, 1)],
+        ["init", "add_partitions", "timeout", "complete"],
+    ),
+    "abort of a transaction that wrote nothing": (
+        2, [INIT, row(PREPARE_ABORT, 1, partitions=""), row(COMPLETE_ABORT, 1),
+            row(PREPARE_ABORT, 2, partitions=""), row(COMPLETE_ABORT, 2)],
+        ["init", "empty_abort", "complete", "empty_abort", "complete"],
+    ),
+    "expiry and a new life": (
+        0, [INIT, row(TOMBSTONE), row(EMPTY, 0, **NEW_ID)], ["init", "expiry", "init"],
+    ),
+    "epochs are used up": (
+        0, [INIT, row(EMPTY, HIGH), row(EMPTY, 0, **NEW_ID)],
+        ["init", "init_again", "epoch_exhausted"],
+    ),
+    "fence with the last epoch": (
+        0, [INIT, row(EMPTY, HIGH), row(ONGOING, HIGH), row(PREPARE_ABORT, HIGH + 1),
+            row(COMPLETE_ABORT, HIGH + 1), row(EMPTY, 0, **NEW_ID)],
+        ["init", "init_again", "add_partitions", "fence", "complete", "epoch_exhausted"],
+    ),
+    "version 2 rotates the producer id with Complete*": (
+        2, [INIT, row(EMPTY, HIGH), row(ONGOING, HIGH), row(PREPARE_COMMIT, HIGH + 1),
+            row(COMPLETE_COMMIT, 0, **NEW_ID), row(ONGOING, 0, **NEW_ID)],
+        ["init", "init_again", "add_partitions", "client_commit", "complete", "add_partitions"],
+    ),
+    "timeout is changed by InitProducerId": (
+        0, [INIT, row(EMPTY, 1, txn_timeout_ms=5), row(ONGOING, 1, txn_timeout_ms=5)],
+        ["init", "init_again", "add_partitions"],
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", LEGAL)
+def test_the_cause_of_each_record(name: str) -> None:
+    version, rows, expected = LEGAL[name]
+    history = replay(rows, version)
+    assert list_violations(history) == []
+    assert list_causes(history) == expected
+    assert set(expected) <= set(CAUSES)
+
+
+LATE = {"wait_ms": 2_000}
+FAILED = {
+    "Prepare* written twice": [INIT, BEGIN, row(PREPARE_COMMIT), *COMMIT],
+    "Complete* written twice": [INIT, BEGIN, *COMMIT, row(COMPLETE_COMMIT)],
+    "PrepareCommit replaced by PrepareAbort": [
+        INIT, BEGIN, row(PREPARE_COMMIT), row(PREPARE_ABORT, 1), row(COMPLETE_ABORT, 1)
+    ],
+    "PrepareAbort twice, the second with epoch + 1": [
+        INIT, BEGIN, row(PREPARE_ABORT), row(PREPARE_ABORT, 1), row(COMPLETE_ABORT, 1)
+    ],
+    "Ongoing written twice": [INIT, BEGIN, BEGIN, *COMMIT],
+}  # fmt: skip
+TAKEN_BACK = {
+    "a partition whose append failed": [
+        INIT, BEGIN, row(ONGOING, 0, partitions="a+b"), row(PREPARE_ABORT, 0, **LATE),
+        row(COMPLETE_ABORT),
+    ],
+    "another partition instead": [
+        INIT, BEGIN, row(ONGOING, 0, partitions="a+b"),
+        row(ONGOING, 0, partitions="a+c", **LATE),
+    ],
+    "a decision, and the transaction goes on": [
+        INIT, BEGIN, row(PREPARE_COMMIT), row(ONGOING, 0, partitions="a+b", **LATE)
+    ],
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("version", [0, 1])
+@pytest.mark.parametrize("name", FAILED)
+def test_a_failed_append_is_no_violation(name: str, version: int) -> None:
+    history = replay(FAILED[name], version)
+    assert list_violations(history) == []
+    assert list_causes(history).count("repeated_append") == 1
+    assert len(history.transactions) == 1
+
+
+LIVES_ON = {
+    "a tombstone, and the id lives on": [INIT, BEGIN, *COMMIT, row(TOMBSTONE), row(ONGOING, 0, **LATE)],
+    "two tombstones": [INIT, row(TOMBSTONE), row(TOMBSTONE, 0, **LATE), row(ONGOING, 0, **LATE)],
+    "a tombstone before another instance": [INIT, row(TOMBSTONE), row(EMPTY, 1, **LATE)],
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", LIVES_ON)
+def test_an_id_outlives_a_tombstone_whose_append_failed(name: str) -> None:
+    assert list_violations(replay(LIVES_ON[name])) == []
+
+
+@pytest.mark.parametrize("later", [row(ONGOING, 0, **NEW_ID, **LATE), row(ONGOING)])
+def test_behind_a_tombstone_an_id_begins_anew(later: Row) -> None:
+    """The tombstone cannot have failed if another producer id follows, or if the same one follows at once."""
+    assert list_violations(replay([INIT, row(TOMBSTONE), later])) == [(2, "illegal_transition")]
+
+
+@pytest.mark.parametrize("name", TAKEN_BACK)
+def test_an_append_can_have_failed_only_after_a_wait(name: str) -> None:
+    assert list_violations(replay(TAKEN_BACK[name])) == []
+    rows = [step._replace(wait_ms=10) for step in TAKEN_BACK[name]]
+    actual = list_violations(replay(rows))
+    assert [at for at, _ in actual] == [3]
+
+
+def test_the_last_prepare_is_the_outcome() -> None:
+    replaced = replay(FAILED["PrepareCommit replaced by PrepareAbort"]).transactions[0]
+    assert (replaced.outcome, replaced.prepare_epoch, replaced.state) == (0, 1, COMPLETE_ABORT)
+    assert replaced.prepare_offset == 3
+    twice = replay(FAILED["Prepare* written twice"]).transactions[0]
+    assert (twice.outcome, twice.prepare_offset) == (1, 3)
+    assert (
+        twice.prepare_ms == replay(FAILED["Prepare* written twice"][:3]).transactions[0].prepare_ms
+    )
+
+
+def test_a_partition_whose_append_failed_is_not_in_the_transaction() -> None:
+    (transaction,) = replay(TAKEN_BACK["a partition whose append failed"]).transactions
+    assert list(transaction.partitions) == ["a\x000"]
+
+
+@pytest.mark.parametrize("attempts", [1, 2, 3])
+def test_a_failed_first_append_begins_no_transaction(attempts: int) -> None:
+    again = [row(ONGOING, 0, **LATE)] * (attempts - 1)
+    history = replay([INIT, BEGIN, *again, row(EMPTY, 1, **LATE)])
+    assert list_violations(history) == []
+    assert history.transactions == []
+
+
+def test_the_wait_for_followers_is_a_second() -> None:
+    for wait_ms, expected in ((1_000, []), (999, [(2, "illegal_transition")])):
+        assert list_violations(replay([INIT, BEGIN, row(EMPTY, 1, wait_ms=wait_ms)])) == expected

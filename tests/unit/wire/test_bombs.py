@@ -1,4 +1,4 @@
-"""Decompression bombs, forged sizes and broken streams: refused, with little memory and time (figure 5)."""
+"""Decompression bombs, forged sizes and broken streams are refused with little memory and time."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CODECS = (builders.GZIP, builders.SNAPPY, builders.LZ4, builders.ZSTD)
 TEXT = b"value " * 100
 
 
-def bomb(codec: int, size: int) -> bytes:
+def build_bomb(codec: int, size: int) -> bytes:
     """A batch of one block of zeros behind its header; the checksum is right."""
     zeros = bytes(size)
     if codec == builders.SNAPPY:
@@ -68,7 +68,7 @@ def test_forged_sizes(name: str) -> None:
 @pytest.mark.parametrize("codec", CODECS)
 @pytest.mark.parametrize("mib", [65, 256])
 def test_decompression_bombs(codec: int, mib: int) -> None:
-    data = bomb(codec, mib << 20)
+    data = build_bomb(codec, mib << 20)
     check_bounded(codec, data[61:])
     with pytest.raises(WireError):
         record.decode_records(data)
@@ -102,15 +102,14 @@ def test_a_stream_of_another_codec(codec: int, written: int) -> None:
 def test_broken_streams_leave_no_memory_behind(codec: int) -> None:
     """`read` of an Arrow stream loses its buffer of 64 KiB with each error: 1,000 of them 62 MiB."""
     whole = builders.compress(codec, b"value " * 100)
-    before = resident_mib()
+    before = measure_resident_mib()
     for _ in range(1000):
         with pytest.raises(WireError):
             codecs.decompress(codec, whole[: len(whole) * 2 // 3])
-    assert resident_mib() - before < 20
+    assert measure_resident_mib() - before < 20
 
 
-def resident_mib() -> float:
-    """Memory of this process now."""
+def measure_resident_mib() -> float:
     pages = int(Path("/proc/self/statm").read_text().split()[1])
     return pages * resource.getpagesize() / 2**20
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from pipeline.wire.arrays import Chunk
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics.cluster_metadata import (
     FeatureLevel,
@@ -13,19 +12,18 @@ from pipeline.wire.internal_topics.cluster_metadata import (
     decode_feature_levels,
     read_snapshot_levels,
 )
-from pipeline.wire.scan import scan
 from tests import builders
 from tests.builders import Rec
 from tests.recordings import recording
+from tests.segments import scan_bytes
 
 NOISE = Rec(None, b"\x01\x14\x00\x00")
 LEVEL = Rec(None, builders.feature_level("metadata.version", 25))
 
 
-def _levels(data: bytes) -> list[tuple[int, FeatureLevel]]:
+def read_levels(data: bytes) -> list[tuple[int, FeatureLevel]]:
     levels = []
-    for piece in scan(lambda at, size: data[at : at + size], len(data)):
-        assert isinstance(piece, Chunk)
+    for piece in scan_bytes(data):
         decoded = decode_feature_levels(piece)
         assert decoded.failures == []
         levels += [
@@ -38,12 +36,12 @@ def _levels(data: bytes) -> list[tuple[int, FeatureLevel]]:
 def test_levels_stand_among_other_records(codec: int) -> None:
     data = builders.batch(0, [NOISE])
     data += builders.batch(1, [NOISE, LEVEL, NOISE], codec=codec) + builders.batch(4, [NOISE])
-    assert _levels(data) == [(2, FeatureLevel("metadata.version", 25))]
+    assert read_levels(data) == [(2, FeatureLevel("metadata.version", 25))]
 
 
 def test_a_record_that_only_looks_like_a_level() -> None:
     """The bytes of its frame may stand anywhere in others."""
-    assert _levels(builders.batch(0, [Rec(None, b"\x01\x02\x00" + (LEVEL.value or b""))])) == []
+    assert read_levels(builders.batch(0, [Rec(None, b"\x01\x02\x00" + (LEVEL.value or b""))])) == []
     assert decode(None, None) is None
     for size in range(3, len(LEVEL.value or b"")):
         with pytest.raises(WireError):
@@ -66,7 +64,7 @@ def test_a_snapshot_begins_with_the_levels(contained_ms: int, timestamp_ms: int 
 )
 def test_real_controllers(name: str, level: int) -> None:
     (log,) = (recording(name) / "logs" / "broker-1" / "__cluster_metadata-0").glob("*.log")
-    levels = dict(level for _, level in _levels(log.read_bytes()))
+    levels = dict(level for _, level in read_levels(log.read_bytes()))
     assert levels["metadata.version"] == level
     boot = (log.parents[1] / "bootstrap.checkpoint").read_bytes()
     snapshot = read_snapshot_levels(lambda at, size: boot[at : at + size], len(boot))

@@ -16,7 +16,7 @@ def batch(*records: Rec, **fields: int) -> bytes:
     return builders.batch(100, list(records), timestamp_ms=5_000, **fields)
 
 
-def digests(data: bytes, key: bytes = KEY) -> list[bytes]:
+def hash_batch(data: bytes, key: bytes = KEY) -> list[bytes]:
     return [content.digest for content in hash_contents(data, key)]
 
 
@@ -24,28 +24,28 @@ def digests(data: bytes, key: bytes = KEY) -> list[bytes]:
 def test_the_same_content_has_the_same_hash(codec: int) -> None:
     first = batch(Rec(b"k", b"v"), Rec(b"k", b"w"), codec=codec)
     second = batch(Rec(b"k", b"v"), producer_id=4, producer_epoch=1, base_sequence=9)
-    assert digests(first)[0] == digests(second)[0] != digests(first)[1]
-    assert {len(digest) for digest in digests(first)} == {DIGEST_BYTES}
+    assert hash_batch(first)[0] == hash_batch(second)[0] != hash_batch(first)[1]
+    assert {len(digest) for digest in hash_batch(first)} == {DIGEST_BYTES}
 
 
-def test_key_value_and_their_border_count() -> None:
+def test_the_border_between_key_and_value_changes_the_hash() -> None:
     data = batch(Rec(b"a", b"bc"), Rec(b"ab", b"c"), Rec(b"", b"abc"), Rec(None, b"abc"))
-    assert len(set(digests(data))) == 4
+    assert len(set(hash_batch(data))) == 4
 
 
-def test_headers_count() -> None:
+def test_headers_change_the_hash() -> None:
     plain, tagged = Rec(b"k", b"v"), Rec(b"k", b"v", headers=(("h", b"1"),))
-    assert len(set(digests(batch(plain, tagged)))) == 2
+    assert len(set(hash_batch(batch(plain, tagged)))) == 2
 
 
 def test_hashes_of_two_runs_do_not_compare() -> None:
     data = batch(Rec(b"k", b"v"))
-    assert digests(data) != digests(data, OTHER)
+    assert hash_batch(data) != hash_batch(data, OTHER)
 
 
 def test_no_hash_holds_what_was_written() -> None:
     data = batch(Rec(b"secret-key", b"secret-value"))
-    assert b"secret" not in b"".join(digests(data))
+    assert b"secret" not in b"".join(hash_batch(data))
 
 
 def test_tombstones_have_no_content() -> None:
@@ -54,7 +54,7 @@ def test_tombstones_have_no_content() -> None:
     ] == [101]
 
 
-def test_times_that_are_none() -> None:
+def test_only_the_clients_time_is_kept() -> None:
     assert next(hash_contents(batch(Rec(b"k", b"v")), KEY)).create_ms == 5_000
     data = batch(Rec(b"k", b"v"), log_append_time=True)
     assert next(hash_contents(data, KEY)).create_ms is None

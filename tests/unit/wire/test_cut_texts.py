@@ -1,4 +1,4 @@
-"""A dump whose end was cut off is no clean one; one that merely lacks its last line feed is."""
+"""A dump whose end was cut off is reported. One that only lacks its last line feed is not."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from pipeline.wire.dump_text.reader import NOT_UNDERSTOOD, parse
 DUMPS = Path(__file__).parents[2] / "dumps"
 
 
-def dump(name: str) -> bytes:
+def read_dump(name: str) -> bytes:
     rows = (DUMPS / f"{name}.txt").read_bytes().rstrip(b"\n").split(b"\n")
     return b"\n".join(row for row in rows if not row.startswith(b"#"))
 
 
-def doubts(text: bytes) -> list[str]:
+def list_doubts(text: bytes) -> list[str]:
     return [
         row.detail
         for section in parse(text)
@@ -43,30 +43,30 @@ def doubts(text: bytes) -> list[str]:
     ],
 )
 def test_cut_in_the_last_record(name: str) -> None:
-    text = dump(name)
-    assert not doubts(text), "it lacks its line feed only"
-    assert not doubts(text + b"\r\n")
+    text = read_dump(name)
+    assert not list_doubts(text), "it lacks its line feed only"
+    assert not list_doubts(text + b"\r\n")
     last = text.rfind(b"\n")
-    assert doubts(text[:last]), "the last record is missing"
+    assert list_doubts(text[:last]), "the last record is missing"
     numbers = len(text) - len(text.rstrip(b"0123456789"))
     for end in range(last + len("\n| o"), len(text) - numbers):
-        assert doubts(text[:end]), text[last:end]
+        assert list_doubts(text[:end]), text[last:end]
     if b" payload: " in text[last:] and b"transactionalId" not in text[last:]:
-        assert doubts(text[:-1]) == ["a payload that is shorter than its printed size"]
+        assert list_doubts(text[:-1]) == ["a payload that is shorter than its printed size"]
 
 
 @pytest.mark.parametrize("name", ["22-snapshot-kafka2", "23-snapshot-kafka3"])
 def test_cut_in_a_snapshot(name: str) -> None:
-    text = dump(name)
-    assert not doubts(text)
-    assert doubts(text[: text.rfind(b"currentTxn")])
-    assert doubts(text[: text.rfind(b"lastOffset")])
-    assert doubts(text[: text.find(b"Some(") + len("Some(93")])
+    text = read_dump(name)
+    assert not list_doubts(text)
+    assert list_doubts(text[: text.rfind(b"currentTxn")])
+    assert list_doubts(text[: text.rfind(b"lastOffset")])
+    assert list_doubts(text[: text.find(b"Some(") + len("Some(93")])
 
 
 @pytest.mark.parametrize("end", [0, 60])
 def test_a_cut_ticket(tmp_path: Path, end: int) -> None:
-    text = dump("01-commit")
+    text = read_dump("01-commit")
     rows = text[: len(text) - end].split(b"\n")
     (tmp_path / "ticket.txt").write_bytes(b"\n".join(b"> " + row for row in rows))
     planned = build_plan([str(tmp_path / "ticket.txt")])
@@ -83,33 +83,35 @@ def test_a_cut_ticket(tmp_path: Path, end: int) -> None:
 
 def test_a_terminal_that_drops_bytes_is_no_cut() -> None:
     """Zeros in front of what serializers write are not copied: all payloads are short, not the last."""
-    text = dump("05-open-after-abort")
+    text = read_dump("05-open-after-abort")
     short = text.replace(b" valueSize: 9 ", b" valueSize: 14 ")
-    assert not doubts(short)
+    assert not list_doubts(short)
 
 
 def test_a_quoted_payload_of_several_lines() -> None:
-    rows = dump("05-open-after-abort").replace(b"708795996", b"7087\n5996").split(b"\n")
-    assert not doubts(b"\n".join(b"> " + row for row in rows))
-    assert doubts(b"\n".join(b"> " + row for row in rows[:-1]))
+    rows = read_dump("05-open-after-abort").replace(b"708795996", b"7087\n5996").split(b"\n")
+    assert not list_doubts(b"\n".join(b"> " + row for row in rows))
+    assert list_doubts(b"\n".join(b"> " + row for row in rows[:-1]))
 
 
 def test_a_shallow_dump_has_no_records_to_miss() -> None:
-    rows = dump("01-commit").split(b"\n")
-    assert not doubts(b"\n".join(row for row in rows if not row.startswith(b"|")))
+    rows = read_dump("01-commit").split(b"\n")
+    assert not list_doubts(b"\n".join(row for row in rows if not row.startswith(b"|")))
 
 
 @pytest.mark.parametrize("width", [80, 120, 200])
 @pytest.mark.parametrize("prefix", ["", "> "])
-def test_wrapped_lines_are_called_so(tmp_path: Path, width: int, prefix: str) -> None:
-    rows = dump("07-three-txns-pid-change").decode().split("\n")
+def test_wrapped_lines_are_reported_as_wrapped(tmp_path: Path, width: int, prefix: str) -> None:
+    rows = read_dump("07-three-txns-pid-change").decode().split("\n")
     folded = [row[at : at + width] for row in rows for at in range(0, len(row), width)]
     (tmp_path / "ticket.txt").write_text("\n".join(prefix + row for row in folded), "utf-8")
-    (left,) = build_plan([str(tmp_path / "ticket.txt")]).unread
-    assert left.detail.startswith("lines that look wrapped, as terminals and mails do: paste them")
+    (unread,) = build_plan([str(tmp_path / "ticket.txt")]).unread
+    assert unread.detail.startswith(
+        "lines that look wrapped, as terminals and mails do: paste them"
+    )
     cut = "\n".join(
         [*(prefix + row for row in rows[:-1]), prefix + rows[-1][:60], "What is wrong?"]
     )
     (tmp_path / "ticket.txt").write_text(cut, "utf-8")
-    (left,) = build_plan([str(tmp_path / "ticket.txt")]).unread
-    assert left.detail.startswith("1 line not whole"), "cut, not wrapped"
+    (unread,) = build_plan([str(tmp_path / "ticket.txt")]).unread
+    assert unread.detail.startswith("1 line not whole"), "cut, not wrapped"

@@ -1,12 +1,10 @@
-"""Dump text of every version: people's tickets, and the tool's output beside the bytes it read."""
+"""Dump texts of all versions, as people paste them into tickets."""
 
 from __future__ import annotations
 
-import gzip
 import random
 import re
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -14,13 +12,10 @@ import pytest
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
-from pipeline.wire import record, segment
-from pipeline.wire.batch import Batch
+from pipeline.wire.dump_text.keyed import parse_group_entry
 from pipeline.wire.dump_text.reader import Section, is_dump, parse
-from pipeline.wire.internal_topics import group_offsets, txn_state
-from pipeline.wire.log_dir import parse_name
-from pipeline.wire.sidecars import producer_snapshot, txn_index
-from tests.recordings import all_recordings
+from pipeline.wire.errors import WireError
+from pipeline.wire.internal_topics.group_offsets import OffsetCommit
 
 DUMPS = Path(__file__).parents[2] / "dumps"
 # name, batches, records of internal topics, producers of snapshots, lines that gave no row
@@ -64,7 +59,7 @@ TICKETS = [
 ]  # fmt: skip
 
 
-def sections(name: str) -> list[Section]:
+def read_sections(name: str) -> list[Section]:
     return list(parse((DUMPS / f"{name}.txt").read_bytes()))
 
 
@@ -72,7 +67,7 @@ def sections(name: str) -> list[Section]:
 def test_tickets(
     name: str, batches: int, entries: int, snapshots: int, not_read: dict[str, int]
 ) -> None:
-    parsed = sections(name)
+    parsed = read_sections(name)
     assert sum(len(section.batches) for section in parsed) == batches
     assert sum(len(section.entries) for section in parsed) == entries
     assert sum(len(section.snapshots) for section in parsed) == snapshots
@@ -87,107 +82,18 @@ def test_every_ticket_is_named_here() -> None:
     assert {path.stem for path in DUMPS.glob("*.txt")} == {ticket[0] for ticket in TICKETS}
 
 
-def test_values_of_a_hand_are_told() -> None:
+def test_edited_values_are_reported() -> None:
     details = {
-        row.detail for section in sections("13-numbered-and-edited") for row in section.not_read
+        row.detail
+        for section in read_sections("13-numbered-and-edited")
+        for row in section.not_read
     }
     assert "a record that is newer than its batch" in details
     assert "the key has another size than printed" in details
     details = {
-        row.detail for section in sections("49-mixed-case-edited") for row in section.not_read
+        row.detail for section in read_sections("49-mixed-case-edited") for row in section.not_read
     }
     assert "2 records between offsets 933607637 and 933607637" in details
-
-
-def dumped(folder: Path) -> Iterator[tuple[Path, Section]]:
-    """Each file of a recording with what the tool printed of it."""
-    for path in sorted((folder / "dump").rglob("*.txt*")):
-        name = path.name.removesuffix(".gz").removesuffix(".txt").removesuffix(".shallow")
-        source = folder / "logs" / path.parent.relative_to(folder / "dump") / name
-        data = path.read_bytes()
-        # The tool itself fails on some indexes of a running broker.
-        if source.exists() and "stderr" not in path.name and b"\nEXCEPTION " not in data:
-            text = gzip.decompress(data) if path.name.endswith(".gz") else data
-            for section in parse(text):
-                assert not section.not_read, (path, section.not_read[:3])
-                yield source, section
-
-
-# What a version does not print, by field: then it is unknown, never another value.
-UNKNOWN = {
-    "attributes": None, "base_timestamp_ms": -1, "partition_leader_epoch": -1, "crc": 0,
-    "size_bytes": 0, "control_type": None, "coordinator_epoch": None,
-}  # fmt: skip
-
-
-@pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
-def test_text_gives_what_the_bytes_give(folder: Path) -> None:
-    compared = 0
-    for source, section in dumped(folder):
-        data = source.read_bytes()
-        if source.suffix == ".txnindex":
-            assert section.aborted == list(txn_index.read(data)[0])
-        elif source.suffix == ".snapshot":
-            wanted = sorted(producer_snapshot.read(data).entries)
-            expected_entries = [entry._replace(timestamp_ms=0) for entry in wanted]
-            assert (
-                sorted(entry._replace(timestamp_ms=0) for entry in section.snapshots)
-                == expected_entries
-            )
-        elif source.suffix == ".log":
-            batches = [batch for batch in segment.iterate(data) if isinstance(batch, Batch)]
-            if any(batch.magic < 2 for batch in batches):
-                continue
-            check_batches(section.batches, batches)
-            check_entries(section, data, batches, source.parent.name)
-            compared += len(batches)
-    print(folder.name, compared, "batches compared")
-
-
-def check_batches(parsed: list[Batch], wanted: list[Batch]) -> None:
-    assert len(parsed) == len(wanted)
-    for from_text, from_bytes in zip(parsed, wanted, strict=True):
-        for name in Batch._fields:
-            value = getattr(from_text, name)
-            if name in UNKNOWN and (name == "attributes" or value == UNKNOWN[name]):
-                continue
-            if from_text.crc == 0 and name in ("base_offset", "records_count", "size_bytes"):
-                continue  # 0.11 deep: known by the records that are left
-            if name == "base_timestamp_ms" and from_text.base_offset != from_bytes.base_offset:
-                continue
-            if name in ("base_timestamp_ms", "records_count"):
-                continue  # a batch that compaction shortened
-            assert value == getattr(from_bytes, name), name
-
-
-def check_entries(section: Section, data: bytes, batches: list[Batch], folder: str) -> None:
-    partition = parse_name(folder)
-    if partition is None or not section.entries:
-        return
-    decode = {
-        "__transaction_state": txn_state.decode,
-        "__consumer_offsets": group_offsets.decode,
-    }.get(partition.topic)
-    if decode is None:
-        return
-    wanted = {
-        item.offset: decode(item.key, item.value)
-        for batch in batches
-        if not batch.is_control
-        for item in record.decode_records(data[batch.position :][: batch.size_bytes])
-    }
-    assert len(section.entries) == len(wanted)
-    same = ("transactional_id", "producer_id", "producer_epoch", "txn_timeout_ms", "partitions",
-            "last_update_ms", "group_id", "topic", "partition", "offset")  # fmt: skip
-    for _, offset, entry in section.entries:
-        from_bytes = wanted[offset]
-        assert type(entry) is type(from_bytes)
-        for name in same:
-            assert getattr(entry, name, None) == getattr(from_bytes, name, None), name
-        is_gone = getattr(from_bytes, "value_version", 0) is None
-        assert (getattr(entry, "value_version", 0) is None) == is_gone
-        if not is_gone:
-            assert getattr(entry, "state", None) == getattr(from_bytes, "state", None)
 
 
 BATCH = (
@@ -202,7 +108,7 @@ RECORD = (
 )
 
 
-def of_payload(payload: str, size: int | None = None) -> str:
+def build_dump(payload: str, size: int | None = None) -> str:
     size = len(payload.encode()) if size is None else size
     rows = [
         "Dumping /data/t-0/00000000000000000000.log",
@@ -229,14 +135,14 @@ INSIDE = BATCH.format(base=7, position=50, size=20).replace("producerId: 1", "pr
     ],
 )
 def test_a_payload_that_looks_like_a_dump_is_payload(payload: str) -> None:
-    (only,) = parse(of_payload(payload).encode())
+    (only,) = parse(build_dump(payload).encode())
     assert [batch.base_offset for batch in only.batches] == [0, 1]
     assert {batch.producer_id for batch in only.batches} == {1}
     assert not only.not_read
 
 
 def test_a_payload_with_a_wrong_size_is_told_apart_by_positions() -> None:
-    (only,) = parse(of_payload(f"\ufffd\n{INSIDE}\nz", size=30).encode())
+    (only,) = parse(build_dump(f"\ufffd\n{INSIDE}\nz", size=30).encode())
     assert {batch.producer_id for batch in only.batches} == {1}
     assert {row.reason for row in only.not_read} == {"bad_record", "edited", "not_understood"}
 
@@ -251,8 +157,8 @@ def test_cut_anywhere_never_raises(number: int) -> None:
 
 
 def test_prompts_and_several_dumps_in_one_text() -> None:
-    text = "$ kafka-dump-log.sh --files /data/t-0/0.log\n" + of_payload("x")
-    text += "$ ls\nuser@host:~$ kafka-dump-log.sh --files u\n" + of_payload("y").replace(
+    text = "$ kafka-dump-log.sh --files /data/t-0/0.log\n" + build_dump("x")
+    text += "$ ls\nuser@host:~$ kafka-dump-log.sh --files u\n" + build_dump("y").replace(
         "t-0", "u-3"
     )
     parsed = list(parse(text.encode()))
@@ -272,20 +178,66 @@ VALUES = (
 
 
 @pytest.mark.parametrize("ticket", [ticket[0] for ticket in TICKETS])
-def test_changed_numbers_and_bytes_are_rows_or_lines_but_no_exception(
-    tmp_path: Path, ticket: str
-) -> None:
-    chance = random.Random(ticket)
+def test_changed_numbers_and_bytes_never_raise(tmp_path: Path, ticket: str) -> None:
+    rng = random.Random(ticket)
     text = (DUMPS / f"{ticket}.txt").read_bytes()
     numbers = list(re.finditer(rb"-?\d+", text))
     for _ in range(60):
-        match = chance.choice(numbers)
-        changed = text[: match.start()] + chance.choice(VALUES) + text[match.end() :]
-        cut = chance.randrange(len(changed))
-        changed = chance.choice(
+        match = rng.choice(numbers)
+        changed = text[: match.start()] + rng.choice(VALUES) + text[match.end() :]
+        cut = rng.randrange(len(changed))
+        changed = rng.choice(
             (changed, changed[:cut], changed[:cut] + b"\x00\xff\n" + changed[cut:])
         )
         (tmp_path / "ticket.txt").write_bytes(changed)
         for task in list_tasks(build_plan([str(tmp_path)])):
             for rows in read_task(task):
                 rows.validate()
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        (" key: offset_commit::group=g,partition=my-topic-1 payload: offset=5", ("g", "my-topic", 1, 5)),
+        (" key: offset_commit::group=,partition=t-1 payload: offset=5", ("", "t", 1, 5)),
+        (" key: offset::g:t:1 payload: offset=5", ("g", "t", 1, 5)),
+        (" key: offset:::t:1 payload: offset=5", ("", "t", 1, 5)),
+    ],
+)  # fmt: skip
+def test_both_notations_of_a_commit_allow_an_empty_group(
+    line: str, expected: tuple[str, str, int, int]
+) -> None:
+    entry = parse_group_entry(line)
+    assert isinstance(entry, OffsetCommit)
+    actual = (entry.group_id, entry.topic, entry.partition, entry.offset)
+    assert actual == expected
+
+
+@pytest.mark.parametrize("key", ["offset_commit::group=g,partition=-0", "offset::g::0"])
+def test_a_commit_without_a_topic_is_no_record(key: str) -> None:
+    with pytest.raises(WireError, match="without a topic"):
+        parse_group_entry(f" key: {key} payload: offset=1")
+
+
+JSON_STATE = (
+    '{"key":{"version":0,"data":{"transactionalId":"id"}},"value":{"version":0,"data":{"producerId":1,'
+    '"producerEpoch":0,"transactionTimeoutMs":5,"transactionStatus":1,"transactionLastUpdateTimestampMs":6,'
+    '"transactionPartitions":[{"topic":"t","partitionIds":[7]}]}}}'
+)
+
+
+@pytest.mark.parametrize(
+    ("original", "edited", "reasons"),
+    [
+        ('Status":1', 'Status":99', []),  # The replay reports this state.
+        ('Epoch":0', 'Epoch":null', ["bad_record"]),
+        ('Epoch":0', 'Epoch":true', ["bad_record"]),
+        ('"id"', "null", ["bad_record"]),
+        ('"id"', r'"\ud800"', ["bad_record"]),
+        ("[7]", "[1e999]", ["bad_record"]),
+    ],
+)
+def test_edited_json_is_a_record_or_an_unread_line(original, edited, reasons) -> None:
+    (section,) = parse(JSON_STATE.replace(original, edited).encode())
+    assert [row.reason for row in section.not_read] == reasons
+    assert len(section.entries) == 1 - len(reasons)

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
 
 import pytest
 
-from pipeline.wire import arrays, scan
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import group_offsets, txn_state
+from pipeline.wire.internal_topics.keyed import decode_each
 from tests import builders
+from tests.builders import Rec
+from tests.segments import scan_bytes
 
 
 def test_golden_coordinator_records() -> None:
@@ -19,9 +20,7 @@ def test_golden_coordinator_records() -> None:
         "0000000000000000000100000000ea6000ffffffff00000195c35f2cfbffffffffffffffff"
     )
     entry = txn_state.decode(key, empty)
-    assert entry == txn_state.TxnEntry(
-        "kafka-txn-0", 0, 0, 1, 0, 60000, 0, (), True, 1742739549435, -1, -1, -1, None, -1, b""
-    )
+    assert entry == txn_state.TxnEntry("kafka-txn-0", 0, 1, 0, 60000, 0, (), 1742739549435)
     ongoing = bytes.fromhex("0000000000000000000100000000ea600100000002")
     ongoing += b"\0\x0coutput-topic" + struct.pack(">ii", 1, 0)
     ongoing += b"\0\x12__consumer_offsets" + struct.pack(">ii", 1, 12)
@@ -29,7 +28,6 @@ def test_golden_coordinator_records() -> None:
     entry = txn_state.decode(key, ongoing)
     assert entry.partitions == (("__consumer_offsets", 12), ("output-topic", 0))
     assert (entry.last_update_ms, entry.start_ms) == (1742739702882, 1742739702876)
-    assert txn_state.decode(key, ongoing) == entry
 
 
 @pytest.mark.parametrize("version", [0, 1])
@@ -38,12 +36,10 @@ def test_values_round_trip(version: int, partitions: tuple[tuple[str, int], ...]
     value = builders.txn_value(
         4, version=version, partitions=partitions, producer_id=9, producer_epoch=3, start_ms=5
     )
-    for _ in range(2):  # the second time from the cache
-        entry = txn_state.decode(builders.txn_key("id"), value)
-        assert entry.partitions == tuple(sorted(partitions or ()))
-        assert entry.is_partitions_null == (partitions is None)
-        assert (entry.producer_id, entry.producer_epoch, entry.start_ms) == (9, 3, 5)
-        assert (entry.value_version, entry.client_transaction_version) == (version, None)
+    entry = txn_state.decode(builders.txn_key("id"), value)
+    assert entry.partitions == tuple(sorted(partitions or ()))
+    assert (entry.producer_id, entry.producer_epoch, entry.start_ms) == (9, 3, 5)
+    assert (entry.value_version, entry.client_transaction_version) == (version, None)
 
 
 def test_tags() -> None:
@@ -57,17 +53,15 @@ def test_tags() -> None:
         next_producer_epoch=4,
         unknown_tags={9: b"abc"},
     )
-    for _ in range(2):
-        entry = txn_state.decode(builders.txn_key("id"), many)
-        assert entry[11:] == (7, 8, 2, 4, b"\x09\x03abc")
+    entry = txn_state.decode(builders.txn_key("id"), many)
+    assert entry[-4:] == (7, 8, 2, 4)
     plain_value = builders.txn_value(
         1, version=1, partitions=(("t", 0),), client_transaction_version=2
     )
-    for _ in range(2):
-        assert txn_state.decode(builders.txn_key("id"), plain_value)[11:] == (-1, -1, 2, -1, b"")
+    assert txn_state.decode(builders.txn_key("id"), plain_value)[-4:] == (-1, -1, 2, -1)
 
 
-def test_tombstone_and_odd_text() -> None:
+def test_a_tombstone_and_an_id_that_is_not_utf8() -> None:
     entry = txn_state.decode(builders.txn_key("id"), None)
     assert (entry.transactional_id, entry.value_version, entry.partitions) == ("id", None, ())
     odd = txn_state.decode(b"\0\0\0\2\xff\n", None)
@@ -105,18 +99,9 @@ def test_offset_commit_versions() -> None:
             expire_ms=99,
             topic_id=bytes(range(16)) if version == 4 else None,
         )
-        assert group_offsets.decode(key, value) == group_offsets.OffsetCommit(
-            "my-group",
-            "input-topic",
-            3,
-            version,
-            41,
-            6 if version >= 3 else -1,
-            3,
-            77,
-            99 if version == 1 else -1,
-            "AAECAwQFBgcICQoLDA0ODw" if version == 4 else None,
-        )
+        epoch, expire_ms = 6 if version >= 3 else -1, 99 if version == 1 else -1
+        expected = ("my-group", "input-topic", 3, version, 41, epoch, 77, expire_ms)
+        assert group_offsets.decode(key, value) == expected
     tombstone = group_offsets.decode(key, None)
     assert isinstance(tombstone, group_offsets.OffsetCommit)
     assert (tombstone.value_version, tombstone.offset) == (None, -1)
@@ -127,7 +112,7 @@ def test_golden_offset_commit() -> None:
     value = bytes.fromhex("00030000000000000001ffffffff000000000195c36184d1")
     decoded = group_offsets.decode(key, value)
     assert decoded == group_offsets.OffsetCommit(
-        "my-group", "input-topic", 0, 3, 1, -1, 0, 1742739702993, -1, None
+        "my-group", "input-topic", 0, 3, 1, -1, 1742739702993
     )
 
 
@@ -138,22 +123,22 @@ def test_group_metadata() -> None:
     value = struct.pack(">h", 3) + builders.string("consumer") + struct.pack(">i", 5)
     value += struct.pack(">hhq", -1, -1, 9) + struct.pack(">i", 2) + member * 2
     decoded = group_offsets.decode(builders.group_key("g"), value)
-    assert decoded == group_offsets.GroupRecord(2, "g", None, 3, 5, 2, "consumer", False)
+    assert decoded == group_offsets.GroupRecord(2, "g", None, 3, 5, 2, "consumer")
     with pytest.raises(WireError):
         group_offsets.decode(builders.group_key("g"), value + b"\0")
     tombstone = group_offsets.decode(builders.group_key("g"), None)
-    assert tombstone == group_offsets.GroupRecord(2, "g", None, None, None, None, None, True)
+    assert tombstone == group_offsets.GroupRecord(2, "g")
 
 
 def test_newer_and_unknown_records() -> None:
     epoch = struct.pack(">hi", 0, 12) + b"\0"
     decoded = group_offsets.decode(builders.group_key("g", 3), epoch)
-    assert decoded == group_offsets.GroupRecord(3, "g", None, 0, 12, None, None, False)
+    assert decoded == group_offsets.GroupRecord(3, "g", None, 0, 12)
     decoded = group_offsets.decode(builders.group_key("g", 8, "m"), epoch)
-    assert decoded == group_offsets.GroupRecord(8, "g", "m", 0, 12, None, None, False)
-    assert group_offsets.decode(b"\0\x63abc", b"xy") == group_offsets.UnknownGroupRecord(99, 5, 2)
+    assert decoded == group_offsets.GroupRecord(8, "g", "m", 0, 12)
+    assert group_offsets.decode(b"\0\x63abc", b"xy") == group_offsets.UnknownGroupRecord(99)
     newer = group_offsets.decode(builders.group_key("g", 3), b"\0\7zz")
-    assert newer == group_offsets.GroupRecord(3, "g", None, 7, None, None, None, False)
+    assert newer == group_offsets.GroupRecord(3, "g", None, 7)
 
 
 @pytest.mark.parametrize(
@@ -178,36 +163,24 @@ def test_bad_group_records(key: bytes | None, value: bytes | None) -> None:
         group_offsets.decode(key, value)
 
 
-def the_chunk(data: bytes) -> arrays.Chunk:
-    (chunk,) = scan.scan(lambda position, length: data[position : position + length], len(data))
-    assert isinstance(chunk, arrays.Chunk)
-    return chunk
-
-
 @pytest.mark.parametrize("pad", [0, 1, 40, 63, 64, 100, 8190, 8200, 70000])
-def test_batches_short_and_long_way(pad: int) -> None:
+def test_records_of_any_size_and_framing_are_found(pad: int) -> None:
     name = "x" * pad
     value = builders.txn_value(1, partitions=((name or "t", 0),), version=1) if pad < 32000 else b""
     data = b"".join(
         [
             builders.txn_entry(0, name[:30000], value),
             builders.txn_entry(1, "gone", None),
+            builders.batch(2, [Rec(builders.txn_key(name), None) for name in "ab"]),
+            builders.batch(4, [Rec(builders.txn_key("h"), None, headers=(("k", b""),))]),
+            builders.batch(5, [Rec(b"bad", None)]),
+            builders.batch(6, [Rec(None, None)], codec=builders.ZSTD),
             builders.batch(
-                2,
-                [
-                    builders.Rec(builders.txn_key("a"), None),
-                    builders.Rec(builders.txn_key("b"), None),
-                ],
-            ),
-            builders.batch(4, [builders.Rec(builders.txn_key("h"), None, headers=(("k", b""),))]),
-            builders.batch(5, [builders.Rec(b"bad", None)]),
-            builders.batch(6, [builders.Rec(None, None)], codec=builders.ZSTD),
-            builders.batch(
-                7, [builders.Rec(builders.txn_key("d"), None, offset_delta=2)], last_offset_delta=3
+                7, [Rec(builders.txn_key("d"), None, offset_delta=2)], last_offset_delta=3
             ),
         ]
     )
-    decoded = txn_state.decode_batches(the_chunk(data), range(7))
+    decoded = decode_each(*scan_bytes(data), range(7), txn_state.decode)
     ids = [entry.transactional_id for entry in decoded.entries]
     first = [name[:30000]] if pad < 32000 else []
     assert ids == [*first, "gone", "a", "b", "h", "d"]
@@ -216,10 +189,9 @@ def test_batches_short_and_long_way(pad: int) -> None:
     assert failed == ([] if first else [(0, 0)]) + [(4, 5), (5, 6)]
 
 
-@pytest.mark.parametrize("decode", [txn_state.decode_batches, group_offsets.decode_batches])
-def test_undecodable_batch_is_listed(decode: Callable[..., group_offsets.Decoded[object]]) -> None:
-    data = bytearray(builders.batch(0, [builders.Rec(b"k" * 10, b"v" * 10)]))
+def test_an_undecodable_batch_is_listed() -> None:
+    data = bytearray(builders.batch(0, [Rec(b"k" * 10, b"v" * 10)]))
     data[61] = 0x7E
-    decoded = decode(the_chunk(builders.with_crc(data)), [0])
+    decoded = group_offsets.decode_batches(*scan_bytes(builders.with_crc(data)), [0])
     assert decoded.entries == []
     assert [failure[:3] for failure in decoded.failures] == [(0, None, "bad_record")]

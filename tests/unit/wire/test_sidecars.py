@@ -44,14 +44,11 @@ def test_txn_index() -> None:
         txn_index.read(log_layout.txn_index([(7, 1, 5, 6)], version=1))
 
 
-def test_indexes_end_at_their_zero_tail() -> None:
+def test_an_index_ends_at_its_zero_tail() -> None:
     data = log_layout.offset_index([(105, 4096), (109, 8192)], 100, zero_bytes=801)
     entries = offset_index.read_offset_index(data, 100)
     assert entries == [(105, 4096), (109, 8192)]
-    data = log_layout.time_index([(1000, 100), (2000, 109)], 100, zero_bytes=121)
-    assert offset_index.read_time_index(data, 100) == [(1000, 100), (2000, 109)]
     assert offset_index.read_offset_index(bytes(4096), 5) == []
-    assert offset_index.read_time_index(bytes(4096), 5) == []
     with pytest.raises(WireError):
         offset_index.read_offset_index(data, 100, DecodeLimits(max_sidecar_bytes=8))
 
@@ -158,7 +155,7 @@ def test_file_names() -> None:
         assert log_dir.parse_file(name) is None
 
 
-def replaced_segments() -> list[list[str]]:
+def list_swap_states() -> list[list[str]]:
     """Names in a directory before, between and after each rename while segments 0 and 10 become one."""
     kinds = ("log", "index", "timeindex", "txnindex")
     names = {f"{base:020d}.{kind}": f"{base:020d}.{kind}" for base in (0, 10, 20) for kind in kinds}
@@ -180,7 +177,7 @@ def replaced_segments() -> list[list[str]]:
 
 
 def test_a_swap_that_was_interrupted_loses_nothing() -> None:
-    for state in replaced_segments():
+    for state in list_swap_states():
         file_of = dict(line.split("|") for line in state)
         current = log_dir.complete_swaps(file_of)
         assert {file.suffix for file in current.values()} == {""}

@@ -19,7 +19,7 @@ STEADY = tuple(range(0, 100_001, 1_000))
 
 
 @pytest.mark.parametrize(
-    ("times", "since", "wanted"),
+    ("times", "since", "expected"),
     [
         (STEADY, 0, 99_000),
         (STEADY, 50_500, 48_500),
@@ -33,21 +33,19 @@ STEADY = tuple(range(0, 100_001, 1_000))
     ids=["steady", "since between two", "since the end", "since later", "one record behind proves nothing",
          "two records", "a jump", "a jump right behind"],
 )  # fmt: skip
-def test_the_longest_stretch_proves_nothing(
-    times: tuple[int, ...], since: int, wanted: int
-) -> None:
-    assert compute_waited_ms(measure_activity(np.array(times)), since) == wanted
+def test_the_longest_gap_is_not_counted(times: tuple[int, ...], since: int, expected: int) -> None:
+    assert compute_waited_ms(measure_activity(np.array(times)), since) == expected
 
 
 def test_records_behind_the_moment_asked_for_do_not_count() -> None:
     assert compute_waited_ms(measure_activity(np.array(STEADY)), 0, 40_500) == 39_000
 
 
-def test_repeats_tell_nothing() -> None:
+def test_repeated_times_change_nothing() -> None:
     assert measure_activity(np.repeat(np.array(STEADY), 3)) == measure_activity(np.array(STEADY))
 
 
-def test_what_a_clock_stamped_before_it_was_put_back_proves_nothing() -> None:
+def test_times_before_a_clock_was_put_back_are_ignored() -> None:
     activity = measure_activity(np.array([*STEADY, *range(-3_600_000, -3_590_000, 1_000)]))
     assert activity.is_put_back
     assert activity.newest_ms == -3_591_000
@@ -65,7 +63,7 @@ def test_parts_of_a_log_keep_what_the_whole_needs(seed: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("times", "margin_ms", "wanted"),
+    ("times", "margin_ms", "expected"),
     [
         (STEADY, 31_000, 98_999),
         ((*STEADY, 500_000), 31_000, 99_999),
@@ -74,10 +72,10 @@ def test_parts_of_a_log_keep_what_the_whole_needs(seed: int) -> None:
     ],
     ids=["steady", "a jump at the end", "nothing", "one stretch"],
 )  # fmt: skip
-def test_a_jump_at_the_end_reads_a_file_no_further(
-    times: tuple[int, ...], margin_ms: int, wanted: int | None
+def test_a_jump_at_the_end_does_not_extend_a_file(
+    times: tuple[int, ...], margin_ms: int, expected: int | None
 ) -> None:
-    assert compute_known_until_ms(np.array(times, np.int64), margin_ms) == wanted
+    assert compute_known_until_ms(np.array(times, np.int64), margin_ms) == expected
 
 
 def test_a_busy_coordinator_is_kept_short() -> None:
@@ -87,7 +85,7 @@ def test_a_busy_coordinator_is_kept_short() -> None:
     assert 990 * PULSE_MS < compute_waited_ms(activity, 0) < PULSES * PULSE_MS
 
 
-def test_what_came_before_a_settled_time_was_waited_for() -> None:
+def test_the_settled_time_of_a_steady_log() -> None:
     activity = measure_activity(np.array(STEADY))
     assert compute_settled_ms(activity, 60_000) == 38_999
     assert compute_settled_ms(activity, 99_000) == -1
