@@ -36,8 +36,9 @@ FIXED_IN = (
 )
 _ADVICE = {
     "lost": "Look for delivery errors in the producer's log at that time, and send what is missing again. "
-    "At a leader change: unclean.leader.election.enable=false, min.insync.replicas=2, acks=all. After an expiry: "
-    "producer.id.expiration.ms above the longest pause of a producer (before 3.4: transactional.id.expiration.ms).",
+    "If the leader changed, set unclean.leader.election.enable=false, min.insync.replicas=2 and acks=all. If the "
+    "producer expired, set producer.id.expiration.ms above its longest pause (before 3.4: "
+    "transactional.id.expiration.ms).",
     "reset": "Nothing to do, unless the producer's log shows delivery errors at that time.",
 }
 CAUSES = {

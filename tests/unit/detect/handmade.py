@@ -29,7 +29,7 @@ def _read_cluster():
 def make_facts(config=None, **rows):
     """Facts with these rows, by the name of their table; the only replica is `__consumer_offsets-3` of copy 0.
 
-    Each row is a piece of its own, so that a rule has to work across pieces.
+    The harness divides the rows into shares, so a rule has to work across them.
     """
     cluster, tables = _read_cluster(), harness.Tables()
     tables.put(bronze.ENTRY, ())
@@ -41,15 +41,10 @@ def make_facts(config=None, **rows):
             [{"replica_id": replica_id, "detail": json.dumps(row)} for row in details]
         )
 
-    def read(table, **search):
-        return [
-            piece.slice(at, 1) for piece in tables.read(table, **search) for at in range(len(piece))
-        ]
-
     return replace(
         cluster,
         config=config or Config(),
-        reader=read,
+        reader=tables.read,
         aggregator=tables.aggregate,
         divider=tables.divide,
     )

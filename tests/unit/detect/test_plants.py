@@ -1,4 +1,4 @@
-"""Every planted fault is found without Spark, and nothing else is accused."""
+"""Every planted fault is found without Spark, and nothing else causes an alarm."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_a_planted_fault(name: str, tmp_path: Path) -> None:
     extra = [
         told(finding)
         for finding in findings
-        if is_loud(finding) and not any(matches(finding, x) for x in allowed)
+        if is_loud(finding) and not matches(finding, allowed)
     ]
     assert extra == []
     if planted.must.get("severity") != "info" and planted.must["code"] != "manual_abort":
@@ -48,7 +48,7 @@ def test_a_planted_fault(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["race_regression", "healed"])
-def test_a_lower_commit_behind_a_window_is_told(name: str, tmp_path: Path) -> None:
+def test_a_lower_commit_after_a_window_is_reported(name: str, tmp_path: Path) -> None:
     planted = plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
     findings = harness.find(tmp_path / "logs", Config())
     races = [
@@ -87,7 +87,6 @@ def test_only_an_old_offset_deleted_at_a_join_is_reported(
 
 
 def test_each_class_has_a_plant(tmp_path: Path) -> None:
-    """Of those that the documents list."""
     has_plant = set()
     for name, fault in PLANTS.items():
         must = plant(name, recording(fault.recording) / "logs", tmp_path / name).must
@@ -99,7 +98,7 @@ def test_each_class_has_a_plant(tmp_path: Path) -> None:
 
 
 def test_recall_and_precision_of_each_detector() -> None:
-    """Of the plants above."""
+    """Counts the planted faults of the tests above."""
     print("\n".join(["", *TALLY.lines()]))
     assert not TALLY.false
     assert TALLY.found == TALLY.planted
