@@ -35,7 +35,7 @@ import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Cause, Detector, Ending, Need
-from pipeline.detect.common.finding import Finding, describe, in_offsets, on_commit, pick
+from pipeline.detect.common.finding import Finding, cite_offsets, describe, pick, pick_commit
 from pipeline.detect.common.open_transactions import (
     HANGING,
     add_deadlines,
@@ -123,10 +123,10 @@ def _describe_no_group(row: Row) -> Finding:
         "--topic {topic:shell}:{partition} --reset-offsets --to-offset {committed_offset} --execute",
         refuted_by="a later commit or generation of the group that is not in the copy",
         places=[
-            in_offsets(row, "record_offset", "commit"),
-            in_offsets(row, "marker_offset", "its marker, after the group's deletion"),
+            cite_offsets(row, "record_offset", "commit"),
+            cite_offsets(row, "marker_offset", "its marker, after the group's deletion"),
         ],
-        **on_commit(row),
+        **pick_commit(row),
     )
 
 
@@ -144,10 +144,10 @@ def _describe_regressed(row: Row) -> Finding:
         "lies between the two was processed twice.",
         refuted_by="a tombstone between the two commits that is not in the copy",
         places=[
-            in_offsets(row, "previous_record_offset", "higher commit"),
-            in_offsets(row, "record_offset", "lower commit"),
+            cite_offsets(row, "previous_record_offset", "higher commit"),
+            cite_offsets(row, "record_offset", "lower commit"),
         ],
-        **on_commit(row),
+        **pick_commit(row),
     )
 
 
@@ -166,9 +166,9 @@ def _describe_blocked(row: Row, transaction: Row) -> Finding:
         "UNSTABLE_OFFSET_COMMIT until it ends.",
         advice=_LEGAL if severity == "info" else _HANGS,
         refuted_by="the marker, in a file that was copied too early",
-        places=[in_offsets(row, "record_offset", "pending commit")],
+        places=[cite_offsets(row, "record_offset", "pending commit")],
         transactional_id=transaction.get("transactional_id"),
-        **on_commit(row),
+        **pick_commit(row),
     )
 
 
@@ -199,10 +199,10 @@ def _find_deleted_at_join(facts: Facts) -> Iterator[Finding]:
                 "processed earlier ones twice.",
                 refuted_by="a deletion of the offset or of the topic by an administrator at that time",
                 places=[
-                    in_offsets(row, "previous_record_offset", "commit"),
-                    in_offsets(row, "record_offset", "its tombstone"),
+                    cite_offsets(row, "previous_record_offset", "commit"),
+                    cite_offsets(row, "record_offset", "its tombstone"),
                 ],
-                **on_commit(row),
+                **pick_commit(row),
             )
 
 
@@ -261,7 +261,7 @@ def _find_mixed(facts: Facts) -> Iterator[Finding]:
             advice="Commit the offsets of a partition in one way only, inside transactions or without them: a plain "
             "commit overtakes a pending one.",
             refuted_by="nothing: both kinds of record are in the log",
-            places=[in_offsets(row, "record_offset", "first turn")],
+            places=[cite_offsets(row, "record_offset", "first turn")],
             **pick(row, "topic", "partition", "group_id", first_offset="record_offset"),
         )
 
@@ -285,7 +285,7 @@ def _find_beyond_end(facts: Facts) -> list[Finding]:
                 "replica: the log lost its tail or was recreated.",
                 advice="Look for an unclean leader election or a deleted topic; reset the group before it reads again.",
                 refuted_by="a replica with a later end that is not in the copy",
-                places=[in_offsets(row, "record_offset", "commit")],
+                places=[cite_offsets(row, "record_offset", "commit")],
                 **pick(row, "topic", "partition", "group_id", first_offset="record_offset"),
             )
 

@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Ending, Need
-from pipeline.detect.common.finding import Finding, describe, in_coordinator, on_record, pick
+from pipeline.detect.common.finding import Finding, cite_coordinator, describe, pick, pick_record
 from pipeline.replay import version_bounds
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
@@ -94,8 +94,8 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
             explanation="Record at offset {offset} of __transaction_state-{coordinator_partition}: {explanation}.",
             advice=_UPGRADE if label == _DOUBLE_BUMP else _RELOAD,
             refuted_by="a record of the id between the two that is not in the copy",
-            places=[in_coordinator(row, "offset", "offending record")],
-            **on_record(row, "offset"),
+            places=[cite_coordinator(row, "offset", "offending record")],
+            **pick_record(row, "offset"),
             **pick(
                 row, "producer_epoch", first_timestamp_ms="append_ms", last_timestamp_ms="append_ms"
             ),
@@ -147,11 +147,11 @@ def _find_stuck(facts: Facts) -> Iterator[Finding]:
                 advice="Restart the broker that leads this coordinator partition: it sends the markers again on "
                 "loading and writes Complete*.",
                 refuted_by="a Complete* record of the id that is not in the copy",
-                places=[in_coordinator(row, "prepare_offset", "Prepare*")],
+                places=[cite_coordinator(row, "prepare_offset", "Prepare*")],
                 producer_epoch=row["prepare_epoch"],
                 first_timestamp_ms=row["prepare_ms"],
                 last_timestamp_ms=life.newest_ms,
-                **on_record(row, "prepare_offset"),
+                **pick_record(row, "prepare_offset"),
             )
 
 

@@ -29,7 +29,7 @@ from pyarrow.compute import field
 
 from pipeline.detect.common.broker_files import PRODUCER_KEY
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place, describe, here, on_batch
+from pipeline.detect.common.finding import Finding, Place, cite, describe, pick_batch
 from pipeline.silver.facts import Facts, Row
 from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_ABORT
@@ -96,8 +96,8 @@ def _describe_exact(row: Row) -> Finding:
         "{first_sequence}..{last_sequence} at offsets {offset}..{last_offset}; they were written before, "
         "at offset {other_offset}. Consumers read these records twice.",
         advice="Skip the later offsets when reprocessing. " + _KEEP,
-        places=[here(row, "other_offset", "first time"), here(row, "offset", "second time")],
-        **on_batch(row),
+        places=[cite(row, "other_offset", "first time"), cite(row, "offset", "second time")],
+        **pick_batch(row),
     )
 
 
@@ -145,8 +145,8 @@ def _describe_overlap(row: Row) -> Finding:
         title=title,
         explanation=explanation,
         advice=f"{advice}. {_KEEP}",
-        places=[*first_times, here(row, "offset", "second time")],
-        **on_batch(row),
+        places=[*first_times, cite(row, "offset", "second time")],
+        **pick_batch(row),
     )
 
 

@@ -26,7 +26,7 @@ import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, in_coordinator, pick
+from pipeline.detect.common.finding import Finding, cite_coordinator, pick
 from pipeline.replay.application import identify_application
 from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH
 from pipeline.silver.facts import Facts
@@ -172,7 +172,7 @@ def _describe(steps: pa.Table, label: str, title: str, explanation: str) -> Find
         title=title,
         explanation=explanation,
         topic=TXN_TOPIC,
-        places=[in_coordinator(step, "offset", "InitProducerId") for step in earliest],
+        places=[cite_coordinator(step, "offset", "InitProducerId") for step in earliest],
         **pick(
             earliest[0], *_ID, partition="coordinator_partition", first_timestamp_ms="append_ms"
         ),

@@ -30,7 +30,7 @@ from operator import itemgetter
 from typing import Any
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, describe, fill, here, on_transaction, pick
+from pipeline.detect.common.finding import Finding, cite, describe, fill, pick, pick_transaction
 from pipeline.detect.common.open_transactions import (
     ENDS_WITH_MARKER,
     LATE,
@@ -230,10 +230,10 @@ def _describe_hanging(row: Row) -> Finding:
         advice=("{rescue} " if row["rescue"] else "") + _choose_advice(row, label),
         refuted_by="a __transaction_state record that lists the partition at that time, or the marker itself, in a "
         "file that was not copied or was copied earlier",
-        places=[here(row, "first_offset", "first batch of the open transaction")],
+        places=[cite(row, "first_offset", "first batch of the open transaction")],
         producer_epoch=row["max_epoch"],
         last_timestamp_ms=row["after_ms"],
-        **on_transaction(row),
+        **pick_transaction(row),
     )
 
 

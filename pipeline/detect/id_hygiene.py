@@ -25,7 +25,7 @@ import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, here, in_coordinator, pick
+from pipeline.detect.common.finding import Finding, cite, cite_coordinator, pick
 from pipeline.replay.application import Application, identify_application
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Health
@@ -129,7 +129,7 @@ def _describe_above_max(ids: pa.Table, config: Config) -> Finding:
         "transaction.max.timeout.ms of the brokers was at least that. If such a producer dies, consumers "
         "of committed data wait that long.",
         topic=TXN_TOPIC,
-        places=[in_coordinator(row, "first_step_offset", "its first record")],
+        places=[cite_coordinator(row, "first_step_offset", "its first record")],
         **pick(row, *_ID, partition="coordinator_partition"),
     )
 
@@ -165,7 +165,7 @@ def _find_expired(facts: Facts) -> Iterator[Finding]:
             "have to be created again.",
             topic=TXN_TOPIC,
             transactional_id=names[0],
-            places=[in_coordinator(row, "offset", "first record after the expiry")],
+            places=[cite_coordinator(row, "offset", "first record after the expiry")],
             **pick(row, "copy", partition="coordinator_partition"),
         )
 
@@ -208,7 +208,7 @@ def _find_interleaved(facts: Facts) -> Iterator[Finding]:
             f"producer id {older['producer_id']} wrote up to {older['last_offset_max']}, its successor "
             f"{newer['producer_id']} from {newer['first_offset_min']} on. An epoch fences within one producer id only.",
             first_offset=newer["first_offset_min"],
-            places=[here(newer, "first_offset_min", "first batch of the newer producer id")],
+            places=[cite(newer, "first_offset_min", "first batch of the newer producer id")],
             **pick(older, *place, "producer_id", last_offset="last_offset_max"),
         )
 

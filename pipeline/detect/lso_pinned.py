@@ -22,7 +22,7 @@ import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, here, pick
+from pipeline.detect.common.finding import Finding, cite, pick
 from pipeline.detect.common.open_transactions import (
     ENDS_WITH_MARKER,
     add_deadlines,
@@ -180,7 +180,7 @@ def _describe_pin(facts: Facts, row: Row, lso: int) -> Finding:
         last_offset=replica.log_end_offset - 1,
         first_timestamp_ms=since_ms,
         last_timestamp_ms=replica.read_until_ms,
-        places=[here(row, "first_offset", "first batch of the open transaction")],
+        places=[cite(row, "first_offset", "first batch of the open transaction")],
         **pick(
             row, "copy", "topic", "partition", "producer_id", "transactional_id", "first_offset"
         ),

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, describe, here, on_marker
+from pipeline.detect.common.finding import Finding, cite, describe, pick_marker
 from pipeline.silver.facts import Facts
 
 CODE = "manual_abort"
@@ -35,8 +35,8 @@ def find(facts: Facts) -> Iterator[Finding]:
                 "wrote it. It ended the transaction that began at offset {first_offset}.",
                 advice="Nothing to do; check that the abort was intended.",
                 refuted_by="a Prepare* record at that time that is not in the copy",
-                places=[here(row, "marker_offset", "ABORT marker")],
-                **on_marker(row),
+                places=[cite(row, "marker_offset", "ABORT marker")],
+                **pick_marker(row),
             )
 
 

@@ -37,7 +37,14 @@ from typing import Any
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Cause, Detector, Ending, Need
-from pipeline.detect.common.finding import Finding, describe, here, in_coordinator, on_marker, pick
+from pipeline.detect.common.finding import (
+    Finding,
+    cite,
+    cite_coordinator,
+    describe,
+    pick,
+    pick_marker,
+)
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.replay.markers.torn import LATE_COPY, SKIPPED
 from pipeline.silver.facts import Facts, Row, group_rows
@@ -160,7 +167,7 @@ def _describe_missing(row: Row) -> Finding:
         "{topic}-{partition} has no marker for it.",
         advice=advice,
         refuted_by="the marker, in a segment that is not in the copy",
-        places=[in_coordinator(row, "prepare_offset", "decision")],
+        places=[cite_coordinator(row, "prepare_offset", "decision")],
         **pick(row, "topic", "partition", "producer_id", "transactional_id"),
         producer_epoch=row["prepare_epoch"],
         first_offset=row["prepare_offset"],
@@ -195,10 +202,10 @@ def _describe_marker(row: Row, label: str) -> Finding:
         advice=_LEGAL if label == "duplicate" else advice,
         refuted_by="a record of __transaction_state that is not in the copy and decided otherwise",
         places=[
-            here(row, "marker_offset", "marker"),
-            in_coordinator(row, "transaction_offset", "first record of the transaction"),
+            cite(row, "marker_offset", "marker"),
+            cite_coordinator(row, "transaction_offset", "first record of the transaction"),
         ],
-        **on_marker(row),
+        **pick_marker(row),
     )
 
 
@@ -248,7 +255,7 @@ def _describe_unjudged(row: Row) -> Finding:
         "{detail}.",
         advice=advice,
         refuted_by="clocks that were never further apart than clock_skew_ms",
-        places=[here(row, "first_offset", "first marker that was not judged")],
+        places=[cite(row, "first_offset", "first marker that was not judged")],
         first_timestamp_ms=row["marker_ms_min"],
         last_timestamp_ms=row["marker_ms_max"],
         **pick(row, "topic", "partition", "first_offset", "last_offset"),

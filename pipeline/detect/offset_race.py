@@ -34,13 +34,13 @@ from pyarrow.compute import field
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import (
     Finding,
+    cite,
+    cite_coordinator,
+    cite_offsets,
     describe,
-    here,
-    in_coordinator,
-    in_offsets,
-    on_commit,
-    on_marker,
     pick,
+    pick_commit,
+    pick_marker,
 )
 from pipeline.replay import version_bounds
 from pipeline.replay.columns import group_row_numbers
@@ -185,8 +185,8 @@ def _describe_bypass(row: Row) -> Finding:
         "{previous_committed_offset}), {race_ms} ms after the producer's previous marker.",
         advice=_ADVICE,
         refuted_by="brokers at 3.9.1, 4.0.0 or later",
-        places=[in_offsets(row, "record_offset", "commit")],
-        **on_commit(row),
+        places=[cite_offsets(row, "record_offset", "commit")],
+        **pick_commit(row),
     )
 
 
@@ -204,10 +204,10 @@ def _describe_early(row: Row) -> Finding:
         "group coordinator, upgrade to 4.0.0 (KAFKA-17877: it could answer a marker too early).",
         refuted_by="clocks that differ by more than clock_skew_ms",
         places=[
-            here(row, "marker_offset", "marker"),
-            in_coordinator(row, "transaction_offset", "first record of the transaction"),
+            cite(row, "marker_offset", "marker"),
+            cite_coordinator(row, "transaction_offset", "first record of the transaction"),
         ],
-        **on_marker(row),
+        **pick_marker(row),
     )
 
 
@@ -264,11 +264,11 @@ def _describe_regression(row: Row) -> Finding:
         advice=_ADVICE,
         refuted_by="brokers at 3.9.1, 4.0.0 or later, the new group coordinator, or a client that sought back",
         places=[
-            in_offsets(row, "previous_record_offset", "higher commit, in the window"),
-            in_offsets(row, "generation_offset", "new generation of the group"),
-            in_offsets(row, "record_offset", "lower commit"),
+            cite_offsets(row, "previous_record_offset", "higher commit, in the window"),
+            cite_offsets(row, "generation_offset", "new generation of the group"),
+            cite_offsets(row, "record_offset", "lower commit"),
         ],
-        **on_commit(row),
+        **pick_commit(row),
     )
 
 

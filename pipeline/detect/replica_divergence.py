@@ -26,7 +26,7 @@ import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, describe, fill, here, pick
+from pipeline.detect.common.finding import Finding, cite, describe, fill, pick
 from pipeline.silver.facts import Facts, Row, group_rows, to_arrays
 from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -106,7 +106,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             "watermark is {high_watermark}.{loss}",
             advice=_ADVICE.get(row["label"], _SAVE),
             refuted_by="a copy in which the older replica had been truncated before",
-            places=[here(row, "offset", "first offset that differs")],
+            places=[cite(row, "offset", "first offset that differs")],
             **pick(row, "topic", "partition", first_offset="offset", last_offset="last_offset_max"),
         )
 

@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, describe, here, on_batch
+from pipeline.detect.common.finding import Finding, cite, describe, pick_batch
 from pipeline.silver.facts import Facts, Row, group_rows, select_details
 from schemas import bronze, silver
 
@@ -122,10 +122,10 @@ def _describe(row: Row, cause: str) -> Finding:
         explanation="Producer {producer_id} epoch {producer_epoch} wrote sequence {first_sequence} at offset {offset}. "
         f"{before}. Probable cause: {CAUSES[cause]}. Only the client can tell whether records were lost.",
         places=[
-            here(row, "previous_offset", "last batch before it"),
-            here(row, "offset", "its first batch" if kind == "first" else "first batch after it"),
+            cite(row, "previous_offset", "last batch before it"),
+            cite(row, "offset", "its first batch" if kind == "first" else "first batch after it"),
         ],
-        **on_batch(row),
+        **pick_batch(row),
     )
 
 

@@ -28,7 +28,7 @@ import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place, here, in_coordinator, pick
+from pipeline.detect.common.finding import Finding, Place, cite, cite_coordinator, pick
 from pipeline.replay.application import FLINK, identify_application
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.activity import CoordinatorActivity, compute_waited_ms
@@ -251,7 +251,7 @@ def _describe_slow(row: Row, histogram: pa.Table, limits: Health) -> Finding:
     if row["count"] > 1:
         (median_ms,) = compute_percentiles(histogram, "took_ms", [50])
         times = f"half of these took {format_span(int(median_ms))} or more, the longest {longest}"
-    place = in_coordinator(row, "first_step_offset", "first record of the slowest transaction")
+    place = cite_coordinator(row, "first_step_offset", "first record of the slowest transaction")
     return _describe(row, title, f"{fault}; {times}{ending}", [place])
 
 
@@ -281,8 +281,8 @@ def _describe_timed_out(row: Row, histogram: pa.Table, hidden: list[Row]) -> Fin
             fault += " If the job was restored later from a checkpoint that includes them, they are lost."
     else:
         fault += "The copy holds none of the records."
-    places = [in_coordinator(row, "first_step_offset", "first record of the first one")]
-    places += [here(part, "first_offset_min", "first hidden record") for part in named]
+    places = [cite_coordinator(row, "first_step_offset", "first record of the first one")]
+    places += [cite(part, "first_offset_min", "first hidden record") for part in named]
     return _describe(row, title, fault, places)
 
 

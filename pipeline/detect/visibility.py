@@ -34,7 +34,7 @@ from pipeline.detect.common.broker_files import (
     find_log_places,
 )
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, describe, here, pick
+from pipeline.detect.common.finding import Finding, cite, describe, pick
 from pipeline.silver.facts import Facts, Row, select_details
 from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
@@ -201,7 +201,7 @@ def _describe(place: LogPlace, row: Row, **columns: object) -> Finding:
     row = row | place._asdict()
     return describe(
         row,
-        places=[here(row, "first_offset", "first batch"), here(row, "last_offset", "marker")],
+        places=[cite(row, "first_offset", "first batch"), cite(row, "last_offset", "marker")],
         **pick(row, "topic", "partition", "producer_id", "first_offset", "last_offset"),
         **columns,
     )

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, describe, here, on_transaction
+from pipeline.detect.common.finding import Finding, cite, describe, pick_transaction
 from pipeline.detect.common.open_transactions import INSIDE_HANGING_TRANSACTION
 from pipeline.silver.facts import Facts
 
@@ -57,12 +57,12 @@ def find(facts: Facts) -> Iterator[Finding]:
             "transaction.version 2 (4.0). Check whether the application counts these records as written.",
             refuted_by="an Ongoing record that lists the partition, in a part of __transaction_state not in the copy",
             places=[
-                here(row, "first_offset", "first batch outside a transaction"),
-                here(row, "marker_offset", "marker that ended it"),
+                cite(row, "first_offset", "first batch outside a transaction"),
+                cite(row, "marker_offset", "marker that ended it"),
             ],
             producer_epoch=row["max_epoch"],
             last_timestamp_ms=row["after_ms"] if row["marker_ms"] is None else row["marker_ms"],
-            **on_transaction(row),
+            **pick_transaction(row),
         )
 
 

@@ -24,12 +24,12 @@ from typing import Any
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import (
     Finding,
+    cite,
     describe,
     fill,
-    here,
-    on_batch,
-    on_marker,
-    on_transaction,
+    pick_batch,
+    pick_marker,
+    pick_transaction,
 )
 from pipeline.detect.common.open_transactions import INSIDE_HANGING_TRANSACTION
 from pipeline.silver.facts import Facts, Row
@@ -80,10 +80,10 @@ def _describe_regressed(row: Row) -> Finding:
         advice=_ADVICE,
         refuted_by="only a damaged header: the order of epochs is in the log",
         places=[
-            here(row, "previous_offset", "the producer's batch before it"),
-            here(row, "offset", "write of the older epoch"),
+            cite(row, "previous_offset", "the producer's batch before it"),
+            cite(row, "offset", "write of the older epoch"),
         ],
-        **on_batch(row),
+        **pick_batch(row),
     )
 
 
@@ -107,12 +107,12 @@ def _describe_fenced(row: Row) -> Finding:
         advice=_ADVICE,
         refuted_by="a marker between the two epochs that is missing from the copy",
         places=[
-            here(row, "first_offset", "write of the fenced epoch"),
-            here(row, "marker_offset", "marker that ended it"),
+            cite(row, "first_offset", "write of the fenced epoch"),
+            cite(row, "marker_offset", "marker that ended it"),
         ],
         producer_epoch=row["min_epoch"],
         last_timestamp_ms=row["marker_ms"],
-        **on_transaction(row),
+        **pick_transaction(row),
     )
 
 
@@ -127,8 +127,8 @@ def _describe_stale(row: Row) -> Finding:
         advice="A coordinator that had lost its partition still wrote markers: check the brokers' "
         "clocks and leader changes.",
         refuted_by="only a damaged marker",
-        places=[here(row, "marker_offset", "marker of the older coordinator")],
-        **on_marker(row),
+        places=[cite(row, "marker_offset", "marker of the older coordinator")],
+        **pick_marker(row),
     )
 
 

@@ -33,7 +33,7 @@ def test_a_replacement_under_another_id(is_late: bool, tmp_path: Path) -> None:
         for at in range(20_000, LATE_MS + 1, 20_000):
             logs.transaction(at, OTHER)
     wanted = {"hanging_transaction/past_deadline", "lso_pinned/pinned"} if is_late else set()
-    assert logs.said(tmp_path) - HEALTH == wanted
+    assert logs.audit(tmp_path) - HEALTH == wanted
 
 
 @pytest.mark.parametrize(
@@ -64,4 +64,4 @@ def test_a_timeout_that_kept_the_epoch(
         logs.write(72_000)
     logs.transaction(73_000, OTHER)
     logs.transaction(LATE_MS, OTHER)
-    assert logs.said(tmp_path) - HEALTH == wanted
+    assert logs.audit(tmp_path) - HEALTH == wanted

@@ -81,7 +81,7 @@ def pick(row: Row, *names: str, **renamed: str) -> Row:
     }
 
 
-def on_marker(row: Row) -> Row:
+def pick_marker(row: Row) -> Row:
     """Returns the columns of a finding about the marker of a row of `silver.partition_txn`."""
     return pick(
         row,
@@ -95,7 +95,7 @@ def on_marker(row: Row) -> Row:
     )
 
 
-def on_batch(row: Row) -> Row:
+def pick_batch(row: Row) -> Row:
     """Returns the columns of a finding about the batch of a row of `silver.sequence_event`."""
     return pick(
         row,
@@ -108,7 +108,7 @@ def on_batch(row: Row) -> Row:
     )
 
 
-def on_commit(row: Row) -> Row:
+def pick_commit(row: Row) -> Row:
     """Returns the columns of a finding about a row of `silver.committed_offset`. They name the consumed partition."""
     return pick(
         row,
@@ -122,7 +122,7 @@ def on_commit(row: Row) -> Row:
     )
 
 
-def on_transaction(row: Row) -> Row:
+def pick_transaction(row: Row) -> Row:
     """Returns the columns of a finding about the data of a row of `silver.partition_txn`."""
     return pick(
         row,
@@ -134,7 +134,7 @@ def on_transaction(row: Row) -> Row:
     )
 
 
-def on_record(row: Row, offset: str) -> Row:
+def pick_record(row: Row, offset: str) -> Row:
     """Returns the columns of a finding about the record of `__transaction_state` at the offset in this column."""
     return {"topic": TXN_TOPIC} | pick(
         row,
@@ -146,16 +146,16 @@ def on_record(row: Row, offset: str) -> Row:
     )
 
 
-def here(row: Row, offset: str, what: str) -> Place:
+def cite(row: Row, offset: str, what: str) -> Place:
     """Points at the batch at the offset in this column, in the row's own partition."""
     return Place(row["topic"], row["partition"], row[offset], what)
 
 
-def in_coordinator(row: Row, offset: str, what: str) -> Place:
+def cite_coordinator(row: Row, offset: str, what: str) -> Place:
     """Points at the record of `__transaction_state` at the offset in this column."""
     return Place(TXN_TOPIC, row["coordinator_partition"], row[offset], what)
 
 
-def in_offsets(row: Row, offset: str, what: str) -> Place:
+def cite_offsets(row: Row, offset: str, what: str) -> Place:
     """Points at the record of `__consumer_offsets` at the offset in this column."""
     return Place(OFFSETS_TOPIC, row["offsets_partition"], row[offset], what)

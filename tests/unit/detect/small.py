@@ -91,7 +91,7 @@ class Small:
             log.segment(STATE_TOPIC, 0, self.states)
         return log
 
-    def said(self, root, **copy):
+    def audit(self, root, **copy):
         """Writes the logs as `write_to` does, and returns their alarms."""
         self.write_to(root, **copy)
         return find_alarms(root)

@@ -100,7 +100,7 @@ def test_a_clock_that_was_put_back_does_not_make_a_copy_look_newer(
             logs.write(at, 7)
         else:
             logs.transaction(at)
-    assert logs.said(tmp_path, states=copied, is_clean=False) == set()
+    assert logs.audit(tmp_path, states=copied, is_clean=False) == set()
 
 
 SYMPTOMS = ("lso_pinned", "slow_transaction")
@@ -124,6 +124,6 @@ def test_a_clock_that_jumped_is_no_time_that_passed(left: str, jumps: bool, tmp_
         logs.mark(12, 7)
     for at in range(1_000, 6_000 if jumps else passed, 1_000):
         logs.transaction(at + (passed if jumps and at > 3_000 else 0))
-    alarms = logs.said(tmp_path, is_clean=False)
+    alarms = logs.audit(tmp_path, is_clean=False)
     reported = {label for label in alarms if not label.startswith(SYMPTOMS)}
     assert reported == (set() if jumps else {FAULT_BY_STATE[left]})

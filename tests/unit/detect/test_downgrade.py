@@ -28,7 +28,7 @@ def test_transactions_that_go_on_with_the_last_epoch(is_lost: bool, tmp_path: Pa
         logs.state(at + 20, builders.COMPLETE_COMMIT, epoch=end, **version)
     if is_lost:
         logs.transaction(100_000, 2)
-    reported = logs.said(tmp_path)
+    reported = logs.audit(tmp_path)
     assert ("marker_audit/missing" in reported) if is_lost else reported == set()
 
 
@@ -50,4 +50,4 @@ def test_a_client_goes_on_as_under_version_2(
         kind = int(is_commit) ^ (is_torn and number == 7)
         logs.mark(at + 15, kind=kind, epoch=end)
         logs.state(at + 20, complete, epoch=end, **(VERSION_2 if number < 3 else {}))
-    assert logs.said(tmp_path) == ({"marker_audit/wrong_outcome"} if is_torn else set())
+    assert logs.audit(tmp_path) == ({"marker_audit/wrong_outcome"} if is_torn else set())

@@ -64,7 +64,7 @@ def test_the_last_epoch_is_named_as_the_reason(epoch, tmp_path):
 @pytest.mark.parametrize("unacknowledged", [0, 2])
 def test_an_earlier_copy_shows_how_old_data_is(unacknowledged, tmp_path):
     monday = late_write(until_ms=60_000)
-    assert monday.said(tmp_path / "monday", is_clean=False, unacknowledged=unacknowledged) == set()
+    assert monday.audit(tmp_path / "monday", is_clean=False, unacknowledged=unacknowledged) == set()
     late_write().write_to(tmp_path / "tuesday", is_clean=False)
     assert find_alarms(tmp_path) == HANGING | {"write_outside_transaction/after_completion"}
 

@@ -88,7 +88,7 @@ def test_a_marker_after_complete(is_clean, is_overtaken, wanted, tmp_path):
     logs.mark(65_020)
     for at in range(70_000, 130_000, 5_000):
         logs.decide(at, 9)
-    assert logs.said(tmp_path, is_clean=is_clean) == wanted
+    assert logs.audit(tmp_path, is_clean=is_clean) == wanted
 
 
 @pytest.mark.parametrize("started_ms", [NOW_MS + 121_000, None])

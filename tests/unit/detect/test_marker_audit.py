@@ -33,7 +33,7 @@ def test_a_commit_right_after_an_equal_one_is_a_retry(after_ms, has_data, expect
     if has_data:
         logs.write(30_100)
     logs.mark(30_020 + after_ms)
-    assert logs.commit_regularly(35_000, 60_000).said(tmp_path) == expected
+    assert logs.commit_regularly(35_000, 60_000).audit(tmp_path) == expected
 
 
 def make_slow_marker(*, has_late_data=False):
@@ -58,14 +58,14 @@ def make_slow_marker(*, has_late_data=False):
 
 def test_a_cleaned_prepare_explains_only_the_first_marker(tmp_path):
     logs = make_slow_marker()
-    assert logs.said(tmp_path / "first") == set()
+    assert logs.audit(tmp_path / "first") == set()
     logs.mark(61_500)
     logs.transaction(70_000, OTHER)
-    assert logs.said(tmp_path / "later") == {UNEXPECTED}
+    assert logs.audit(tmp_path / "later") == {UNEXPECTED}
 
 
 def test_a_cleaned_prepare_does_not_explain_later_data(tmp_path):
-    assert UNEXPECTED in make_slow_marker(has_late_data=True).said(tmp_path)
+    assert UNEXPECTED in make_slow_marker(has_late_data=True).audit(tmp_path)
 
 
 def continue_and_audit(logs, root):

@@ -53,8 +53,8 @@ def test_a_stopped_follower_may_lag_in_one_partition(fault, tmp_path):
         logs.write(60_000)
     else:
         logs.data.pop()
-    assert logs.said(tmp_path / "followers", unacknowledged=1) == set()
-    assert fault in logs.said(tmp_path / "stopped last")
+    assert logs.audit(tmp_path / "followers", unacknowledged=1) == set()
+    assert fault in logs.audit(tmp_path / "stopped last")
 
 
 @pytest.mark.parametrize("is_listed", [False, True])
@@ -85,15 +85,15 @@ def ten_minutes():
 @pytest.mark.parametrize("two_minutes", [{"data": 48}, {"states": 73}], ids=str)
 def test_a_broker_that_stopped_minutes_earlier_causes_no_alarm(two_minutes, ten_minutes, tmp_path):
     ten_minutes.write(600_000, OTHER)
-    assert ten_minutes.said(tmp_path, **two_minutes) == set()
+    assert ten_minutes.audit(tmp_path, **two_minutes) == set()
 
 
 def test_brokers_that_stopped_together_prove_a_missing_owner(ten_minutes, tmp_path):
     ten_minutes.write(600_000, 3)
-    assert ten_minutes.said(tmp_path) == ORPHAN
+    assert ten_minutes.audit(tmp_path) == ORPHAN
 
 
 def test_brokers_that_stopped_together_prove_a_missing_marker(ten_minutes, tmp_path):
     ten_minutes.decide(600_000, OTHER, HERE)
     ten_minutes.transaction(605_000)
-    assert MISSING in ten_minutes.said(tmp_path)
+    assert MISSING in ten_minutes.audit(tmp_path)

@@ -35,9 +35,7 @@ def test_a_planted_fault(name: str, tmp_path: Path) -> None:
     wanted = [planted.must, *OTHER.get(name, [])]
     allowed = [*wanted, *planted.may, SHORTER]
     extra = [
-        told(finding)
-        for finding in findings
-        if is_loud(finding) and not matches(finding, allowed)
+        told(finding) for finding in findings if is_loud(finding) and not matches(finding, allowed)
     ]
     assert extra == []
     if planted.must.get("severity") != "info" and planted.must["code"] != "manual_abort":
