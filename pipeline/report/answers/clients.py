@@ -22,6 +22,7 @@ from pipeline.report.answers.transactions import (
     name_owner,
 )
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
+from pipeline.storage.grouping import Grouping
 from pipeline.text import format_count
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
@@ -53,13 +54,12 @@ def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Line]:
     if next(copy.read(silver.OWNER, **only), None):
         yield from _describe_writer(copy, name, "producer_id", {producer_id})
         return
-    records = copy.total(
-        silver.PARTITION_TXN, ["topic", "partition"], ("record_count", "sum"), **only
-    )
-    if not records:
+    by_partition = Grouping(["topic", "partition"], sum=["record_count"])
+    partitions = copy.group(silver.PARTITION_TXN, by_partition, **only).to_pylist()
+    if not partitions:
         return
-    partitions = join_some(sorted(f"{topic}-{partition}" for topic, partition in records))
-    wrote = f"Producer {producer_id} has {format_count(records.total(), 'record')} in {partitions}."
+    records = format_count(sum(row["record_count_sum"] for row in partitions), "record")
+    wrote = f"Producer {producer_id} has {records} in {join_some(list(map(name_partition, partitions)))}."
     is_transactional = pc.field("is_transactional") | pc.field("marker_offset").is_valid()
     if not any(copy.scan(silver.PARTITION_TXN, is_transactional, **only)):
         yield Line("WRITTEN", f"{wrote} It used no transactions there and blocks nobody.")
@@ -113,7 +113,7 @@ def _describe_writer(
     yield Line(
         label, f"In this copy, the last ended transaction of {_describe_ended(copy, last[0])}"
     )
-    counts = copy.total(silver.TRANSACTION, ["outcome"], is_ended=[True], **only)
+    counts = copy.count_values(silver.TRANSACTION, "outcome", is_ended=[True], **only)
     yield Line(
         "In all",
         f"Transactions of {name}: {counts[ControlType.COMMIT]:,} committed, "
@@ -191,7 +191,7 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
         yield Line("Partition", _describe_lag(copy, commits[key], data_ends))
     if len(commits) > len(keys):
         yield Line("", f"... and {len(commits) - len(keys):,} more in silver.committed_offset.")
-    outcomes = copy.total(silver.COMMITTED_OFFSET, ["outcome"], group_id=[group])
+    outcomes = copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[group])
     if outcomes["aborted"]:
         yield Line(
             "Aborted",
@@ -206,17 +206,12 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
 
 def _find_commits(copy: CopyTables, group: str) -> dict[tuple[str, int], Row]:
     """Returns the offset commit that is in force for each partition."""
-    newest: dict[tuple[str, int], Row] = {}
-    for piece in copy.scan(
-        silver.COMMITTED_OFFSET, group_id=[group], outcome=["materialised", "deleted"]
-    ):
-        last = piece.group_by(["topic", "partition"]).aggregate([("record_offset", "max")])
-        is_last = pc.is_in(piece["record_offset"], last["record_offset_max"])
-        for row in piece.filter(is_last).to_pylist():
-            key = row["topic"], row["partition"]
-            if key not in newest or row["record_offset"] > newest[key]["record_offset"]:
-                newest[key] = row
-    return {key: row for key, row in newest.items() if row["outcome"] == "materialised"}
+    columns = ["outcome", "committed_offset", "offsets_partition"]
+    newest = Grouping(["topic", "partition"], order=["-record_offset"], first=columns)
+    rows = copy.group(
+        silver.COMMITTED_OFFSET, newest, group_id=[group], outcome=["materialised", "deleted"]
+    ).to_pylist()
+    return {(row["topic"], row["partition"]): row for row in rows if row["outcome"] != "deleted"}
 
 
 def _describe_pending(copy: CopyTables, group: str, pending: list[Row]) -> str:

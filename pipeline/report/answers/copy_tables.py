@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.replay.application import Application, find_connect_groups, identify_application
-from pipeline.report.totals import Measure, read_totals
 from pipeline.report.words import Row
 from pipeline.storage import stored
+from pipeline.storage.grouping import Grouping, group_table
 from schemas import bronze, silver
 from schemas.table import Table
 
@@ -47,6 +47,8 @@ class CopyTables:
         self, output: str, summary: Row, findings: Sequence[Row], replicas: Sequence[Row]
     ) -> None:
         self._run = output, summary["run_id"]
+        aggregator = partial(stored.aggregate, output=output, run_id=summary["run_id"])
+        self._group = partial(group_table, aggregator)
         self._application_pattern = summary.get("application_pattern")
         self._copy = replicas[0]["copy"]
         self.findings = [row for row in findings if row["status"] not in ("resolved", "not_seen")]
@@ -87,16 +89,16 @@ class CopyTables:
             last = [pa.concat_tables([*last, piece]).sort_by(keys).slice(0, limit)]
         return list(last[0].to_pylist()) if last else []
 
-    def total(
-        self,
-        table: Table,
-        keys: Sequence[str],
-        measure: Measure = None,
-        /,
-        **only: Collection[Any],
-    ) -> Counter[Any]:
-        """Counts or sums the matching rows of a silver table, as `read_totals` does."""
-        return read_totals(table, *self._run, keys, measure, copy=[self._copy], **only)
+    def group(self, table: Table, grouping: Grouping, **only: Any) -> pa.Table:
+        """Groups the matching rows of a silver table. The grouping has no condition and no computed columns."""
+        order = [name.lstrip("-") for name in grouping.order]
+        columns = [*grouping.keys, *grouping.sum, *order, *grouping.first]
+        return self._group(table, columns, grouping, copy=[self._copy], **only)[0]
+
+    def count_values(self, table: Table, column: str, **only: Collection[Any]) -> Counter[Any]:
+        """Counts the matching rows of a silver table by their value in a column."""
+        groups = self.group(table, Grouping([column]), **only).to_pydict()
+        return Counter(dict(zip(groups[column], groups["count"])))
 
     @cached_property
     def _superseded_segments(self) -> list[int]:
@@ -137,12 +139,12 @@ class CopyTables:
     @cached_property
     def transactional_ids(self) -> set[str]:
         """All ids that the copied coordinators know."""
-        return set(self.total(silver.OWNER, ["transactional_id"]))
+        return set(self.count_values(silver.OWNER, "transactional_id"))
 
     @cached_property
     def groups(self) -> set[str]:
         """All groups that committed offsets."""
-        return set(self.total(silver.COMMITTED_OFFSET, ["group_id"]))
+        return set(self.count_values(silver.COMMITTED_OFFSET, "group_id"))
 
     @cached_property
     def connect_groups(self) -> frozenset[str]:

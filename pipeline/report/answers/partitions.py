@@ -210,7 +210,7 @@ def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) 
 
 def _list_aborts(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Line]:
     only = {"replica_id": [row["replica_id"] for row in replicas], "is_transactional": [True]}
-    counts = copy.total(silver.PARTITION_TXN, ["marker_type"], is_open=[False], **only)
+    counts = copy.count_values(silver.PARTITION_TXN, "marker_type", is_open=[False], **only)
     text = f"{counts[ControlType.ABORT]:,} of {format_count(counts.total(), 'ended transaction')} with records"
     text += ", counted in each partition." if len(replicas) > 1 else "."
     if counts[None]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pipeline.replay.application import FLINK, Application
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.words import Row, format_duration, format_utc, name_partition
+from pipeline.storage.grouping import Grouping
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
 
@@ -87,14 +88,13 @@ def describe_end(copy: CopyTables, partition_txn: Row) -> str:
     if marker_type == ControlType.COMMIT:
         return f"{ended}."
     if alignment == "ambiguous":
-        columns = ("cause", "txn_timeout_ms")
-        aborts = copy.total(
+        aborts = copy.group(
             silver.TRANSACTION,
-            columns,
+            Grouping(["cause", "txn_timeout_ms"]),
             producer_id=[partition_txn["producer_id"]],
             outcome=[ControlType.ABORT],
         )
-        if len(causes := {describe_cause(dict(zip(columns, key))) for key in aborts}) == 1:
+        if len(causes := set(map(describe_cause, aborts.to_pylist()))) == 1:
             return f"{ended}. Every abort of this producer in the coordinator's log was {causes.pop()}."
     why = _WHY_NO_CAUSE.get(alignment, "the marker could not be matched with one transaction")
     return f"{ended}. The reason is unknown, because {why}."

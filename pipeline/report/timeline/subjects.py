@@ -7,20 +7,22 @@ partitions and to their batches. The number of rows that a finding gets does not
 from __future__ import annotations
 
 import json
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product
+from operator import itemgetter
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.report.examples import get_offset_topic
 from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
-from pipeline.report.totals import read_totals
 from pipeline.report.words import Row
 from pipeline.storage import stored
+from pipeline.storage.grouping import Grouping, group_table
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
 from schemas.table import Table
@@ -121,6 +123,7 @@ class TimelineRows:
 
     def __init__(self, output: str, run_id: str, findings: Sequence[Row]) -> None:
         self._run = output, run_id
+        self._group = partial(group_table, partial(stored.aggregate, output=output, run_id=run_id))
         columns = ("replica_id", "topic", "partition", "broker_id", "is_replayed")
         replicas = stored.read_rows(silver.REPLICA, *self._run, columns).to_pylist()
         self.replicas = {row["replica_id"]: row for row in replicas}
@@ -137,26 +140,27 @@ class TimelineRows:
         self.list_neighbours = self._read(bronze.BATCH, _locate_neighbours)
         self.list_producer_commits = self._read(silver.COMMITTED_OFFSET, _locate_producer_commits)
         self.list_group_commits = self._read(silver.COMMITTED_OFFSET, _locate_group_commits)
-        self._groups = {finding["group_id"] for finding in findings} - {None}
+        self._group_ids = {finding["group_id"] for finding in findings} - {None}
 
     def count_events(self) -> Iterator[int]:
         """Yields for each subject how many events the tables hold of its producers, ids and group, near or far."""
         producer_ids = {id_ for subject in self.subjects for id_ in subject.producer_ids}
         ids = {id_ for subject in self.subjects for id_ in subject.transactional_ids}
-        total_txns = partial(
-            read_totals, silver.PARTITION_TXN, *self._run, ["producer_id"], producer_id=producer_ids
+        batches = pc.if_else(pc.field("topic") == OFFSETS_TOPIC, 0, pc.field("batch_count"))
+        events = batches + pc.field("marker_ms").is_valid().cast(pa.int64())
+        (totals,) = self._group(
+            silver.PARTITION_TXN,
+            ["producer_id", "topic", "batch_count", "marker_ms"],
+            Grouping(["producer_id"], computed={"events": events}, sum=["events"]),
+            producer_id=producer_ids,
         )
-        total_commits = partial(read_totals, silver.COMMITTED_OFFSET, *self._run)
-        data_topics = {row["topic"] for row in self.replicas.values()} - {OFFSETS_TOPIC}
-        by_producer = total_txns(("batch_count", "sum"), topic=data_topics)
-        by_producer += total_txns(("marker_ms", "count"))
-        by_producer += total_commits(["producer_id"], producer_id=producer_ids)
-        by_id = read_totals(
-            silver.COORDINATOR_STEP, *self._run, ["transactional_id"], transactional_id=ids
-        )
-        by_group = total_commits(_GROUP_PARTITION, group_id=self._groups)
-        by_both = total_commits(
-            ["producer_id", *_GROUP_PARTITION], group_id=self._groups, producer_id=producer_ids
+        count_commits = partial(self._count, silver.COMMITTED_OFFSET)
+        by_producer = count_commits("producer_id", producer_id=producer_ids)
+        by_producer.update({row["producer_id"]: row["events_sum"] for row in totals.to_pylist()})
+        by_id = self._count(silver.COORDINATOR_STEP, "transactional_id", transactional_id=ids)
+        by_group = count_commits(*_GROUP_PARTITION, group_id=self._group_ids)
+        by_both = count_commits(
+            "producer_id", *_GROUP_PARTITION, group_id=self._group_ids, producer_id=producer_ids
         )
         for subject in self.subjects:
             key = subject.group_partition
@@ -166,12 +170,17 @@ class TimelineRows:
                 + sum(by_id[id_] for id_ in subject.transactional_ids)
             )
 
+    def _count(self, table: Table, /, *keys: str, **only: Any) -> Counter[Any]:
+        """Counts the matching rows by key: a value for one column, and a tuple for several."""
+        (groups,) = self._group(table, keys, Grouping(keys), **only)
+        return Counter({itemgetter(*keys)(row): row["count"] for row in groups.to_pylist()})
+
     def read_generations(self) -> dict[str, list[Row]]:
         """Returns the generations (in newer protocols, the epochs) of the findings' groups, in log order."""
         records: dict[tuple[str, int], Row] = {}
-        if self._groups:
+        if self._group_ids:
             only = {"replica_id": [id_ for id_, row in self.replicas.items() if row["is_replayed"]]}
-            parse = partial(_parse_generations, self._groups)
+            parse = partial(_parse_generations, self._group_ids)
             for rows in stored.aggregate(
                 parse, bronze.GROUP_METADATA, *self._run, ["detail"], only
             ):
@@ -186,7 +195,7 @@ class TimelineRows:
         moved = [row for row in findings if get_offset_topic(row) == TXN_TOPIC != row["topic"]]
         keys = ("transactional_id", "coordinator_partition")
         ids = {row["transactional_id"] for row in moved}
-        partitions = dict(list(read_totals(silver.OWNER, *self._run, keys, transactional_id=ids)))
+        partitions = dict(list(self._count(silver.OWNER, *keys, transactional_id=ids)))
         for row in findings:
             place = {"topic": TXN_TOPIC, "partition": partitions.get(row["transactional_id"])}
             yield row | place if row in moved else row
@@ -196,7 +205,7 @@ class TimelineRows:
         keys = ("producer_id", "transactional_id")
         for column, other in (keys, keys[::-1]):
             only = {column: {row[column] for row in findings if row[other] is None} - {None}}
-            for producer_id, id_ in read_totals(silver.OWNER, *self._run, keys, None, **only):
+            for producer_id, id_ in self._count(silver.OWNER, *keys, **only):
                 producer_ids[id_].add(producer_id)
                 ids[producer_id].add(id_)
         for replica in self.replicas.values():
