@@ -1,7 +1,7 @@
 """An output root without Spark: a small run's tables as Parquet files and Delta commits.
 
 One transaction of `payments-1` in two partitions, all in order: every expectation of the gate passes. Tests
-change rows, files or the summary and look what the gate says.
+change rows, files or the summary and check what the gate says.
 """
 
 from __future__ import annotations
@@ -27,21 +27,21 @@ START_MS = 1_795_658_400_000
 REPLICAS = {1: ("orders", 0), 2: ("orders", 1), 3: ("__transaction_state", 0)}
 Row = dict[str, Any]
 Tables = dict[str, list[Row]]
-_PHYSICAL = {
-    "entry": bronze.ENTRY,
-    "segment": bronze.SEGMENT,
-    "replica": silver.REPLICA,
-    "coordinator": silver.COORDINATOR,
-    "partition_history": silver.PARTITION_HISTORY,
-    "sequence_event": silver.SEQUENCE_EVENT,
-    "committed_offset": silver.COMMITTED_OFFSET,
-    "finding": gold.FINDING,
-    "run": gold.RUN,
-}
+_PHYSICAL = (
+    bronze.ENTRY,
+    bronze.SEGMENT,
+    silver.REPLICA,
+    silver.COORDINATOR,
+    silver.PARTITION_HISTORY,
+    silver.SEQUENCE_EVENT,
+    silver.COMMITTED_OFFSET,
+    gold.FINDING,
+    gold.RUN,
+)
 
 
 def finding(**changed: Any) -> Row:
-    """A critical, proven, new finding."""
+    """Returns a critical, proven, new finding."""
     row: Row = {
         "code": "hanging_transaction", "class": "orphan_producer", "severity": "critical",
         "certainty": "proven", "status": "new", "topic": "orders", "partition": 0, "producer_id": 7,
@@ -60,7 +60,7 @@ def finding(**changed: Any) -> Row:
 
 
 def tables(findings: list[Row] | None = None) -> Tables:
-    """Rows of every physical table."""
+    """Returns the rows of every physical table."""
     rows: Tables = defaultdict(list)
     for number, (topic, partition) in REPLICAS.items():
         count = 3 if topic.startswith("__") else 2
@@ -80,7 +80,7 @@ def tables(findings: list[Row] | None = None) -> Tables:
             )
         )  # fmt: skip
         for offset in range(count):
-            rows["entry"].append(_entry(number, offset, count == 3, offset == 1))
+            rows["entry"].append(_build_entry(number, offset, count == 3, offset == 1))
     for number, state in enumerate((1, 2, 4)):
         rows["coordinator"].append(
             row(
@@ -107,14 +107,14 @@ def tables(findings: list[Row] | None = None) -> Tables:
         )
     )  # fmt: skip
     for partition in (0, 1):
-        rows["partition_history"] += _history(partition)
+        rows["partition_history"] += _build_history(partition)
     rows["finding"] = copy.deepcopy(findings or [])
     rows["run"] = []
     return rows
 
 
 def summary(**changed: Any) -> Row:
-    """What `summary.json` says of the run."""
+    """Returns the content of `summary.json`."""
     plain: Row = {
         "run_id": RUN_ID, "version": VERSION, "cluster_id": "c1", "verdict": "passed", "exit_code": 0,
         "gate": {"severity": "major", "certainty": "proven", "require": None, "rules": [],
@@ -141,18 +141,7 @@ def summary(**changed: Any) -> Row:
 def write(
     root: Path | str, rows: Tables, about: Row, sequence: int = 1, run_id: str = RUN_ID
 ) -> str:
-    """Writes an output root.
-
-    Args:
-        root: Its folder.
-        rows: Rows of the physical tables.
-        about: The run's summary.
-        sequence: Of the run.
-        run_id: The run.
-
-    Returns:
-        The root as text.
-    """
+    """Writes a run with these rows of the physical tables and the summary `about`. Returns the output root."""
     rows_by_table = dict(rows)
     rows_by_table["run"] = [
         {
@@ -162,8 +151,8 @@ def write(
             "summary": json.dumps(about, sort_keys=True),
         }
     ]  # fmt: skip
-    for name, table in _PHYSICAL.items():
-        write_table(root, table, rows_by_table.get(name, []), run_id)
+    for table in _PHYSICAL:
+        write_table(root, table, rows_by_table.get(table.name, []), run_id)
     return str(root)
 
 
@@ -181,7 +170,7 @@ def write_table(root: Path | str, table: Table, rows: list[Row], run_id: str) ->
     )
 
 
-def _entry(replica: int, offset: int, is_coordinator: bool, is_marker: bool) -> Row:
+def _build_entry(replica: int, offset: int, is_coordinator: bool, is_marker: bool) -> Row:
     plain = row(
         bronze.ENTRY, kind="txn_state" if is_coordinator else "batch", segment_id=replica * 10,
         replica_id=replica, position=100 * offset, base_offset=offset, producer_id=7,
@@ -195,25 +184,25 @@ def _entry(replica: int, offset: int, is_coordinator: bool, is_marker: bool) -> 
     }  # fmt: skip
 
 
-def _history(partition: int) -> list[Row]:
+def _build_history(partition: int) -> list[Row]:
     place = {"copy": 0, "topic": "orders", "partition": partition, "producer_id": 7}
-    run = row(
+    partition_txn = row(
         silver.PARTITION_HISTORY, kind="partition_txn", replica_id=partition + 1, run_number=0,
         is_transactional=True, is_open=False, first_offset=0, last_offset=0, batch_count=1,
         record_count=1, size_bytes=100, min_epoch=0, max_epoch=0, irregular_count=0,
         marker_offset=1, marker_type=1, marker_epoch=0, marker_ms=START_MS + 1500,
         transactional_id="payments-1", alignment="exact", **place,
     )  # fmt: skip
-    promise = row(
+    expected_marker = row(
         silver.PARTITION_HISTORY, kind="transaction_partition", coordinator_partition=0,
         transactional_id="payments-1", transaction_offset=0, producer_epoch=0, state=4, outcome=1,
         transaction_version=2, marker_count=1, status="present", **place,
     )  # fmt: skip
-    return [run, promise]
+    return [partition_txn, expected_marker]
 
 
 def row(table: Table, **values: Any) -> Row:
-    """Given values; null where it is allowed, else 0, empty or false."""
+    """Returns a row with these values. Other columns are null where allowed, or else 0, empty or false."""
     plain = {"long": 0, "int": 0, "string": "", "boolean": False}
     row = {
         column.name: None if column.nullable else plain.get(column.type, [])

@@ -16,7 +16,7 @@ if __name__ == "__main__":
     wanted = sys.argv.pop(1)
 
     def kill(point: str) -> None:
-        """SIGKILL for this process and its JVM."""
+        """Kills this process and its JVM."""
         if point == wanted:
             os.killpg(0, signal.SIGKILL)
 

@@ -1,52 +1,51 @@
-"""The tables of a run as sorted text, read without Spark."""
+"""Reads what a run left in an output, without Spark, and compares it with an undisturbed run."""
 
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
-from typing import Any
 
-import pyarrow.parquet as pq
-
-from pipeline.storage.stored import exists, list_files, locate
+from pipeline.storage import stored
 from schemas import bronze, gold, silver
 
+EARLIER, RUN = "earlier", "night"
 PHYSICAL = (
     bronze.ENTRY, bronze.SEGMENT, silver.REPLICA, silver.COORDINATOR, silver.PARTITION_HISTORY,
     silver.COMMITTED_OFFSET, gold.FINDING, gold.METRIC, gold.RUN,
 )  # fmt: skip
-
-OF_THE_RUN = ("timing", "command_line")
-"""Fields of the summary that tell how it was made, not what it says."""
+_OUTPUT_OPTION = re.compile(rb"--output [^\s`<]+")
 
 
-def stored(output: Path, run_id: str) -> dict[str, list[str]]:
-    """Rows of every physical table of a run that ended, without what clocks and command lines say."""
-    rows_by_table: dict[str, list[str]] = {}
-    for table in PHYSICAL:
-        rows: list[str] = []
-        for path, values, _ in list_files(table, str(output), run_id):
-            for row in pq.ParquetFile(path).read().to_pylist():
-                rows.append(json.dumps(_plain(row) | values, sort_keys=True, default=str))
-        rows_by_table[f"{table.layer}.{table.name}"] = sorted(rows)
-    assert len(rows_by_table["gold.run"]) == 1, (output, run_id, len(rows_by_table["gold.run"]))
-    assert rows_by_table["bronze.entry"], (output, run_id)
-    return rows_by_table
-
-
-def versions(output: Path) -> dict[str, list[int]]:
-    """Numbers of the commits of every table that exists."""
-    return {
-        f"{table.layer}.{table.name}": sorted(
-            int(file.stem) for file in Path(locate(table, str(output)), "_delta_log").glob("*.json")
-        )
-        for table in PHYSICAL
-        if exists(table, str(output))
+def read_tables(output: Path, run_id: str = RUN) -> dict[str, list[str]]:
+    """Returns the rows of a finished run as sorted text by table, without its timing and command line."""
+    tables = {
+        table.name: stored.read_rows(table, str(output), run_id).to_pylist()
+        for table in (*PHYSICAL, silver.SEQUENCE_EVENT)
     }
+    (run,) = tables["run"]
+    run["summary"] = json.loads(run["summary"]) | {"timing": None, "command_line": None}
+    assert tables["entry"], (output, run_id)
+    return {name: sorted(map(repr, rows)) for name, rows in tables.items()}
 
 
-def _plain(row: dict[str, Any]) -> dict[str, Any]:
-    if "summary" in row:
-        summary = {k: v for k, v in json.loads(row["summary"]).items() if k not in OF_THE_RUN}
-        row = row | {"summary": json.dumps(summary, sort_keys=True)}
-    return row
+def read_files(output: Path, run_id: str) -> dict[str, bytes]:
+    """Returns the files of a run, without the output root that their commands name."""
+    files = (output / "runs" / run_id).iterdir()
+    return {file.name: _OUTPUT_OPTION.sub(b"--output", file.read_bytes()) for file in files}
+
+
+def list_versions(output: Path) -> dict[str, list[int]]:
+    """Returns the numbers of the commits of each table."""
+    logs = {table.name: Path(stored.locate(table, str(output)), "_delta_log") for table in PHYSICAL}
+    return {name: sorted(int(file.stem) for file in logs[name].glob("*.json")) for name in logs}
+
+
+def assert_same_run(output: Path, reference: Path, run_id: str = RUN) -> None:
+    """Compares the tables of a run, and those of its files that hold no timing or command line."""
+    assert read_tables(output, run_id) == read_tables(reference, run_id), output
+    for name in ("findings.jsonl", "summary.md"):
+        assert read_files(output, run_id)[name] == read_files(reference, run_id)[name], (
+            output,
+            name,
+        )

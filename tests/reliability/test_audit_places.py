@@ -1,199 +1,73 @@
-"""Figure 11 for the audit itself: disks that are full or read-only.
-
-Each runs in mount and user namespaces of its own (`unshare`), with an output that holds an earlier run on a tmpfs.
-"""
+"""The audit on disks that are full or read-only (figure 11 of `docs/reliability.md`)."""
 
 from __future__ import annotations
 
-import os
+import shlex
 import shutil
-import subprocess
-import sys
-import tempfile
-from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
 from tests.recordings import recording
-from tests.reliability.kills import files_of
-from tests.reliability.stored import stored
+from tests.reliability.disks import run_script
+from tests.reliability.kills import run_audit
+from tests.reliability.stored import EARLIER, RUN, assert_same_run, read_files
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
-ROOT = Path(__file__).resolve().parents[2]
-EARLIER, RUN = "earlier", "night"
-FILLED_KIB = (100, 250, 350, 450, 550)
-"""What is free at the beginning; a run writes about 620 KiB."""
-
-_PROLOGUE = """
-set -u
-disk="$1"; source="$2"; result="$3"; cd /
-job() { "$PYTHON" -P -m jobs --input "$INPUT" --output "$disk" --run-id night 2>"$result/said" >/dev/null; code=$?; }
-keep() { mkdir "$result/$1"; cp -r "$disk"/. "$result/$1"; mv "$result/said" "$result/$1.said"; echo "$code"; }
+NO_SPACE = "No space left on device"
+# A run writes about 620 KiB. Each attempt fails at another moment, on top of what the one before it left.
+FILLS_UP = """mount_disk; used=$(du -sk "$disk" | cut -f1)
+for left in 100 250 350 450 550; do mount -o remount,size=$((used + left))k "$disk"; audit; done
+mount -o remount,size=12m "$disk"
 """
-_DISK = """
-mount -t tmpfs -o size=12m tmpfs "$disk"; cp -r "$source"/. "$disk"
+# Spark unpacks its libraries there, and would name a library as the cause.
+FULL_TEMP = """mount_disk; export TMPDIR="$result/small"; mkdir "$TMPDIR"
+mount -t tmpfs -o size=64k tmpfs "$TMPDIR"; fill "$TMPDIR" 8k; audit; unset TMPDIR
 """
-_NO_TEMP = """
-for place in /tmp /var/tmp /dev/shm "$TEMP"; do
+# The working folder is the last place that Python tries.
+NO_TEMP = """for place in /tmp /var/tmp /dev/shm "$TEMP"; do
   mount --bind "$place" "$place"; mount -o remount,bind,ro "$place"
 done
 mount --bind "$result" "$result"; mount -o remount,bind,rw "$result"; cd /proc
+mount_disk; audit; export TMPDIR="$result/place"; mkdir "$TMPDIR"
 """
-"""The folder of a process is the last place that Python tries."""
-
-
-class Outputs(NamedTuple):
-    """What is compared with.
-
-    Attributes:
-        earlier: Output that holds one run.
-        undisturbed: The same with the run that the cases disturb.
-    """
-
-    earlier: Path
-    undisturbed: Path
-
-
-def _environment() -> dict[str, str]:
-    kept = ("PATH", "JAVA_HOME", "AUDIT_JARS", "HOME")
-    return {
-        **{name: os.environ[name] for name in kept if name in os.environ},
-        "PYTHONPATH": str(ROOT), "PYTHON": sys.executable, "PYTHONDONTWRITEBYTECODE": "1",
-        "INPUT": str(recording("06") / "logs"),
-    }  # fmt: skip
+READ_ONLY = 'mount_disk; mount -o remount,ro "$disk"; audit; mount -o remount,rw "$disk"'
+CASES = {
+    "full": ('mount_disk; fill "$disk" 0; audit', [NO_SPACE]),
+    "nearly_full": ('mount_disk; fill "$disk" 40k; audit', [NO_SPACE]),
+    "fills_up": (FILLS_UP, [NO_SPACE] * 5),
+    "full_temp_files": (FULL_TEMP, ["no room for temporary files"]),
+    "no_temp_files": (NO_TEMP, ["No usable temporary directory"]),
+    "read_only": (READ_ONLY, ["Read-only file system"]),
+    "no_home": ("mount_disk; unset HOME", []),
+    "wrong_home": ("mount_disk; export HOME=/nonexistent", []),
+}
+"""A script, and the cause that each of its audits has to name. One more audit follows, which has to succeed."""
 
 
 @pytest.fixture(scope="module")
-def outputs(tmp_path_factory: pytest.TempPathFactory) -> Outputs:
-    if (
-        shutil.which("unshare") is None
-        or subprocess.run(["unshare", "-Urm", "true"], capture_output=True, check=False).returncode
-    ):
-        print("no user namespaces here: full and read-only disks were not tried")
-        pytest.skip("no user namespaces")
+def outputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder with an output that holds the earlier run, and one that also holds the undisturbed next run."""
     folder = tmp_path_factory.mktemp("outputs")
-    outputs = Outputs(folder / "earlier", folder / "undisturbed")
-    environment = _environment()
-    for output, run_id in zip(outputs, (EARLIER, RUN), strict=True):
-        if output is outputs.undisturbed:
-            shutil.copytree(outputs.earlier, output)
-        subprocess.run(
-            [sys.executable, "-P", "-m", "jobs", "--input", environment["INPUT"],
-             "--output", str(output), "--run-id", run_id],
-            env=environment, capture_output=True, check=False,
-        )  # fmt: skip
-        assert (output / "runs" / run_id / "summary.json").exists()
-    return outputs
-
-
-class Step(NamedTuple):
-    """What an audit left: its output, its exit code and what it said on standard error."""
-
-    output: Path
-    code: int
-    said: str
-
-
-def _steps(
-    tmp_path: Path, outputs: Outputs, script: str, names: Sequence[str] = ()
-) -> dict[str, Step]:
-    """Runs a script in namespaces of its own; the steps that it kept, in their order."""
-    result, disk = tmp_path / "result", tmp_path / "disk"
-    result.mkdir()
-    disk.mkdir()
-    done = subprocess.run(
-        ["unshare", "-Urm", "bash", "-c", _PROLOGUE + script, "-", disk, outputs.earlier, result],
-        env=_environment() | {"TEMP": tempfile.gettempdir()}, capture_output=True, text=True, check=False,
-    )  # fmt: skip
-    assert done.stderr == ""
-    names = names or [
-        word.split()[1] for word in script.split(";") if word.strip().startswith("keep ")
-    ]
-    codes = map(int, done.stdout.split())
-    return {
-        name: Step(result / name, code, (result / f"{name}.said").read_text())
-        for name, code in zip(names, codes, strict=True)
-    }
-
-
-def _refused(step: Step, outputs: Outputs) -> str:
-    """One line, exit code 4, and the earlier run as it was; the line."""
-    print(step.said)
-    assert step.code == 4
-    assert step.said.startswith("error: ")
-    assert step.said.count("\n") == 1
-    assert files_of(step.output, EARLIER) == files_of(outputs.earlier, EARLIER)
-    assert stored(step.output, EARLIER) == stored(outputs.earlier, EARLIER)
-    assert not (step.output / "runs" / RUN / "summary.json").exists()
-    return step.said
-
-
-def _as_undisturbed(step: Step, outputs: Outputs) -> None:
-    assert step.code in (0, 1, 3), step.said
-    assert stored(step.output, RUN) == stored(outputs.undisturbed, RUN)
-    here, there = files_of(step.output, RUN), files_of(outputs.undisturbed, RUN)
-    assert here["findings.jsonl"] == there["findings.jsonl"]
-    assert files_of(step.output, EARLIER) == files_of(outputs.earlier, EARLIER)
-
-
-@pytest.mark.parametrize("left_kib", [0, 40])
-def test_a_disk_that_is_full(tmp_path: Path, outputs: Outputs, left_kib: int) -> None:
-    script = f"""{_DISK}
-    dd if=/dev/zero of="$disk/fill" bs=4k 2>/dev/null; truncate -s -{left_kib}k "$disk/fill"
-    job; rm "$disk/fill"; keep full; job; keep again; """
-    steps = _steps(tmp_path, outputs, script)
-    assert "No space left on device" in _refused(steps["full"], outputs)
-    _as_undisturbed(steps["again"], outputs)
+    run_audit(folder / EARLIER, EARLIER)
+    run_audit(shutil.copytree(folder / EARLIER, folder / RUN), RUN)
+    return folder
 
 
 @pytest.mark.timeout(1800)
-def test_a_disk_that_fills_up(tmp_path: Path, outputs: Outputs) -> None:
-    """Larger each time, it fails at another moment, on what the run before left; the last one is large enough."""
-    sizes = " ".join(map(str, FILLED_KIB))
-    script = f"""{_DISK}
-    used=$(du -sk "$disk" | cut -f1); for left in {sizes}; do
-      mount -o remount,size=$((used + left))k "$disk"; job; keep "$left"
-    done
-    mount -o remount,size=12m "$disk"; job; keep again; """
-    steps = _steps(tmp_path, outputs, script, [*map(str, FILLED_KIB), "again"])
-    for left in FILLED_KIB:
-        message = _refused(steps[str(left)], outputs)
-        assert "No space left on device" in message, (left, message)
-    _as_undisturbed(steps["again"], outputs)
-
-
-def test_a_disk_for_temp_files_that_is_full(tmp_path: Path, outputs: Outputs) -> None:
-    """Spark unpacks its libraries there, and would name a library as the cause."""
-    script = f"""{_DISK}
-    mkdir "$result/small"; mount -t tmpfs -o size=64k tmpfs "$result/small"
-    export TMPDIR="$result/small"
-    dd if=/dev/zero of="$TMPDIR/fill" bs=4k 2>/dev/null; truncate -s -8k "$TMPDIR/fill"
-    job; umount "$result/small"; keep full; unset TMPDIR; job; keep again; """
-    steps = _steps(tmp_path, outputs, script)
-    assert "no room for temporary files" in _refused(steps["full"], outputs)
-    _as_undisturbed(steps["again"], outputs)
-
-
-def test_no_place_for_temp_files(tmp_path: Path, outputs: Outputs) -> None:
-    script = f"""{_NO_TEMP}{_DISK}
-    job; keep none; mkdir "$result/place"; export TMPDIR="$result/place"; job; keep again; """
-    steps = _steps(tmp_path, outputs, script)
-    assert "No usable temporary directory" in _refused(steps["none"], outputs)
-    _as_undisturbed(steps["again"], outputs)
-
-
-@pytest.mark.parametrize("home", [None, "/nonexistent"])
-def test_without_a_home(tmp_path: Path, outputs: Outputs, home: str | None) -> None:
-    change = "unset HOME" if home is None else f"export HOME={home}"
-    steps = _steps(tmp_path, outputs, f"{_DISK}\n{change}; job; keep done; ")
-    _as_undisturbed(steps["done"], outputs)
-
-
-def test_a_read_only_output(tmp_path: Path, outputs: Outputs) -> None:
-    script = f"""{_DISK}
-    mount -o remount,ro "$disk"; job; keep refused; mount -o remount,rw "$disk"; job; keep again; """
-    steps = _steps(tmp_path, outputs, script)
-    assert "Read-only file system" in _refused(steps["refused"], outputs)
-    _as_undisturbed(steps["again"], outputs)
+@pytest.mark.parametrize("case", CASES)
+def test_the_cause_is_named_and_the_next_run_works(
+    tmp_path: Path, outputs: Path, case: str
+) -> None:
+    script, causes = CASES[case]
+    logs = shlex.quote(str(recording("06") / "logs"))
+    script = f"audit() {{ job --input {logs} --run-id {RUN}; }}\n{script}\naudit"
+    *refused, last = run_script(tmp_path, outputs / EARLIER, script)
+    for step, cause in zip(refused, causes, strict=True):
+        step.assert_refused(cause)
+        assert not (step.output / "runs" / RUN / "summary.json").exists()
+    assert last.exit_code == 1, last
+    assert_same_run(last.output, outputs / RUN)
+    for step in (*refused, last):
+        assert read_files(step.output, EARLIER) == read_files(outputs / EARLIER, EARLIER)
+        assert_same_run(step.output, outputs / EARLIER, EARLIER)

@@ -1,7 +1,6 @@
-"""Figure 8: secrets of addresses, settings and the environment are in nothing that a run leaves, at any log level.
+"""No secret of an address, a setting or the environment is in anything that a run leaves (figure 8).
 
-Audits of a bucket with everything in Spark's log that it can write (the levels above write less), and with Spark's
-event log on and uncompressed.
+The tests audit a bucket at Spark's most detailed log levels, with its event log on and uncompressed.
 """
 
 from __future__ import annotations
@@ -42,8 +41,8 @@ def address() -> Iterator[str]:
         yield s3_server.bucket(endpoint, KEY, SECRET)
 
 
-def audit(folder: Path, address: str, level: str, *more: str) -> int:
-    """One audit with everything that it leaves in a folder; its exit code."""
+def run_audit(folder: Path, address: str, level: str) -> int:
+    """Runs an audit that leaves everything in one folder, and returns its exit code."""
     for name in ("events", "temp"):
         (folder / name).mkdir(parents=True)
     settings = SETTINGS | {
@@ -54,19 +53,19 @@ def audit(folder: Path, address: str, level: str, *more: str) -> int:
         "spark.eventLog.dir": (folder / "events").as_uri(),
     }
     confs = [word for name, value in settings.items() for word in ("--conf", f"{name}={value}")]
-    done = subprocess.run(
-        [sys.executable, "-P", "-m", "jobs", "--input", address, *more,
+    process = subprocess.run(
+        [sys.executable, "-P", "-m", "jobs", "--input", address,
          "--output", str(folder / "output"), "--spark", *confs],
         env={**os.environ, **ENVIRONMENT, "TMPDIR": str(folder / "temp"), "PYTHONPATH": str(ROOT)},
         capture_output=True, check=False,
     )  # fmt: skip
-    (folder / "stdout").write_bytes(done.stdout)
-    (folder / "stderr").write_bytes(done.stderr)
-    return done.returncode
+    (folder / "stdout").write_bytes(process.stdout)
+    (folder / "stderr").write_bytes(process.stderr)
+    return process.returncode
 
 
-def leaks(folder: Path) -> list[str]:
-    """Where secrets are, each with what stands before it."""
+def find_leaks(folder: Path) -> list[str]:
+    """Returns each place that holds a secret, with the bytes before it."""
     leaks, size = [], 0
     files = [path for path in folder.rglob("*") if path.is_file()]
     for file in files:
@@ -78,31 +77,25 @@ def leaks(folder: Path) -> list[str]:
         if file.suffix == ".parquet":
             data += repr(pq.ParquetFile(file).read().to_pylist()).encode()
         for needle in SECRETS:
-            at = data.find(needle.encode())
-            if at >= 0:
-                leaks.append(
-                    f"{needle} in {file.relative_to(folder)}: {data[max(at - 200, 0) : at]!r}"
-                )
+            position = data.find(needle.encode())
+            if position >= 0:
+                before = data[max(position - 200, 0) : position]
+                leaks.append(f"{needle} in {file.relative_to(folder)}: {before!r}")
     print(f"{len(files)} files, {size} bytes, {len(SECRETS)} secrets: {len(leaks)} found")
     return leaks
 
 
-@pytest.mark.parametrize("one", SECRETS)
-def test_a_secret_that_is_there_is_found(tmp_path: Path, one: str) -> None:
+@pytest.mark.parametrize("needle", SECRETS)
+def test_a_secret_that_is_there_is_found(tmp_path: Path, needle: str) -> None:
     """In a text, and in a table whose bytes hold it only compressed."""
     (tmp_path / "below").mkdir()
-    (tmp_path / "below" / "spark.log").write_text(f"key={one}\n")
-    halves = [one[: len(one) // 2], one[len(one) // 2 :]]
+    (tmp_path / "below" / "spark.log").write_text(f"key={needle}\n")
+    halves = [needle[: len(needle) // 2], needle[len(needle) // 2 :]]
     file = tmp_path / "part.parquet"
-    pq.write_table(
-        pa.table({"text": [*halves, one] * 9}),
-        file,
-        compression="zstd",
-        use_dictionary=False,
-        write_statistics=False,
-    )
-    assert one.encode() not in file.read_bytes()
-    assert len(leaks(tmp_path)) == 2
+    table = pa.table({"text": [*halves, needle] * 9})
+    pq.write_table(table, file, compression="zstd", use_dictionary=False, write_statistics=False)
+    assert needle.encode() not in file.read_bytes()
+    assert len(find_leaks(tmp_path)) == 2
 
 
 @pytest.mark.spark
@@ -110,10 +103,10 @@ def test_a_secret_that_is_there_is_found(tmp_path: Path, one: str) -> None:
 @pytest.mark.full
 @pytest.mark.parametrize("level", ["DEBUG", "TRACE"])
 def test_no_secret_in_anything_that_a_run_leaves(tmp_path: Path, address: str, level: str) -> None:
-    code = audit(tmp_path, address, level)
+    code = run_audit(tmp_path, address, level)
     assert code in (1, 3), (tmp_path / "stderr").read_text()
     assert any((tmp_path / "events").iterdir())
-    assert leaks(tmp_path) == []
+    assert find_leaks(tmp_path) == []
 
 
 @pytest.mark.spark
@@ -122,5 +115,5 @@ def test_no_secret_in_anything_that_a_run_leaves(tmp_path: Path, address: str, l
 def test_no_secret_when_reading_fails(tmp_path: Path, address: str) -> None:
     """Storage that does not answer, and a setting that is unknown."""
     nowhere = address.replace("endpoint_override=127.0.0.1:", "endpoint_override=127.0.0.1:1&x=")
-    assert audit(tmp_path, nowhere, "TRACE") == 2
-    assert leaks(tmp_path) == []
+    assert run_audit(tmp_path, nowhere, "TRACE") == 2
+    assert find_leaks(tmp_path) == []

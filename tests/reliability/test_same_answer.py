@@ -10,30 +10,32 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.inputs import input_scanner
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
 from pipeline.wire.batch import Batch
 from tests import builders, harness
 from tests.recordings import recording
-from tests.reliability.stored import stored
+from tests.reliability.stored import (
+    RUN,
+    read_tables,
+)
 from tests.segments import read_segment
 from tests.spark.audited import audited
 
 ROOT = Path(__file__).resolve().parents[2]
-RUN = "night"
 TEN_YEARS_MS = 10 * 365 * 86_400_000
 PLACES = (
     {"PYTHONHASHSEED": "0", "TZ": "UTC", "LC_ALL": "C.UTF-8"},
     {"PYTHONHASHSEED": "7", "TZ": "Asia/Kathmandu", "LC_ALL": "C"},
     {"PYTHONHASHSEED": "random", "TZ": "America/St_Johns", "LC_ALL": "POSIX"},
 )
-PURE = """
+PRINT_DIGESTS = """
 import hashlib, sys
 from pipeline.settings.config import Config
 from pipeline.inputs.plan import build_plan
@@ -44,7 +46,7 @@ for folder in sys.argv[1:]:
 MAX = 2**63 - 1
 TIMES = (-1, 0, MAX)
 BASE_AT, MAX_AT = 27, 35
-"""Places of the first and the greatest time in a batch header."""
+"""The positions of the first and the greatest time in a batch header."""
 
 
 @pytest.mark.slow
@@ -52,7 +54,7 @@ def test_hash_seed_time_zone_and_locale() -> None:
     folders = [str(recording(number) / "logs") for number in ("06", "08a", "14a")]
     outputs = [
         subprocess.run(
-            [sys.executable, "-c", PURE, *folders],
+            [sys.executable, "-c", PRINT_DIGESTS, *folders],
             env={**os.environ, **place, "PYTHONPATH": str(ROOT)},
             check=True, capture_output=True, text=True,
         ).stdout
@@ -62,41 +64,23 @@ def test_hash_seed_time_zone_and_locale() -> None:
     assert outputs[0] == outputs[1] == outputs[2]
 
 
-class Shuffled:
-    """`os.scandir` of a file system that lists as it likes."""
-
-    def __init__(self, path: str, rng: random.Random) -> None:
-        with _SCANDIR(path) as entries:
-            self.entries = list(entries)
-        rng.shuffle(self.entries)
-
-    def __enter__(self) -> Iterator[os.DirEntry[str]]:
-        return iter(self.entries)
-
-    def __exit__(self, *error: object) -> None:
-        return
-
-
-_SCANDIR, _TIME_NS = os.scandir, time.time_ns
-
-
 def test_the_order_of_a_listing(monkeypatch: pytest.MonkeyPatch) -> None:
-    folder = str(recording("14a") / "logs")
-    whole = build_plan([folder])
-    for seed in range(20):
-        rng, listed = random.Random(seed), list[str]()
+    folder, rng, listed, scandir = recording("14a") / "logs", random.Random(0), set(), os.scandir
+    plan = build_plan([str(folder)])
 
-        def scandir(path: str, rng: random.Random = rng, listed: list[str] = listed) -> Shuffled:
-            listed.append(path)
-            return Shuffled(path, rng)
+    def scan_shuffled(path: str) -> nullcontext[Iterator[os.DirEntry[str]]]:
+        listed.add(path)
+        entries = list(scandir(path))
+        return nullcontext(iter(rng.sample(entries, len(entries))))
 
-        monkeypatch.setattr(input_scanner.os, "scandir", scandir)
-        assert build_plan([folder]) == whole
-        assert len(listed) > len(list(Path(folder).iterdir()))
+    monkeypatch.setattr(os, "scandir", scan_shuffled)
+    for _ in range(20):
+        assert build_plan([str(folder)]) == plan
+    assert len(listed) > len(os.listdir(folder))
 
 
-def with_times(source: Path, target: Path, rng: random.Random) -> None:
-    """A copy in which most batches of user topics carry an odd time, their checksum put right."""
+def copy_with_odd_times(source: Path, target: Path, rng: random.Random) -> None:
+    """Gives most batches of user topics an extreme time, and corrects their checksums."""
     shutil.copytree(source, target)
     changed = 0
     for file in target.glob("*/*-[0-9]*/*.log"):
@@ -119,8 +103,8 @@ def with_times(source: Path, target: Path, rng: random.Random) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_odd_times_are_read(seed: int, tmp_path: Path) -> None:
-    """Times of applications and of markers decide less, but nothing breaks on them."""
-    with_times(recording("06") / "logs", tmp_path / "logs", random.Random(seed))
+    """With such times the audit can decide less, but it must not crash."""
+    copy_with_odd_times(recording("06") / "logs", tmp_path / "logs", random.Random(seed))
     harness.find(tmp_path / "logs", Config())
 
 
@@ -136,7 +120,7 @@ def test_tables_of_another_process_and_place(spark: SparkSession, tmp_path: Path
         env={**os.environ, **PLACES[1], "PYTHONPATH": str(ROOT)},
         check=False, capture_output=True,
     )  # fmt: skip
-    assert stored(tmp_path / "there", RUN) == stored(tmp_path / "here", RUN)
+    assert read_tables(tmp_path / "there") == read_tables(tmp_path / "here")
 
 
 @pytest.mark.spark
@@ -147,21 +131,21 @@ def test_tables_of_other_clocks(
 ) -> None:
     """Clocks of the driver that are ten years off."""
     source = recording("06") / "logs"
-    contents = []
+    contents, time_ns = [], time.time_ns
     for moved_ms in (0, -TEN_YEARS_MS, TEN_YEARS_MS):
         output = tmp_path / str(moved_ms)
         moved_ns = moved_ms * 1_000_000
-        monkeypatch.setattr(time, "time_ns", lambda moved=moved_ns: _TIME_NS() + moved)
-        monkeypatch.setattr(time, "time", lambda moved=moved_ns: (_TIME_NS() + moved) / 1e9)
+        monkeypatch.setattr(time, "time_ns", lambda moved=moved_ns: time_ns() + moved)
+        monkeypatch.setattr(time, "time", lambda moved=moved_ns: (time_ns() + moved) / 1e9)
         audited(spark, source, output, run_id=RUN, now_ms=time.time_ns() // 1_000_000)
         monkeypatch.undo()
-        contents.append(stored(output, RUN))
+        contents.append(read_tables(output))
     assert contents[0] == contents[1] == contents[2]
 
 
 @pytest.mark.spark
 def test_an_audit_of_odd_times(spark: SparkSession, tmp_path: Path) -> None:
-    with_times(recording("06") / "logs", tmp_path / "logs", random.Random(1))
+    copy_with_odd_times(recording("06") / "logs", tmp_path / "logs", random.Random(1))
     result = audited(spark, tmp_path / "logs", tmp_path / "out")
     assert result.exit_code in (0, 1, 3)
     assert Path(result.output_dir, "report.html").exists()

@@ -1,8 +1,7 @@
-"""Brokers' clocks through Spark: what they leave unjudged is told, and is not clean."""
+"""When brokers' clocks differ too much, the audit says what it could not judge and does not pass."""
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 import pytest
@@ -21,19 +20,16 @@ def test_clocks_too_far_apart_are_no_pass(spark: SparkSession, tmp_path: Path) -
     write_history(tmp_path / "in", CLOCKS["ahead-beyond-tolerance"])
     result = audited(spark, tmp_path / "in", tmp_path / "out")
     findings = found(result)
-    assert [told(finding) for finding in findings if is_loud(finding)] == []
-    counted = [finding for finding in findings if finding["class"] == "other_clock"]
-    assert [(finding["topic"], finding["title"].split()[0]) for finding in counted] == [
-        (TOPIC, "120")
-    ]
+    assert [told(row) for row in findings if is_loud(row)] == []
+    counted = [row for row in findings if row["class"] == "other_clock"]
+    assert [(row["topic"], row["title"].split()[0]) for row in counted] == [(TOPIC, "120")]
     assert result.exit_code == 3
-    summary = json.loads(next((tmp_path / "out" / "runs").glob("*/summary.json")).read_text())
-    assert f"120 markers of {TOPIC} not judged" in json.dumps(summary)
+    assert f"120 markers of {TOPIC} not judged" in str(result.summary["could_not_judge"])
 
 
-def test_a_step_of_the_clock_and_a_marker_of_nobody(tmp_path: Path) -> None:
+def test_an_unexpected_marker_is_found_after_a_step_of_the_clock(tmp_path: Path) -> None:
     write_history(tmp_path / "in", CLOCKS["ntp-step"], stray_at=40)
     findings = harness.find(tmp_path / "in")
-    assert [(finding["code"], finding["class"]) for finding in findings if is_loud(finding)] == [
+    assert [(row["code"], row["class"]) for row in findings if is_loud(row)] == [
         ("marker_audit", "unexpected")
     ]

@@ -1,6 +1,6 @@
 """Planted faults and cut copies through Spark, many side by side in one audit.
 
-`tests/unit/detect` has them all without Spark; here a handful, and all with AUDIT_FULL=1.
+`tests/unit/detect` tests all of them without Spark. This file takes a few, or all with AUDIT_FULL=1.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ def test_planted_faults_are_found(spark: SparkSession, recorded: str, tmp_path: 
     names = [name for name, fault in PLANTS.items() if fault.recording == recorded]
     chosen = [name for name in names if IS_FULL or name in SOME]
     planted = {name: plant(name, source, tmp_path / name) for name in chosen}
-    twin = found(audited(spark, source, tmp_path / "twin", deep=True))
-    assert [name for name in chosen if _is_found(planted[name], twin)] == []
-    for number, group in enumerate(_apart(planted)):
+    untouched = found(audited(spark, source, tmp_path / "untouched", deep=True))
+    assert [name for name in chosen if _is_found(planted[name], untouched)] == []
+    for number, group in enumerate(_separate(planted)):
         tree = tmp_path / f"in-{number}"
         tree.mkdir()
         (tree / "0-untouched").symlink_to(source)
@@ -58,10 +58,10 @@ def test_planted_faults_are_found(spark: SparkSession, recorded: str, tmp_path: 
         assert [name for name in group if not _is_found(planted[name], findings)] == []
 
 
-def _apart(planted: dict[str, Planted]) -> list[list[str]]:
-    """Names in groups of which each accuses one thing once: copies of one cluster tell one incident once.
+def _separate(planted: dict[str, Planted]) -> list[list[str]]:
+    """Groups the faults so that no two in a group have the same place, because copies report one incident once.
 
-    What has no place is told in the words of the copy that was read furthest, so it stands alone.
+    A fault without a place is reported only for the copy that was read furthest, so it gets a group of its own.
     """
     groups: list[dict[tuple[object, ...], str]] = []
     for name, fault in planted.items():
@@ -85,7 +85,7 @@ def _is_found(planted: Planted, findings: list[dict[str, object]]) -> bool:
     return any(matches(finding, wanted) for finding in findings)
 
 
-def test_cut_copies_accuse_nobody(spark: SparkSession, tmp_path: Path) -> None:
+def test_cut_copies_raise_no_false_alarm(spark: SparkSession, tmp_path: Path) -> None:
     """Grace and skew scaled to a recording that lasts seconds."""
     how = cuts.How(spread=0.3, latest=0.5)
     cuts.several(recording("02") / "logs", tmp_path / "in", 40 if IS_FULL else 6, 7_000, how)

@@ -47,8 +47,8 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     result = audited(spark, tree, tmp_path / "out", deep=True)
     assert result.summary["coverage"]["copies"] == len(folders)
     findings = found(result)
-    assert complaints(findings, _all_expected(folders)) == []
-    assert [mistake for finding in findings for mistake in _miscounted(finding)] == []
+    assert complaints(findings, _merge_expectations(folders)) == []
+    assert [mistake for finding in findings for mistake in _find_bad_texts(finding)] == []
     in_memory = harness.read(tree, Config(deep=True))
     names = [name for name in gold.FINDING.names if name != "run_id"]
     assert [pick(row, *names) for row in findings] == [
@@ -59,7 +59,7 @@ def test_recordings_hold_what_they_are_expected_to_hold(
         assert sorted(map(repr, rows)) == sorted(map(repr, in_memory.read_rows(table))), table.name
 
 
-def _all_expected(folders: list[Path]) -> dict[str, Any]:
+def _merge_expectations(folders: list[Path]) -> dict[str, Any]:
     whole: dict[str, Any] = {"must": [], "may": [], "never": [], "max_certainty_by_class": {}}
     for folder in folders:
         expectation = expected(folder)
@@ -69,8 +69,8 @@ def _all_expected(folders: list[Path]) -> dict[str, Any]:
     return whole
 
 
-def _miscounted(finding: dict[str, Any]) -> list[str]:
-    """Texts that say `1 batches`, or that name what is not there: `offset none`."""
+def _find_bad_texts(finding: dict[str, Any]) -> list[str]:
+    """Returns the texts that say `1 batches`, or that name what is not there: `offset none`."""
     texts = (finding["title"], finding["explanation"], finding["advice"])
     return [text for text in texts if _ONE_OF_MANY.search(text) or _NOTHING.search(text)]
 

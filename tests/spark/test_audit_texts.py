@@ -31,14 +31,18 @@ def test_a_dump_redirected_by_powershell(
 
 
 @pytest.mark.parametrize(
-    ("ticket", "said"),
+    ("ticket", "reason"),
     [
         ("39-describe-producers-43.txt", "39-describe-producers-43.txt holds the output of kafka-"),
         (".", "no Kafka log in "),
     ],
 )
 def test_what_holds_no_log_is_one_sentence(
-    spark: SparkSession, ticket: str, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    spark: SparkSession,
+    ticket: str,
+    reason: str,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
     (tmp_path / "empty").mkdir()
     source = tmp_path / "empty" if ticket == "." else DUMPS / ticket
@@ -46,6 +50,6 @@ def test_what_holds_no_log_is_one_sentence(
     assert result.exit_code == 3
     terminal.show(result, "text")
     screen = " ".join(capsys.readouterr().out.split())
-    assert screen.startswith(f"UNKNOWN: {said}")
+    assert screen.startswith(f"UNKNOWN: {reason}")
     assert screen.endswith("give copied log directories, an archive of them, or what "
                            "kafka-dump-log.sh --deep-iteration --files prints of their .log files")  # fmt: skip
