@@ -58,7 +58,7 @@ def _render_lines(summary: Row, findings: list[Finding], limit: int, output: str
     yield f"## Kafka transaction audit: {summary['verdict'].upper()}\n"
     yield f"{run_text.describe_verdict(summary)}.\n"
     if not summary["gate"]["failing"]:
-        yield f"The gate fails on findings {run_text.describe_threshold(summary)}.\n"
+        yield f"Findings {run_text.describe_threshold(summary)}, would fail the run.\n"
     yield from (f"{_quote(answer)}\n" for answer in run_text.list_record_answers(summary))
     if selection := run_text.describe_selection(summary):
         yield f"Only {_quote(selection)} was judged.\n"

@@ -7,6 +7,7 @@ import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 import pytest
@@ -233,12 +234,11 @@ def _measure_opening_s(browser: Any, page: Path) -> float:
     times = []
     for _ in range(3):
         browser.get("run:blank")
-        before = _read_busy_s(browser)
         browser.get(page.as_uri())
-        times.append(_read_busy_s(browser) - before)
+        times.append(_read_busy_s(browser))  # The counter restarts with each page.
     browser.execute_cdp_cmd("Performance.disable", {})
-    print(f"{page.stat().st_size / 1e6:.1f} MB, open in {min(times):.2f} s of processor time")
-    return min(times)
+    print(f"{page.stat().st_size / 1e6:.1f} MB, open in {median(times):.2f} s of processor time")
+    return median(times)
 
 
 def test_ten_thousand_findings_open_quickly(browser: Any, tmp_path: Path) -> None:

@@ -13,7 +13,14 @@ from jobs import show
 from pipeline import workers
 from pipeline.report.page import MAX_TIMELINES
 from pipeline.report.timeline import nearby_rows
-from pipeline.report.timeline.build import CONTEXT, MAX_EVENTS, MAX_LANES, Timeline, build_timelines
+from pipeline.report.timeline.build import (
+    CONTEXT,
+    CONTEXT_LANES,
+    MAX_EVENTS,
+    MAX_LANES,
+    Timeline,
+    build_timelines,
+)
 from pipeline.report.timeline.plot import plot
 from pipeline.report.words import format_instant
 from schemas import bronze, silver
@@ -112,6 +119,14 @@ def test_a_missing_marker_points_at_the_decision(tmp_path: Path) -> None:
     assert "PrepareCommit" in subject.text
 
 
+def test_other_partitions_get_few_lanes_and_no_data_without_its_marker(tmp_path: Path) -> None:
+    subject = _build_finding(2) | {"transactional_id": None}
+    events, _ = _build_timeline(tmp_path, subject, _build_tables(70, 1))
+    assert len({event.lane for event in events}) == 1 + CONTEXT_LANES
+    kinds = [event.kind for event in events]
+    assert kinds.count("data") == kinds.count("commit")
+
+
 def test_context_is_limited_in_each_lane(tmp_path: Path) -> None:
     subject = _build_finding(None) | {"transactional_id": None}
     events, left_out = _build_timeline(tmp_path, subject, _build_tables(1, 30))
@@ -119,11 +134,14 @@ def test_context_is_limited_in_each_lane(tmp_path: Path) -> None:
     assert left_out == 3 * 31 - CONTEXT
 
 
-def test_a_transaction_of_one_record_at_offset_0_includes_no_later_batch(tmp_path: Path) -> None:
+@pytest.mark.parametrize("last_offset", [0, None])
+def test_only_an_unknown_end_includes_later_batches(
+    tmp_path: Path, last_offset: int | None
+) -> None:
     rows = _build_tables(1, 30)
-    rows["partition_history"][0]["last_offset"] = 0
+    rows["partition_history"][0]["last_offset"] = last_offset
     events, _ = _build_timeline(tmp_path, _build_finding(0), rows)
-    assert [event.kind for event in events].count("data") == 1 + CONTEXT
+    assert ([event.kind for event in events].count("data") == 1 + CONTEXT) == (last_offset == 0)
 
 
 def test_tasks_send_only_the_nearest_rows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,6 +6,7 @@ Data has the client's time unless the topic uses LogAppendTime. No verdict rests
 
 from __future__ import annotations
 
+import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
@@ -20,6 +21,8 @@ from schemas.codes import OFFSETS_TOPIC
 
 CONTEXT = 12
 """How many events a lane holds that are not of the finding's transaction."""
+CONTEXT_LANES = 4
+"""How many lanes without any event of that transaction are shown, beside the finding's own and the coordinator's."""
 MAX_EVENTS, MAX_LANES = 48, 12
 """The limits of a timeline on the page. Two hundred timelines then take about 4 MB at most."""
 
@@ -88,18 +91,20 @@ def _list_candidates(
 ) -> Iterator[tuple[Event, bool]]:
     """Yields each event near a finding, and whether it belongs to the finding's transaction."""
     finding, spans = subject.finding, defaultdict(list)
-    for row in filter(subject.includes, subject.nearby_txns):
+    for row in subject.nearby_txns:
         if row["first_offset"] is not None:
-            spans[name_partition(row)].append((row["first_offset"], row["last_offset"]))
+            end = sys.maxsize if row["last_offset"] is None else row["last_offset"] + 1
+            offsets = range(row["first_offset"], end)
+            spans[name_partition(row)].append((offsets, subject.includes(row)))
 
-    def is_in_txn(partition: str, offset: int) -> bool:
-        return any(
-            first <= offset and (last is None or offset <= last) for first, last in spans[partition]
-        )
+    def match_spans(partition: str, offset: int) -> list[bool]:
+        return [is_in_txn for offsets, is_in_txn in spans[partition] if offset in offsets]
 
     for row in rows.list_batches(subject):
         lane = name_partition(rows.replicas[row["replica_id"]])
-        yield events.describe_batch(row, lane, finding), is_in_txn(lane, row["base_offset"])
+        # The marker of any other batch was not read, so its transaction would look open.
+        if (matches := match_spans(lane, row["base_offset"])) or lane == name_partition(finding):
+            yield events.describe_batch(row, lane, finding), any(matches)
     for row in subject.nearby_txns:
         if row["marker_offset"] is not None:
             yield events.describe_marker(row, finding), subject.includes(row)
@@ -111,7 +116,7 @@ def _list_candidates(
     }
     for place, row in commits.items():
         of_group = generations[row["group_id"]] if row["group_id"] == finding["group_id"] else []
-        yield events.describe_commit(row, finding, of_group), is_in_txn(*place)
+        yield events.describe_commit(row, finding, of_group), any(match_spans(*place))
 
 
 def _find_time(finding: Row, nearby: Sequence[Event]) -> int:
@@ -145,10 +150,16 @@ def _rank_events(
     for event, is_in_txn in sorted(candidates, key=rank):
         lane = event.lane
         if lane not in by_lane:
-            relevance = lane != first_lane, event.kind != "state", not is_in_txn
+            relevance = (
+                lane != first_lane and not event.is_subject,
+                event.kind != "state",
+                not is_in_txn,
+            )
             lane_ranks.append((relevance, measure_distance(event), lane))
         if is_in_txn or event.is_subject or context_counts[lane] < CONTEXT:
             by_lane[lane].append(event)
             context_counts[lane] += not is_in_txn
+    main_lanes = sum(not all(relevance) for relevance, _, _ in lane_ranks)
+    max_lanes = min(max_lanes, main_lanes + CONTEXT_LANES)
     turns = zip_longest(*(by_lane[lane] for *_, lane in sorted(lane_ranks)[:max_lanes]))
     return [event for turn in turns for event in turn if event is not None]
