@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 from pipeline.storage import store
-from pipeline.storage.store import write_files as write_together
 from schemas.gold import FINDING
 
 
@@ -24,4 +23,4 @@ def format_finding_lines(findings: Iterable[dict[str, Any]]) -> Iterator[str]:
 def write_json(path: str | Path, value: dict[str, Any]) -> None:
     """Writes a JSON object with sorted keys, whole or not at all."""
     text = json.dumps(value, indent=1, sort_keys=True, ensure_ascii=False) + "\n"
-    write_together(store.parent(str(path)), {os.path.basename(path): [text]})
+    store.write_files(store.parent(str(path)), {os.path.basename(path): [text]})

@@ -11,18 +11,18 @@ from pipeline.replay.markers.txn_judgement import Judgement, PartitionTransactio
 from pipeline.silver import history
 
 
-def _nothing(*_: Any, **__: Any) -> Judgement:
+def _judge_nothing(*_: Any, **__: Any) -> Judgement:
     return Judgement(None, None, None, None)
 
 
 def no_duplicate() -> None:
-    """Sequences that were there before are never the same."""
+    """A repeated sequence never counts as an exact duplicate."""
     history.SEQUENCE_EVENTS = history.SEQUENCE_EVENTS.replace("'exact'", "'reset'")
 
 
 def no_open_run() -> None:
-    """Every open transaction is innocent."""
-    PartitionTransaction.judge = _nothing
+    """No open transaction is ever judged to hang."""
+    PartitionTransaction.judge = _judge_nothing
 
 
 def no_illegal_step() -> None:

@@ -21,10 +21,7 @@ from pipeline.settings.config import Config
 from pipeline.wire.batch import Batch
 from tests import builders, harness
 from tests.recordings import recording
-from tests.reliability.stored import (
-    RUN,
-    read_tables,
-)
+from tests.reliability.stored import RUN, read_tables
 from tests.segments import read_segment
 from tests.spark.audited import audited
 

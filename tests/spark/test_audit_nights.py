@@ -17,11 +17,7 @@ from tests.builders import Rec
 from tests.log_layout import LogDir
 from tests.recordings import recording
 from tests.reliability import kills
-from tests.reliability.stored import (
-    RUN,
-    assert_same_run,
-    read_tables,
-)
+from tests.reliability.stored import RUN, assert_same_run, read_tables
 from tests.score import complaints, expected, findings_of
 from tests.spark.audited import audited, found
 from tests.unit.detect.small import HOUR_MS, late_write

@@ -29,8 +29,8 @@ from schemas.table import Table
 
 NEIGHBOURS = 8
 """How many batches of each replica a finding gets that names no producer, transactional id or group."""
-_MAX_PARTITION_TXNS = 64
-"""How many partition transactions a finding gets in other partitions than its own."""
+_MAX_PARTITION_TXNS, _MAX_CONTEXT_TXNS = 64, 24
+"""How many partition transactions a finding gets in other partitions: of its transaction, and of others."""
 _NEWEST = 2**62
 _COMPLETE = (TransactionState.COMPLETE_COMMIT, TransactionState.COMPLETE_ABORT)
 _COLUMNS = {
@@ -326,7 +326,8 @@ def _select_nearby_txns(subject: Subject, partition_txns: Sequence[Row]) -> list
 
     here = [row for row in partition_txns if _is_same_partition(row, subject.finding)]
     elsewhere = [row for row in partition_txns if not _is_same_partition(row, subject.finding)]
-    return here + sorted(elsewhere, key=rank)[:_MAX_PARTITION_TXNS]
+    limit = min(sum(map(subject.includes, elsewhere)), _MAX_PARTITION_TXNS) + _MAX_CONTEXT_TXNS
+    return here + sorted(elsewhere, key=rank)[:limit]
 
 
 def _parse_generations(groups: Collection[str], pieces: Iterator[pa.Table]) -> list[Row]:
