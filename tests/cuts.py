@@ -1,8 +1,6 @@
-"""Cut copies of recordings: as if somebody had copied the log directories while brokers ran.
+"""Cuts a recording as if its log directories had been copied while the brokers ran.
 
-`cut` copies a recording's logs without the clean-shutdown file and ends every `.log` at its own
-moment; sidecars are then older, newer or gone, checkpoints may be older. `several` lays many cuts
-side by side into one tree (`cut-000/broker-1`, `cut-001/broker-1`...); an audit keeps them apart.
+Every log ends at its own moment. Sidecars may be older, newer or missing, and checkpoints may be older.
 """
 
 from __future__ import annotations
@@ -13,14 +11,10 @@ import struct
 from dataclasses import dataclass
 from pathlib import Path
 
-from pipeline.wire.batch import Batch
-from tests.planting.copied import Row, split
-from tests.segments import read_segment
+from tests import log_layout
+from tests.planting.copied import Row, read_checkpoint, split
 
-CHECKPOINTS = (
-    "recovery-point-offset-checkpoint", "replication-offset-checkpoint",
-    "log-start-offset-checkpoint", "cleaner-offset-checkpoint",
-)  # fmt: skip
+CHECKPOINTS = ("recovery-point", "replication", "log-start", "cleaner")
 UNCUT = "__cluster_metadata-"
 
 
@@ -49,10 +43,10 @@ class How:
     old_beside_merged: bool = False
 
 
-def broker_times(rows: list[Row]) -> list[int]:
+def _list_broker_times(rows: list[Row]) -> list[int]:
     """Return for each batch the broker's time so far: markers, internal records, LogAppendTime.
 
-    CreateTime of user data is the application's and counts nothing; 0 before the first.
+    CreateTime of user data comes from the application and is ignored. The time is 0 until one is known.
     """
     times, now = [], 0
     for row in rows:
@@ -75,16 +69,7 @@ def duration(source: Path) -> tuple[int, int]:
 
 
 def cut(source: Path, target: Path, seed: int, how: How | None = None) -> Path:
-    """Make one cut copy.
-
-    Args:
-        source: a recording's `logs` folder.
-        target: a folder that does not exist.
-        seed: decides every moment.
-
-    Returns:
-        `target`.
-    """
+    """Writes one cut copy of a recording's `logs` folder to the new folder `target`, and returns it."""
     how, rng = how or How(), random.Random(seed)
     first, last = duration(source)
     span = last - first
@@ -123,7 +108,7 @@ def _cut_partition(folder: Path, moment: float | None, rng: random.Random) -> No
         keep, now = 0, 0
         for log in logs:
             rows = split(log.read_bytes())
-            times = [max(now, time) for time in broker_times(rows)]
+            times = [max(now, time) for time in _list_broker_times(rows)]
             inside = sum(time <= moment for time in times)
             if not any(times):  # nothing there says when it was written
                 inside = rng.randint(0, len(rows))
@@ -142,8 +127,7 @@ def _cut_partition(folder: Path, moment: float | None, rng: random.Random) -> No
             continue
         data = log.read_bytes()[: max(left, 0)]
         log.write_bytes(data)
-        batches = [batch for batch in read_segment(data) if isinstance(batch, Batch)]
-        end = batches[-1].last_offset + 1 if batches else int(log.stem)
+        end = max((row.end_offset for row in split(data)), default=int(log.stem))
         _cut_sidecars(folder, log, len(data), end, rng)
 
 
@@ -171,7 +155,9 @@ def _cut_sidecars(folder: Path, log: Path, size: int, end: int, rng: random.Rand
             file.unlink()
     epochs = folder / "leader-epoch-checkpoint"
     if epochs.exists() and rng.random() < 0.8:
-        lines = [x for x in epochs.read_text().splitlines()[2:] if int(x.split()[1]) <= end]
+        lines = [
+            line for line in epochs.read_text().splitlines()[2:] if int(line.split()[1]) <= end
+        ]
         epochs.write_text("\n".join(["0", str(len(lines)), *lines, ""]))
 
 
@@ -189,12 +175,10 @@ def _rearrange(folder: Path, how: How, rng: random.Random) -> None:
 
 def _age_checkpoints(broker: Path, rng: random.Random) -> None:
     for name in CHECKPOINTS:
-        file = broker / name
-        if not file.exists():
-            continue
-        lines = []
-        for line in file.read_text().splitlines()[2:]:
-            topic, partition, offset = line.split()
-            if rng.random() < 0.9:
-                lines.append(f"{topic} {partition} {int(int(offset) * rng.random())}")
-        file.write_text("\n".join(["0", str(len(lines)), *lines, ""]))
+        file = broker / f"{name}-offset-checkpoint"
+        if file.exists():
+            entries = read_checkpoint(file).items()
+            older = {
+                key: int(offset * rng.random()) for key, offset in entries if rng.random() < 0.9
+            }
+            file.write_bytes(log_layout.offset_checkpoint(older))

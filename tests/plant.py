@@ -1,9 +1,4 @@
-"""Plants one fault into a copy of a real recording; the untouched recording is its twin.
-
-`plant("torn", source, target)` copies a recording's `logs` folder, edits it by one row (CRC,
-offsets and sidecars put right) and says what an audit has to find. `PLANTS` names every fault, and
-the recording that offers a place for it. The mechanics are in `tests/planting`.
-"""
+"""Plants one fault into a copy of a real recording. `PLANTS` names each fault and the recording that suits it."""
 
 from __future__ import annotations
 
@@ -51,7 +46,7 @@ _OLD = (
     in_coordinator.prepare_with_all_markers, in_offsets.regressed, in_offsets.blocked,
     in_offsets.mixed, in_offsets.beyond_end, in_offsets.no_group, in_offsets.bypass,
     in_offsets.race_regression, in_offsets.healed, in_offsets.early_answer, in_offsets.window,
-    in_offsets.deleted_at_join, in_coordinator.lost_batch,
+    in_offsets.deleted_at_join, in_gaps.lost_batch,
     in_files.crc, in_files.torn_tail, in_files.zero_tail, in_files.zeroed_block,
     in_files.unreadable, in_files.segment_overlap, in_files.gap_between_segments,
     in_sidecars.index_mismatch, in_sidecars.timeindex_mismatch, in_sidecars.snapshot_mismatch,
@@ -81,14 +76,5 @@ PLANTS: dict[str, Plant] = {
 
 
 def plant(name: str, source: Path, target: Path) -> Planted:
-    """Copy a recording's `logs` folder and plant a fault.
-
-    Args:
-        name: a key of `PLANTS`.
-        source: the recording's `logs` folder.
-        target: where the edited copy is made; must not exist.
-
-    Returns:
-        What has to be found and what may come along.
-    """
+    """Copies a recording's `logs` folder to `target`, plants a fault, and returns what an audit has to find."""
     return PLANTS[name].edit(CopiedLogs(source, target))

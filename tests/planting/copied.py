@@ -1,17 +1,14 @@
-"""A recording's log directory, copied and open to edits of single batches.
-
-After an edit offsets are counted anew, CRCs put right, the partition written as one segment and
-its sidecars and checkpoints made to agree, so that nothing but the planted fault is wrong.
-"""
+"""Copies a recording so that single batches can be edited."""
 
 from __future__ import annotations
 
 import shutil
 import struct
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from tests import builders, log_layout
+from tests.planting.expected import expect
 from tests.property.model_output import producer_state
 from tests.property.model_types import Entry
 
@@ -20,10 +17,9 @@ FIELDS = {
     "delta": (23, ">i"), "base_ms": (27, ">q"), "time_ms": (35, ">q"), "producer_id": (43, ">q"),
     "epoch": (51, ">h"), "sequence": (53, ">i"), "records": (57, ">i"),
 }  # fmt: skip
-SIDECARS = ("index", "timeindex", "snapshot", "txnindex")
 
 
-def _varint(data: bytes, at: int) -> tuple[int, int]:
+def _read_varint(data: bytes, at: int) -> tuple[int, int]:
     value = shift = 0
     while True:
         value |= (data[at] & 0x7F) << shift
@@ -35,16 +31,23 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
 
 @dataclass(frozen=True)
 class Row:
-    """One batch; `gap` is how many offsets are missing before it."""
+    """One batch. Its header fields are attributes, see `FIELDS`."""
 
     data: bytes
-    gap: int = 0
 
     def __getattr__(self, name: str) -> int:
         if name not in FIELDS:
             raise AttributeError(name)
         at, form = FIELDS[name]
         return int(struct.unpack_from(form, self.data, at)[0])
+
+    @property
+    def end_offset(self) -> int:
+        return self.base_offset + self.delta + 1
+
+    @property
+    def next_sequence(self) -> int:
+        return self.sequence + self.delta + 1
 
     @property
     def is_marker(self) -> bool:
@@ -68,11 +71,11 @@ class Row:
 
     def record(self) -> tuple[bytes, bytes]:
         """Return key and value of the only record of an uncompressed batch (b"" when null)."""
-        at = _varint(self.data, 61)[1] + 1
-        at = _varint(self.data, _varint(self.data, at)[1])[1]
-        size, at = _varint(self.data, at)
+        at = _read_varint(self.data, 61)[1] + 1
+        at = _read_varint(self.data, _read_varint(self.data, at)[1])[1]
+        size, at = _read_varint(self.data, at)
         key = self.data[at : at + max(size, 0)]
-        size, at = _varint(self.data, at + max(size, 0))
+        size, at = _read_varint(self.data, at + max(size, 0))
         return key, self.data[at : at + max(size, 0)]
 
     def set(self, **fields: int) -> Row:
@@ -80,38 +83,29 @@ class Row:
         out = bytearray(self.data)
         for name, value in fields.items():
             struct.pack_into(FIELDS[name][1], out, FIELDS[name][0], value)
-        return replace(self, data=builders.with_crc(out))
+        return Row(builders.with_crc(out))
 
     def at(self, time_ms: int) -> Row:
         """Return the batch moved in time."""
         return self.set(base_ms=self.base_ms + time_ms - self.time_ms, time_ms=time_ms)
 
-    def with_record(self, key: bytes, value: bytes | None) -> Row:
-        """Return the batch with another only record."""
-        data = builders.batch(
-            self.base_offset, [builders.Rec(key, value)], producer_id=self.producer_id,
-            producer_epoch=self.epoch, base_sequence=self.sequence,
-            transactional=bool(self.attributes & 0x10), control=bool(self.attributes & 0x20),
-            timestamp_ms=self.time_ms, partition_leader_epoch=self.leader_epoch,
-        )  # fmt: skip
-        return replace(self, data=data)
+    def with_record(self, key, value):
+        """Return the batch with another record in place of its only one."""
+        header = ("base_offset", "producer_id", "epoch", "sequence", "attributes")
+        batch = self.make_next([builders.Rec(key, value)])
+        return batch.set(**{name: getattr(self, name) for name in header})
 
-    def marked(
-        self, outcome: int, *, epoch: int | None = None, coordinator_epoch: int | None = None
-    ) -> Row:
-        """Return a marker of this batch's producer at its place and time."""
-        marker_coordinator_epoch = (
-            self.coordinator_epoch if coordinator_epoch is None else coordinator_epoch
-        )
-        data = builders.marker(
-            self.base_offset, outcome, producer_id=self.producer_id, timestamp_ms=self.time_ms,
-            producer_epoch=self.epoch if epoch is None else epoch,
-            coordinator_epoch=max(marker_coordinator_epoch, 0), partition_leader_epoch=self.leader_epoch,
-        )  # fmt: skip
-        return Row(data)
+    def with_outcome(self, outcome, coordinator_epoch=None):
+        """Return the marker with another outcome, and optionally from another coordinator."""
+        value = struct.pack(">hi", 0, coordinator_epoch or self.coordinator_epoch)
+        return self.with_record(struct.pack(">hh", 0, outcome), value)
 
-    def entry(self) -> Entry:
-        """Return what the model's replay needs of the batch."""
+    def make_next(self, records=1, after_ms=0, **fields):
+        """Return a new batch that the same leader appended later. By default it has no producer id."""
+        data = builders.batch(0, records, timestamp_ms=self.time_ms + after_ms)
+        return Row(data).set(**{"leader_epoch": self.leader_epoch} | fields)
+
+    def to_entry(self) -> Entry:
         kind = "marker" if self.is_marker else "data" if self.producer_id >= 0 else "txn"
         return Entry(
             0, self.time_ms, self.leader_epoch, kind, self.producer_id, self.epoch, self.sequence,
@@ -120,102 +114,96 @@ class Row:
         )  # fmt: skip
 
 
-def split(data: bytes, end: int | None = None) -> list[Row]:
-    """Return the whole batches of a segment; `end` is the offset before its first one."""
-    rows, at = [], 0
-    while at + 61 <= len(data):
-        size = struct.unpack_from(">i", data, at + 8)[0] + 12
-        if size < 61 or at + size > len(data):
+def split(data):
+    """Return the whole batches of a segment."""
+    rows, position = [], 0
+    while position + builders.HEADER_BYTES <= len(data):
+        size = struct.unpack_from(">i", data, position + 8)[0] + 12
+        if size < builders.HEADER_BYTES or position + size > len(data):
             break
-        row = Row(data[at : at + size])
-        rows.append(replace(row, gap=0 if end is None else row.base_offset - end))
-        end = row.base_offset + row.delta + 1
-        at += size
+        rows.append(Row(data[position : position + size]))
+        position += size
     return rows
 
 
+def read_snapshot(file):
+    return [list(entry) for entry in log_layout.SNAPSHOT_ENTRY.iter_unpack(file.read_bytes()[10:])]
+
+
+def read_checkpoint(file):
+    lines = map(str.split, file.read_text().splitlines()[2:])
+    return {(topic, int(partition)): int(offset) for topic, partition, offset in lines}
+
+
+class Log(list):
+    """The batches of one replica. Edit the list, then call `save`."""
+
+    def __init__(self, folder, topic, partition):
+        self.folder, self.name = folder, (topic, partition)
+        self.segments = sorted(folder.glob("*.log"))
+        super().__init__(row for file in self.segments for row in split(file.read_bytes()))
+
+    def expect(self, *names, **fields):
+        return expect(*names, topic=self.name[0], partition=self.name[1], **fields)
+
+    def write_file(self, base_offset, suffix, data):
+        (self.folder / log_layout.segment_name(base_offset, suffix)).write_bytes(data)
+
+    def write_leader_epochs(self, starts):
+        data = log_layout.leader_epoch_checkpoint(starts)
+        (self.folder / "leader-epoch-checkpoint").write_bytes(data)
+
+    def remove_segment(self, number):
+        for file in self.folder.glob(f"{self.segments[number].stem}.*"):
+            file.unlink()
+
+    def set_checkpoint(self, kind, offset):
+        file = self.folder.parent / f"{kind}-offset-checkpoint"
+        file.write_bytes(log_layout.offset_checkpoint(read_checkpoint(file) | {self.name: offset}))
+
+    def save(self):
+        """Write one segment with consecutive offsets, and sidecars and checkpoints that agree with it."""
+        first = end = int(self.segments[0].stem)
+        epoch_starts = {}
+        for index, row in enumerate(self):
+            self[index] = row.set(base_offset=end)
+            epoch_starts.setdefault(row.leader_epoch, end)
+            end = self[index].end_offset
+        had_snapshot = any(self.folder.glob("*.snapshot"))
+        for file in self.folder.glob("0*.*"):
+            file.unlink()
+        self.write_file(first, "log", b"".join(row.data for row in self))
+        producers, aborted = producer_state([(row.base_offset, row.to_entry()) for row in self])
+        if had_snapshot:
+            self.write_file(end, "snapshot", log_layout.snapshot(producers))
+        if aborted:
+            self.write_file(first, "txnindex", log_layout.txn_index(aborted))
+        self.write_leader_epochs(epoch_starts.items())
+        self.set_checkpoint("recovery-point", end)
+        self.set_checkpoint("replication", end)
+        return self
+
+
 class CopiedLogs:
-    """A copy of a recording's `logs` folder.
+    """A copy of a recording's `logs` folder. `broker` is an index into its sorted broker directories."""
 
-    Args:
-        source: the folder with `broker-N` directories.
-        target: where the copy is made; must not exist.
-    """
-
-    def __init__(self, source: Path, target: Path) -> None:
+    def __init__(self, source, target):
         self.path = Path(shutil.copytree(source, target))
         self.brokers = sorted(self.path.glob("broker-*"))
 
-    def folder(self, topic: str, partition: int, broker: int = 0) -> Path:
-        """Return a partition's directory in the n-th broker's."""
+    def folder(self, topic, partition, broker=0):
         return self.brokers[broker] / f"{topic}-{partition}"
 
-    def names(self, broker: int = 0) -> list[tuple[str, int]]:
-        """Return topics and partitions with any batch, `__cluster_metadata` left out."""
-        out = []
-        for folder in sorted(self.brokers[broker].iterdir()):
-            topic, _, number = folder.name.rpartition("-")
-            if number.isdigit() and topic != "__cluster_metadata" and any(
-                log.stat().st_size for log in folder.glob("*.log")
-            ):  # fmt: skip
-                out.append((topic, int(number)))
-        return out
+    def names(self, broker=0):
+        """Return the partitions that hold a batch, except for `__cluster_metadata`."""
+        files = self.brokers[broker].glob("*-*[0-9]/*.log")
+        folders = sorted({file.parent.name for file in files if file.stat().st_size})
+        names = [folder.rsplit("-", 1) for folder in folders]
+        return [(topic, int(number)) for topic, number in names if topic != "__cluster_metadata"]
 
-    def rows(self, topic: str, partition: int, broker: int = 0) -> list[Row]:
-        """Return every batch of a partition."""
-        rows: list[Row] = []
-        for log in sorted(self.folder(topic, partition, broker).glob("*.log")):
-            end = rows[-1].base_offset + rows[-1].delta + 1 if rows else None
-            rows += split(log.read_bytes(), end)
-        return rows
+    def rows(self, topic, partition, broker=0):
+        return Log(self.folder(topic, partition, broker), topic, partition)
 
-    def save(self, topic: str, partition: int, rows: list[Row], broker: int = 0) -> list[Row]:
-        """Write a partition anew and return its rows with their new offsets."""
-        folder = self.folder(topic, partition, broker)
-        old = self.rows(topic, partition, broker)
-        old_end = old[-1].base_offset + old[-1].delta + 1
-        first = end = old[0].base_offset
-        out = []
-        for row in rows:
-            moved = row.set(base_offset=end + row.gap)
-            end = moved.base_offset + moved.delta + 1
-            out.append(moved)
-        had_snapshot = any(folder.glob("*.snapshot"))
-        for suffix in ("log", *SIDECARS):
-            for file in folder.glob(f"*.{suffix}"):
-                file.unlink()
-        name = log_layout.segment_name
-        (folder / name(first)).write_bytes(b"".join(row.data for row in out))
-        producers, aborted = producer_state([(row.base_offset, row.entry()) for row in out])
-        if had_snapshot:
-            (folder / name(end, "snapshot")).write_bytes(log_layout.snapshot(producers))
-        if aborted:
-            (folder / name(first, "txnindex")).write_bytes(log_layout.txn_index(aborted))
-        starts: list[tuple[int, int]] = []
-        for row in out:
-            if not starts or row.leader_epoch > starts[-1][0]:
-                starts.append((row.leader_epoch, row.base_offset))
-        (folder / "leader-epoch-checkpoint").write_bytes(log_layout.leader_epoch_checkpoint(starts))
-        for checkpoint in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint"):
-            self.set_checkpoint(checkpoint, topic, partition, old_end, end, broker)
-        return out
-
-    def set_checkpoint(
-        self,
-        checkpoint: str,
-        topic: str,
-        partition: int,
-        old: int | None,
-        new: int,
-        broker: int = 0,
-    ) -> None:
-        """Change a partition's line in a checkpoint file where it says `old` (None: add it)."""
-        file = self.brokers[broker] / checkpoint
-        lines = file.read_text().splitlines()[2:]
-        if old is None:
-            lines = [line for line in lines if not line.startswith(f"{topic} {partition} ")]
-            lines.append(f"{topic} {partition} {new}")
-        else:
-            wanted = f"{topic} {partition} {old}"
-            lines = [f"{topic} {partition} {new}" if line == wanted else line for line in lines]
-        file.write_text("\n".join(["0", str(len(lines)), *lines, ""]))
+    def read_user_logs(self):
+        """Return the logs of the user topics that no consumer group reads."""
+        return [self.rows(*name) for name in self.names() if not name[0].startswith(("__", "ctp"))]

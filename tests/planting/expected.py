@@ -1,26 +1,18 @@
-"""What a planted fault says about itself."""
+"""What an audit has to report for a planted fault."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass, field
+from typing import NamedTuple
 
 
-@dataclass(frozen=True)
-class Planted:
-    """What an audit of the planted copy has to say.
+class Planted(NamedTuple):
+    """One finding `must` have these fields, where a list means any of its values. Those in `may` are allowed too."""
 
-    `must`: a finding with these fields (a list means any of); `may`: what may come along,
-    because one fault in the files can break several promises.
-    """
-
-    must: dict[str, object]
-    may: list[dict[str, object]] = field(default_factory=list)
+    must: dict
+    may: list[dict]
 
 
-def planted(code: str, name: str | list[str], *may: str, **fields: object) -> Planted:
-    """Return an expectation; each of `may` is `code` or `code/class`."""
-    also: list[dict[str, object]] = [{"code": "lso_pinned"}, {"code": "slow_transaction"}]
-    for text in may:
-        other, _, kind = text.partition("/")
-        also.append({"code": other, "class": kind} if kind else {"code": other})
-    return Planted({"code": code, "class": name, **fields}, also)
+def expect(name, *allowed, **fields):
+    """Names are `code` or `code/class`. The required finding may name several classes, as in `code/this|that`."""
+    code, label = name.split("/")
+    must = {"code": code, "class": label.split("|") if "|" in label else label, **fields}
+    others = ("lso_pinned", "slow_transaction", *allowed)
+    return Planted(must, [dict(zip(("code", "class"), other.split("/"))) for other in others])

@@ -1,259 +1,162 @@
-"""Faults in data partitions and their markers: detections 1 to 5 and 18."""
+"""Plants hanging transactions, duplicate batches and writes of fenced producers."""
 
-from __future__ import annotations
-
+import shutil
 from dataclasses import replace
 
-from tests import builders, log_layout
-from tests.planting.copied import CopiedLogs, Row
-from tests.planting.expected import Planted, planted
-from tests.planting.transactions import COMPLETE, PREPARE, TOPIC, Coordinator, Run, State, runs
+from tests import log_layout
+from tests.builders import (
+    EMPTY,
+    ONGOING,
+)
+from tests.planting.copied import read_snapshot
+from tests.planting.expected import Planted
+from tests.planting.transactions import (
+    TOPIC,
+    Coordinator,
+    find_last_txn,
+    find_middle_txn,
+    list_user_txns,
+)
 
-LATE_MS = 120_000
 UNKNOWN_PRODUCER_ID = 777_777
+ORPHAN, MISSING_MARKER = "hanging_transaction/orphan_producer", "marker_audit/missing"
 
 
-def user_runs(logs: CopiedLogs) -> list[Run]:
-    """Return closed runs in topics that no group reads."""
-    every = runs(logs, lambda topic: not topic.startswith(("__", "ctp")))
-    return [run for run in every if run.marker >= 0]
+def _append_orphan(logs):
+    txn, log = find_last_txn(logs)
+    log.append(log[txn.data[-1]].set(producer_id=UNKNOWN_PRODUCER_ID, epoch=0, sequence=0))
+    return log.save()
 
 
-def last_run(logs: CopiedLogs) -> tuple[Run, list[Row]]:
-    """Return a run that is its producer's last in a partition, with the partition's rows."""
-    for run in reversed(user_runs(logs)):
-        rows = logs.rows(run.topic, run.partition)
-        if all(row.producer_id != run.producer_id for row in rows[run.marker + 1 :]):
-            return run, rows
-    raise LookupError("no such run in this recording")
+def orphan_producer(logs):
+    """A partition ends with an open transaction of a producer id that no transactional id owns."""
+    log = _append_orphan(logs)
+    return log.expect(ORPHAN, producer_id=UNKNOWN_PRODUCER_ID, first_offset=log[-1].base_offset)
 
 
-def middle_run(logs: CopiedLogs, *, least: int = 1, records: int = 1) -> tuple[Run, list[Row]]:
-    """Return a run between two others of its producer in the partition, with the rows.
-
-    Args:
-        least: how many batches it has at least.
-        records: how many records its last batch has at least.
-    """
-    every = user_runs(logs)
-    for before, run, after in zip(every, every[1:], every[2:], strict=False):
-        place = (run.topic, run.partition)
-        if place != (before.topic, before.partition) or place != (after.topic, after.partition):
-            continue
-        of_producer = [
-            r for r in every if (r.topic, r.partition, r.producer_id) == (*place, run.producer_id)
-        ]
-        rows = logs.rows(*place)
-        if (of_producer[0] != run != of_producer[-1] and len(run.data) >= least
-                and rows[run.data[-1]].records >= records):  # fmt: skip
-            return run, rows
-    raise LookupError("no such run in this recording")
+def pinned(logs):
+    """Such a transaction holds back the last stable offset."""
+    log = _append_orphan(logs)
+    return log.expect("lso_pinned/pinned", ORPHAN, first_offset=log[-1].base_offset)
 
 
-def _where(run: Run, **fields: object) -> dict[str, object]:
-    return {
-        "topic": run.topic,
-        "partition": run.partition,
-        "producer_id": run.producer_id,
-        **fields,
-    }
+def _lose_last_marker(logs, label):
+    txn, log = find_last_txn(logs)
+    del log[txn.marker]
+    offset = log.save()[txn.data[0]].base_offset
+    return txn, txn.expect(f"hanging_transaction/{label}", MISSING_MARKER, first_offset=offset)
 
 
-def orphan_producer(logs: CopiedLogs) -> Planted:
-    """An open run of a producer id that no transactional id owns, at the end of a partition."""
-    run, rows = last_run(logs)
-    late = rows[run.data[-1]].set(producer_id=UNKNOWN_PRODUCER_ID, epoch=0, sequence=0)
-    rows = logs.save(run.topic, run.partition, [*rows, late])
-    where = _where(run, producer_id=UNKNOWN_PRODUCER_ID, first_offset=rows[-1].base_offset)
-    return planted("hanging_transaction", "orphan_producer", **where)
+def not_in_transaction(logs):
+    """A producer's last marker never reached a partition, but its coordinator completed the transaction."""
+    return _lose_last_marker(logs, "not_in_transaction")[1]
 
 
-def pinned(logs: CopiedLogs) -> Planted:
-    """What stands behind a run that nobody owns waits: the last stable offset is held by it."""
-    must = orphan_producer(logs).must
-    where = {name: must[name] for name in ("topic", "partition", "first_offset")}
-    return planted("lso_pinned", "pinned", "hanging_transaction/orphan_producer", **where)
+def owner_not_copied(logs):
+    """The last marker is lost, and the owner's coordinator partition is not in the copy."""
+    txn, expected = _lose_last_marker(logs, "owner_not_copied")
+    shutil.rmtree(logs.folder(TOPIC, Coordinator(logs).find_history(txn.producer_id)[0].partition))
+    return Planted(expected.must | {"severity": "info"}, may=[])
 
 
-def not_in_transaction(logs: CopiedLogs) -> Planted:
-    """A producer's last marker never came to a partition; its coordinator says complete."""
-    run, rows = last_run(logs)
-    first = rows[run.data[0]].base_offset
-    del rows[run.marker]
-    logs.save(run.topic, run.partition, rows)
-    where = _where(run, first_offset=first)
-    return planted("hanging_transaction", "not_in_transaction", "marker_audit/missing", **where)
+def epoch_mismatch(logs):
+    """The last marker is lost, and the owner's next instance adds the partition to a new transaction."""
+    txn, expected = _lose_last_marker(logs, "epoch_mismatch")
+    with Coordinator(logs) as coordinator:
+        last = coordinator.find_history(txn.producer_id)[-1]
+        end_ms = coordinator.rows[last.partition][-1].time_ms
+        for time_ms, state in (
+            (end_ms + 50, replace(last, state=EMPTY, partitions=None, start_ms=-1)),
+            (
+                end_ms + 60,
+                replace(last, state=ONGOING, partitions=[txn.log.name], start_ms=end_ms + 60),
+            ),
+        ):
+            value = state.encode(producer_epoch=last.producer_epoch + 1, last_update_ms=time_ms)
+            coordinator.insert(last.partition, None, last.transactional_id, value, time_ms)
+    return expected
 
 
-def owner_not_copied(logs: CopiedLogs) -> Planted:
-    """As before, and the owner's coordinator partition is not in the copy."""
-    expected = not_in_transaction(logs)
-    coordinator = Coordinator(logs)
-    owner = coordinator.owner(int(str(expected.must["producer_id"])))
-    folder = logs.folder(TOPIC, coordinator.of(owner)[0].partition)
-    for file in folder.iterdir():
-        file.unlink()
-    folder.rmdir()
-    return Planted({**expected.must, "class": "owner_not_copied", "severity": "info"})
+def _reopen_txn(logs, lost_states, lost_markers=None):
+    """Removes the last records of a transaction, and some or all of its markers. Its coordinator keeps running."""
+    with Coordinator(logs) as coordinator:
+        states, txns = coordinator.find_last_user_txn()
+        coordinator.drop(*states[-lost_states:])
+        coordinator.keep_running(states[0].partition)
+    for txn in txns[:lost_markers]:
+        del txn.log[txn.marker]
+        txn.save()
+    return txns[0]
 
 
-def epoch_mismatch(logs: CopiedLogs) -> Planted:
-    """As before, and the owner's next life has the partition in a transaction of its own."""
-    expected = not_in_transaction(logs)
-    coordinator = Coordinator(logs)
-    last = coordinator.of(coordinator.owner(int(str(expected.must["producer_id"]))))[-1]
-    time_ms = coordinator.rows[last.partition][-1].time_ms
-    name = (str(expected.must["topic"]), int(str(expected.must["partition"])))
-    opened = replace(last, epoch=last.epoch + 1, state=builders.ONGOING, partitions=(name,),
-                     last_update_ms=time_ms + 60, start_ms=time_ms + 60)  # fmt: skip
-    empty = replace(opened, state=builders.EMPTY, partitions=None, start_ms=-1,
-                    last_update_ms=time_ms + 50)  # fmt: skip
-    for state in (empty, opened):
-        end = len(coordinator.rows[last.partition])
-        coordinator.insert(last.partition, end, last.transactional_id, state.value(),
-                           state.last_update_ms)  # fmt: skip
-    coordinator.save()
-    return Planted({**expected.must, "class": "epoch_mismatch"}, expected.may)
+def prepare_stuck(logs):
+    """The coordinator decided, but one marker and Complete* were never written."""
+    txn = _reopen_txn(logs, lost_states=1, lost_markers=1)
+    return txn.expect("hanging_transaction/prepare_stuck", MISSING_MARKER)
 
 
-def _open_transaction(logs: CopiedLogs, drop: tuple[int, ...], *, every_marker: bool) -> list[Run]:
-    """Take the last transaction of an id apart; its coordinator lives on for two minutes.
-
-    Args:
-        drop: states whose records go.
-        every_marker: whether all its markers go, else the one of its first partition.
-    """
-    coordinator = Coordinator(logs)
-    for owner in coordinator.ids():
-        states = coordinator.last(owner)
-        prepare = [s for s in states if s.state in PREPARE]
-        if states[-1].state not in COMPLETE or not prepare or owner.startswith("ctp"):
-            continue
-        listed = prepare[0].partitions or ()
-        of_producer = [r for r in user_runs(logs) if r.producer_id == states[0].producer_id]
-        last = {(r.topic, r.partition): r for r in of_producer}
-        chosen = [last[name] for name in listed if name in last]
-        if len(chosen) < len(listed):
-            continue
-        chosen = chosen if every_marker else chosen[:1]
-        for run in chosen:
-            rows = logs.rows(run.topic, run.partition)
-            del rows[run.marker]
-            logs.save(run.topic, run.partition, rows)
-        coordinator.drop(*[s for s in states if s.state in drop])
-        coordinator.tick(states[0].partition, LATE_MS)
-        coordinator.save()
-        return chosen
-    raise LookupError("no such transaction in this recording")
+def past_deadline(logs):
+    """A transaction is still Ongoing a minute after its timeout. Its other partitions may be reported too."""
+    name = "hanging_transaction/past_deadline"
+    return _reopen_txn(logs, lost_states=2).expect(name, name)
 
 
-def prepare_stuck(logs: CopiedLogs) -> Planted:
-    """The coordinator decided, one marker and Complete* never came."""
-    run = _open_transaction(logs, COMPLETE, every_marker=False)[0]
-    return planted("hanging_transaction", "prepare_stuck", "marker_audit/missing", **_where(run))
+def snapshot_only(logs):
+    """Retention removed the batches of an open transaction, but the snapshots still hold it."""
+    log = next(log for log in logs.read_user_logs() if len(log.segments) > 1)
+    log.remove_segment(0)
+    first = logs.rows(*log.name)[0]
+    start = first.base_offset
+    entry = (UNKNOWN_PRODUCER_ID, 0, 0, start - 2, 0, first.base_ms, -1, start - 2)
+    for file in log.folder.glob("*.snapshot"):
+        file.write_bytes(log_layout.snapshot([*read_snapshot(file), entry]))
+    log.set_checkpoint("log-start", start)
+    log.write_leader_epochs([(first.leader_epoch, start)])
+    return log.expect("hanging_transaction/snapshot_only", producer_id=UNKNOWN_PRODUCER_ID)
 
 
-def past_deadline(logs: CopiedLogs) -> Planted:
-    """A transaction is Ongoing a minute beyond its timeout; nobody decided it."""
-    run = _open_transaction(logs, PREPARE + COMPLETE, every_marker=True)[0]
-    return planted("hanging_transaction", "past_deadline", "hanging_transaction/past_deadline",
-                   **_where(run))  # fmt: skip
-
-
-def snapshot_only(logs: CopiedLogs) -> Planted:
-    """Retention removed the batches of an open transaction, the snapshots still hold it."""
-    for topic, partition in logs.names():
-        folder = logs.folder(topic, partition)
-        segments = sorted(folder.glob("*.log"))
-        if topic.startswith("__") or len(segments) < 2:
-            continue
-        start = int(segments[1].stem)
-        for file in folder.glob(f"{segments[0].stem}.*"):
-            file.unlink()
-        kept = logs.rows(topic, partition)[0]
-        ghost = (UNKNOWN_PRODUCER_ID, 0, 0, start - 2, 0, kept.base_ms, -1, start - 2)
-        for file in folder.glob("*.snapshot"):
-            data = file.read_bytes()
-            size = log_layout.SNAPSHOT_ENTRY.size
-            rows = [log_layout.SNAPSHOT_ENTRY.unpack_from(data, at)
-                    for at in range(10, len(data), size)]  # fmt: skip
-            file.write_bytes(log_layout.snapshot([*rows, ghost]))
-        logs.set_checkpoint("log-start-offset-checkpoint", topic, partition, None, start)
-        epochs = log_layout.leader_epoch_checkpoint([(kept.leader_epoch, start)])
-        (folder / "leader-epoch-checkpoint").write_bytes(epochs)
-        return planted("hanging_transaction", "snapshot_only", topic=topic, partition=partition,
-                       producer_id=UNKNOWN_PRODUCER_ID)  # fmt: skip
-    raise LookupError("no partition of two segments in this recording")
-
-
-def exact_duplicate(logs: CopiedLogs) -> Planted:
+def exact_duplicate(logs):
     """A batch is in the log twice."""
-    run, rows = middle_run(logs)
-    rows.insert(run.data[-1] + 1, replace(rows[run.data[-1]], gap=0))
-    logs.save(run.topic, run.partition, rows)
-    return planted("duplicate_batch", "exact", **_where(run))
+    txn, log = find_middle_txn(logs)
+    log.insert(txn.data[-1], log[txn.data[-1]])
+    return txn.save().expect("duplicate_batch/exact")
 
 
-def overlapping_duplicate(logs: CopiedLogs) -> Planted:
+def overlapping_duplicate(logs):
     """A batch repeats the last sequence number of the one before it."""
-    run, rows = middle_run(logs, records=2)
-    before = rows[run.data[-1]]
-    again = Row(builders.batch(
-        0, 1, producer_id=run.producer_id, producer_epoch=before.epoch, timestamp_ms=before.time_ms,
-        base_sequence=before.sequence + before.delta, transactional=True,
-        partition_leader_epoch=before.leader_epoch,
-    ))  # fmt: skip
-    rows.insert(run.data[-1] + 1, again)
-    logs.save(run.topic, run.partition, rows)
-    return planted("duplicate_batch", "overlap", **_where(run))
+    txn, log = find_middle_txn(logs, min_last_records=2)
+    last = log[txn.data[-1]]
+    repeat = last.make_next(producer_id=txn.producer_id, epoch=last.epoch, attributes=0x10)
+    log.insert(txn.data[-1] + 1, repeat.set(sequence=last.next_sequence - 1))
+    return txn.save().expect("duplicate_batch/overlap")
 
 
-def epoch_regressed(logs: CopiedLogs) -> Planted:
-    """A fenced instance's batch lies in a run of its successor, after the successor's data."""
-    for run in user_runs(logs):
-        rows = logs.rows(run.topic, run.partition)
-        if rows[run.data[-1]].epoch > 0:
-            late = rows[run.data[-1]].set(epoch=rows[run.data[-1]].epoch - 1, sequence=500_000)
-            rows.insert(run.data[-1] + 1, replace(late, gap=0))
-            logs.save(run.topic, run.partition, rows)
-            return planted("zombie_write", "epoch_regressed", "zombie_write/after_fence",
-                           "sequence_gap", "content_duplicate", **_where(run))  # fmt: skip
-    raise LookupError("no producer with a second epoch in this recording")
+def epoch_regressed(logs):
+    """A batch of a fenced instance follows the data of its successor, inside the same transaction."""
+    txn = next(txn for txn in list_user_txns(logs) if txn.log[txn.data[-1]].epoch > 0)
+    last = txn.log[txn.data[-1]]
+    txn.log.insert(txn.data[-1] + 1, last.set(epoch=last.epoch - 1, sequence=500_000))
+    allowed = ("zombie_write/after_fence", "sequence_gap", "content_duplicate")
+    return txn.save().expect("zombie_write/epoch_regressed", *allowed)
 
 
-def after_fence(logs: CopiedLogs) -> Planted:
-    """An id starts again with a higher epoch; the old instance's batch opens the new one's run."""
-    coordinator = Coordinator(logs)
-    for owner in coordinator.ids():
-        states = coordinator.last(owner)
-        listed = next((s.partitions or () for s in states if s.state in PREPARE), ())
-        of_producer = [r for r in user_runs(logs) if r.producer_id == states[0].producer_id]
-        last = {(r.topic, r.partition): r for r in of_producer}
-        if not listed or any(name not in last for name in listed) or states[0].version:
-            continue
-        _start_again(coordinator, states)
-        for name in listed:
-            rows, run, sequence = logs.rows(*name), last[name], 0
-            old = rows[run.data[0]]
-            for index in run.data:
-                rows[index] = rows[index].set(epoch=old.epoch + 1, sequence=sequence)
-                sequence += rows[index].delta + 1
-            rows[run.marker] = rows[run.marker].set(epoch=old.epoch + 1)
-            if name == listed[0]:
-                rows.insert(run.data[0], old)
-            logs.save(*name, rows)
-        return planted("zombie_write", "after_fence", "write_outside_transaction", "content_duplicate",
-                       **_where(last[listed[0]]))  # fmt: skip
-    raise LookupError("no such transaction in this recording")
-
-
-def _start_again(coordinator: Coordinator, states: list[State]) -> None:
-    first = states[0]
-    for state in states:
-        coordinator.change(state, epoch=state.epoch + 1)
-    empty = replace(
-        first, epoch=first.epoch + 1, state=builders.EMPTY, partitions=None, start_ms=-1
+def after_fence(logs):
+    """An id restarts with a higher epoch, and a batch of the old instance opens the new one's transaction."""
+    with Coordinator(logs) as coordinator:
+        states, txns = coordinator.find_last_user_txn()
+        first, epoch = states[0], states[0].producer_epoch + 1
+        for state in states:
+            coordinator.change(state, producer_epoch=epoch)
+        empty = first.encode(state=EMPTY, producer_epoch=epoch, partitions=None, start_ms=-1)
+        coordinator.insert_after(replace(first, index=first.index - 1), {0: empty})
+    for txn in txns:
+        log, old = txn.log, txn.log[txn.data[0]]
+        for index in txn.data:
+            log[index] = log[index].set(epoch=epoch, sequence=log[index].sequence - old.sequence)
+        log[txn.marker] = log[txn.marker].set(epoch=epoch)
+        if txn is txns[0]:
+            log.insert(txn.data[0], old)
+        log.save()
+    return txns[0].expect(
+        "zombie_write/after_fence", "write_outside_transaction", "content_duplicate"
     )
-    coordinator.insert(first.partition, first.index, first.transactional_id, empty.value(),
-                       first.time_ms)  # fmt: skip
-    coordinator.save()

@@ -1,99 +1,79 @@
-"""Damaged files: `damaged_log`."""
+"""Plants damage in segment files (`damaged_log`)."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
-from tests.planting.copied import CopiedLogs, Row, split
-from tests.planting.expected import Planted, planted
+from tests.planting.copied import split
 
 
-def _segmented(logs: CopiedLogs) -> tuple[str, int, list[Path]]:
-    """Return a user partition of several segments, the most first."""
-
-    def segments(name: tuple[str, int]) -> list[Path]:
-        return sorted(logs.folder(*name).glob("*.log"))
-
-    names = [name for name in logs.names() if name[0].startswith(("orders", "audit", "payments"))]
-    name = max(names, key=lambda n: len(segments(n)))
-    return *name, segments(name)
+def _find_longest_log(logs):
+    return max(logs.read_user_logs(), key=lambda log: len(log.segments))
 
 
-def middle(file: Path) -> tuple[list[Row], int, int]:
-    """Return a segment's rows, the middle data row and its byte position."""
-    rows = split(file.read_bytes())
-    half = len(rows) // 2
-    index = next(i for i in range(half, len(rows)) if not rows[i].is_marker)
-    return rows, index, sum(len(row.data) for row in rows[:index])
+def overwrite_middle_batch(log, change):
+    """Writes `change(bytes)` over a data batch in the middle of the first segment. Returns the original batch."""
+    data = log.segments[0].read_bytes()
+    rows = split(data)
+    row = next(row for row in rows[len(rows) // 2 :] if not row.is_marker)
+    with log.segments[0].open("r+b") as file:
+        file.seek(data.index(row.data))
+        file.write(change(row.data))
+    return row
 
 
-def _damage(
-    name: str | list[str], topic: str, partition: int, *may: str, **fields: object
-) -> Planted:
-    return planted("damaged_log", name, *may, topic=topic, partition=partition, **fields)
+def flip_bits(data, position, mask):
+    return data[:position] + bytes([data[position] ^ mask]) + data[position + 1 :]
 
 
-def crc(logs: CopiedLogs) -> Planted:
+def crc(logs):
     """One bit of a batch's records is flipped."""
-    topic, partition, files = _segmented(logs)
-    data = bytearray(files[0].read_bytes())
-    rows, index, at = middle(files[0])
-    data[at + len(rows[index].data) - 3] ^= 0x10
-    files[0].write_bytes(data)
-    return _damage("crc", topic, partition)
+    log = _find_longest_log(logs)
+    overwrite_middle_batch(log, lambda data: flip_bits(data, -3, 0x10))
+    return log.expect("damaged_log/crc")
 
 
-def torn_tail(logs: CopiedLogs) -> Planted:
-    """An active segment ends inside a batch, as after a crash; nothing else is lost."""
-    topic, partition, files = _segmented(logs)
-    with files[-1].open("ab") as file:
-        file.write(split(files[-1].read_bytes())[-1].data[:40])
-    (logs.brokers[0] / ".kafka_cleanshutdown").unlink()
-    return _damage("torn_tail", topic, partition, severity="info")
+def _crash_with_tail(log, label, tail):
+    with log.segments[-1].open("ab") as file:
+        file.write(tail)
+    (log.folder.parent / ".kafka_cleanshutdown").unlink()
+    return log.expect(f"damaged_log/{label}", severity="info")
 
 
-def zero_tail(logs: CopiedLogs) -> Planted:
-    """An active segment ends with zeros, as when preallocated."""
-    topic, partition, files = _segmented(logs)
-    with files[-1].open("ab") as file:
-        file.write(bytes(4096))
-    (logs.brokers[0] / ".kafka_cleanshutdown").unlink()
-    return _damage("zero_tail", topic, partition, severity="info")
+def torn_tail(logs):
+    """The active segment ends inside a batch."""
+    log = _find_longest_log(logs)
+    return _crash_with_tail(log, "torn_tail", log[-1].data[:40])
 
 
-def zeroed_block(logs: CopiedLogs) -> Planted:
+def zero_tail(logs):
+    """The active segment ends with zeros, as a preallocated one does."""
+    return _crash_with_tail(_find_longest_log(logs), "zero_tail", bytes(4096))
+
+
+def zeroed_block(logs):
     """512 bytes in the middle of a segment are zero, as after a lost disk write."""
-    topic, partition, files = _segmented(logs)
-    data = bytearray(files[0].read_bytes())
-    at = middle(files[0])[2] + 4
-    data[at : at + 512] = bytes(512)
-    files[0].write_bytes(data)
-    return _damage(["crc", "unreadable"], topic, partition, "damaged_log")
+    log = _find_longest_log(logs)
+    overwrite_middle_batch(log, lambda data: data[:4] + bytes(512))
+    return log.expect("damaged_log/crc|unreadable", "damaged_log")
 
 
-def unreadable(logs: CopiedLogs) -> Planted:
-    """A segment is no Kafka log at all."""
-    topic, partition, files = _segmented(logs)
-    files[0].write_bytes(bytes(range(256)) * 80)
-    return _damage("unreadable", topic, partition, "damaged_log", "duplicate_batch")
+def unreadable(logs):
+    """A segment is not a Kafka log at all."""
+    log = _find_longest_log(logs)
+    log.segments[0].write_bytes(bytes(range(256)) * 80)
+    return log.expect("damaged_log/unreadable", "damaged_log", "duplicate_batch")
 
 
-def segment_overlap(logs: CopiedLogs) -> Planted:
+def segment_overlap(logs):
     """An old segment lies beside the merged one that replaced it."""
-    topic, partition, files = _segmented(logs)
-    merged = files[0].read_bytes() + files[1].read_bytes()
-    aborted = [file.with_suffix(".txnindex") for file in files[:2]]
-    listed = b"".join(file.read_bytes() for file in aborted if file.exists())
-    for suffix in ("index", "timeindex"):
-        (files[0].with_suffix(f".{suffix}")).unlink(missing_ok=True)
-    aborted[0].write_bytes(listed)
-    files[0].write_bytes(merged)
-    return _damage("segment_overlap", topic, partition, severity="info")
+    log = _find_longest_log(logs)
+    for suffix in (".log", ".txnindex"):
+        files = [segment.with_suffix(suffix) for segment in log.segments[:2]]
+        files[0].write_bytes(b"".join(file.read_bytes() for file in files if file.exists()))
+    for suffix in (".index", ".timeindex"):
+        log.segments[0].with_suffix(suffix).unlink(missing_ok=True)
+    return log.expect("damaged_log/segment_overlap", severity="info")
 
 
-def gap_between_segments(logs: CopiedLogs) -> Planted:
+def gap_between_segments(logs):
     """A segment in the middle is missing."""
-    topic, partition, files = _segmented(logs)
-    for file in files[1].parent.glob(f"{files[1].stem}.*"):
-        file.unlink()
-    return _damage("gap_between_segments", topic, partition, "sequence_gap", "marker_audit")
+    log = _find_longest_log(logs)
+    log.remove_segment(1)
+    return log.expect("damaged_log/gap_between_segments", "sequence_gap", "marker_audit")

@@ -1,56 +1,49 @@
-"""Formats that prove a version, planted into the log of an older one: detection 19."""
-
-from __future__ import annotations
+"""Plants formats that prove a newer version into the log of an older one (`version_inferred`)."""
 
 import struct
 
 from tests import builders
-from tests.planting.copied import CopiedLogs
-from tests.planting.expected import Planted, planted
-from tests.planting.in_offsets import OFFSETS, committed
-from tests.planting.transactions import TOPIC, Coordinator, State
+from tests.planting.expected import expect
+from tests.planting.in_offsets import find_commits
+from tests.planting.transactions import (
+    Coordinator,
+)
 
-TOPIC_ID = bytes(range(16))
-
-
-def _proven(name: str, **fields: object) -> Planted:
-    return planted("version_inferred", name, severity="info", certainty="proven", **fields)
+PROVEN = {"severity": "info", "certainty": "proven"}
 
 
-def _last_of_version_1(logs: CopiedLogs) -> State:
-    """Writes an id's last transaction as a coordinator of transaction.version 1 does, and returns its first record."""
-    coordinator = Coordinator(logs)
-    states = coordinator.last(coordinator.ids()[0])
-    for state in states:
-        coordinator.change(state, version=1)
-    coordinator.save()
-    return states[0]
+def _upgrade_last_txn(logs):
+    """Writes a transaction as transaction.version 1 does. Returns its log and its first offset."""
+    with Coordinator(logs) as coordinator:
+        for state in coordinator.last_txn:
+            coordinator.change(state, version=1)
+    log = coordinator.rows[state.partition]
+    return log, log[coordinator.last_txn[0].index].base_offset
 
 
-def transaction_version(logs: CopiedLogs) -> Planted:
+def transaction_version(logs):
     """transaction.version is raised to 1 before an id's last transaction."""
-    _last_of_version_1(logs)
-    return _proven(
-        "transaction_version", title="transactions run under transaction.version 1 and below"
-    )
+    _upgrade_last_txn(logs)
+    title = "transactions run under transaction.version 1 and below"
+    return expect("version_inferred/transaction_version", title=title, **PROVEN)
 
 
-def broker_version(logs: CopiedLogs) -> Planted:
-    """A coordinator's value has a format that only brokers of 4.0 or later write."""
-    first = _last_of_version_1(logs)
-    offset = logs.rows(TOPIC, first.partition)[first.index].base_offset
-    return _proven("broker_version", topic=TOPIC, partition=first.partition, first_offset=offset,
-                   title="brokers are of Kafka 4.0 or later")  # fmt: skip
+def broker_version(logs):
+    """A coordinator record has a format that only Kafka 4.0 or later writes."""
+    log, offset = _upgrade_last_txn(logs)
+    title = "brokers are of Kafka 4.0 or later"
+    return log.expect("version_inferred/broker_version", first_offset=offset, title=title, **PROVEN)
 
 
-def group_coordinator(logs: CopiedLogs) -> Planted:
+def group_coordinator(logs):
     """A group's last offset is committed through the newer group coordinator."""
-    partition, rows, commits = committed(logs)
-    row = rows[commits[-1]]
-    key, old = row.record()
-    offset = struct.unpack_from(">q", old, 2)[0]
-    value = builders.offset_value(offset, version=4, commit_ms=row.time_ms, topic_id=TOPIC_ID)
-    rows[commits[-1]] = row.with_record(key, value)
-    saved = logs.save(OFFSETS, partition, rows)
-    return _proven("group_coordinator", topic=OFFSETS, partition=partition,
-                   first_offset=saved[commits[-1]].base_offset)  # fmt: skip
+    log, commits = find_commits(logs)
+    row = log[commits[-1]]
+    key, old_value = row.record()
+    offset = struct.unpack_from(">q", old_value, 2)[0]
+    value = builders.offset_value(
+        offset, version=4, commit_ms=row.time_ms, topic_id=bytes(range(16))
+    )
+    log[commits[-1]] = row.with_record(key, value)
+    log.save()
+    return log.expect("version_inferred/group_coordinator", first_offset=row.base_offset, **PROVEN)

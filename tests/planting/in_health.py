@@ -1,204 +1,149 @@
-"""Weaknesses in how transactions are used: `slow_transaction`, `fencing_storm`, `id_hygiene`."""
-
-from __future__ import annotations
+"""Plants weaknesses in the use of transactions (`slow_transaction`, `fencing_storm`, `id_hygiene`)."""
 
 from dataclasses import replace
+from functools import partial
 
-from tests import builders
-from tests.planting.copied import CopiedLogs
-from tests.planting.expected import Planted, planted
-from tests.planting.transactions import COMPLETE, PREPARE, TOPIC, Coordinator, State, home, runs
+from tests.builders import (
+    COMPLETE_ABORT,
+    COMPLETE_COMMIT,
+    EMPTY,
+    ONGOING,
+    PREPARE_ABORT,
+    PREPARE_COMMIT,
+)
+from tests.planting.expected import expect
+from tests.planting.transactions import (
+    Coordinator,
+    hash_partition,
+    list_user_txns,
+)
 
-STORM, BURN, MANY = 12, 130, 520
 SUCCESSOR = 99_500
 
 
-def _found(code: str, name: str, state: State) -> Planted:
-    return planted(code, name, "fencing_storm", "id_hygiene", severity="minor",
-                   topic=TOPIC, transactional_id=state.transactional_id)  # fmt: skip
+def _expect(state, name):
+    return state.expect(name, "fencing_storm", "id_hygiene", severity="minor")
 
 
-def _last(coordinator: Coordinator) -> list[State]:
-    return coordinator.last(coordinator.ids()[0])
+def _begin_earlier(logs, timeout_share, min_ms=0):
+    with Coordinator(logs) as coordinator:
+        for state in coordinator.last_txn[:-2]:
+            coordinator.change(state, later_ms=-max(int(state.timeout_ms * timeout_share), min_ms))
+    return state
 
 
-def _begun_earlier(logs: CopiedLogs, share: float, least_ms: int) -> State:
-    """Moves the Ongoing records of a transaction back in time."""
-    coordinator = Coordinator(logs)
-    states = _last(coordinator)
-    by_ms = max(int(states[0].timeout_ms * share), least_ms)
-    for state in states:
-        if state.state == builders.ONGOING:
-            rows = coordinator.rows[state.partition]
-            rows[state.index] = rows[state.index].at(state.time_ms - by_ms)
-    coordinator.save()
-    return states[0]
-
-
-def long_running(logs: CopiedLogs) -> Planted:
+def long_running(logs):
     """A transaction is open for more than a minute."""
-    return _found("slow_transaction", "long_running", _begun_earlier(logs, 0.5, 70_000))
+    return _expect(_begin_earlier(logs, 0.5, 70_000), "slow_transaction/long_running")
 
 
-def timed_out(logs: CopiedLogs) -> Planted:
-    """A producer stops in the middle of a transaction, and the coordinator aborts it."""
-    coordinator = Coordinator(logs)
-    for name in coordinator.ids():
-        states = coordinator.last(name)
-        listed = next((state.partitions or () for state in states if state.state in PREPARE), ())
-        if listed and not any(topic.startswith("__") for topic, _ in listed):
-            break
-    by_ms = states[0].timeout_ms + 1_000
-    for state in states:
-        begun_ms = state.start_ms - by_ms
-        if state.state == builders.ONGOING:
-            coordinator.change(state, start_ms=begun_ms)
-            rows = coordinator.rows[state.partition]
-            rows[state.index] = rows[state.index].at(state.time_ms - by_ms)
-        else:
-            ended = builders.PREPARE_ABORT if state.state in PREPARE else builders.COMPLETE_ABORT
-            coordinator.change(state, start_ms=begun_ms, state=ended, epoch=state.epoch + 1)
-    coordinator.save()
-    for topic, partition in listed:
-        rows = logs.rows(topic, partition)
-        at = max(
-            n for n, row in enumerate(rows)
-            if row.is_marker and row.producer_id == states[0].producer_id
-        )  # fmt: skip
-        rows[at] = rows[at].marked(builders.ABORT, epoch=states[0].epoch + 1)
-        logs.save(topic, partition, rows)
-    return _found("slow_transaction", "timed_out", states[0])
-
-
-def near_timeout(logs: CopiedLogs) -> Planted:
+def near_timeout(logs):
     """A transaction is committed shortly before its timeout."""
-    return _found("slow_transaction", "near_timeout", _begun_earlier(logs, 0.9, 0))
+    return _expect(_begin_earlier(logs, 0.9), "slow_transaction/near_timeout")
 
 
-def slow_markers(logs: CopiedLogs) -> Planted:
+def timed_out(logs):
+    """A producer stops in the middle of a transaction, and the coordinator aborts it."""
+    with Coordinator(logs) as coordinator:
+        states, txns = coordinator.find_last_user_txn()
+        shift_ms = states[0].timeout_ms + 1_000
+        states = [replace(state, start_ms=state.start_ms - shift_ms) for state in states]
+        for state in states[:-2]:
+            coordinator.change(state, later_ms=-shift_ms)
+        coordinator.fence(states, txns)
+    return _expect(states[0], "slow_transaction/timed_out")
+
+
+def slow_markers(logs):
     """Complete* comes six seconds after Prepare*."""
-    coordinator = Coordinator(logs)
-    state = _last(coordinator)[-1]
-    assert state.state in COMPLETE
-    rows = coordinator.rows[state.partition]
-    rows[state.index] = rows[state.index].at(state.time_ms + 6_000)
-    coordinator.save()
-    return _found("slow_transaction", "slow_markers", state)
+    with Coordinator(logs) as coordinator:
+        coordinator.change(coordinator.last_txn[-1], later_ms=6_000)
+    return _expect(coordinator.last_txn[-1], "slow_transaction/slow_markers")
 
 
-def _again(logs: CopiedLogs, count: int, *, aborted: bool = False) -> State:
-    """An id's instances call InitProducerId again and again, the other one's transaction open or not."""
-    coordinator = Coordinator(logs)
-    last = _last(coordinator)[-1]
-    at, now, partition = last.index + 1, last.time_ms, last.partition
-    for number in range(1, count + 1):
-        epoch = last.epoch + number
-        steps = [(builders.EMPTY, epoch)]
-        if aborted:
-            steps = [(builders.ONGOING, epoch - 1), (builders.PREPARE_ABORT, epoch),
-                     (builders.COMPLETE_ABORT, epoch)]  # fmt: skip
-        for code, of_step in steps:
-            now += 5
-            state = replace(last, state=code, epoch=of_step, start_ms=now, last_update_ms=now,
-                            partitions=None if code == builders.EMPTY else ())  # fmt: skip
-            coordinator.insert(partition, at, last.transactional_id, state.value(), now)
-            at += 1
-    coordinator.save()
+def _encode_step(template, state, time_ms, **changes):
+    times = {"start_ms": time_ms, "last_update_ms": time_ms}
+    defaults = {"state": state, "partitions": None if state == EMPTY else (), **times}
+    return template.encode(**defaults | changes)
+
+
+def _restart(logs, count, steps=(ONGOING, PREPARE_ABORT, COMPLETE_ABORT)):
+    """Instances of an id call InitProducerId in turn. By default each aborts a transaction of the one before."""
+    with Coordinator(logs) as coordinator:
+        last, values = coordinator.last_txn[-1], {}
+        for number in range(count):
+            for step in steps:
+                later_ms = 5 * len(values) + 5
+                epoch = last.producer_epoch + number + (step != ONGOING)
+                values[later_ms] = _encode_step(
+                    last, step, last.time_ms + later_ms, producer_epoch=epoch
+                )
+        coordinator.insert_after(last, values)
     return last
 
 
-def storm(logs: CopiedLogs) -> Planted:
-    """A dozen instances start within a moment, and each aborts the transaction of the one before."""
-    return _found("fencing_storm", "storm", _again(logs, STORM, aborted=True))
+def storm(logs):
+    """Twelve instances start within a moment."""
+    return _expect(_restart(logs, 12), "fencing_storm/storm")
 
 
-def epoch_burn(logs: CopiedLogs) -> Planted:
+def epoch_burn(logs):
     """An instance starts so often that the epochs will be used up."""
-    return _found("fencing_storm", "epoch_burn", _again(logs, BURN))
+    return _expect(_restart(logs, 130, [EMPTY]), "fencing_storm/epoch_burn")
 
 
-def id_reuse_race(logs: CopiedLogs) -> Planted:
+def id_reuse_race(logs):
     """Two instances abort each other's transactions."""
-    return _found("fencing_storm", "id_reuse_race", _again(logs, 4, aborted=True))
+    return _expect(_restart(logs, 4), "fencing_storm/id_reuse_race")
 
 
-def unbounded_ids(logs: CopiedLogs) -> Planted:
+def unbounded_ids(logs):
     """An application takes a new id for each transaction."""
-    coordinator = Coordinator(logs)
-    last = _last(coordinator)[-1]
-    now = max(state.time_ms for state in coordinator.states)
-    count = coordinator.partition_count()
-    for number in range(MANY):
-        name = f"order-{number}"
-        partition = home(name, count)
-        for code in (builders.EMPTY, builders.ONGOING, builders.PREPARE_COMMIT,
-                     builders.COMPLETE_COMMIT):  # fmt: skip
-            now += 1
-            state = replace(last, state=code, producer_id=50_000 + number, epoch=0, start_ms=now,
-                            last_update_ms=now, partitions=None if code == builders.EMPTY else ())  # fmt: skip
-            at = len(coordinator.rows[partition])
-            coordinator.insert(partition, at, name, state.value(), now)
-    coordinator.save()
-    return planted("id_hygiene", "unbounded_ids", severity="minor", transactional_id="order-0")
+    with Coordinator(logs) as coordinator:
+        template = replace(coordinator.last_txn[-1], producer_epoch=0)
+        now_ms = max(states[-1].time_ms for states in coordinator.histories)
+        for number in range(520):
+            name = f"order-{number}"
+            partition = hash_partition(name, coordinator.partition_count)
+            for step in (EMPTY, ONGOING, PREPARE_COMMIT, COMPLETE_COMMIT):
+                now_ms += 1
+                value = _encode_step(template, step, now_ms, producer_id=50_000 + number)
+                coordinator.insert(partition, None, name, value, now_ms)
+    return expect("id_hygiene/unbounded_ids", severity="minor", transactional_id="order-0")
 
 
-def idle_expired(logs: CopiedLogs) -> Planted:
-    """An id expires and is used again, under another producer id."""
-    coordinator = Coordinator(logs)
-    last = _last(coordinator)[-1]
-    fresh = replace(last, state=builders.EMPTY, producer_id=99_500, epoch=0, partitions=None)
-    at, now = last.index + 1, last.time_ms
-    coordinator.insert(last.partition, at, last.transactional_id, None, now + 5)
-    coordinator.insert(last.partition, at + 1, last.transactional_id, fresh.value(), now + 10)
-    coordinator.save()
-    return _found("id_hygiene", "idle_expired", last)
+def idle_expired(logs):
+    """An id expires and is used again with another producer id."""
+    with Coordinator(logs) as coordinator:
+        last = coordinator.last_txn[-1]
+        empty = last.encode(state=EMPTY, producer_id=SUCCESSOR, producer_epoch=0, partitions=None)
+        coordinator.insert_after(last, {5: None, 10: empty})
+    return _expect(last, "id_hygiene/idle_expired")
 
 
-def timeout_above_max(logs: CopiedLogs) -> Planted:
-    """A producer asked for an hour."""
-    coordinator = Coordinator(logs)
-    states = coordinator.of(coordinator.ids()[0])
-    for state in states:
-        coordinator.change(state, timeout_ms=3_600_000)
-    coordinator.save()
-    return planted("id_hygiene", "timeout_above_max", severity="info", topic=TOPIC,
-                   transactional_id=states[0].transactional_id)  # fmt: skip
+def timeout_above_max(logs):
+    """A producer asked for a timeout of an hour."""
+    with Coordinator(logs) as coordinator:
+        for state in coordinator.histories[0]:
+            coordinator.change(state, timeout_ms=3_600_000)
+    return state.expect("id_hygiene/timeout_above_max", severity="info")
 
 
-def interleaved_producers(logs: CopiedLogs) -> Planted:
-    """An id expired and came back under another producer id; its old instance still writes after the new one."""
-    coordinator = Coordinator(logs)
-    last = _last(coordinator)[-1]
-    of_producer = [
-        partition_txn
-        for partition_txn in runs(logs)
-        if partition_txn.producer_id == last.producer_id and partition_txn.marker >= 0
+def interleaved_producers(logs):
+    """An id expired and returned with another producer id, but its old instance writes after the new one."""
+    idle_expired(logs)
+    with Coordinator(logs) as coordinator:
+        last, successor = coordinator.histories[0][-2:]
+        txn = [txn for txn in list_user_txns(logs) if txn.producer_id == last.producer_id][-1]
+        log, now_ms = txn.log, successor.time_ms
+        encode = partial(_encode_step, successor, time_ms=now_ms + 5, partitions=[log.name])
+        values = {5: encode(ONGOING), 10: encode(PREPARE_COMMIT)}
+        coordinator.insert_after(successor, values | {35: encode(COMPLETE_COMMIT, partitions=())})
+    old, offset = log[txn.data[-1]], log[-1].end_offset
+    log += [
+        old.set(producer_id=SUCCESSOR, epoch=0, sequence=0).at(now_ms + 8),
+        log[txn.marker].set(producer_id=SUCCESSOR, epoch=0).at(now_ms + 20),
+        old.set(sequence=old.next_sequence, attributes=old.attributes & ~0x10).at(now_ms + 50),
     ]
-    run = next(
-        partition_txn
-        for partition_txn in reversed(of_producer)
-        if not partition_txn.topic.startswith("ctp")
-    )
-    place, now = (run.topic, run.partition), last.time_ms
-    fresh = replace(last, state=builders.EMPTY, producer_id=SUCCESSOR, epoch=0, partitions=None)
-    steps: list[bytes | None] = [None, fresh.value()]
-    for code in (builders.ONGOING, builders.PREPARE_COMMIT, builders.COMPLETE_COMMIT):
-        listed = () if code == builders.COMPLETE_COMMIT else (place,)
-        steps.append(replace(fresh, state=code, partitions=listed, start_ms=now + 15,
-                             last_update_ms=now + 15).value())  # fmt: skip
-    for number, value in enumerate(steps):
-        at_ms = now + 5 * (number + 1) + 20 * (number > 3)
-        coordinator.insert(
-            last.partition, last.index + 1 + number, last.transactional_id, value, at_ms
-        )
-    coordinator.save()
-    rows = logs.rows(*place)
-    old = rows[run.data[-1]]
-    data = old.set(producer_id=SUCCESSOR, epoch=0, sequence=0).at(now + 18)
-    marker = rows[run.marker].set(producer_id=SUCCESSOR, epoch=0).at(now + 30)
-    late = old.set(sequence=old.sequence + old.delta + 1, attributes=old.attributes & ~0x10)
-    rows += [replace(row, gap=0) for row in (data, marker, late.at(now + 60))]
-    saved = logs.save(*place, rows)
-    return planted("id_hygiene", "interleaved_producers", "id_hygiene/idle_expired", "content_duplicate",
-                   severity="minor", topic=run.topic, partition=run.partition,
-                   producer_id=last.producer_id, first_offset=saved[-3].base_offset)  # fmt: skip
+    names = ("id_hygiene/interleaved_producers", "id_hygiene/idle_expired", "content_duplicate")
+    return txn.save().expect(*names, severity="minor", first_offset=offset)

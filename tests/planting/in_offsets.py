@@ -1,247 +1,192 @@
-"""Faults in `__consumer_offsets`: detections 7 and 8."""
+"""Plants faults in `__consumer_offsets` (`committed_offset`, `offset_race`)."""
 
-from __future__ import annotations
-
+import io
 import struct
 from itertools import pairwise
 
 from pipeline.settings.config import Config
 from tests import builders
-from tests.planting.copied import CopiedLogs, Row
-from tests.planting.expected import Planted, planted
-from tests.planting.in_data import LATE_MS
-from tests.planting.transactions import Coordinator, home, runs
+from tests.builders import (
+    COMMIT,
+    Rec,
+)
+from tests.planting.expected import expect
+from tests.planting.transactions import (
+    hash_partition,
+    keep_coordinators_running,
+    list_txns,
+)
 
 OFFSETS = "__consumer_offsets"
+REGRESSED = "committed_offset/regressed"
+WITHOUT_PRODUCER = {"producer_id": -1, "epoch": -1, "sequence": -1, "attributes": 0}
 
 
-def committed(logs: CopiedLogs) -> tuple[int, list[Row], list[int]]:
-    """Return an offsets partition, its rows and the rows of committed transactional offsets."""
-    partition_txns = runs(logs, lambda topic: topic == OFFSETS)
-    partition = partition_txns[-1].partition
-    rows = logs.rows(OFFSETS, partition)
-    commits = [
-        run.data[0] for run in partition_txns
-        if run.partition == partition and run.marker >= 0 and rows[run.marker].outcome
-        and rows[run.data[0]].records == 1
-    ]  # fmt: skip
-    return partition, rows, commits
-
-
-def key_of(row: Row) -> tuple[str, str, int]:
-    """Return group, topic and partition of an offset commit."""
-    key, at, texts = row.record()[0], 2, []
-    for _ in range(2):
-        size = struct.unpack_from(">h", key, at)[0]
-        texts.append(key[at + 2 : at + 2 + size].decode())
-        at += 2 + size
-    return texts[0], texts[1], struct.unpack_from(">i", key, at)[0]
-
-
-def _patch(row: Row, at: int, number: int) -> Row:
-    key, value = row.record()
-    return row.with_record(key, value[:at] + struct.pack(">q", number) + value[at + 8 :])
-
-
-def _of_group(code: str, name: str, row: Row, *may: str, **fields: object) -> Planted:
-    group, topic, partition = key_of(row)
-    return planted(code, name, *may, group_id=group, topic=topic, partition=partition, **fields)
-
-
-def regressed(logs: CopiedLogs) -> Planted:
-    """A committed transaction takes a group's offset back."""
-    partition, rows, commits = committed(logs)
-    last = next(i for i in reversed(commits)
-                if sum(key_of(rows[j]) == key_of(rows[i]) for j in commits) > 2)  # fmt: skip
-    rows[last] = _patch(rows[last], 2, 1)
-    logs.save(OFFSETS, partition, rows)
-    return _of_group("committed_offset", "regressed", rows[last], "offset_race/regression",
-                     severity=["minor", "major"])  # fmt: skip
-
-
-def blocked(logs: CopiedLogs) -> Planted:
-    """The last marker of a group's transactional offset never came."""
-    partition, rows, commits = committed(logs)
-    end = max(i for i, row in enumerate(rows) if row.is_marker)
-    producer_commits = [
-        i for i in commits if i < end and rows[i].producer_id == rows[end].producer_id
+def _list_committed_txns(logs):
+    txns = [
+        txn for name in logs.names() if name[0] == OFFSETS for txn in list_txns(logs.rows(*name))
     ]
-    del rows[end]
-    logs.save(OFFSETS, partition, rows)
-    return _of_group("committed_offset", "blocked", rows[producer_commits[-1]], "hanging_transaction",
-                     "marker_audit/missing")  # fmt: skip
+    return [txn for txn in txns if txn.log[txn.marker].outcome == COMMIT]
 
 
-def mixed(logs: CopiedLogs) -> Planted:
+def find_commits(logs):
+    """Returns an offsets log, and the indexes of its committed transactional batches with one offset each."""
+    txns = _list_committed_txns(logs)
+    log = txns[-1].log
+    return log, [txn.data[0] for txn in txns if txn.log is log and log[txn.data[0]].records == 1]
+
+
+def _read_key(commit):
+    stream = io.BytesIO(commit.record()[0][2:])
+    group, topic = (stream.read(int.from_bytes(stream.read(2))).decode() for _ in range(2))
+    return {"group_id": group, "topic": topic, "partition": int.from_bytes(stream.read(4))}
+
+
+def _set_offset(log, index, offset):
+    """Changes a committed offset and returns its key."""
+    key, value = log[index].record()
+    log[index] = log[index].with_record(key, value[:2] + offset.to_bytes(8) + value[10:])
+    return _read_key(log.save()[index])
+
+
+def regressed(logs):
+    """A committed transaction moves a group's offset back."""
+    log, commits = find_commits(logs)
+    keys = [_read_key(log[index]) for index in commits]
+    last = max(index for index, key in zip(commits, keys) if keys.count(key) > 2)
+    key = _set_offset(log, last, 1)
+    return expect(REGRESSED, "offset_race/regression", severity=["minor", "major"], **key)
+
+
+def blocked(logs):
+    """The marker of a group's last transactional offset is lost."""
+    log, commits = find_commits(logs)
+    del log[max(index for index, row in enumerate(log) if row.is_marker)]
+    key = _read_key(log.save()[commits[-1]])
+    return expect("committed_offset/blocked", "hanging_transaction", "marker_audit/missing", **key)
+
+
+def mixed(logs):
     """A plain commit lies between transactional ones."""
-    partition, rows, commits = committed(logs)
-    middle = rows[commits[len(commits) // 2]]
-    at = commits[len(commits) // 2] + 2
-    plain = Row(middle.with_record(*middle.record()).set(
-        producer_id=-1, epoch=-1, sequence=-1, attributes=0
-    ).at(rows[at - 1].time_ms).data)  # fmt: skip
-    rows.insert(at, plain)
-    logs.save(OFFSETS, partition, rows)
-    return _of_group("committed_offset", "mixed", middle, severity="info")
+    log, commits = find_commits(logs)
+    index = commits[len(commits) // 2]
+    log.insert(index + 2, log[index].set(**WITHOUT_PRODUCER).at(log[index + 1].time_ms))
+    return expect("committed_offset/mixed", severity="info", **_read_key(log.save()[index]))
 
 
 def deleted_at_join(
-    logs: CopiedLogs,
-    *,
-    commit_age_ms: int = 8 * 86_400_000,
-    empty_ms: int = 0,
-    join_ms: int = 0,
-    members: tuple[int, int] = (0, 1),
-    next_generation: int = 3,
-) -> Planted:
+    logs, *, commit_age_ms=8 * 86_400_000, empty_ms=0, join_ms=0, members=(0, 1), next_generation=3
+):
     """An old offset is deleted between a group's empty generation and its next one."""
-    partition, rows, commits = committed(logs)
-    _, topic, number = key_of(rows[commits[-1]])
-    key, now_ms = builders.offset_key("idle", topic, number), rows[-1].time_ms
+    log, commits = find_commits(logs)
+    key, last = _read_key(log[commits[-1]]) | {"group_id": "idle"}, log[-1]
 
-    def encode_generation(generation: int, member_count: int) -> builders.Rec:
+    def encode_generation(generation, member_count):
         member = builders.string("member") * 3 + bytes(12)
-        value = (
-            bytes(2)
-            + builders.string("consumer")
-            + struct.pack(">ihhi", generation, -1, -1, member_count)
-        )
-        return builders.Rec(builders.group_key("idle"), value + member * member_count)
+        value = struct.pack(">hh8sihhi", 0, 8, b"consumer", generation, -1, -1, member_count)
+        return Rec(builders.group_key("idle"), value + member * member_count)
 
-    for record, time_ms in (
-        (builders.Rec(key, builders.offset_value(1, commit_ms=now_ms - commit_age_ms)), now_ms),
-        (encode_generation(2, members[0]), now_ms - empty_ms),
-        (builders.Rec(key, None), now_ms),
-        (encode_generation(next_generation, members[1]), now_ms + join_ms),
-    ):
-        rows.append(
-            Row(
-                builders.batch(
-                    0, [record], timestamp_ms=time_ms, partition_leader_epoch=rows[-1].leader_epoch
-                )
-            )
-        )
-    logs.save(OFFSETS, partition, rows)
-    return _of_group("committed_offset", "deleted_at_join", rows[-4], severity="info")
+    old_offset = builders.offset_value(1, commit_ms=last.time_ms - commit_age_ms)
+    log += [
+        last.make_next([Rec(builders.offset_key(**key), old_offset)]),
+        last.make_next([encode_generation(2, members[0])], -empty_ms),
+        last.make_next([Rec(builders.offset_key(**key), None)]),
+        last.make_next([encode_generation(next_generation, members[1])], join_ms),
+    ]
+    log.save()
+    return expect("committed_offset/deleted_at_join", severity="info", **key)
 
 
-def no_group(logs: CopiedLogs) -> Planted:
-    """A group is deleted between its last commit and the marker of that, and its members never come back."""
-    partition, rows, commits = committed(logs)
-    last = commits[-1]
-    key = builders.group_key(key_of(rows[last])[0])
-    tombstone = builders.batch(0, [builders.Rec(key, None)], timestamp_ms=rows[last].time_ms,
-                               partition_leader_epoch=rows[last].leader_epoch)  # fmt: skip
-    behind = [row for row in rows[last + 1 :] if row.producer_id >= 0]
-    logs.save(OFFSETS, partition, [*rows[: last + 1], Row(tombstone), *behind])
-    return _of_group("committed_offset", "no_group", rows[last], severity="major")
+def no_group(logs):
+    """A group is deleted between its last commit and that commit's marker, and its members never return."""
+    log, (*_, last) = find_commits(logs)
+    key = _read_key(log[last])
+    tombstone = log[last].make_next([Rec(builders.group_key(key["group_id"]), None)])
+    log[last + 1 :] = [tombstone, *(row for row in log[last + 1 :] if row.producer_id >= 0)]
+    log.save()
+    return expect("committed_offset/no_group", severity="major", **key)
 
 
-def beyond_end(logs: CopiedLogs) -> Planted:
-    """A committed offset lies behind the end of its partition."""
-    partition, rows, commits = committed(logs)
-    rows[commits[-1]] = _patch(rows[commits[-1]], 2, 1_000_000)
-    logs.save(OFFSETS, partition, rows)
-    return _of_group("committed_offset", "beyond_end", rows[commits[-1]], severity="minor")
+def beyond_end(logs):
+    """A committed offset lies beyond the end of its partition."""
+    log, commits = find_commits(logs)
+    key = _set_offset(log, commits[-1], 1_000_000)
+    return expect("committed_offset/beyond_end", severity="minor", **key)
 
 
-def bypass(logs: CopiedLogs) -> Planted:
-    """An offset was requested before the producer's previous transaction had its first marker."""
-    partition, rows, commits = committed(logs)
-    row, before = rows[commits[-1]], rows[commits[-2]]
-    value = row.record()[1]
-    version, size = struct.unpack(">h", value[:2])[0], struct.unpack(">h", value[14:16])[0]
-    at = 16 + size if version == 3 else 15 + value[14] - 1
-    rows[commits[-1]] = _patch(row, at, before.time_ms - 500)
-    logs.save(OFFSETS, partition, rows)
-    return planted("offset_race", "bypass", producer_id=row.producer_id)
+def bypass(logs):
+    """An offset commit was requested before the producer's previous transaction had its first marker."""
+    log, (*_, previous, last) = find_commits(logs)
+    key, value = log[last].record()  # Version 3 ends with the time of the request.
+    log[last] = log[last].with_record(key, value[:-8] + (log[previous].time_ms - 500).to_bytes(8))
+    return expect("offset_race/bypass", producer_id=log.save()[last].producer_id)
 
 
-def window(logs: CopiedLogs) -> Planted:
-    """Offsets of another group, too, follow the previous marker of their producer at once."""
-    partition, rows, higher, _ = _behind_a_window(logs)
-    group, topic, number = key_of(rows[higher])
+def _find_race_window(logs):
+    """Returns a log, the last commit that closely follows its producer's marker, and the next commit of its key."""
+    log, commits = find_commits(logs)
+    for first, second in reversed(list(pairwise(commits))):
+        commit = log[first]
+        markers = [
+            row for row in log[:first] if row.is_marker and row.producer_id == commit.producer_id
+        ]
+        is_close = 0 <= commit.time_ms - markers[-1].time_ms < Config().race_window_ms
+        if is_close and _read_key(commit) == _read_key(log[second]):
+            return log, first, second
+    raise LookupError("no such commits in this recording")
+
+
+def window(logs):
+    """An offset of a second group also closely follows the previous marker of its producer."""
+    log, first, _ = _find_race_window(logs)
+    commit, key = log[first], _read_key(log[first])
     count = len(list(logs.brokers[0].glob(f"{OFFSETS}-*")))
-    other = next(f"{group}-{n}" for n in range(999) if home(f"{group}-{n}", count) == partition)
-    commit = rows[higher].with_record(
-        builders.offset_key(other, topic, number), rows[higher].record()[1]
-    )
-    follows = rows[higher].sequence + rows[higher].delta + 1
-    rows.insert(higher + 1, commit.set(sequence=follows))
-    for later in range(higher + 2, len(rows)):
-        if rows[later].is_data and rows[later].producer_id == commit.producer_id:
-            rows[later] = rows[later].set(sequence=rows[later].sequence + 1)
-    logs.save(OFFSETS, partition, rows)
-    return planted("offset_race", "window", severity="info", group_id=other,
-                   producer_id=commit.producer_id)  # fmt: skip
-
-
-def race_regression(logs: CopiedLogs) -> Planted:
-    """A group goes back right behind a commit that followed its producer's marker at once."""
-    partition, rows, _, lower = _behind_a_window(logs)
-    rows[lower] = _patch(rows[lower], 2, 1)
-    logs.save(OFFSETS, partition, [*rows[:lower], _generation(rows[lower]), *rows[lower:]])
-    return _of_group("offset_race", "regression", rows[lower], "committed_offset/regressed",
-                     severity="info")  # fmt: skip
-
-
-def set_back(logs: CopiedLogs) -> None:
-    """The innocent twin of `race_regression`: a tool set the stopped group's offset back."""
-    partition, rows, _, lower = _behind_a_window(logs)
-    by_tool = _patch(rows[lower], 2, 1).set(producer_id=-1, epoch=-1, sequence=-1, attributes=0)
-    logs.save(
-        OFFSETS, partition, [*rows[:lower], _generation(by_tool), by_tool, *rows[lower + 1 :]]
+    names = (f"{key['group_id']}-{number}" for number in range(999))
+    group = next(name for name in names if hash_partition(name, count) == log.name[1])
+    other_key = builders.offset_key(group, key["topic"], key["partition"])
+    log.insert(first + 1, commit.with_record(other_key, commit.record()[1]))
+    for index, row in enumerate(log):
+        if index > first and row.is_data and row.producer_id == commit.producer_id:
+            log[index] = row.set(sequence=row.sequence + 1)
+    log.save()
+    return expect(
+        "offset_race/window", severity="info", group_id=group, producer_id=commit.producer_id
     )
 
 
-def healed(logs: CopiedLogs) -> Planted:
-    """The same, under a leader that had read the log again."""
-    partition, rows, _, lower = _behind_a_window(logs)
-    rows[lower] = _patch(rows[lower], 2, 1)
-    commit = rows[lower]
-    rows[lower:] = [_generation(commit), *rows[lower:]]
-    rows[lower:] = [row.set(leader_epoch=row.leader_epoch + 1) for row in rows[lower:]]
-    logs.save(OFFSETS, partition, rows)
-    return _of_group("offset_race", "healed", commit, "committed_offset/regressed",
-                     severity="info")  # fmt: skip
-
-
-def _generation(commit: Row) -> Row:
-    """Return a record of a new generation of the commit's group (Kafka: `GroupMetadataValue`, version 3)."""
-    group = key_of(commit)[0].encode()
+def _regress_after_window(logs, new_leaders=0, **header):
+    """Starts a new generation of the group (`GroupMetadataValue` version 3), which commits a lower offset."""
+    log, _, index = _find_race_window(logs)
+    key, commit = _set_offset(log, index, 1), log[index]
     value = struct.pack(">hh8sihhqi", 3, 8, b"consumer", 7, -1, -1, commit.time_ms, 0)
-    key = struct.pack(">hh", 2, len(group)) + group
-    return Row(builders.batch(0, [builders.Rec(key, value)], timestamp_ms=commit.time_ms,
-                              partition_leader_epoch=commit.leader_epoch))  # fmt: skip
+    generation = commit.make_next([Rec(builders.group_key(key["group_id"]), value)])
+    rows = [generation, commit.set(**header), *log[index + 1 :]]
+    log[index:] = [row.set(leader_epoch=row.leader_epoch + new_leaders) for row in rows]
+    log.save()
+    return key
 
 
-def _behind_a_window(logs: CopiedLogs) -> tuple[int, list[Row], int, int]:
-    """Return an offsets partition, its rows, the last commit in a window, and the next one of its key."""
-    partition, rows, commits = committed(logs)
-    for higher, lower in reversed(list(pairwise(commits))):
-        if key_of(rows[higher]) != key_of(rows[lower]):
-            continue
-        producer_markers = [row for row in rows[:higher]
-                if row.is_marker and row.producer_id == rows[higher].producer_id]  # fmt: skip
-        if (
-            producer_markers
-            and 0 <= rows[higher].time_ms - producer_markers[-1].time_ms < Config().race_window_ms
-        ):
-            return partition, rows, higher, lower
-    raise LookupError("no two commits in a row behind a marker in this recording")
+def race_regression(logs):
+    """A group goes back directly after a commit in the race window."""
+    key = _regress_after_window(logs)
+    return expect("offset_race/regression", REGRESSED, severity="info", **key)
 
 
-def early_answer(logs: CopiedLogs) -> Planted:
+def healed(logs):
+    """The group goes back under a new leader, which has read the log again."""
+    key = _regress_after_window(logs, new_leaders=1)
+    return expect("offset_race/healed", REGRESSED, severity="info", **key)
+
+
+def set_back(logs):
+    """A tool resets the offset of the stopped group, which is no fault."""
+    _regress_after_window(logs, **WITHOUT_PRODUCER)
+
+
+def early_answer(logs):
     """The last marker of a group's offsets comes five seconds after Complete*."""
-    coordinator = Coordinator(logs)
-    coordinator.tick_all(LATE_MS)
-    coordinator.save()
-    for partition in sorted({run.partition for run in runs(logs, lambda topic: topic == OFFSETS)}):
-        rows = logs.rows(OFFSETS, partition)
-        at = max((i for i, row in enumerate(rows) if row.is_marker and row.outcome), default=-1)
-        if at >= 0 and all(r.producer_id != rows[at].producer_id for r in rows[at + 1 :]):
-            marker = rows.pop(at)
-            logs.save(OFFSETS, partition, [*rows, marker.at(rows[-1].time_ms + 5_000)])
-            return planted("offset_race", "early_completion", "marker_audit/early_completion",
-                           topic=OFFSETS, partition=partition, producer_id=marker.producer_id)  # fmt: skip
-    raise LookupError("no committed offsets in this recording")
+    keep_coordinators_running(logs)
+    txn = next(txn for txn in _list_committed_txns(logs) if txn.is_last())
+    marker = txn.log.pop(txn.marker)
+    txn.log.append(marker.at(txn.log[-1].time_ms + 5_000))
+    return txn.save().expect("offset_race/early_completion", "marker_audit/early_completion")

@@ -1,84 +1,52 @@
-"""Replicas of one partition that part: detection 15."""
-
-from __future__ import annotations
+"""Plants differences between the replicas of a partition (`replica_divergence`)."""
 
 from tests import builders
-from tests.planting.copied import CopiedLogs, Row
-from tests.planting.expected import Planted, planted
-from tests.planting.in_files import middle
+from tests.builders import (
+    Rec,
+)
+from tests.planting.in_files import flip_bits, overwrite_middle_batch
 
 
-def _replicated(logs: CopiedLogs) -> tuple[str, int]:
-    names = [set(logs.names(broker)) for broker in range(len(logs.brokers))]
-    shared = sorted(name for name in set.intersection(*names) if not name[0].startswith("__"))
-    return shared[0]
+def _read_replicas(logs):
+    shared = set(logs.names(0)).intersection(logs.names(1), logs.names(2))
+    name = min(name for name in shared if not name[0].startswith("__"))
+    return [logs.rows(*name, broker) for broker in range(3)]
 
 
-def same_offset_other_bytes(logs: CopiedLogs) -> Planted:
-    """One replica holds another batch below the high watermark of all."""
-    topic, partition = _replicated(logs)
-    file = sorted(logs.folder(topic, partition, 1).glob("*.log"))[0]
-    rows, index, at = middle(file)
-    data = bytearray(file.read_bytes())
-    size = len(rows[index].data)
-    changed = bytearray(rows[index].data)
-    changed[-2] ^= 1
-    data[at : at + size] = builders.with_crc(changed)
-    file.write_bytes(data)
-    return planted(
-        "replica_divergence",
-        "same_offset_other_bytes",
-        topic=topic,
-        partition=partition,
-        first_offset=rows[index].base_offset,
-    )
+def same_offset_other_bytes(logs):
+    """One replica holds a different batch below the high watermark."""
+    log = _read_replicas(logs)[1]
+    row = overwrite_middle_batch(log, lambda data: builders.with_crc(flip_bits(data, -2, 1)))
+    return log.expect("replica_divergence/same_offset_other_bytes", first_offset=row.base_offset)
 
 
-def lost_tail(logs: CopiedLogs) -> Planted:
-    """A replica without the acknowledged tail became leader and wrote on from there."""
-    topic, partition = _replicated(logs)
-    rows = logs.rows(topic, partition)
-    kept = rows[: len(rows) - 4]
-    epoch = rows[-1].leader_epoch + 1
-    first_lost = rows[len(kept)].base_offset
-    fresh = Row(builders.batch(0, timestamp_ms=rows[-1].time_ms + 1, partition_leader_epoch=epoch))
-    logs.save(topic, partition, [*kept, fresh])
-    return planted("replica_divergence", "lost_tail", "replica_divergence", "marker_audit",
-                   "hanging_transaction", "sequence_gap", topic=topic, partition=partition,
-                   first_offset=first_lost)  # fmt: skip
+def lost_tail(logs):
+    """A replica without the acknowledged tail became the leader and continued from there."""
+    log = _read_replicas(logs)[0]
+    offset = log[-4].base_offset
+    log[-4:] = [log[-1].make_next(after_ms=1, leader_epoch=log[-1].leader_epoch + 1)]
+    allowed = ("replica_divergence", "marker_audit", "hanging_transaction", "sequence_gap")
+    return log.save().expect("replica_divergence/lost_tail", *allowed, first_offset=offset)
 
 
-def uncommitted_tail(logs: CopiedLogs) -> Planted:
-    """A leader appended what no follower had, and another one was elected: above the high watermark nothing is lost."""
-    topic, partition = _replicated(logs)
-    rows = logs.rows(topic, partition, 1)
-    last = rows[-1]
-    fresh = Row(
-        builders.batch(0, timestamp_ms=last.time_ms + 1, partition_leader_epoch=last.leader_epoch)
-    )
-    saved = logs.save(topic, partition, [*rows, fresh], 1)
-    end = saved[-1].base_offset
-    logs.set_checkpoint("replication-offset-checkpoint", topic, partition, end + 1, end, 1)
-    for broker in (0, 2):
-        elected = Row(builders.batch(0, timestamp_ms=last.time_ms + 5,
-                                     partition_leader_epoch=last.leader_epoch + 1))  # fmt: skip
-        logs.save(topic, partition, [*logs.rows(topic, partition, broker), elected], broker)
-    return planted("replica_divergence", "uncommitted_tail", severity="info", topic=topic,
-                   partition=partition, first_offset=end)  # fmt: skip
+def uncommitted_tail(logs):
+    """A leader appended a batch above the high watermark before another one was elected, so nothing is lost."""
+    new_leader, old_leader, follower = _read_replicas(logs)
+    last, end = old_leader[-1], old_leader[-1].end_offset
+    old_leader.append(last.make_next(after_ms=1))
+    old_leader.save().set_checkpoint("replication", end)
+    for log in (new_leader, follower):
+        log.append(last.make_next(after_ms=5, leader_epoch=last.leader_epoch + 1))
+        log.save()
+    return log.expect("replica_divergence/uncommitted_tail", severity="info", first_offset=end)
 
 
-def other_incarnation(logs: CopiedLogs) -> Planted:
-    """Without topic ids, one broker's directory is left of a deleted topic of the same name."""
-    topic, partition = _replicated(logs)
-    for broker in range(len(logs.brokers)):
-        (logs.folder(topic, partition, broker) / "partition.metadata").unlink()
-    rows = logs.rows(topic, partition)
-    earlier = rows[0].time_ms - 86_400_000
-    stale = [
-        Row(builders.batch(0, [builders.Rec(None, b"of the deleted topic")], timestamp_ms=earlier + n,
-                           partition_leader_epoch=0))
-        for n in range(2 * len(rows))
-    ]  # fmt: skip
-    logs.save(topic, partition, stale, 1)
-    return planted("replica_divergence", "other_incarnation", severity="info", topic=topic,
-                   partition=partition, first_offset=rows[0].base_offset)  # fmt: skip
+def other_incarnation(logs):
+    """There are no topic ids, and one broker still has the directory of a deleted topic of the same name."""
+    log, stale, _ = replicas = _read_replicas(logs)
+    for replica in replicas:
+        (replica.folder / "partition.metadata").unlink()
+    old = log[0].make_next([Rec(None, b"of the deleted topic")], -86_400_000, leader_epoch=0)
+    stale[:] = [old.at(old.time_ms + number) for number in range(2 * len(log))]
+    stale.save()
+    return log.expect("replica_divergence/other_incarnation", severity="info", first_offset=0)

@@ -1,215 +1,253 @@
-"""The coordinator's records of a copied recording, and which batches belong to what."""
+"""Finds and edits the transactions of a copied recording, in the coordinator's log and in partitions."""
 
-from __future__ import annotations
-
+import io
 import struct
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import partial
+from typing import NamedTuple
 
 from tests import builders
-from tests.planting.copied import CopiedLogs, Row
+from tests.builders import (
+    ABORT,
+    COMPLETE_ABORT,
+    COMPLETE_COMMIT,
+    EMPTY,
+    PREPARE_ABORT,
+    PREPARE_COMMIT,
+    Rec,
+)
+from tests.planting.copied import Log
+from tests.planting.expected import expect
 
 TOPIC = "__transaction_state"
-PREPARE = (builders.PREPARE_COMMIT, builders.PREPARE_ABORT)
-COMPLETE = (builders.COMPLETE_COMMIT, builders.COMPLETE_ABORT)
+PREPARE = (PREPARE_COMMIT, PREPARE_ABORT)
+COMPLETE = (COMPLETE_COMMIT, COMPLETE_ABORT)
+LATE_MS = 120_000
 TICKS = 12
-"""Records of a coordinator that lives on."""
 
 
 @dataclass(frozen=True)
 class State:
-    """One record of `__transaction_state` and where it lies."""
+    """A record of `__transaction_state`. The fields from `state` on are the arguments of `builders.txn_value`."""
 
     partition: int
     index: int
+    time_ms: int
     transactional_id: str
+    state: int
     version: int
     producer_id: int
-    epoch: int
+    producer_epoch: int
     timeout_ms: int
-    state: int
-    partitions: tuple[tuple[str, int], ...] | None
+    partitions: tuple | None
     last_update_ms: int
     start_ms: int
-    time_ms: int
-    client_version: int | None
+    client_transaction_version: int | None
 
-    def value(self) -> bytes:
-        """Return the value anew."""
-        return builders.txn_value(
-            self.state, producer_id=self.producer_id, producer_epoch=self.epoch,
-            timeout_ms=self.timeout_ms, partitions=self.partitions,
-            last_update_ms=self.last_update_ms, start_ms=self.start_ms, version=self.version,
-            client_transaction_version=self.client_version,
-        )  # fmt: skip
+    def encode(self, **changes):
+        return builders.txn_value(**dict(list(vars(self).items())[4:]) | changes)
+
+    def expect(self, *names, **fields):
+        return expect(*names, topic=TOPIC, transactional_id=self.transactional_id, **fields)
 
 
-def read_state(partition: int, index: int, row: Row) -> State:
-    """Read one record (v0 or v1, the only tag that 3.9 and 4.1 write is 2)."""
+def read_state(partition, index, row):
+    """Decodes version 0 or 1. The only tagged field in the recordings is the client's transaction version."""
     key, value = row.record()
-    version, pid, epoch, timeout, state = struct.unpack_from(">hqhib", value)
-    at = 17
+    stream = io.BytesIO(value)
 
-    def take(form: str) -> int:
-        nonlocal at
-        at += struct.calcsize(form)
-        return int(struct.unpack_from(form, value, at - struct.calcsize(form))[0])
+    def read(layout):
+        return struct.unpack(layout, stream.read(struct.calcsize(layout)))
 
-    def length() -> int:
-        return take(">B") - 1 if version else take(">i")
+    def read_length(layout=">i"):
+        return read(">B")[0] - 1 if version else read(layout)[0]
 
-    def text() -> str:
-        nonlocal at
-        size = take(">B") - 1 if version else take(">h")
-        at += size
-        return value[at - size : at].decode()
+    version, *producer, state = read(">hqhib")
+    topic_count, names = read_length(), []
+    for _ in range(topic_count):
+        topic = stream.read(read_length(">h")).decode()
+        names += [(topic, number) for number in read(f">{read_length()}i")]
+        stream.read(version)
+    times = read(">qq")
+    client_version = read(">xxh")[0] if version and read(">B")[0] else None
+    listed = None if topic_count < 0 else tuple(names)
+    place = partition, index, row.time_ms, key[4:].decode()
+    return State(*place, state, version, *producer, listed, *times, client_version)
 
-    topics = length()
-    names = []
-    for _ in range(max(topics, 0)):
-        topic = text()
-        names += [(topic, take(">i")) for _ in range(length())]
-        at += version
-    update, start = take(">q"), take(">q")
-    client = struct.unpack(">h", value[at + 3 : at + 5])[0] if version and value[at] else None
-    return State(
-        partition, index, key[4:].decode(), version, pid, epoch, timeout, state,
-        None if topics < 0 else tuple(names), update, start, row.time_ms, client,
-    )  # fmt: skip
+
+def hash_partition(text, partition_count):
+    """Returns the coordinator partition of an ASCII id."""
+    value = 0
+    for character in text:
+        value = (31 * value + ord(character)) & 0xFFFFFFFF
+    return abs(value - (1 << 32) if value >> 31 else value) % partition_count
 
 
 class Coordinator:
-    """All records of `__transaction_state` in a copy, with edits."""
+    """All records of `__transaction_state`. Edits are saved at the end of a `with` block.
 
-    def __init__(self, logs: CopiedLogs) -> None:
+    Attributes:
+        histories: The records of each id before any edit, the busiest id first.
+        last_txn: The records of that id's last transaction, from Ongoing to Complete*.
+    """
+
+    def __init__(self, logs):
         self.logs = logs
-        self.rows = {n: logs.rows(t, n) for t, n in logs.names() if t == TOPIC}
-        self.read()
+        self.rows = {name[1]: logs.rows(*name) for name in logs.names() if name[0] == TOPIC}
+        self.partition_count = len(list(logs.brokers[0].glob(f"{TOPIC}-*")))
+        by_id = {}
+        for partition, log in self.rows.items():
+            for index, row in enumerate(log):
+                if row.record()[1]:
+                    state = read_state(partition, index, row)
+                    by_id.setdefault(state.transactional_id, []).append(state)
+        self.histories = sorted(by_id.values(), key=len, reverse=True)
+        self.last_txn = _split_history(self.histories[0])[-1]
 
-    def read(self) -> None:
-        """Read the records again after rows were changed."""
-        self.states = [
-            read_state(n, i, row)
-            for n, rows in self.rows.items()
-            for i, row in enumerate(rows)
-            if row.record()[1]  # a tombstone is no state
-        ]
+    def __enter__(self):
+        return self
 
-    def of(self, transactional_id: str) -> list[State]:
-        """Return an id's records in log order."""
-        return [s for s in self.states if s.transactional_id == transactional_id]
+    def __exit__(self, *_):
+        self.save()
 
-    def ids(self) -> list[str]:
-        """Return all ids, the busiest first."""
-        return sorted({s.transactional_id for s in self.states}, key=lambda i: -len(self.of(i)))
+    def save(self):
+        for log in self.rows.values():
+            log.save()
 
-    def owner(self, producer_id: int) -> str:
-        """Return the id that holds a producer id."""
-        return next(s.transactional_id for s in self.states if s.producer_id == producer_id)
+    def find_history(self, producer_id):
+        return next(states for states in self.histories if states[0].producer_id == producer_id)
 
-    def change(self, old: State, **fields: object) -> None:
-        """Rewrite one record's value; `save` afterwards."""
-        changed = replace(old, **fields)  # type: ignore[arg-type]  # names are State's own
-        row = self.rows[old.partition][old.index]
-        self.rows[old.partition][old.index] = row.with_record(row.record()[0], changed.value())
-
-    def insert(
-        self, partition: int, index: int, transactional_id: str, value: bytes | None, time_ms: int
-    ) -> None:
-        """Insert a record before the one at `index`; the partition's `State`s go stale."""
-        rows = self.rows[partition]
-        near = rows[min(index, len(rows) - 1)]
-        row = Row(builders.txn_entry(
-            0, transactional_id, value, timestamp_ms=time_ms,
-            partition_leader_epoch=near.leader_epoch,
-        ))  # fmt: skip
-        rows.insert(index, row)
-
-    def drop(self, *states: State) -> None:
-        """Remove records."""
-        for state in sorted(states, key=lambda s: -s.index):
-            del self.rows[state.partition][state.index]
-
-    def tick(self, partition: int, after_ms: int) -> None:
-        """Let the coordinator live on for so long after the last record: Empty records of new ids, one by one."""
-        last = self.rows[partition][-1]
-        version = struct.unpack_from(">h", last.record()[1])[0]
-        for number in range(1, TICKS + 1):
-            name = self.name(f"tick-{number}", partition)
-            time_ms = last.time_ms + after_ms * number // TICKS
-            value = builders.txn_value(
-                builders.EMPTY, producer_id=99_000 + 100 * number + partition, partitions=None,
-                last_update_ms=time_ms, version=version,
-            )  # fmt: skip
-            self.insert(partition, len(self.rows[partition]), name, value, time_ms)
-
-    def name(self, prefix: str, partition: int) -> str:
-        """Return an id that belongs into the partition."""
-        count = self.partition_count()
+    def find_states(self, txn):
+        """Returns the records of the transaction that wrote the marker of a partition transaction."""
         return next(
-            f"{prefix}-{n}" for n in range(999) if home(f"{prefix}-{n}", count) == partition
+            states
+            for states in _split_history(self.find_history(txn.producer_id))
+            if states[-2].time_ms <= txn.log[txn.marker].time_ms <= states[-1].time_ms
         )
 
-    def tick_all(self, after_ms: int) -> None:
-        """Let every partition of the coordinator live on."""
-        for partition in self.rows:
-            self.tick(partition, after_ms)
+    def find_last_user_txn(self):
+        """Returns the records and the partition transactions of an id's last transaction, in user topics only."""
+        newest = {(txn.producer_id, txn.log.name): txn for txn in list_user_txns(self.logs)}
+        for history in self.histories:
+            states = _split_history(history)[-1]
+            txns = [newest.get((states[0].producer_id, name)) for name in states[-2].partitions]
+            if all(txns):
+                return states, txns
+        raise LookupError("no such transaction in this recording")
 
-    def last(self, transactional_id: str) -> list[State]:
-        """Return the records of an id's last transaction: Ongoing to Complete*."""
-        states = self.of(transactional_id)
-        first = len(states) - 1
-        while states[first - 1].state in (builders.ONGOING, *PREPARE):
-            first -= 1
-        return states[first:]
+    def change(self, old, later_ms=0, **changes):
+        log = self.rows[old.partition]
+        row = log[old.index].with_record(
+            builders.txn_key(old.transactional_id), old.encode(**changes)
+        )
+        log[old.index] = row.at(old.time_ms + later_ms)
 
-    def partition_count(self) -> int:
-        """Return how many partitions the checkpoints list."""
-        text = (self.logs.brokers[0] / "replication-offset-checkpoint").read_text()
-        return sum(line.startswith(f"{TOPIC} ") for line in text.splitlines())
+    def insert(self, partition, index, transactional_id, value, time_ms):
+        """Inserts a record before `index`, or at the end for None. The `index` of later states becomes wrong."""
+        log = self.rows[partition]
+        index = len(log) if index is None else index
+        row = log[min(index, len(log) - 1)].make_next(
+            [Rec(builders.txn_key(transactional_id), value)]
+        )
+        log.insert(index, row.at(time_ms))
 
-    def save(self) -> None:
-        """Write every partition anew."""
-        for number, rows in self.rows.items():
-            self.logs.save(TOPIC, number, rows)
-        self.read()
+    def insert_after(self, state, values):
+        """Inserts records of the same id. `values` maps the milliseconds after `state` to the value."""
+        for index, (later_ms, value) in enumerate(values.items(), state.index + 1):
+            time_ms = state.time_ms + later_ms
+            self.insert(state.partition, index, state.transactional_id, value, time_ms)
+
+    def drop(self, *states):
+        for state in reversed(states):
+            del self.rows[state.partition][state.index]
+
+    def fence(self, states, txns):
+        """Turns the end of a transaction into an abort with a higher producer epoch."""
+        for old, state in zip(states[-2:], (PREPARE_ABORT, COMPLETE_ABORT)):
+            self.change(old, state=state, producer_epoch=old.producer_epoch + 1)
+        for txn in txns:
+            marker = txn.log[txn.marker]
+            txn.log[txn.marker] = marker.with_outcome(ABORT).set(epoch=marker.epoch + 1)
+            txn.save()
+
+    def keep_running(self, partition):
+        """Registers new ids for `LATE_MS` after the last record, which proves that the coordinator was alive."""
+        last = self.rows[partition][-1]
+        encode_empty = partial(builders.txn_value, partitions=None, version=last.record()[1][1])
+        for number in range(1, TICKS + 1):
+            time_ms = last.time_ms + LATE_MS * number // TICKS
+            value = encode_empty(
+                producer_id=99_000 + 100 * number + partition, last_update_ms=time_ms
+            )
+            self.insert(partition, None, self.name(f"tick-{number}", partition), value, time_ms)
+
+    def name(self, prefix, partition, belongs=True):
+        """Returns a transactional id that belongs in the partition, or one that does not."""
+        names, count = (f"{prefix}-{number}" for number in range(999)), self.partition_count
+        return next(name for name in names if (hash_partition(name, count) == partition) == belongs)
 
 
-def home(text: str, partitions: int) -> int:
-    """Return the partition of an ASCII id among so many."""
-    value = 0
-    for char in text:
-        value = (31 * value + ord(char)) & 0xFFFFFFFF
-    return abs(value - (1 << 32) if value >> 31 else value) % partitions
+def _split_history(states):
+    transactions = [[]]
+    for state in states:
+        if state.state != EMPTY:
+            transactions[-1].append(state)
+        if state.state in COMPLETE:
+            transactions.append([])
+    return transactions[:-1]
 
 
-@dataclass(frozen=True)
-class Run:
-    """Rows of one producer between two markers in a partition, its marker's row (-1: open)."""
+def keep_coordinators_running(logs):
+    with Coordinator(logs) as coordinator:
+        for partition in coordinator.rows:
+            coordinator.keep_running(partition)
 
-    topic: str
-    partition: int
+
+class PartitionTxn(NamedTuple):
+    """The data batches of a transaction in one partition and its marker, as indexes into the log."""
+
+    log: Log
     producer_id: int
-    data: tuple[int, ...]
+    data: list[int]
     marker: int
 
+    def save(self):
+        self.log.save()
+        return self
 
-def runs(logs: CopiedLogs, wanted: Callable[[str], bool] | None = None) -> list[Run]:
-    """Return every run with data in the copy, in log order by partition.
+    def expect(self, *names, **fields):
+        return self.log.expect(*names, **{"producer_id": self.producer_id} | fields)
 
-    Args:
-        wanted: which topics; None takes all user topics.
-    """
-    out = []
-    for topic, partition in logs.names():
-        if not (wanted(topic) if wanted else not topic.startswith("__")):
-            continue
-        now_open: dict[int, list[int]] = {}
-        for index, row in enumerate(logs.rows(topic, partition)):
-            if row.is_data:
-                now_open.setdefault(row.producer_id, []).append(index)
-            elif row.is_marker and row.producer_id in now_open:
-                data = tuple(now_open.pop(row.producer_id))
-                out.append(Run(topic, partition, row.producer_id, data, index))
-        out += [Run(topic, partition, p, tuple(d), -1) for p, d in now_open.items()]
-    return out
+    def is_last(self):
+        return all(row.producer_id != self.producer_id for row in self.log[self.marker + 1 :])
+
+
+def list_txns(log):
+    """Yields the ended transactions that have data in a log, in the order of their markers."""
+    open_data = {}
+    for index, row in enumerate(log):
+        if row.is_data:
+            open_data.setdefault(row.producer_id, []).append(index)
+        elif row.is_marker and row.producer_id in open_data:
+            yield PartitionTxn(log, row.producer_id, open_data.pop(row.producer_id), index)
+
+
+def list_user_txns(logs):
+    return [txn for log in logs.read_user_logs() for txn in list_txns(log)]
+
+
+def find_last_txn(logs):
+    """Returns a transaction that is its producer's last in a partition, and that log."""
+    return next((txn, txn.log) for txn in reversed(list_user_txns(logs)) if txn.is_last())
+
+
+def find_middle_txn(logs, min_batches=1, min_last_records=1):
+    """Returns a transaction that is neither its producer's first nor last in a partition, and that log."""
+    for txn in list_user_txns(logs):
+        is_first = all(row.producer_id != txn.producer_id for row in txn.log[: txn.data[0]])
+        is_large = (
+            len(txn.data) >= min_batches and txn.log[txn.data[-1]].records >= min_last_records
+        )
+        if is_large and not is_first and not txn.is_last():
+            return txn, txn.log
+    raise LookupError("no such transaction in this recording")

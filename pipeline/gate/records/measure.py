@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -156,7 +155,7 @@ def _read_records(run: Run, extents: Mapping[str, TopicExtent]) -> DataFrame:
         replica = replicas[task.replica_id]
         start_offset = max(starts[task.segment_id], replica.history_start_offset)
         ranges[task.segment_id] = _Range(replica.partition, start_offset, ends[replica])
-    hashed = hash_in_spark(run.spark, tasks, partial(_hash_file, ranges), _HASHED)
+    hashed = hash_in_spark(run.spark, tasks, _hash_file, _HASHED, ranges)
     transactions = run.silver(silver.PARTITION_TXN)
     transaction_starts = run.spark.sql(
         _TRANSACTION_STARTS,
@@ -168,11 +167,9 @@ def _read_records(run: Run, extents: Mapping[str, TopicExtent]) -> DataFrame:
     )
 
 
-def _hash_file(
-    ranges: Mapping[int, _Range], task: Task, hash_key: bytes
-) -> Iterator[tuple[Any, ...]]:
+def _hash_file(offsets: _Range, task: Task, hash_key: bytes) -> Iterator[tuple[Any, ...]]:
     """Yields rows of `_HASHED`. Markers get a row too, so that every offset can be accounted for."""
-    partition, start_offset, end_offset = ranges[task.segment_id]
+    partition, start_offset, end_offset = offsets
     for chunk in read_chunks(task):
         batches = chunk.arrays
         is_wanted = (batches.base_offset >= start_offset) & (batches.last_offset < end_offset)

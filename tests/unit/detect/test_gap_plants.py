@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("edit", in_gaps.CAUSES, ids=lambda edit: edit.__name__)
-def test_a_cause_is_named(edit: in_gaps.Edit, tmp_path: Path) -> None:
+def test_a_cause_is_named(edit, tmp_path: Path) -> None:
     logs = CopiedLogs(recording(OLD) / "logs", tmp_path / "logs")
     wanted = edit(logs).must
     findings = list(sequence_gap.find(harness.read(logs.path)))

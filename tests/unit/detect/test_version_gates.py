@@ -73,7 +73,7 @@ def _prove_leader(
             rows.append(
                 Row(builders.batch(0, [record], timestamp_ms=last.time_ms + 9, partition_leader_epoch=epoch))
             )  # fmt: skip
-            logs.save(topic, partition, rows)
+            rows.save()
     return target
 
 
