@@ -1,11 +1,14 @@
 """Finds the few patterns among many values of `__transaction_state`, so that each is decoded only once.
 
-Values that differ only in their fixed-width fields have the same pattern: the same version, partitions and tags.
-`txn_state` decodes one value of each pattern and says where the fixed-width fields lie. Arrays only gather them.
+Values that differ only in their fixed-width fields have the same pattern: the same version, topics and tags.
+`txn_state` decodes one value of each pattern and says where the fixed-width fields lie. They are only gathered here.
 """
 
 from __future__ import annotations
 
+import struct
+from collections import defaultdict
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import numpy as np
@@ -15,23 +18,25 @@ import pyarrow.compute as pc
 from pipeline.wire.arrays import Array, build_dtype, gather, scatter
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import txn_state
+from pipeline.wire.internal_topics.txn_state import Layout, TxnEntry
 
 _HEAD, _TIMES = build_dtype(txn_state.HEAD_FIELDS), build_dtype(txn_state.TIME_FIELDS)
 _FIXED_BYTES = _HEAD.itemsize + _TIMES.itemsize
 _MAX_SAMPLES = 16
+_MAX_LAYOUTS_PER_SIZE = 8
 
 
 class Matches(NamedTuple):
     """The values that match a pattern.
 
     Attributes:
-        patterns: The decoded patterns. Their ids and fixed-width fields mean nothing.
+        patterns: One entry for each pattern and list of partitions. Its id and `fixed_fields` mean nothing.
         rows: The indices of the matching values.
         pattern_numbers: The pattern of each matching value.
         fixed_fields: The fixed-width fields of the matching values, by name.
     """
 
-    patterns: list[txn_state.TxnEntry]
+    patterns: list[TxnEntry]
     rows: Array
     pattern_numbers: Array
     fixed_fields: dict[str, Array]
@@ -56,7 +61,7 @@ def match_patterns(values: pa.LargeBinaryArray) -> Matches:
     scatter(data, times_at, np.zeros_like(times))
     buffers = [None, offset_buffer, pa.py_buffer(data)]
     blanked = pa.Array.from_buffers(values.type, len(values), buffers).dictionary_encode()
-    decoded = [_try_decode(pattern) for pattern in blanked.dictionary.to_pylist()]
+    decoded = list(_decode_distinct(blanked.dictionary.to_pylist()))
     numbers = blanked.indices.to_numpy()
 
     # Where the decoder finds the times at the guessed position, nothing but fixed-width fields was blanked.
@@ -70,6 +75,35 @@ def match_patterns(values: pa.LargeBinaryArray) -> Matches:
     return Matches([entry for entry, _ in decoded], rows[is_match], numbers[is_match], fixed_fields)
 
 
+def _decode_distinct(values: list[bytes]) -> Iterator[tuple[TxnEntry, int]]:
+    """Yields each entry and the size of its tags. Values that differ only in partition numbers share a sample."""
+    splitters_by_size: dict[int, dict[tuple[int, ...], struct.Struct]] = defaultdict(dict)
+    samples: dict[tuple[bytes, ...], tuple[TxnEntry, Layout]] = {}
+    for value in values:
+        splitters = splitters_by_size[len(value)]
+        for splitter in splitters.values():
+            parts = splitter.unpack(value)
+            if sample := samples.get(parts[::2]):
+                entry, layout = sample
+                partitions = sorted(zip(layout.topics.values(), parts[1::2]))
+                entry = entry._replace(partitions=tuple(partitions))
+                break
+        else:
+            entry, layout = _try_decode(value)
+            positions = tuple(layout.topics)
+            if positions not in splitters and len(splitters) < _MAX_LAYOUTS_PER_SIZE:
+                splitters[positions] = _make_splitter(positions, len(value))
+            if positions in splitters:
+                samples[splitters[positions].unpack(value)[::2]] = entry, layout
+        yield entry, layout.tags_bytes
+
+
+def _make_splitter(positions: tuple[int, ...], size: int) -> struct.Struct:
+    """Makes a structure whose odd fields are the int32 at the positions, and whose even fields are all other bytes."""
+    gaps = zip([0, *(position + 4 for position in positions)], [*positions, size])
+    return struct.Struct(">" + "i".join(f"{end - start}s" for start, end in gaps))
+
+
 def _guess_tags_bytes(data: Array, starts: Array, ends: Array, versions: Array) -> Array:
     """Guesses the size of each value's tags from a decoded sample whose tags begin with the same bytes."""
     guesses = np.zeros(len(starts), np.int64)
@@ -78,7 +112,7 @@ def _guess_tags_bytes(data: Array, starts: Array, ends: Array, versions: Array) 
         if not len(pending):
             break
         sample = pending[0]
-        _, size = _try_decode(data[starts[sample] : ends[sample]].tobytes())
+        _, (_, size) = _try_decode(data[starts[sample] : ends[sample]].tobytes())
         if size < 0:
             pending = pending[1:]
             continue
@@ -91,9 +125,9 @@ def _guess_tags_bytes(data: Array, starts: Array, ends: Array, versions: Array) 
     return guesses
 
 
-def _try_decode(value: bytes) -> tuple[txn_state.TxnEntry, int]:
-    """Returns a size of -1, which matches no value, in place of an error."""
+def _try_decode(value: bytes) -> tuple[TxnEntry, Layout]:
+    """Returns a layout that matches no value in place of an error."""
     try:
         return txn_state.decode_value(value)
     except WireError:
-        return txn_state.TxnEntry(""), -1
+        return TxnEntry(""), Layout({}, -1)

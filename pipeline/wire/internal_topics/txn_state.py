@@ -8,7 +8,6 @@ Source: `TransactionLogKey.json`, `TransactionLogValue.json`, `TransactionLog`.
 from __future__ import annotations
 
 import struct
-from itertools import repeat
 from typing import Any, NamedTuple
 
 from pipeline.wire.cursor import Cursor, decode_text
@@ -33,6 +32,7 @@ _TAGS = {
     3: ("next_producer_epoch", 2),
 }
 _KEY = struct.Struct(">hh")  # record type, length of the transactional id
+_NUMBER = struct.Struct(">i")
 _HEAD = struct.Struct(">" + "".join(HEAD_FIELDS.values()))
 _TIMES = struct.Struct(">" + "".join(TIME_FIELDS.values()))
 
@@ -60,6 +60,18 @@ class TxnEntry(NamedTuple):
     next_producer_epoch: int = -1
 
 
+class Layout(NamedTuple):
+    """Where the fixed-width fields of a value lie.
+
+    Attributes:
+        topics: The byte position of each partition number, and the topic that it belongs to.
+        tags_bytes: The number of bytes that follow `TIME_FIELDS`.
+    """
+
+    topics: dict[int, str]
+    tags_bytes: int
+
+
 def decode(key: bytes | None, value: bytes | None) -> TxnEntry:
     """Decodes one record.
 
@@ -83,35 +95,36 @@ def decode_key(key: bytes | None) -> str:
     return decode_text(key[_KEY.size :])
 
 
-def decode_value(value: bytes, transactional_id: str = "") -> tuple[TxnEntry, int]:
-    """Returns the entry, and the number of bytes that follow its `TIME_FIELDS`."""
+def decode_value(value: bytes, transactional_id: str = "") -> tuple[TxnEntry, Layout]:
     version = Cursor(value).read_int16()
     if version not in (0, 1):
         reason = "bad_version" if version > 0 else "bad_record"
         raise WireError(f"a transaction record of version {version}", reason)
     cursor = Cursor(value, is_flexible=version == 1)
-    fields: tuple[Any, ...] = (
-        *cursor.unpack(_HEAD),
-        _read_partitions(cursor),
-        *cursor.unpack(_TIMES),
+    head = cursor.unpack(_HEAD)
+    topics = _locate_partitions(cursor)
+    partitions = sorted(
+        [(topic, _NUMBER.unpack_from(value, at)[0]) for at, topic in topics.items()]
     )
-    tags_bytes = cursor.remaining
+    fields: tuple[Any, ...] = (*head, tuple(partitions), *cursor.unpack(_TIMES))
+    layout = Layout(topics, cursor.remaining)
     entry = TxnEntry(transactional_id, *fields, **_read_known_tags(cursor))
     cursor.expect_end()
     if entry.state not in range(HIGHEST_STATE + 1):
         raise WireError(f"a transaction record of state {entry.state}", "bad_version")
-    return entry, tags_bytes
+    return entry, layout
 
 
-def _read_partitions(cursor: Cursor) -> Partitions:
-    partitions: list[tuple[str, int]] = []
+def _locate_partitions(cursor: Cursor) -> dict[int, str]:
+    topics: dict[int, str] = {}
     limit = DEFAULT_LIMITS.max_partitions
     for _ in range(cursor.read_count(3, limit, is_nullable=True)):
         topic = cursor.read_string()
-        count = cursor.read_count(4, limit - len(partitions))
-        partitions += zip(repeat(topic), struct.unpack(f">{count}i", cursor.take(4 * count)))
+        for _ in range(cursor.read_count(_NUMBER.size, limit - len(topics))):
+            topics[cursor.at] = topic
+            cursor.at += _NUMBER.size
         cursor.read_tagged_fields()
-    return tuple(sorted(partitions))
+    return topics
 
 
 def _read_known_tags(cursor: Cursor) -> dict[str, Any]:

@@ -119,3 +119,23 @@ def test_a_usual_log_is_decoded_by_patterns_alone(version: int) -> None:
         )
         batches.append(builders.txn_entry(offset, f"id-{offset}", value))
     assert check(*scan_bytes(b"".join(batches))) == 100
+
+
+def test_values_that_differ_only_in_partition_numbers_are_decoded_once() -> None:
+    rng, batches = random.Random(0), []
+    for offset in range(500):
+        partitions = [(rng.choice("ab"), rng.randrange(1000)) for _ in range(3)]
+        batches.append(
+            builders.txn_entry(offset, "id", builders.txn_value(1, partitions=partitions))
+        )
+    (chunk,) = scan_bytes(b"".join(batches))
+    assert check(chunk) == 500
+    with mock.patch.object(txn_state, "decode_value", wraps=txn_state.decode_value) as decode:
+        read_txn.read_txn_rows(chunk)
+    assert decode.call_count < 10
+
+
+def test_a_control_character_in_a_topic_does_not_split_the_list() -> None:
+    value = builders.txn_value(1, partitions=[("a\x01b", 0)])
+    groups, _ = read_txn.read_txn_rows(*scan_bytes(builders.txn_entry(0, "id", value)))
+    assert to_rows(groups)["partitions"] == ["a\\x01b\x000"]
