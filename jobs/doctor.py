@@ -127,7 +127,7 @@ def _check_copy(path: str) -> int:
     shown = sanitise(redact(path))
     if isinstance(gaps, UnknownCompleteness):
         why = sanitise(gaps.why)
-        print(f"unsure copy {shown}: cannot be looked over before the run: {why}")
+        print(f"unsure copy {shown}: cannot be checked before the run: {why}")
         return 1
     certain_gaps = [gap for gap in gaps if gap.is_certain]
     normal = [gap for gap in gaps if not gap.is_certain]

@@ -77,7 +77,7 @@ def aws_variables(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str
 
 def assert_findings_of_sample(process: CompletedProcess[str], output: str) -> None:
     assert process.returncode == 1, process.stderr
-    findings = map(json.loads, store.read_lines(f"{output}/runs/night/findings.jsonl"))
+    findings = list(map(json.loads, store.read_lines(f"{output}/runs/night/findings.jsonl")))
     assert find_mismatches(findings, json.loads((SAMPLE / "expect.json").read_text())) == []
 
 

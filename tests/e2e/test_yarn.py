@@ -118,5 +118,5 @@ def test_audits_in_cluster_mode(hadoop_conf: Path, wheel: Path, tmp_path: Path) 
     run = tmp_path / "out" / "runs" / "night"
     summary = json.loads((run / "summary.json").read_text())
     assert (summary["verdict"], summary["exit_code"]) == ("failed", 1)
-    findings = map(json.loads, (run / "findings.jsonl").read_text().splitlines())
+    findings = list(map(json.loads, (run / "findings.jsonl").read_text().splitlines()))
     assert find_mismatches(findings, json.loads((SAMPLE / "expect.json").read_text())) == []

@@ -85,7 +85,7 @@ def test_the_completeness_of_texts_and_exports_is_unknown(
         assert isinstance(result, UnknownCompleteness)
         assert doctor.run([str(path)], str(tmp_path / "out")) in (2, 3), "never clean"
         assert re.search(
-            r"unsure copy .*: cannot be looked over before the run: an? ", capsys.readouterr().out
+            r"unsure copy .*: cannot be checked before the run: an? ", capsys.readouterr().out
         )
 
 
