@@ -10,10 +10,13 @@ from pipeline.storage.files import EXPORT, TEXT, get_kind, is_forward_only, open
 from pipeline.wire.arrays import Array, BatchArrays
 from pipeline.wire.batch import Damage
 from pipeline.wire.errors import WireError
+from pipeline.wire.limits import DEFAULT_LIMITS
 from pipeline.wire.scan import scan
 from schemas.codes import INTERNAL_TOPICS
 
 _TAIL_BYTES = 64 << 10
+_TAIL_LIMITS = DEFAULT_LIMITS._replace(chunk_bytes=_TAIL_BYTES)
+"""A tail begins inside a batch. With small chunks, the scanner soon returns from recovery to its fast path."""
 _MAX_FILES = 500
 """So many segments are searched for the newest time, those of internal topics first."""
 _LOG_APPEND_TIME = 1
@@ -46,7 +49,9 @@ def _read_tail_time(segment: tuple[str, str]) -> int | None:
     except OSError:
         return None  # The ingest reports that the file is unreadable.
     times: list[int] = []
-    for piece in scan(lambda start, length: tail[start : start + length], len(tail)):
+    for piece in scan(
+        lambda start, length: tail[start : start + length], len(tail), limits=_TAIL_LIMITS
+    ):
         if not isinstance(piece, Damage):
             times += select_broker_times(topic, piece.arrays).tolist()
     return max(times, default=None)

@@ -62,26 +62,26 @@ def read_chunks(task: Task) -> Iterator[Chunk]:
 def hash_in_spark(
     spark: SparkSession,
     tasks: Sequence[Task],
-    hash_file: Callable[..., Iterator[tuple[Any, ...]]],
+    hash_file: Callable[[Any, Task, bytes], Iterator[tuple[Any, ...]]],
     ddl: str,
-    contexts: Mapping[int, object] | None = None,
+    contexts: Mapping[int, object],
 ) -> DataFrame:
     """Returns the rows of all files, hashed with a fresh secret key that is stored nowhere and changes no result.
 
     Args:
-        hash_file: Makes rows with the columns of `ddl` from the context (if there are any), the task and the key.
+        hash_file: Makes rows with the columns of `ddl` from the context, the task and the key.
         contexts: What `hash_file` needs for each segment id. A Spark task receives only those of its own files.
     """
     shares = [
-        [(task,) if contexts is None else (contexts[task.segment_id], task) for task in share]
+        [(contexts[task.segment_id], task) for task in share]
         for share in divide_tasks(spark, tasks)
     ]
     hash_key = secrets.token_bytes(_HASH_KEY_BYTES)
     schema = to_arrow_schema(cast(StructType, StructType.fromDDL(ddl)))
 
     def hash_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        calls = (arguments for share in unpack_shares(batches) for arguments in share)
-        rows = (row for arguments in calls for row in hash_file(*arguments, hash_key))
+        files = (file for share in unpack_shares(batches) for file in share)
+        rows = (row for context, task in files for row in hash_file(context, task, hash_key))
         while next_rows := list(islice(rows, _ROWS_PER_BATCH)):
             yield pa.record_batch(list(map(list, zip(*next_rows, strict=True))), schema=schema)
 
