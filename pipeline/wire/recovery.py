@@ -82,10 +82,11 @@ class Walker:
         if flaw.reason == "bad_version":
             self._newest_magic = max(window.get(position, MAGIC_END)[MAGIC_AT], 2)
         following = position + flaw.size_bytes if flaw.size_bytes else 0
-        hint = None
         if following and (flaw.is_crc_right or following == window.size):
             return Damage(position, flaw.size_bytes, flaw.reason, flaw.detail)
         if following:
+            # The length may be damaged too. It is trusted if it leads to exactly the next offset, or to a
+            # plausible header with no valid batch before it.
             own_offset = peek_base_offset(window, position, -1)
             hint = peek_base_offset(
                 window, following, last_offset if own_offset is None else own_offset
@@ -116,9 +117,8 @@ class Walker:
         if len(head) < MAGIC_END:
             return True
         rest = self.window.size - position
-        is_whole = HEADER.size <= rest <= self._limits.max_batch_bytes and self._is_crc_valid(
-            position, rest
-        )
+        could_be_whole = HEADER.size <= rest <= self._limits.max_batch_bytes
+        is_whole = could_be_whole and self._is_crc_valid(position, rest)
         return could_begin(head, self._newest_magic) and not is_whole
 
     def _read_offset_delta(self, position: int) -> int:

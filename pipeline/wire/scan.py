@@ -11,19 +11,10 @@ from collections.abc import Iterator
 import numpy as np
 
 from pipeline.wire.arrays import Array, BatchArrays, Chunk
-from pipeline.wire.batch import (
-    Damage,
-)
+from pipeline.wire.batch import Damage
 from pipeline.wire.crc_chain import Verifier
 from pipeline.wire.examine import ReadAt, Verified, examine
-from pipeline.wire.header import (
-    HEADER,
-    LENGTH,
-    LENGTH_AT,
-    LOG_OVERHEAD,
-    MIN_LENGTH,
-    Header,
-)
+from pipeline.wire.header import HEADER, LENGTH, LENGTH_AT, LOG_OVERHEAD, MIN_LENGTH, Header
 from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, describe_excess
 from pipeline.wire.order import split_regressions
 from pipeline.wire.recovery import Walker, merge_damage
@@ -212,9 +203,8 @@ class _Scanner:
         positions = np.array([batch.position for batch in batches])
         headers = Header._make(np.array([batch.header for batch in batches], np.int64).T.copy())
         markers = np.array([batch.marker for batch in batches]).T.copy()
-        return Chunk(
-            build_arrays(positions, headers, markers), self._read_at(start, end - start), start
-        )
+        data = self._read_at(start, end - start)
+        return Chunk(build_arrays(positions, headers, markers), data, start)
 
     def _clip(self, damage: Damage) -> Damage:
         """Cuts damage at the end of this part, because the next part begins at a batch of its own."""

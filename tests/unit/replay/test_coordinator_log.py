@@ -133,6 +133,12 @@ def test_one_transaction_however_often_its_end_was_written() -> None:
     assert second.first_step_offset == 5
 
 
+def test_a_complete_whose_append_failed_is_replaced_by_the_next() -> None:
+    ends = [row(COMPLETE_ABORT), row(COMPLETE_COMMIT, wait_ms=2_000)]
+    (transaction,) = replay([INIT, BEGIN, row(PREPARE_COMMIT), *ends]).transactions
+    assert pick(transaction, "state", "complete_offset") == (COMPLETE_COMMIT, 4)
+
+
 def find_owners(rows: list[Row], version: int = 0) -> dict[int, Owner]:
     return {owner.producer_id: owner for owner in replay(rows, version).owners}
 
