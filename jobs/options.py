@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from pipeline.settings.sections import parse_time
+from pipeline.settings.values import parse_time
 
 Options = tuple[Callable[[Any], Any], ...]
 

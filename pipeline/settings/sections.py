@@ -21,7 +21,6 @@ from pipeline.settings.values import (
     WebAddress,
     Whole,
 )
-from pipeline.settings.values import parse_time as parse_time
 
 Severity = Literal["critical", "major", "minor", "info"]
 Certainty = Literal["proven", "proven_if_complete", "consistent_with", "suspicion"]

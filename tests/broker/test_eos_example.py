@@ -76,7 +76,7 @@ def test_the_faulty_application_passes_its_test_and_fails_the_gate(
     assert "1 passed" in process.stdout
     first_lines = " ".join(process.stdout.partition("FAILED:")[2].splitlines()[:4]).split()
     answer = (
-        "invoices: 12 keys stand twice; the second ones were written after orders-app began anew"
+        "invoices: 12 keys occur twice; the second ones were written after orders-app restarted"
     )
     assert answer in " ".join(first_lines)
 
@@ -91,7 +91,7 @@ def test_the_correct_application_passes_both(reader: dict[str, str], tmp_path: P
     suites = list(junitparser.JUnitXml.fromfile(str(report)))
     assert [(suite.failures, suite.errors) for suite in suites] == [(0, 0)] * len(suites)
     assert "PASSED" in done.stdout
-    assert "no key stands twice in 48 committed records" in done.stdout
+    assert "no key occurs twice in 48 committed records" in done.stdout
 
 
 @pytest.mark.full

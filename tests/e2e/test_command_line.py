@@ -16,7 +16,7 @@ import pytest
 from jobs import cli, explain, run, self_check
 from pipeline.errors import AuditError, OutputConflict, OutputLocked, UnsupportedEnvironment
 from pipeline.installation import ROOT
-from pipeline.settings.sections import parse_time
+from pipeline.settings.values import parse_time
 from pipeline.spark import java
 from pipeline.verdict import Verdict
 from schemas import gold

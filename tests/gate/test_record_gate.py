@@ -75,24 +75,24 @@ def build_rules(cases):
 
 
 RESTARTED = (
-    f"restarted: 2 keys stand twice; the second ones were written after {APPLICATION} began anew"
+    f"restarted: 2 keys occur twice; the second ones were written after {APPLICATION} restarted"
 )
 STOPPED = [
     ("unique.restarted", "failed", RESTARTED),
-    ("unique.orders", "passed", "no key stands twice in 3 committed records"),
-    ("unique.orders:by_value", "failed", "1 value stands more than once"),
-    ("unique.spread", "failed", "1 key stands twice"),
+    ("unique.orders", "passed", "no key occurs twice in 3 committed records"),
+    ("unique.orders:by_value", "failed", "1 value occurs more than once"),
+    ("unique.spread", "failed", "1 key occurs twice"),
     ("unique.deleted", "passed", "in 2 committed records"),
     ("unique.keyless", "unknown", "2 committed records without a key"),
-    ("unique.keyless:by_record", "passed", "no record stands twice"),
+    ("unique.keyless:by_record", "passed", "no record occurs twice"),
     ("unique.empty", "unknown", "nothing was compared"),
     ("unique.blocked", "unknown", "blocked-0 stop at offset 1: a transaction is still open"),
     ("unique.lost_abort", "unknown", "bytes that could not be read"),
-    ("unique.trimmed_twice", "failed", "1 key stands twice"),
+    ("unique.trimmed_twice", "failed", "1 key occurs twice"),
     ("unique.recreated", "unknown", "a deleted topic"),
     ("unique.odrers", "unknown", "no topic odrers (did you mean 'orders'?)"),
     ("unique.xcluded", "unknown", "--topics leaves it out"),
-    ("same_keys.orders:retried", "passed", "each key of orders stands once"),
+    ("same_keys.orders:retried", "passed", "each key of orders occurs once"),
     ("same_keys.orders:restarted", "failed", RESTARTED),
     ("same_keys.spread:trimmed_twice", "failed", "the second one was repeated in spread too"),
     (
@@ -187,7 +187,7 @@ def test_every_output_begins_with_the_failure(stopped, capsys):
     folder = Path(stopped.output_dir)
     assert f"`{RESTARTED}`" in "".join((folder / "summary.md").read_text().splitlines()[:10])
     page = (folder / "report.html").read_text()
-    assert "2 keys stand twice" in page.partition("</section>")[0]
+    assert "2 keys occur twice" in page.partition("</section>")[0]
     assert APPLICATION not in page
     cases = {
         case.name: case
@@ -236,14 +236,14 @@ def test_high_watermarks_and_running_brokers(spark, tmp_path):
     follower.segment("unreplicated", 0, [plain("a"), plain("a", 1)])
     follower.finish(high_watermarks={("unreplicated", 0): 1})
     cases = [
-        ("unique.stale", "failed", "1 key stands twice"),
+        ("unique.stale", "failed", "1 key occurs twice"),
         ("unique.unreplicated", "unknown", "high watermark"),
         (
             "same_keys.orders:behind",
             "unknown",
             "1 key of orders is not in behind, but records may have been",
         ),
-        ("same_keys.orders:level", "passed", "stands once"),
+        ("same_keys.orders:level", "passed", "occurs once"),
     ]
     summary = run_audit(spark, tmp_path, build_rules(cases)).summary
     for case in cases:

@@ -51,7 +51,7 @@ def describe_promise(rule: RecordRule) -> str:
     if isinstance(rule, Count):
         return f"the number of committed records is {_describe_range(rule)}"
     if isinstance(rule, Unique):
-        return f"each committed {rule.by} stands once"
+        return f"each committed {rule.by} occurs once"
     return f"each committed {rule.by} of the first topic is in the second exactly once, and no other is"
 
 
@@ -98,9 +98,9 @@ def _build_comparison(rule: Unique | SameKeys, topics: Measured, offences: Measu
             f"no committed record with a value is in {' or '.join(rule.topics)}, so nothing was compared"
         ]
     bounds = [_bound_repeats(rule, offences.get("repeated"))]
-    success = f"{rule.topic}: no {rule.by} stands twice in {format_count(compared[rule.topic], 'committed record')}"
+    success = f"{rule.topic}: no {rule.by} occurs twice in {format_count(compared[rule.topic], 'committed record')}"
     if isinstance(rule, SameKeys):
-        success = f"{rule.topic}: each {rule.by} of {rule.source} stands once, and no other"
+        success = f"{rule.topic}: each {rule.by} of {rule.source} occurs once, and no other"
         for kind, topic, other in (("missing", *rule.topics), ("extra", rule.topic, rule.source)):
             offence = offences.get(kind, {"keys": 0, "examples": []})
             count = offence["keys"]
@@ -141,7 +141,7 @@ def _bound_repeats(rule: Unique | SameKeys, offence: Measured | None) -> NumberE
         return f"{share}the {which} {plural(repeats, 'one')} {plural(count, 'was', 'were')}"
 
     sentence = (
-        f"{rule.topic}: {format_count(keys, rule.by)} {plural(keys, 'stands', 'stand')} {how_often}"
+        f"{rule.topic}: {format_count(keys, rule.by)} {plural(keys, 'occurs', 'occur')} {how_often}"
     )
     if isinstance(rule, SameKeys) and offence["repeated_in_source"]:
         sentence += (
@@ -149,9 +149,7 @@ def _bound_repeats(rule: Unique | SameKeys, offence: Measured | None) -> NumberE
         )
     elif offence["after_restart"]:
         writer = "their producers" if offence["has_other_restarts"] else offence["restarted_id"]
-        sentence += (
-            f"; {describe_share(offence['after_restart'])} written after {writer} began anew"
-        )
+        sentence += f"; {describe_share(offence['after_restart'])} written after {writer} restarted"
     elif offence["by_other_producer"]:
         sentence += (
             f"; {describe_share(offence['by_other_producer'])} written under another producer id"

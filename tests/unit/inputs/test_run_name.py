@@ -10,7 +10,7 @@ from jobs.run import DEFAULTS
 from jobs.self_check import SAMPLE
 from pipeline.run_name import find_newest_ms, run_name
 from pipeline.settings.config import Config, load
-from pipeline.settings.sections import parse_time
+from pipeline.settings.values import parse_time
 from tests import harness
 from tests.recordings import all_recordings, recording
 from tests.unit.inputs.reading import (
