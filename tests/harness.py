@@ -18,11 +18,7 @@ from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
-from pipeline.silver import (
-    arrow_shuffle,
-    build,
-    content_repeats,
-)
+from pipeline.silver import arrow_shuffle, build, content_repeats
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
@@ -32,12 +28,12 @@ from tests.producer_history import find_events
 
 
 def find(root, config=None):
-    """The findings of a first audit of a tree of log directories."""
+    """Returns the findings of a first audit of a tree of log directories."""
     return read(root, config).findings
 
 
 def find_faults(root, config=None):
-    """The findings without the notes on versions, markers and replicas that healthy logs have too."""
+    """Returns the findings without the notes on versions, markers and replicas that healthy logs have too."""
     notes = ("version_inferred", "marker_audit", "replica_divergence")
     return [
         row for row in find(root, config) if row["severity"] != "info" or row["code"] not in notes
@@ -105,7 +101,7 @@ class Tables(dict):
         return [rows.select(list(columns))] if len(rows) else []
 
     def divide(self, *arguments, **keywords):
-        """Two shares out of order and an empty one, so that every test also tests how partial results are merged."""
+        """Returns two shares out of order and an empty one, so that every test also checks how results are merged."""
         return [
             ([share] if len(share) else []).__iter__
             for rows in self.read(*arguments, **keywords)

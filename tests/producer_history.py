@@ -10,8 +10,9 @@ from pipeline.replay.producer.arrays import INPUT
 from pipeline.silver import history, partitions
 from pipeline.silver.arrow_shuffle import Pack
 from pipeline.storage.arrow import build_arrow_schema
+from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze
-from tests.broker_entry import BrokerEntry, append
+from tests.builders import ABORT
 
 PartitionTransaction = namedtuple("PartitionTransaction", partitions.NO_PARTITION_TXNS)
 _SCHEMA = pa.schema([build_arrow_schema(bronze.BATCH).field(name) for name in INPUT])
@@ -27,7 +28,7 @@ def _connect():
 
 
 def find_events(batches, *, is_offsets=False, history_start_offset=0):
-    """Rows of `silver.sequence_event` without their replica, by offset, from rows of `bronze.batch`."""
+    """Returns rows of `silver.sequence_event` without their replica, by offset, from rows of `bronze.batch`."""
     database = _connect()
     database.execute("DELETE FROM batch")
     database.executemany(
@@ -53,25 +54,28 @@ def find_events(batches, *, is_offsets=False, history_start_offset=0):
 
 
 def pack(batches):
-    """Batches as they arrive in a task."""
+    """Packs batches as they arrive in a task."""
     columns = {name: [getattr(batch, name) for batch in batches] for name in INPUT}
     return Pack(0, min(columns["base_offset"], default=0), pa.table(columns, schema=_SCHEMA))
 
 
+def find_history_start(batches):
+    """Returns the offset after the last hole, and after the last batch that the cleaner changed."""
+    start = end = 0
+    for batch in batches:
+        start = batch.base_offset if batch.base_offset != end else start
+        end = batch.last_offset + 1
+        if batch.records_count < end - batch.base_offset or batch.delete_horizon_ms is not None:
+            start = end
+    return start
+
+
 class History:
-    """One replica: `runs` and `events` are the product's, `producers` and `completed` what a broker holds."""
+    """The product's partition transactions (`runs`) and irregular steps (`events`), also in Kafka's terms."""
 
     def __init__(self, batches, *, is_offsets=False, history_start_offset=0):
         self.batches = [batch for batch in batches if batch.producer_id >= 0]
         self.replica = {"is_offsets": is_offsets, "history_start_offset": history_start_offset}
-        self.producers, self.completed = {}, []
-        for batch in self.batches:
-            entry = self.producers.get(batch.producer_id, BrokerEntry())
-            self.producers[batch.producer_id], ended, _ = append(
-                entry, batch, is_offsets=is_offsets
-            )
-            if ended is not None:
-                self.completed.append(ended)
 
     @cached_property
     def runs(self):
@@ -81,3 +85,51 @@ class History:
     @cached_property
     def events(self):
         return find_events((batch._asdict() for batch in self.batches), **self.replica)
+
+    @cached_property
+    def open_offsets(self):
+        return {txn.producer_id: txn.first_offset for txn in self.runs if txn.is_open}
+
+    def list_steps(self):
+        return [(event["kind"], event["offset"]) for event in self.events]
+
+    def find_last_stable_offset(self, high_watermark):
+        """Returns the first offset of the oldest transaction that has no marker below the high watermark."""
+        unstable = (
+            txn.first_offset
+            for txn in self.runs
+            if txn.is_open or (txn.is_transactional and txn.marker_offset >= high_watermark)
+        )
+        return min([high_watermark, *unstable])
+
+    def list_aborted(self):
+        """Returns the entries of a `.txnindex`: producer id, first offset, last offset and last stable offset."""
+        aborted = {txn.marker_offset: txn for txn in self.runs if txn.marker_type == ABORT}
+        return [
+            (txn.producer_id, txn.first_offset, offset, self.find_last_stable_offset(offset + 1))
+            for offset, txn in sorted(aborted.items())
+            if txn.is_transactional
+        ]
+
+    def describe_producer(self, producer_id):
+        """Returns the entry that brokers since 2.5 write to a `.snapshot`. They ignore emptied markers."""
+        batches = [batch for batch in self.batches if batch.producer_id == producer_id]
+        last = [batch for batch in batches if batch.records_count or not batch.is_control][-1]
+        last_data = (-1, -1, 0)
+        for batch in batches:
+            if not batch.is_control and batch.producer_epoch == last.producer_epoch:
+                last_data = (
+                    batch.last_sequence,
+                    batch.last_offset,
+                    batch.last_offset - batch.base_offset,
+                )
+        txn = [txn for txn in self.runs if txn.producer_id == producer_id][-1]
+        coordinator_epochs = (txn.marker_coordinator_epoch, txn.coordinator_epoch_before, -1)
+        return SnapshotEntry(
+            producer_id,
+            last.producer_epoch,
+            *last_data,
+            last.max_timestamp_ms,
+            next(epoch for epoch in coordinator_epochs if epoch is not None),
+            self.open_offsets.get(producer_id, -1),
+        )

@@ -1,4 +1,4 @@
-"""How far each file was read: what may be concluded from something that is not there.
+"""Describes how far each log was read, which decides whether a missing record is evidence.
 
 An absence counts only where the file that would hold it was read to a point provably later than the event. Every rule
 that reports a missing record uses the tuples of this module.
@@ -21,7 +21,7 @@ ALWAYS = 2**62
 
 
 class Tolerances(NamedTuple):
-    """Configured patience, in ms (`conf/audit.yaml`)."""
+    """The configured time limits (`conf/audit.yaml`)."""
 
     marker_grace_ms: int = 30_000
     clock_skew_ms: int = 1_000
@@ -46,12 +46,12 @@ class CoordinatorCoverage(NamedTuple):
     """One partition of `__transaction_state` (or all of them together, for an unknown owner).
 
     Attributes:
-        read_until_ms: So far it goes for certain, where a margin of the clock skew has to follow an event; `ALWAYS` for
-            a copy of one instant.
-        frontier_ms: Time from which its history is complete; `NEVER` when complete from offset 0.
-        alive: By coordinator epoch: how long that coordinator provably lived.
-        is_read: The partition (all partitions) was copied, the newest replica of it.
-        settled_until_ms: As `read_until_ms`, where grace and clock skew have to follow.
+        read_until_ms: The time that the log certainly reaches, for rules that need the clock skew to pass after an
+            event; `ALWAYS` for a copy of one instant.
+        frontier_ms: Its history is complete from this time on; `NEVER` if it is complete from offset 0.
+        alive: Coordinator epoch -> how long that coordinator provably lived.
+        is_read: The newest replica of the partition, or of all partitions, was copied.
+        settled_until_ms: Like `read_until_ms`, for rules that need grace and clock skew to pass.
         lacks_segment: A segment before `frontier_ms` is not in the copy. The cleaner keeps the last record of each id,
             but such a segment may have held it.
     """
@@ -68,7 +68,7 @@ class EarlierEnd(NamedTuple):
     """Where a partition ended in an earlier copy: what lies below was written before that copy was done.
 
     Attributes:
-        offset: Below it all replicas had the data.
+        offset: All replicas had the data below this offset.
         copied_ms: Newest time that a broker stamped in that copy.
     """
 
@@ -80,15 +80,15 @@ class PartitionCoverage(NamedTuple):
     """The replica that stands for a data partition.
 
     Attributes:
-        history_start_offset: Below it history was cut by retention, cleaning or damage: context only.
-        read_until_ms: Latest broker-stamped time in it; `ALWAYS` for a copy of one instant.
-        is_one_instant: Every broker of the copy was stopped cleanly before it was taken, this one with the last.
-        is_copied: A replica of the partition is in the copy at all.
-        is_crash_image: Its broker was not stopped cleanly, others of the copy were: what a dead broker left.
-        stamps: Other times of its broker, where that was stopped cleanly and all its files end with it.
-        may_end_early: The copy may lack the end of its log: that it was copied late proves nothing.
-        broker_until_ms: Newest time in any log of its broker.
-        earlier: Where it ended in an earlier copy; None where none is known.
+        history_start_offset: Retention, cleaning or damage cut the history below it, which is therefore not judged.
+        read_until_ms: The latest time that a broker stamped in it; `ALWAYS` for a copy of one instant.
+        is_one_instant: All brokers were stopped cleanly before the copy, and its broker was among the last.
+        is_copied: The copy has a replica of the partition.
+        is_crash_image: Its broker died, whereas other brokers of the copy were stopped cleanly.
+        stamps: Times from the other logs of its broker, if that was stopped cleanly so that all its logs end together.
+        may_end_early: The copy may lack the end of the log, so a late copy proves nothing.
+        broker_until_ms: The newest time in any log of its broker.
+        earlier: Where it ended in an earlier copy, if that is known.
         quiet_since_ms: Its newest time by any clock, where a checkpoint shows that all of it was written before the
             copied logs of the coordinators end; else None.
     """
@@ -110,13 +110,12 @@ NO_COORDINATOR = CoordinatorCoverage(NEVER, ALWAYS, {}, False, NEVER)
 
 
 class Coverage(NamedTuple):
-    """How far everything was read; small, and sent to every task.
+    """How far all logs were read. A task gets only its own `partitions`.
 
     Attributes:
         partitions: (copy, topic, partition) -> its replayed replica.
         coordinators: (copy, partition of `__transaction_state`) -> coverage.
         everything: copy -> all coordinator partitions together.
-        tolerances: Configured patience.
     """
 
     partitions: dict[tuple[int, str, int], PartitionCoverage]
@@ -138,11 +137,11 @@ class CoordinatorLog(NamedTuple):
 def compute_certain_until(
     until_ms: int, times: NDArray[np.int64], stamps: tuple[int, ...], margin_ms: int
 ) -> int:
-    """Return the time that a file certainly reaches, allowing for one jump of its broker's clock.
+    """Returns the time that a file certainly reaches, allowing for one jump of its broker's clock.
 
     Args:
         until_ms: Newest time in it, or `ALWAYS`.
-        times: Of its records, in the order of their offsets.
+        times: The times of its records in offset order.
         stamps: Other times of its broker that count for it.
         margin_ms: So much time has to follow an event before the file counts as read beyond it.
     """
@@ -160,13 +159,9 @@ def is_behind(
     coordinator: CoordinatorCoverage,
     tolerances: Tolerances,
 ) -> bool:
-    """The coordinators were read beyond the end of a partition's file: what they do not own there, nobody does.
+    """Whether all coordinators were read beyond `until_ms`, the latest time that a broker stamped in a partition.
 
-    Args:
-        until_ms: Latest broker-stamped time in the partition's file; None without one.
-        partition: Coverage of the partition.
-        coordinator: Coverage of all coordinator partitions together.
-        tolerances: Configured patience.
+    If so, data in that partition that no coordinator lists have no owner.
     """
     if not coordinator.is_read:
         return False

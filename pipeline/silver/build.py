@@ -8,7 +8,7 @@ from typing import Any
 
 from pyspark.sql import SparkSession
 
-from pipeline.coverage import read_ranges as covered
+from pipeline.coverage import read_ranges
 from pipeline.coverage.absent_coordinators import mark_absent_coordinators
 from pipeline.coverage.clean_stops import verify_clean_stops
 from pipeline.coverage.coordinator_times import read_coordinator_times
@@ -65,7 +65,9 @@ def prepare_run(
     whole = [segment for segment in ingested.segments if segment["replica_id"] not in altered]
     facts = collect_replica_facts(plan, whole, damaged)
     counts = {
-        copy: covered.count_partitions(plan, copy, TXN_TOPIC, config.transaction_state_partitions)
+        copy: read_ranges.count_partitions(
+            plan, copy, TXN_TOPIC, config.transaction_state_partitions
+        )
         for copy in {replica.copy for replica in facts}
     }
     starts = {
@@ -76,11 +78,11 @@ def prepare_run(
     newest, first, longest_ms = read_coordinator_times(output, run_id, starts)
     facts = set_frontiers(facts, first)
     before = read_stored_ends(output, earlier, facts)
-    coverage = covered.compute_coverage(plan, facts, newest, counts, config, longest_ms, before)
+    coverage = read_ranges.compute_coverage(plan, facts, newest, counts, config, longest_ms, before)
     unproven = {
         replica.replica_id: replica.copy
         for replica in facts
-        if covered.is_unproven(counts.get(replica.copy), config)
+        if read_ranges.is_unproven(counts.get(replica.copy), config)
         and coverage.everything[replica.copy].is_read
     }
     coverage = mark_absent_coordinators(coverage, output, run_id, unproven)
@@ -129,7 +131,7 @@ def write_replicas(run: Run) -> None:
 
 
 def _plan_coordinator_job(run: Run) -> arrow_shuffle.Job:
-    logs = covered.list_coordinator_logs(run.facts, run.counts)
+    logs = read_ranges.list_coordinator_logs(run.facts, run.counts)
     record_counts = sum_by_replica(run, "record_count")
     record_count = sum(record_counts[replica_id] for replica_id in logs)
     share_count = arrow_shuffle.count_shares(record_count, count_tasks(run))

@@ -100,7 +100,7 @@ def _replay_partition(packs: Iterable[Pack]) -> Iterator[Iterable[CommitOutcome]
     for rows in arrow_shuffle.merge_packs(packs):
         for start in range(0, len(rows), _PYTHON_ROWS):
             yield _apply_rows(replay, rows.slice(start, _PYTHON_ROWS))
-    yield replay.end()
+    yield replay.list_unsettled()
 
 
 def _apply_rows(replay: OffsetsReplay, rows: pa.Table) -> Iterator[CommitOutcome]:
@@ -109,15 +109,17 @@ def _apply_rows(replay: OffsetsReplay, rows: pa.Table) -> Iterator[CommitOutcome
     for record, is_control, control_type in zip(records, *controls, strict=True):
         if is_control:
             offset, producer_id = record.record_offset, record.producer_id
-            yield from replay.marker(
+            yield from replay.apply_marker(
                 MarkerRecord(
                     offset, producer_id, control_type, record.append_ms, record.leader_epoch
                 )
             )
         elif record.topic is None:
-            yield from replay.group(record.group_id, is_tombstone=record.committed_offset is None)
+            yield from replay.apply_group(
+                record.group_id, is_tombstone=record.committed_offset is None
+            )
         else:
-            yield from replay.commit(record)
+            yield from replay.apply_commit(record)
 
 
 def _build_row(replica: ReplicaFacts, commit: CommitOutcome) -> tuple[Any, ...]:

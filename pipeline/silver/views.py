@@ -1,4 +1,4 @@
-"""The logical tables of silver: parts of a physical table, or made from one when they are read."""
+"""Reads the logical tables of silver in Spark. Two of them are derived when they are read."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from schemas.table import Table
 
 
 def view(spark: SparkSession, table: Table, output: str, run_id: str) -> DataFrame:
-    """A logical silver table of one run."""
+    """Returns a logical silver table of one run."""
     if table is silver.LSO:
         return derive_lso(view(spark, silver.PARTITION_TXN, output, run_id))
     if table is silver.PRODUCER_EPOCH:
@@ -20,19 +20,17 @@ def view(spark: SparkSession, table: Table, output: str, run_id: str) -> DataFra
 
 
 def derive_lso(partition_txn: DataFrame) -> DataFrame:
-    """Derive who held the last stable offset: each from the end of all earlier ones to its own marker."""
-    by_start = Window.partitionBy("replica_id").orderBy("first_offset")
-    earlier = F.max(F.coalesce("marker_offset", F.lit(2**62))).over(
-        by_start.rowsBetween(Window.unboundedPreceding, -1)
+    """Derives which transactions held the last stable offset, each from the end of all earlier ones to its marker."""
+    earlier = (
+        Window.partitionBy("replica_id")
+        .orderBy("first_offset")
+        .rowsBetween(Window.unboundedPreceding, -1)
     )
-    runs = partition_txn.filter(F.col("is_transactional"))
-    pinned = runs.select(
-        "*", F.greatest("first_offset", F.coalesce(earlier, F.lit(-1))).alias("pinned_from_offset")
+    end_offset = F.coalesce("marker_offset", F.lit(2**62))
+    transactions = partition_txn.filter("is_transactional").withColumn(
+        "pinned_from_offset", F.greatest("first_offset", F.max(end_offset).over(earlier))
     )
-    is_pin = F.col("marker_offset").isNull() | (
-        F.col("pinned_from_offset") < F.col("marker_offset")
-    )
-    return pinned.filter(is_pin & (F.col("pinned_from_offset") < 2**62)).select(
+    return transactions.filter(F.col("pinned_from_offset") < end_offset).select(
         "copy",
         "topic",
         "partition",
@@ -46,7 +44,7 @@ def derive_lso(partition_txn: DataFrame) -> DataFrame:
 
 
 def derive_producer_epoch(partition_txn: DataFrame) -> DataFrame:
-    """One row a producer epoch and replica, from its partition transactions."""
+    """Sums up the partition transactions of each producer epoch in each replica."""
     return (
         partition_txn.withColumn("producer_epoch", F.coalesce("max_epoch", "marker_epoch"))
         .groupBy("copy", "topic", "partition", "replica_id", "producer_id", "producer_epoch")

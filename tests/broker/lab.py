@@ -14,14 +14,14 @@ from kafka.errors import (
 )
 
 from pipeline.settings.config import Config
-from tests import broker_stability, harness
+from tests import harness
 from tests.broker.broker import HOST, Cluster
 from tests.broker.copying import copy
 from tests.broker.program import Program
 from tests.broker.questions import Questions
 from tests.broker.raw import Raw, RawProducer
 from tests.broker.routed import Routed
-from tests.differential.replicas import Replica, best_replicas
+from tests.differential.replicas import Replica, find_best_replicas, read_committed_offsets
 from tests.score import is_loud
 
 # On one machine with one clock a second is enough; the defaults are for clusters.
@@ -267,13 +267,7 @@ class Lab:
 
     def committed(self, copied: AuditedCopy, group: str) -> dict[tuple[str, int], int | None]:
         """What a group had committed, as the files say."""
-        offsets: dict[tuple[str, int], int | None] = {}
-        for replica in best_replicas(copied.folder).values():
-            if replica.is_offsets:
-                for (of, topic, partition), commit in replica.committed()[0].materialised.items():
-                    if of == group:
-                        offsets[topic, partition] = commit.committed_offset
-        return offsets
+        return read_committed_offsets(copied.folder)[group]
 
     def _fetch_broker_view(self) -> dict[tuple[str, int], object]:
         """Ends and open transactions of each partition, as the brokers say."""
@@ -284,7 +278,7 @@ class Lab:
 
     def _replay_view(self, copied: AuditedCopy) -> dict[tuple[str, int], object]:
         """Returns the ends and open transactions of each partition according to the copied files."""
-        best = best_replicas(copied.folder)
+        best = find_best_replicas(copied.folder)
         return {place: _ends(best.get(place)) for place in self._places()}
 
     def _places(self) -> list[tuple[str, int]]:
@@ -295,7 +289,6 @@ class Lab:
 def _ends(replica: Replica | None) -> tuple[int, int, set[tuple[int, int]]]:
     if replica is None:
         return 0, 0, set()
-    runs = replica.replayed().runs
     end = replica.log_end_offset
-    started = {(run.producer_id, run.first_offset) for run in runs if run.is_open}
-    return broker_stability.last_stable_offset(runs, end, end), end, started
+    history = replica.replay(end)
+    return history.find_last_stable_offset(end), end, set(history.open_offsets.items())

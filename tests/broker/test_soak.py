@@ -31,7 +31,7 @@ from tests.broker.lost import (
 )
 from tests.broker.raw import RawProducer, Refused
 from tests.broker.routed import Routed
-from tests.differential.replicas import best_replicas
+from tests.differential.replicas import find_best_replicas
 from tests.score import is_loud
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(1800)]
@@ -143,7 +143,7 @@ def _judge(copies: list[Copy]) -> None:
         lost = [row for row in loud if is_lost_decision(row, folder / "logs", crashed_decisions)]
         lost += [row for row in loud if is_skipped_marker(row, skipped)]
         assert [row for row in loud if row not in lost] == [], (folder, started_ms)
-        for replica in best_replicas(folder).values():
+        for replica in find_best_replicas(folder).values():
             if replica.place[0] != life.TOPICS[0]:
                 continue
             batches = {

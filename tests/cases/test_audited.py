@@ -1,4 +1,4 @@
-"""Published incidents as whole copies: the bytes in, what the audit says above `info` out."""
+"""Published incidents as whole copies, and their findings above `info`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.unit.detect.small import Small
 
 WORKER, REPLACEMENT, OTHER = 0, 1, 2
 HEALTH = {"slow_transaction/long_running", "slow_transaction/near_timeout"}
-"""What lives as long as its timeout is told as minor, and accused of nothing."""
+"""A transaction that lives as long as its timeout gets these minor findings, which are no faults."""
 LATE_MS = 200_000
 """Beyond transaction.timeout.ms (60 s), the abort scan and the patience."""
 
@@ -21,7 +21,7 @@ LATE_MS = 200_000
 def test_a_replacement_under_another_id(is_late: bool, tmp_path: Path) -> None:
     """Worker 1 keeps its transaction open, worker 2 under another id commits the same key 238 ms later.
 
-    Two ids that write in turn are everyday life and accuse nobody; the coordinator must end the open one in time.
+    Two ids that write in turn are normal, but the coordinator must end the open one in time.
     """
     logs = Small()
     for producer in (WORKER, REPLACEMENT, OTHER):
@@ -32,12 +32,12 @@ def test_a_replacement_under_another_id(is_late: bool, tmp_path: Path) -> None:
     if is_late:
         for at in range(20_000, LATE_MS + 1, 20_000):
             logs.transaction(at, OTHER)
-    wanted = {"hanging_transaction/past_deadline", "lso_pinned/pinned"} if is_late else set()
-    assert logs.audit(tmp_path) - HEALTH == wanted
+    expected = {"hanging_transaction/past_deadline", "lso_pinned/pinned"} if is_late else set()
+    assert logs.audit(tmp_path) - HEALTH == expected
 
 
 @pytest.mark.parametrize(
-    ("abort_epoch", "is_written_on", "wanted"),
+    ("abort_epoch", "is_written_on", "expected"),
     [
         (0, True, {"hanging_transaction/not_in_transaction", "lso_pinned/pinned",
                    "write_outside_transaction/after_completion"}),
@@ -48,7 +48,7 @@ def test_a_replacement_under_another_id(is_late: bool, tmp_path: Path) -> None:
     ],
 )  # fmt: skip
 def test_a_timeout_that_kept_the_epoch(
-    abort_epoch: int, is_written_on: bool, wanted: set[str], tmp_path: Path
+    abort_epoch: int, is_written_on: bool, expected: set[str], tmp_path: Path
 ) -> None:
     """KAFKA-6119: before 1.0.1 the producer that had timed out wrote on with its epoch, and nobody ended that."""
     logs = Small()
@@ -64,4 +64,4 @@ def test_a_timeout_that_kept_the_epoch(
         logs.write(72_000)
     logs.transaction(73_000, OTHER)
     logs.transaction(LATE_MS, OTHER)
-    assert logs.audit(tmp_path) - HEALTH == wanted
+    assert logs.audit(tmp_path) - HEALTH == expected

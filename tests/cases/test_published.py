@@ -1,13 +1,12 @@
-"""Published incidents as event tables: the history in, the verdict out.
+"""Published incidents, replayed from their batches.
 
-Each case is named after the issue or the publication that described it. Where a verdict of the time rested on the
+Each case names the issue or the publication that described it. Where a verdict of the time rested on the
 CreateTime of user data or on an absence, the rules of this audit decide what can be said.
 """
 
 from __future__ import annotations
 
 from pipeline.replay.coordinator.transaction_state import COMPLETE_ABORT, ONGOING, PREPARE_ABORT
-from pipeline.wire.batch import Batch
 from tests import builders
 from tests.producer_history import History
 from tests.segments import read_segment
@@ -28,25 +27,20 @@ def _marker(offset: int, outcome: int, producer: int, epoch: int) -> bytes:
     return builders.marker(offset, outcome, producer_id=producer, producer_epoch=epoch)
 
 
-def _batches(*parts: bytes) -> list[Batch]:
-    batches = list(read_segment(b"".join(parts)))
-    assert all(isinstance(item, Batch) for item in batches)
-    return [item for item in batches if isinstance(item, Batch)]
+def _replay(*parts: bytes) -> History:
+    return History(read_segment(b"".join(parts)))
 
 
-def _open(*parts: bytes) -> list[tuple[int, int | None]]:
-    """(producer, first offset) of what is open at the end."""
-    return [
-        (run.producer_id, run.first_offset) for run in History(_batches(*parts)).runs if run.is_open
-    ]
+def _list_open(*parts: bytes) -> list[tuple[int, int]]:
+    return list(_replay(*parts).open_offsets.items())
 
 
 def test_a_late_batch_behind_its_abort_marker_opens_a_transaction() -> None:
     """Klog's production dump of 2021, KIP-890."""
     abort, late = _marker(2250125, ABORT, 894436, 4), _data(2250126, 894436, 4, 660)
-    assert _open(_data(2250124, 894436, 4, 659), abort, late) == [(894436, 2250126)]
+    assert _list_open(_data(2250124, 894436, 4, 659), abort, late) == [(894436, 2250126)]
     swapped = (_data(2250125, 894436, 4, 660), _marker(2250126, ABORT, 894436, 4))
-    assert _open(_data(2250124, 894436, 4, 659), *swapped) == []
+    assert _list_open(_data(2250124, 894436, 4, 659), *swapped) == []
 
 
 def test_aborted_data_that_one_client_saw_is_right_in_the_log() -> None:
@@ -57,29 +51,17 @@ def test_aborted_data_that_one_client_saw_is_right_in_the_log() -> None:
         _data(18, 4005, 18, 6, 6), _data(24, 4009, 13, 0), _marker(25, COMMIT, 4005, 18),
         _data(26, 4009, 13, 1, 3),
     )  # fmt: skip
-    history = History(_batches(*parts))
+    history = _replay(*parts)
     assert [event["kind"] for event in history.events] == []
-    assert _open(*parts) == [(4009, 24)]
-    aborted = [
-        (transaction.producer_id, transaction.first_offset, transaction.last_offset)
-        for transaction in history.completed
-        if transaction.is_aborted
-    ]
-    assert aborted == [(4009, 6, 11)]
+    assert _list_open(*parts) == [(4009, 24)]
+    assert history.list_aborted() == [(4009, 6, 11, 12)]
 
 
 def test_a_replacement_under_another_id_fences_nobody() -> None:
     """A zombie that stays open because the new worker took another transactional.id."""
-    assert _open(_data(0, 0, 0, 0), _data(1, 1, 0, 0), _marker(2, COMMIT, 1, 0)) == [(0, 0)]
-    assert (
-        _open(
-            _data(0, 0, 17, 0),
-            _marker(1, ABORT, 0, 18),
-            _data(2, 0, 19, 0),
-            _marker(3, COMMIT, 0, 19),
-        )
-        == []
-    )
+    assert _list_open(_data(0, 0, 0, 0), _data(1, 1, 0, 0), _marker(2, COMMIT, 1, 0)) == [(0, 0)]
+    fenced = (_data(0, 0, 17, 0), _marker(1, ABORT, 0, 18))
+    assert _list_open(*fenced, _data(2, 0, 19, 0), _marker(3, COMMIT, 0, 19)) == []
 
 
 def test_a_timeout_has_to_raise_the_epoch() -> None:
@@ -98,14 +80,13 @@ def test_a_timeout_has_to_raise_the_epoch() -> None:
 def test_data_and_marker_in_different_segments() -> None:
     """KAFKA-8351: with both segments committed, with the first alone open at the end of the copy."""
     data, marker = _data(0, 1, 0, 0), _marker(1, COMMIT, 1, 0)
-    assert _open(data, marker) == []
-    assert _open(data) == [(1, 0)]
+    assert _list_open(data, marker) == []
+    assert _list_open(data) == [(1, 0)]
 
 
 def test_a_control_batch_without_records_is_neither_commit_nor_abort() -> None:
     """KAFKA-7467: what the cleaner leaves of a marker."""
     empty = builders.batch(1, 0, producer_id=1, producer_epoch=0, transactional=True, control=True,
                            last_offset_delta=0)  # fmt: skip
-    history = History(_batches(_data(0, 1, 0, 0), empty))
+    history = _replay(_data(0, 1, 0, 0), empty)
     assert [run.marker_type for run in history.runs] == [None]
-    assert history.completed == []

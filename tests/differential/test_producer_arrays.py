@@ -1,23 +1,45 @@
 """The producer history is the same in steps of any size, and on Spark as in the tests without a JVM."""
 
+import random
+
 import pyarrow as pa
 import pytest
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import arrow_shuffle, history, partitions, sequence_events
+from pipeline.silver import arrow_shuffle, history, partitions, sequence_events, views
 from pipeline.silver.arrow_shuffle import Pack
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.batch import MAX_SEQUENCE
-from schemas import bronze
-from tests.differential.logs import generated
+from schemas import bronze, silver
 from tests.producer_history import History, pack
+from tests.unit.replay.rows import ABORT, COMMIT, data, marker
 
 KINDS = {"first", "exact", "overlap", "reset", "gap", "bump_not_zero", "epoch_regressed"}
 
 
+def generate_log(seed):
+    """Few producers write epochs that go up and down, repeats, gaps, wraps, emptied batches and markers."""
+    rng, batches, offset = random.Random(seed), [], 0
+    sequences = (*range(-1, 7), *(MAX_SEQUENCE - 1, MAX_SEQUENCE) * (seed % 2))
+    for _ in range(rng.randint(1, 60)):
+        fields = {"producer_id": rng.randint(0, 2), "epoch": rng.choice((0, 0, 0, 1, 1, 2))}
+        if rng.random() < 0.25:
+            outcome = rng.choice((ABORT, COMMIT, COMMIT, None))
+            fields |= {"coordinator_epoch": rng.randint(0, 3), "leader_epoch": rng.randint(0, 1)}
+            batches.append(marker(offset, outcome, **fields))
+        else:
+            fields |= {"records": rng.randint(1, 4), "sequence": rng.choice(sequences)}
+            fields |= {"transactional": rng.random() < 0.8, "kept": rng.choice((None, None, 0))}
+            fields |= {"log_append_time": rng.random() < 0.3, "time_ms": rng.randint(1, 99)}
+            batches.append(data(offset, **fields)._replace(crc=rng.choice((0, 0, 0, 1))))
+        offset = batches[-1].last_offset + 1 + (rng.random() < 0.1)
+    return History(
+        batches, is_offsets=rng.random() < 0.2, history_start_offset=rng.choice((0, 0, offset // 3))
+    )
+
+
 def generate(count):
-    near_wrap = (MAX_SEQUENCE - 1, MAX_SEQUENCE)
-    return [History(**generated(seed, near_wrap * (seed % 2))._asdict()) for seed in range(count)]
+    return list(map(generate_log, range(count)))
 
 
 @pytest.mark.parametrize("size", [1, 7])
@@ -35,7 +57,7 @@ def test_steps_and_overlapping_packs_change_nothing(size, monkeypatch):
 def test_every_irregular_step_is_counted():
     """The windows look only at producers with a count. In a later life the count may be higher."""
     for log in generate(300):
-        for producer in log.producers:
+        for producer in {batch.producer_id for batch in log.batches}:
             count = sum(run.irregular_count for run in log.runs if run.producer_id == producer)
             kinds = [row["kind"] for row in log.events if row["producer_id"] == producer]
             assert count >= len(kinds) if "reset" in kinds else count == len(kinds)
@@ -62,7 +84,31 @@ def test_spark_finds_the_same_steps(spark):
     assert {row["unknown_below"] is None for row in events} == {True, False}
 
 
-def test_what_a_text_does_not_say_is_null() -> None:
+@pytest.mark.spark
+def test_the_lso_view_gives_the_last_stable_offset_at_every_offset(spark):
+    logs = generate(20)
+    rows = [
+        txn._asdict() | {"replica_id": number}
+        for number, log in enumerate(logs)
+        for txn in log.runs
+    ]
+    txns = spark.createDataFrame(
+        pa.Table.from_pylist(rows, build_arrow_schema(silver.PARTITION_TXN))
+    )
+    pinned = [
+        (pin.replica_id, offset, pin.last_stable_offset)
+        for pin in views.derive_lso(txns).collect()
+        for offset in range(pin.pinned_from_offset, pin.pinned_to_offset or 300)
+    ]
+    assert sorted(pinned) == [
+        (number, offset, stable_offset)
+        for number, log in enumerate(logs)
+        for offset in range(300)
+        if (stable_offset := log.find_last_stable_offset(offset + 1)) <= offset
+    ]
+
+
+def test_fields_that_a_dump_text_lacks_are_null() -> None:
     schema = pa.schema([build_arrow_schema(bronze.BATCH).field(name) for name in INPUT])
     batch = dict.fromkeys(INPUT) | {
         "base_offset": 5, "producer_id": 1, "producer_epoch": 0, "is_control": False,

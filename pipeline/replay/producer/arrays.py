@@ -64,7 +64,7 @@ AGGREGATES: dict[str, np.ufunc] = {
     "marker_ms": _MAX,
     "coordinator_epoch_before": _MAX,
 }
-"""What a partition transaction says, and how two pieces of one partition transaction are put together."""
+"""The columns of a partition transaction, and how the values of its pieces are combined."""
 _KEYS = ("producer_id", "run_number")
 _WRAP = MAX_SEQUENCE + 1
 _SEQUENCE_BITS = 47
@@ -73,40 +73,32 @@ _SEQUENCE_ZERO = 1 << (_SEQUENCE_BITS - 1)
 
 
 class _ProducerStates:
-    """What is kept of each producer between two steps: one row a producer, sorted by its id."""
+    """The values that are carried from one step to the next, in arrays with one row for each producer."""
 
     def __init__(self) -> None:
-        self.producer_id = np.empty(0, np.int64)
-        self.rows: dict[str, Longs] = {}
+        self._row_of: dict[int, int] = {}
+        self._columns: dict[str, Longs] = {}
 
-    def get(self, producer_ids: Longs, name: str, default: int) -> Longs:
-        """Values of some producers."""
-        if not len(self.producer_id):
-            return np.full(len(producer_ids), default, np.int64)
-        at = np.minimum(np.searchsorted(self.producer_id, producer_ids), len(self.producer_id) - 1)
-        is_known = self.producer_id[at] == producer_ids
-        return np.where(is_known, self.rows[name][at], default)
+    def assign_rows(self, producer_ids: Longs) -> Longs:
+        """Returns the rows of some producers. A new producer gets the next row."""
+        row_of = self._row_of
+        return np.array(
+            [row_of.setdefault(producer, len(row_of)) for producer in producer_ids.tolist()]
+        )
 
-    def update(self, producer_ids: Longs, rows: dict[str, Longs]) -> None:
-        """Takes over values of producers, sorted by id."""
-        if not len(self.producer_id):
-            self.producer_id, self.rows = producer_ids, rows
-            return
-        others = ~np.isin(self.producer_id, producer_ids)
-        ids = np.concatenate((self.producer_id[others], producer_ids))
-        order = np.argsort(ids, kind="stable")
-        self.producer_id = ids[order]
-        self.rows = {
-            name: np.concatenate((self.rows[name][others], values))[order]
-            for name, values in rows.items()
-        }
+    def get_column(self, name: str, default: int) -> Longs:
+        """Returns an array to be changed in place. New producers have the default value."""
+        column = self._columns.get(name, np.empty(0, np.int64))
+        if missing := len(self._row_of) - len(column):
+            column = self._columns[name] = np.concatenate((column, np.full(missing, default)))
+        return column
 
 
 class PartitionTransactionBuilder:
-    """The producers of one replica, step by step.
+    """Takes the batches of one replica in steps.
 
     Args:
-        history_start_offset: Below it history was cut: it makes no irregular step.
+        history_start_offset: History was cut below this offset, so no step there is irregular.
         is_offsets: The partition belongs to `__consumer_offsets`, whose batches carry no sequence.
     """
 
@@ -117,11 +109,7 @@ class PartitionTransactionBuilder:
         self.pieces: list[dict[str, Longs]] = []
 
     def add(self, batches: dict[str, Longs]) -> None:
-        """Takes the next batches of producers.
-
-        Args:
-            batches: `INPUT` by name, in offset order and behind all that were added before; null is `LOW`.
-        """
+        """Takes the `INPUT` columns of the next batches, in offset order; null is `LOW`."""
         if not len(batches["producer_id"]):
             return
         order = np.argsort(batches["producer_id"], kind="stable")
@@ -132,15 +120,14 @@ class PartitionTransactionBuilder:
         facts = step.build_facts(irregular, self.is_offsets)
         ids, numbers = facts["producer_id"], facts["run_number"]
         self.pieces.append(_reduce_rows(ids, numbers, facts.__getitem__))
-        self.states.update(step.ids, step.build_states())
 
     def finish(self) -> dict[str, Longs]:
-        """Return `AGGREGATES` and their keys, by producer and number; null is `LOW` or `HIGH`. Call it once."""
+        """Returns `AGGREGATES` and their keys, by producer and number; null is `LOW` or `HIGH`. Call it once."""
         if not self.pieces:
             return {name: np.empty(0, np.int64) for name in (*_KEYS, *AGGREGATES)}
         if len(self.pieces) == 1:
             return self.pieces.pop()
-        # A column at a time, whose pieces are gone then: a busy partition has millions of partition transactions.
+        # Each column frees its pieces, because a busy partition has millions of partition transactions.
         ids, numbers = (self._take_column(name) for name in _KEYS)
         order = np.lexsort((numbers, ids))
         return _reduce_rows(ids[order], numbers[order], lambda name: self._take_column(name)[order])
@@ -150,114 +137,114 @@ class PartitionTransactionBuilder:
 
 
 class _SortedBatches:
-    """Some batches, sorted by producer and offset, each with what came before it."""
+    """Batches sorted by producer and offset, each with what came before it. Making them updates the states."""
 
     def __init__(self, batches: dict[str, Longs], states: _ProducerStates) -> None:
-        self.batches = batches
+        self.batches, self.states = batches, states
         producer = batches["producer_id"]
-        self.ids, self.starts, self.group = np.unique(
+        producer_ids, self.starts, self.group = np.unique(
             producer, return_index=True, return_inverse=True
         )
+        self.state_rows = states.assign_rows(producer_ids)
         self.ends = np.append(self.starts[1:], len(producer)) - 1
         self.is_control: Mask = batches["is_control"] > 0
         self.is_data = ~self.is_control
         self.first_sequence = np.where(self.is_data, batches["base_sequence"], LOW)
         length = batches["last_offset"] - batches["base_offset"]
-        is_known = batches["last_offset"] != LOW
-        is_numbered = self.is_data & is_known & (batches["base_sequence"] >= 0)
+        has_end = batches["last_offset"] != LOW
+        is_numbered = self.is_data & has_end & (batches["base_sequence"] >= 0)
         last = (batches["base_sequence"] + length) % _WRAP
         self.last_sequence = np.where(is_numbered, last, LOW)
-        self.controls = self._add_up(self.is_control, states, "controls") - self.is_control
+        self.controls = self._add_up(self.is_control, "controls") - self.is_control
         self.last_data = np.maximum.accumulate(np.where(self.is_data, np.arange(len(last)), -1))
-        self.previous = self._find_previous(batches["last_offset"], states, "previous")
-        self.end = self._find_previous(self._pack(self.last_sequence), states, "end")
-        self.unwrapped_first, unwrapped_last = self._unwrap(states)
-        self.epoch = self._find_highest(batches["producer_epoch"], states, "epoch")
+        self.previous_offset = self._find_previous(batches["last_offset"], "previous")
+        self.previous_end = self._find_previous(self._pack(self.last_sequence), "end")
+        self.unwrapped_first, unwrapped_last = self._unwrap()
+        self.epoch_before = self._find_highest(batches["producer_epoch"], "epoch")
         coordinator = np.where(self.is_control, batches["coordinator_epoch"], LOW)
-        self.coordinator_epoch = self._find_highest(coordinator, states, "coordinator_epoch")
-        self.reached = self._find_highest(self._pack(unwrapped_last), states, "reached")
+        self.coordinator_epoch_before = self._find_highest(coordinator, "coordinator_epoch")
+        self.reached = self._find_highest(self._pack(unwrapped_last), "reached")
 
     def _pack(self, sequences: Longs) -> Longs:
-        """Epoch and sequence of data as one number that grows with both; a null sequence is the lowest."""
+        """Packs epoch and sequence of data into one number that grows with both; a null sequence is the lowest."""
         low_bits = np.where(sequences == LOW, 0, sequences + _SEQUENCE_ZERO)
         packed = (self.batches["producer_epoch"] << _SEQUENCE_BITS) + low_bits
         return np.where(self.is_data, packed, LOW)
 
     def _unpack(self, packed: Longs) -> tuple[Mask, Longs]:
-        """Whether each packed number has a sequence and the epoch of its batch, and that sequence."""
+        """Returns whether each packed number has a sequence and the epoch of its batch, and that sequence."""
         low_bits = packed & (2 * _SEQUENCE_ZERO - 1)
         is_same_epoch = packed >> _SEQUENCE_BITS == self.batches["producer_epoch"]
         return is_same_epoch & (low_bits > 0), low_bits - _SEQUENCE_ZERO
 
-    def _unwrap(self, states: _ProducerStates) -> tuple[Longs, Longs]:
-        """First and last sequences that go on growing where Kafka's begin at 0 again."""
+    def _unwrap(self) -> tuple[Longs, Longs]:
+        """Returns first and last sequences that go on growing where Kafka's begin at 0 again."""
         first, last = self.first_sequence, self.last_sequence
-        follows, previous_end = self._unpack(self.end[0])
+        follows, previous_end = self._unpack(self.previous_end)
         follows &= first >= 0
         inside = (last != LOW) & (last < first)
         forward = follows & np.where(
             first == 0, previous_end == MAX_SEQUENCE, previous_end - first > _WRAP // 2
         )
         steps_forward = inside.astype(np.int64) + forward
-        self.wraps_forward = self._add_up(steps_forward, states, "wraps_forward")
-        back = follows & (first - previous_end > _WRAP // 2) & (self.wraps_forward > steps_forward)
-        self.wraps = self._add_up(steps_forward - back, states, "wraps")
-        unwrapped_last = np.where(last == LOW, LOW, last + self.wraps * _WRAP)
-        return first + (self.wraps - inside) * _WRAP, unwrapped_last
+        wraps_forward = self._add_up(steps_forward, "wraps_forward")
+        back = follows & (first - previous_end > _WRAP // 2) & (wraps_forward > steps_forward)
+        wraps = self._add_up(steps_forward - back, "wraps")
+        unwrapped_last = np.where(last == LOW, LOW, last + wraps * _WRAP)
+        return first + (wraps - inside) * _WRAP, unwrapped_last
 
-    def _add_up(self, values: Longs | Mask, states: _ProducerStates, name: str) -> Longs:
-        """The producer's sum up to each batch, including it."""
+    def _add_up(self, values: Longs | Mask, name: str) -> Longs:
+        """Returns the producer's sum up to and including each batch."""
+        state = self.states.get_column(name, 0)
         sums = np.cumsum(values, dtype=np.int64)
-        carried: Longs = states.get(self.ids, name, 0) - sums[self.starts] + values[self.starts]
-        return sums + carried[self.group]
+        sums += (state[self.state_rows] - sums[self.starts] + values[self.starts])[self.group]
+        state[self.state_rows] = sums[self.ends]
+        return sums
 
-    def _find_highest(
-        self, values: Longs, states: _ProducerStates, name: str
-    ) -> tuple[Longs, Longs]:
-        """Highest value of the producer before each batch, and including it; `LOW` when there is none."""
-        carried = states.get(self.ids, name, LOW)
-        different, rank = np.unique(np.concatenate((values, carried)), return_inverse=True)
-        batch_ranks, before = rank[: len(values)], rank[len(values) :]
-        floor = self.group * np.int64(len(different))
-        seeded = batch_ranks.copy()
-        seeded[self.starts] = np.maximum(seeded[self.starts], before)
-        up_to = np.maximum.accumulate(seeded + floor) - floor
-        earlier = np.empty_like(up_to)
-        earlier[1:] = up_to[:-1]
-        earlier[self.starts] = before
-        return different[earlier], different[up_to]
+    def _find_highest(self, values: Longs, name: str) -> Longs:
+        """Returns the producer's highest value before each batch, or `LOW`."""
+        state = self.states.get_column(name, LOW)
+        distinct, ranks = np.unique(values, return_inverse=True)
+        # Each producer's ranks lie above those of the producer before, so one running maximum serves all.
+        floor = self.group * np.int64(len(distinct))
+        highest = distinct[np.maximum.accumulate(ranks + floor) - floor]
+        return self._shift(np.maximum(highest, state[self.state_rows][self.group]), state)
 
-    def _find_previous(
-        self, values: Longs, states: _ProducerStates, name: str
-    ) -> tuple[Longs, Longs]:
-        """Value of the producer's data batch before each batch, and of its newest up to it."""
-        carried = states.get(self.ids, name, LOW)[self.group]
-        is_same_producer = self.last_data >= self.starts[self.group]
-        up_to = np.where(is_same_producer, values[self.last_data], carried)
-        earlier = np.empty_like(up_to)
-        earlier[1:] = up_to[:-1]
-        earlier[self.starts] = carried[self.starts]
-        return earlier, up_to
+    def _find_previous(self, values: Longs, name: str) -> Longs:
+        """Returns the value of the producer's last data batch before each batch, or `LOW`."""
+        state = self.states.get_column(name, LOW)
+        is_in_step = self.last_data >= self.starts[self.group]
+        newest = np.where(is_in_step, values[self.last_data], state[self.state_rows][self.group])
+        return self._shift(newest, state)
+
+    def _shift(self, values: Longs, state: Longs) -> Longs:
+        """Moves each value to the producer's next batch. The first comes from the state, and the last goes there."""
+        shifted = np.concatenate((values[:1], values[:-1]))
+        shifted[self.starts] = state[self.state_rows]
+        state[self.state_rows] = values[self.ends]
+        return shifted
 
     def find_irregular(self, history_start_offset: int, is_offsets: bool) -> Mask:
-        """Batches that are not the plain next step."""
+        """Flags the batches that are not the plain next step."""
         epoch, first = self.batches["producer_epoch"], self.first_sequence
-        reached = self.reached[0]
+        reached = self.reached
         has_reached = reached != LOW
-        is_known = self.batches["base_offset"] >= history_start_offset
-        below = self.is_data & (epoch < self.epoch[0])
-        sequenced = self.is_data & (first >= 0) & (not is_offsets)
-        is_whole = self.previous[0] >= history_start_offset
-        same, reached_sequence = self._unpack(reached)
-        back = same & (self.unwrapped_first <= reached_sequence)
-        gap = same & (self.unwrapped_first > reached_sequence + 1) & is_whole
-        bump = has_reached & (epoch > reached >> _SEQUENCE_BITS) & (first > 0) & is_whole
-        begin = ~has_reached & (first > 0)
-        result: Mask = is_known & (below | (sequenced & (begin | back | gap | bump)))
+        is_in_history = self.batches["base_offset"] >= history_start_offset
+        is_regressed = self.is_data & (epoch < self.epoch_before)
+        has_sequence = self.is_data & (first >= 0) & (not is_offsets)
+        is_whole = self.previous_offset >= history_start_offset
+        is_same_epoch, reached_sequence = self._unpack(reached)
+        is_back = is_same_epoch & (self.unwrapped_first <= reached_sequence)
+        is_gap = is_same_epoch & (self.unwrapped_first > reached_sequence + 1) & is_whole
+        is_bump = has_reached & (epoch > reached >> _SEQUENCE_BITS) & (first > 0) & is_whole
+        is_first = ~has_reached & (first > 0)
+        result: Mask = is_in_history & (
+            is_regressed | (has_sequence & (is_first | is_back | is_gap | is_bump))
+        )
         return result
 
     def build_facts(self, irregular: Mask, is_offsets: bool) -> dict[str, Longs]:
-        """Each batch as a partition transaction of its own."""
+        """Describes each batch as a partition transaction of its own."""
         batches = self.batches
         has_records = self.is_data & (batches["records_count"] > 0)
         is_txn = has_records & (batches["is_transactional"] > 0)
@@ -265,10 +252,10 @@ class _SortedBatches:
         is_append = has_records & is_stamped & (batches["max_timestamp_ms"] != LOW)
         records = np.maximum(batches["records_count"], 0)
 
-        def lowest(condition: Mask, values: Longs) -> Longs:
+        def keep_for_min(condition: Mask, values: Longs) -> Longs:
             return np.where(condition & (values != LOW), values, HIGH)
 
-        def highest(condition: Mask, values: Longs) -> Longs:
+        def keep_for_max(condition: Mask, values: Longs) -> Longs:
             return np.where(condition, values, LOW)
 
         return {
@@ -276,47 +263,34 @@ class _SortedBatches:
             "run_number": self.controls,
             "is_transactional": is_txn.astype(np.int64),
             "has_marker": self.is_control.astype(np.int64),
-            "txn_first_offset": lowest(is_txn, batches["base_offset"]),
-            "data_first_offset": lowest(has_records, batches["base_offset"]),
-            "last_offset": highest(has_records, batches["last_offset"]),
+            "txn_first_offset": keep_for_min(is_txn, batches["base_offset"]),
+            "data_first_offset": keep_for_min(has_records, batches["base_offset"]),
+            "last_offset": keep_for_max(has_records, batches["last_offset"]),
             "batch_count": has_records.astype(np.int64),
             "record_count": np.where(self.is_data, records, 0),
             "size_bytes": np.where(has_records, np.maximum(batches["size_bytes"], 0), 0),
-            "min_epoch": lowest(has_records, batches["producer_epoch"]),
-            "max_epoch": highest(has_records, batches["producer_epoch"]),
-            "max_epoch_before": np.maximum(self.epoch[0], -1),
-            "first_sequence": lowest(self.is_data, self.first_sequence),
-            "first_append_ms": lowest(is_append, batches["max_timestamp_ms"]),
+            "min_epoch": keep_for_min(has_records, batches["producer_epoch"]),
+            "max_epoch": keep_for_max(has_records, batches["producer_epoch"]),
+            "max_epoch_before": np.maximum(self.epoch_before, -1),
+            "first_sequence": keep_for_min(self.is_data, self.first_sequence),
+            "first_append_ms": keep_for_min(is_append, batches["max_timestamp_ms"]),
             "irregular_count": irregular.astype(np.int64),
-            "marker_offset": highest(self.is_control, batches["base_offset"]),
-            "marker_type": highest(self.is_control, batches["control_type"]),
-            "marker_epoch": highest(self.is_control, batches["producer_epoch"]),
-            "marker_coordinator_epoch": highest(self.is_control, batches["coordinator_epoch"]),
-            "marker_leader_epoch": highest(self.is_control, batches["partition_leader_epoch"]),
-            "marker_ms": highest(self.is_control, batches["max_timestamp_ms"]),
-            "coordinator_epoch_before": self.coordinator_epoch[0],
-        }
-
-    def build_states(self) -> dict[str, Longs]:
-        """What the next step has to know of each of these producers."""
-        return {
-            "controls": (self.controls + self.is_control)[self.ends],
-            "epoch": self.epoch[1][self.ends],
-            "coordinator_epoch": self.coordinator_epoch[1][self.ends],
-            "reached": self.reached[1][self.ends],
-            "previous": self.previous[1][self.ends],
-            "end": self.end[1][self.ends],
-            "wraps": self.wraps[self.ends],
-            "wraps_forward": self.wraps_forward[self.ends],
+            "marker_offset": keep_for_max(self.is_control, batches["base_offset"]),
+            "marker_type": keep_for_max(self.is_control, batches["control_type"]),
+            "marker_epoch": keep_for_max(self.is_control, batches["producer_epoch"]),
+            "marker_coordinator_epoch": keep_for_max(self.is_control, batches["coordinator_epoch"]),
+            "marker_leader_epoch": keep_for_max(self.is_control, batches["partition_leader_epoch"]),
+            "marker_ms": keep_for_max(self.is_control, batches["max_timestamp_ms"]),
+            "coordinator_epoch_before": self.coordinator_epoch_before,
         }
 
 
 def _reduce_rows(ids: Longs, numbers: Longs, column: Callable[[str], Longs]) -> dict[str, Longs]:
-    """One row a producer and partition transaction, from rows sorted by both."""
+    """Makes one row for each partition transaction, from rows sorted by producer and number."""
     changes = np.empty(len(ids), np.bool_)
     changes[0] = True
     changes[1:] = (ids[1:] != ids[:-1]) | (numbers[1:] != numbers[:-1])
     starts = np.flatnonzero(changes)
     result: dict[str, Any] = {"producer_id": ids[starts], "run_number": numbers[starts]}
-    result |= {name: how.reduceat(column(name), starts) for name, how in AGGREGATES.items()}
+    result |= {name: ufunc.reduceat(column(name), starts) for name, ufunc in AGGREGATES.items()}
     return result

@@ -1,9 +1,8 @@
 """Facts of Kafka's own `LogCleanerTest`: what cleaning leaves is no fault.
 
-A case is the log before cleaning, where the case says something of it, and the log that each pass leaves: its batches,
-some shortened, some empty, are what the case asserts. The facts are the audit's: no repeat and no gap, no open
-transaction but those of the case, last sequences and aborted transactions of the case, and no complaint about its
-transaction index, which may list transactions whose data are gone.
+A case lists the log before cleaning, if Kafka's test describes it, and after each pass. The audit has to see no repeat,
+no gap, and only the open and aborted transactions of the case. It must not complain about a transaction index that
+lists transactions whose data were removed.
 """
 
 from __future__ import annotations
@@ -18,11 +17,8 @@ from pipeline.detect.common.broker_files import LogPlace
 from pipeline.silver.facts import group_rows
 from pipeline.wire.batch import Batch
 from tests import builders
-from tests.broker_entry import append
-from tests.broker_stability import aborted
-from tests.producer_history import History
+from tests.producer_history import History, find_history_start
 from tests.segments import read_segment
-from tests.unit.kafka_facts.partition_story import DUPLICATE
 from tests.unit.replay.rows import ABORT, data, marker
 
 ONE, TWO, THREE, FOUR = 1, 2, 3, 4
@@ -30,16 +26,15 @@ Txn = tuple[int, int, int, int]
 
 
 class Left(NamedTuple):
-    """A log, and what is said of it.
+    """A log, and what is true of it.
 
     Attributes:
-        batches: The log.
         open: Producers with an open transaction.
         aborted: Of the transactions that still have data: producer, first and last offset, last stable offset.
         index: Entries of the transaction index, where the case or a segment that was not cleaned names them: producer,
             first and last offset.
         last: Producer -> last sequence, where the case names them.
-        repeated: Batches that the leader knows again.
+        repeated: Batches that the leader recognises as duplicates.
     """
 
     batches: list[Batch]
@@ -51,7 +46,7 @@ class Left(NamedTuple):
 
 
 class Cleaned(NamedTuple):
-    """One case; `is_offsets`: written as the group coordinator does, every batch from sequence 0."""
+    """One case. With `is_offsets`, every batch begins at sequence 0, as those of the group coordinator do."""
 
     name: str
     passes: list[Left]
@@ -59,13 +54,17 @@ class Cleaned(NamedTuple):
 
 
 def idempotent(
-    offset: int, sequence: int, of: int, records: int = 1, kept: int | None = None
+    offset: int, sequence: int, producer: int, records: int = 1, kept: int | None = None
 ) -> Batch:
-    return data(offset, sequence, producer_id=of, records=records, kept=kept, transactional=False)
+    return data(
+        offset, sequence, producer_id=producer, records=records, kept=kept, transactional=False
+    )
 
 
-def txn(offset: int, sequence: int, of: int, records: int = 2, kept: int | None = None) -> Batch:
-    return data(offset, sequence, producer_id=of, records=records, kept=kept)
+def txn(
+    offset: int, sequence: int, producer: int, records: int = 2, kept: int | None = None
+) -> Batch:
+    return data(offset, sequence, producer_id=producer, records=records, kept=kept)
 
 
 def plain(offset: int) -> Batch:
@@ -160,32 +159,23 @@ CLEANED = [
 @pytest.mark.parametrize("case", CLEANED, ids=lambda case: f"LogCleanerTest.{case.name}")
 def test_what_the_cleaner_leaves(case: Cleaned) -> None:
     for left in case.passes:
-        start = complete_from(left.batches)
+        start = find_history_start(left.batches)
         history = History(left.batches, is_offsets=case.is_offsets, history_start_offset=start)
         assert {event["kind"] for event in history.events} <= {"first"}
-        assert {run.producer_id for run in history.runs if run.is_open} == set(left.open)
-        assert tuple(tuple(entry)[1:] for entry in aborted(history.runs)) == left.aborted
-        producers = history.producers
-        if left.last is not None:
-            assert {pid: entry.last_sequence for pid, entry in producers.items()} == left.last
+        assert set(history.open_offsets) == set(left.open)
+        assert tuple(history.list_aborted()) == left.aborted
+        for producer_id, sequence in (left.last or {}).items():
+            next_steps = History(
+                [*left.batches, data(99, sequence + 2, producer_id=producer_id)]
+            ).events
+            assert next_steps[-1]["previous_sequence"] == sequence
         for batch in left.repeated:
-            assert append(producers[batch.producer_id], batch)[2] == DUPLICATE
-        assert complaints(left, history, start) == []
+            assert History([*left.batches, batch]).list_steps()[-1] == ("exact", batch.base_offset)
+        assert judge_index(left, history, start) == []
 
 
-def complete_from(batches: list[Batch]) -> int:
-    """Offset behind the last hole and the last shortened batch."""
-    start = end = 0
-    for batch in batches:
-        start = batch.base_offset if batch.base_offset != end else start
-        end = batch.last_offset + 1
-        if batch.records_count < end - batch.base_offset:
-            start = end
-    return start
-
-
-def complaints(left: Left, history: History, start: int) -> list[str]:
-    """What the audit says against the index of the case."""
+def judge_index(left: Left, history: History, start: int) -> list[str]:
+    """Returns the titles of the findings about the transaction index."""
     if left.index is None:
         return []
     end = left.batches[-1].last_offset + 1
@@ -205,9 +195,8 @@ def complaints(left: Left, history: History, start: int) -> list[str]:
 
 @pytest.mark.parametrize("number", range(4))
 def test_a_wrong_index_of_the_same_log_is_seen(number: int) -> None:
-    """The twin of an innocent one: before cleaning the index lists both, behind it it may list what is gone."""
     left = CLEANED[1].passes[number]
-    start = complete_from(left.batches)
+    start = find_history_start(left.batches)
     history = History(left.batches, history_start_offset=start)
     wrong = left._replace(index=((TWO, 17, 19),))
     hidden = ["committed records of test-0 from offset 17 are hidden"]
@@ -215,7 +204,7 @@ def test_a_wrong_index_of_the_same_log_is_seen(number: int) -> None:
         f"aborted records of test-0 from offset {first} are shown to read_committed consumers"
         for _, first, _, _ in left.aborted
     ]
-    assert complaints(wrong, history, start) == shown + hidden
+    assert judge_index(wrong, history, start) == shown + hidden
 
 
 def test_a_record_with_the_key_of_a_marker_is_no_marker() -> None:

@@ -1,8 +1,7 @@
-"""Decoded batches and offset commits with defaults, for replay without bytes."""
+"""Decoded batches with defaults, for replay without bytes."""
 
 from __future__ import annotations
 
-from pipeline.replay.offsets import CommitRecord, MarkerRecord
 from pipeline.wire.batch import NO_SEQUENCE, Batch, increment_sequence
 
 ABORT, COMMIT = 0, 1
@@ -22,7 +21,7 @@ def data(
     log_append_time: bool = False,
     kept: int | None = None,
 ) -> Batch:
-    """A data batch of `records` offsets, of which the cleaner left `kept` records (None: all)."""
+    """Makes a data batch of `records` offsets, of which the cleaner left `kept` records (None: all)."""
     last = sequence if sequence == NO_SEQUENCE else increment_sequence(sequence, records - 1)
     return Batch(
         position=0, size_bytes=70, base_offset=offset, last_offset=offset + records - 1,
@@ -44,7 +43,7 @@ def marker(
     time_ms: int = NOW_MS,
     leader_epoch: int = 0,
 ) -> Batch:
-    """A marker; outcome None is the empty control batch that the cleaner leaves."""
+    """Makes a marker; outcome None is the empty control batch that the cleaner leaves."""
     is_empty = outcome is None
     return data(
         offset, NO_SEQUENCE, producer_id=producer_id, epoch=epoch, time_ms=time_ms,
@@ -53,35 +52,3 @@ def marker(
         size_bytes=61 if is_empty else 78, is_control=True, control_type=outcome,
         coordinator_epoch=None if is_empty else coordinator_epoch,
     )  # fmt: skip
-
-
-def commit(
-    record_offset: int,
-    committed: int | None,
-    *,
-    producer_id: int | None = None,
-    partition: int = 0,
-    group_id: str = "group",
-    requested_ms: int = NOW_MS,
-    append_ms: int = NOW_MS,
-    leader_epoch: int = 0,
-) -> CommitRecord:
-    """An offset commit, transactional when it has a producer id; None committed is a tombstone."""
-    return CommitRecord(
-        record_offset, group_id, "topic", partition, committed,
-        None if committed is None else requested_ms, append_ms, leader_epoch,
-        producer_id is not None, -1 if producer_id is None else producer_id,
-        -1 if producer_id is None else 0,
-    )  # fmt: skip
-
-
-def end(
-    offset: int,
-    outcome: int | None = COMMIT,
-    *,
-    producer_id: int = 1,
-    time_ms: int = NOW_MS,
-    leader_epoch: int = 0,
-) -> MarkerRecord:
-    """A marker of `__consumer_offsets`."""
-    return MarkerRecord(offset, producer_id, outcome, time_ms, leader_epoch)

@@ -1,239 +1,147 @@
-"""Materialisation of committed offsets as tables: what counts, what waits, what is overtaken."""
-
-from __future__ import annotations
-
-from typing import Any
+"""Which offset commits count, wait or are superseded, and how close a commit came to the marker before it."""
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
-from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay
+from pipeline.replay.offsets import CommitRecord, MarkerRecord, OffsetsReplay
+from tests.builders import ABORT, COMMIT
 
-NOW = 1_795_000_000_000
-ABORT, COMMIT, UNREADABLE = 0, 1, None
-Event = tuple[str, int, int | None]
-
-
-def commit(record_offset: int, value: int | None, **fields: Any) -> CommitRecord:
-    """A commit of group g for t-0; with `producer` inside its transaction."""
-    producer = fields.pop("producer", None)
-    plain: dict[str, Any] = {
-        "record_offset": record_offset, "group_id": "g", "topic": "t", "partition": 0,
-        "committed_offset": value, "commit_timestamp_ms": NOW + record_offset,
-        "append_ms": NOW + record_offset, "leader_epoch": 0, "is_transactional": producer is not None,
-        "producer_id": -1 if producer is None else producer, "producer_epoch": 0,
-    }  # fmt: skip
-    return CommitRecord(**(plain | fields))
+PLAIN = CommitRecord(0, "g", "t", 0, 5, 0, 0, 0, False, -1, -1)
+TOMBSTONE = PLAIN._replace(committed_offset=None)
+TXN = PLAIN._replace(is_transactional=True, producer_id=7, producer_epoch=3)
+OTHER_TXN = TXN._replace(producer_id=8)
+COMMITS = MarkerRecord(0, 7, COMMIT, 0, 0)
+ABORTS = COMMITS._replace(type=ABORT)
+OTHER_COMMITS, OTHER_ABORTS = COMMITS._replace(producer_id=8), ABORTS._replace(producer_id=8)
+GROUP, NO_GROUP = "the group's record", "the group's tombstone"
 
 
-def replay(*events: Event, state: OffsetsReplay | None = None) -> list[CommitOutcome]:
-    """Runs events at offsets 0, 1, ...; each is (what, producer, value).
-
-    What is plain or txn (a commit; None is a tombstone), mark (a marker of that type) or group (the group's own record;
-    None is its tombstone).
-    """
-    state = state or OffsetsReplay()
-    outcomes = []
-    for offset, (what, producer, value) in enumerate(events):
-        if what == "mark":
-            outcomes += state.marker(MarkerRecord(offset, producer, value, NOW + offset, 0))
-        elif what == "group":
-            outcomes += state.group("g", is_tombstone=value is None)
+def replay(events, state=None):
+    """Applies events at offsets 0, 1, ... and returns the outcomes in the order in which they were decided."""
+    state, outcomes = state or OffsetsReplay(), []
+    for offset, event in enumerate(events):
+        if isinstance(event, CommitRecord):
+            outcomes += state.apply_commit(event._replace(record_offset=offset))
+        elif isinstance(event, MarkerRecord):
+            outcomes += state.apply_marker(event._replace(offset=offset))
         else:
-            outcomes += state.commit(
-                commit(offset, value, producer=producer if what == "txn" else None)
-            )
-    return outcomes + state.end()
+            outcomes += state.apply_group("g", is_tombstone=event == NO_GROUP)
+    return outcomes + state.list_unsettled()
 
 
-TABLE: dict[str, tuple[list[Event], dict[int, tuple[str, int | None, int | None]]]] = {
-    # record offset -> outcome, offset of the marker that decided it, offset of the record replaced
-    "a plain commit counts at once": ([("plain", 0, 5)], {0: ("materialised", None, None)}),
-    "a later plain one replaces it": (
-        [("plain", 0, 5), ("plain", 0, 6)],
-        {0: ("materialised", None, None), 1: ("materialised", None, 0)},
-    ),
-    "also when it is lower": (
-        [("plain", 0, 5), ("plain", 0, 2)],
-        {0: ("materialised", None, None), 1: ("materialised", None, 0)},
-    ),
-    "a tombstone removes it": (
-        [("plain", 0, 5), ("plain", 0, None)],
-        {0: ("materialised", None, None), 1: ("deleted", None, 0)},
-    ),
-    "behind a tombstone nothing is replaced": (
-        [("plain", 0, 5), ("plain", 0, None), ("plain", 0, 1)],
-        {0: ("materialised", None, None), 1: ("deleted", None, 0), 2: ("materialised", None, None)},
-    ),
-    "a transactional one waits": ([("txn", 7, 5)], {0: ("pending", None, None)}),
-    "what is pending would replace": (
-        [("plain", 0, 4), ("txn", 7, 5)],
-        {0: ("materialised", None, None), 1: ("pending", None, 0)},
-    ),
-    "commit": ([("txn", 7, 5), ("mark", 7, COMMIT)], {0: ("materialised", 1, None)}),
-    "abort": ([("txn", 7, 5), ("mark", 7, ABORT)], {0: ("aborted", 1, None)}),
-    "a marker that nobody can read": (
-        [("txn", 7, 5), ("mark", 7, UNREADABLE)], {0: ("undecided", 1, None)},
-    ),
-    "the marker of another producer": (
-        [("txn", 7, 5), ("mark", 8, COMMIT)], {0: ("pending", None, None)},
-    ),
-    "a marker without anything pending": ([("mark", 7, COMMIT)], {}),
-    "the second marker decides nothing": (
-        [("txn", 7, 5), ("mark", 7, COMMIT), ("mark", 7, ABORT)], {0: ("materialised", 1, None)},
-    ),
-    "a later one of the same producer": (
-        [("txn", 7, 5), ("txn", 7, 6), ("mark", 7, COMMIT)],
-        {0: ("superseded", None, None), 1: ("materialised", 2, None)},
-    ),
-    "a plain commit overtakes a pending one": (
-        [("txn", 7, 5), ("plain", 0, 9), ("mark", 7, COMMIT)],
-        {0: ("superseded", 2, 1), 1: ("materialised", None, None)},
-    ),
-    "an older plain one does not": (
-        [("plain", 0, 9), ("txn", 7, 5), ("mark", 7, COMMIT)],
-        {0: ("materialised", None, None), 1: ("materialised", 2, 0)},
-    ),
-    "the most recent record wins, not the last marker": (
-        [("txn", 7, 5), ("txn", 8, 6), ("mark", 8, COMMIT), ("mark", 7, COMMIT)],
-        {0: ("superseded", 3, 1), 1: ("materialised", 2, None)},
-    ),
-    "an aborted one overtakes nobody": (
-        [("txn", 7, 5), ("txn", 8, 6), ("mark", 8, ABORT), ("mark", 7, COMMIT)],
-        {0: ("materialised", 3, None), 1: ("aborted", 2, None)},
-    ),
-    "both commit in turn": (
-        [("txn", 7, 5), ("mark", 7, COMMIT), ("txn", 7, 6), ("mark", 7, COMMIT)],
-        {0: ("materialised", 1, None), 2: ("materialised", 3, 0)},
-    ),
-    "a tombstone removes what is pending as well": (
-        [("txn", 7, 5), ("txn", 8, 6), ("plain", 0, None), ("mark", 7, COMMIT)],
-        {0: ("deleted", None, None), 1: ("deleted", None, None), 2: ("deleted", None, None)},
-    ),
-    "behind it the transaction goes on": (
-        [("txn", 7, 5), ("plain", 0, None), ("txn", 7, 6), ("mark", 7, COMMIT)],
-        {0: ("deleted", None, None), 1: ("deleted", None, None), 2: ("materialised", 3, None)},
-    ),
-    "a tombstone waits for no marker": (
-        [("plain", 0, 5), ("txn", 7, None), ("mark", 7, ABORT), ("plain", 0, 6)],
-        {0: ("materialised", None, None), 1: ("deleted", None, 0), 3: ("materialised", None, None)},
-    ),
-    "a group that is deleted while a commit of it waits (KAFKA-19163)": (
-        [("txn", 7, 5), ("group", 0, None), ("mark", 7, COMMIT)], {0: ("no_group", 2, None)},
-    ),
-    "it comes back": (
-        [("txn", 7, 5), ("group", 0, None), ("mark", 7, COMMIT), ("group", 0, 3)],
-        {0: ("materialised", 2, None)},
-    ),
-    "it comes back before the marker": (
-        [("txn", 7, 5), ("group", 0, None), ("group", 0, 3), ("mark", 7, COMMIT)],
-        {0: ("materialised", 3, None)},
-    ),
-    "it comes back with a commit": (
-        [("txn", 7, 5), ("group", 0, None), ("mark", 7, COMMIT), ("txn", 8, 6)],
-        {0: ("materialised", 2, None), 3: ("pending", None, 0)},
-    ),
-    "a group that is deleted before its commit": (
-        [("group", 0, None), ("txn", 7, 5), ("mark", 7, COMMIT)], {1: ("materialised", 2, None)},
-    ),
-    "a group that is deleted behind the marker": (
-        [("txn", 7, 5), ("mark", 7, COMMIT), ("group", 0, None)], {0: ("materialised", 1, None)},
-    ),
-    "its commit was aborted": (
-        [("txn", 7, 5), ("group", 0, None), ("mark", 7, ABORT)], {0: ("aborted", 2, None)},
-    ),
-    "its offset was deleted as well": (
-        [("txn", 7, 5), ("group", 0, None), ("mark", 7, COMMIT), ("plain", 0, None)],
-        {0: ("materialised", 2, None), 3: ("deleted", None, 0)},
-    ),
-}  # fmt: skip
+def describe(commit):
+    """Names the outcome, the marker that decided it ("at") and the record that counted until then ("after")."""
+    marker = "" if commit.marker_offset is None else f" at {commit.marker_offset}"
+    previous = f" after {commit.previous.record_offset}" if commit.previous else ""
+    return commit.outcome + marker + previous
 
 
-@pytest.mark.parametrize("name", TABLE)
-def test_what_becomes_of_a_commit(name: str) -> None:
-    events, wanted = TABLE[name]
-    outcomes = {
-        decision.record.record_offset: (
-            decision.outcome, decision.marker_offset, decision.previous and decision.previous.record_offset
-        )
-        for decision in replay(*events)
-    }  # fmt: skip
-    assert outcomes == wanted
-    assert len(replay(*events)) == len(wanted)
+OUTCOMES = [
+    # A plain commit counts at once, even if it is lower, and a tombstone removes it.
+    ([PLAIN, PLAIN._replace(committed_offset=6)], "materialised, materialised after 0"),
+    ([PLAIN, PLAIN._replace(committed_offset=2)], "materialised, materialised after 0"),
+    ([PLAIN, TOMBSTONE, PLAIN], "materialised, deleted after 0, materialised"),
+    # A transactional commit waits for the first marker of its producer.
+    ([TXN], "pending"),
+    ([PLAIN, TXN], "materialised, pending after 0"),
+    ([TXN, COMMITS], "materialised at 1"),
+    ([TXN, ABORTS], "aborted at 1"),
+    ([TXN, COMMITS._replace(type=None)], "undecided at 1"),
+    ([TXN, OTHER_COMMITS], "pending"),
+    ([COMMITS], ""),
+    ([TXN, COMMITS, ABORTS], "materialised at 1"),
+    ([TXN, COMMITS, TXN, COMMITS], "materialised at 1, materialised at 3 after 0"),
+    # The most recent record wins, not the last marker (KAFKA-14505).
+    ([TXN, TXN, COMMITS], "superseded, materialised at 2"),
+    ([TXN, PLAIN, COMMITS], "superseded at 2 after 1, materialised"),
+    ([PLAIN, TXN, COMMITS], "materialised, materialised at 2 after 0"),
+    ([TXN, COMMITS, PLAIN], "materialised at 1, materialised after 0"),
+    ([TXN, OTHER_TXN, OTHER_COMMITS, COMMITS], "superseded at 3 after 1, materialised at 2"),
+    ([TXN, OTHER_TXN, OTHER_ABORTS, COMMITS], "materialised at 3, aborted at 2"),
+    # A tombstone also removes what is pending, and it waits for no marker.
+    ([TXN, OTHER_TXN, TOMBSTONE, COMMITS], "deleted, deleted, deleted"),
+    ([TXN, TOMBSTONE, TXN, COMMITS], "deleted, deleted, materialised at 3"),
+    (
+        [PLAIN, TXN._replace(committed_offset=None), ABORTS, PLAIN],
+        "materialised, deleted after 0, materialised",
+    ),
+    # A group that is deleted while its commit waits has no offset until it exists again (KAFKA-19163).
+    ([TXN, NO_GROUP, COMMITS], "no_group at 2"),
+    ([TXN, NO_GROUP, COMMITS, GROUP], "materialised at 2"),
+    ([TXN, NO_GROUP, GROUP, COMMITS], "materialised at 3"),
+    ([TXN, NO_GROUP, COMMITS, OTHER_TXN], "materialised at 2, pending after 0"),
+    ([NO_GROUP, TXN, COMMITS], "materialised at 2"),
+    ([TXN, COMMITS, NO_GROUP], "materialised at 1"),
+    ([TXN, NO_GROUP, ABORTS], "aborted at 2"),
+    ([TXN, NO_GROUP, COMMITS, TOMBSTONE], "materialised at 2, deleted after 0"),
+]
 
 
-def test_keys_are_apart() -> None:
-    state = OffsetsReplay()
-    keys: list[dict[str, Any]] = [
-        {}, {"group_id": "h"}, {"topic": "u"}, {"partition": 1}
-    ]  # fmt: skip
-    for at, key in enumerate(keys):
-        assert state.commit(commit(at, at, **key))[0].previous is None
-    for at, key in enumerate(keys):
-        assert state.commit(commit(10 + at, at, **key))[0].previous == commit(at, at, **key)
+@pytest.mark.parametrize(("events", "expected"), OUTCOMES)
+def test_what_becomes_of_each_commit(events, expected):
+    in_log_order = sorted(replay(events), key=lambda commit: commit.record.record_offset)
+    assert ", ".join(map(describe, in_log_order)) == expected
 
 
-def test_the_producer_epoch_is_ignored() -> None:
-    state = OffsetsReplay()
-    state.commit(commit(0, 5, producer=7, producer_epoch=3))
-    decided = state.marker(MarkerRecord(1, 7, COMMIT, NOW, 0))
-    assert [decision.outcome for decision in decided] == ["materialised"]
+def test_each_group_topic_and_partition_has_its_own_offset():
+    keys = [{}, {"group_id": "h"}, {"topic": "u"}, {"partition": 1}]
+    outcomes = replay([PLAIN._replace(**key) for key in keys] * 2)
+    first_records = [commit.record for commit in outcomes[:4]]
+    assert [commit.previous for commit in outcomes] == [None] * 4 + first_records
 
 
-def race(
-    gap_ms: int | None, *, stamp_ms: int = 0, epoch: int = 0, marker_ms: int | None = NOW
-) -> tuple[int | None, bool]:
-    """Race of a commit `gap_ms` behind its producer's marker."""
-    state = OffsetsReplay()
-    state.marker(MarkerRecord(0, 7, COMMIT, marker_ms, 0))
-    append = None if gap_ms is None else NOW + gap_ms
-    state.commit(
-        commit(1, 5, producer=7, append_ms=append, commit_timestamp_ms=NOW + stamp_ms,
-               leader_epoch=epoch)
-    )  # fmt: skip
-    (pending,) = state.end()
-    return pending.race_ms, pending.is_before_marker
+def txn_at(append_ms, requested_ms=0, **fields):
+    return TXN._replace(append_ms=append_ms, commit_timestamp_ms=requested_ms, **fields)
 
 
-@pytest.mark.parametrize(
-    ("facts", "wanted"),
-    [
-        ({"gap_ms": 6}, (6, False)),
-        ({"gap_ms": 6, "stamp_ms": -1}, (6, True)),
-        ({"gap_ms": 90_000}, (90_000, False)),
-        ({"gap_ms": -400, "stamp_ms": -402}, (-400, False)),
-        ({"gap_ms": 6, "epoch": 1}, (None, False)),
-        ({"gap_ms": 6, "epoch": 1, "stamp_ms": -1}, (None, False)),
-        ({"gap_ms": None}, (None, False)),
-        ({"gap_ms": 6, "marker_ms": None}, (None, False)),
-    ],
+RESENT = [TXN, COMMITS, COMMITS._replace(ms=50)]
+RACES = {
+    # Events, with the marker at time 0; then `race_ms` and `is_before_marker` of the last commit.
+    "soon after the marker": ([COMMITS, txn_at(6)], 6, False),
+    "requested before the marker": ([COMMITS, txn_at(6, -1)], 6, True),
+    "long after the marker": ([COMMITS, txn_at(90_000)], 90_000, False),
+    "the clock went back": ([COMMITS, txn_at(-400, -402)], -400, False),
+    "another leader": ([COMMITS, txn_at(6, -1, leader_epoch=1)], None, False),
+    "the commit has no time": ([COMMITS, txn_at(None)], None, False),
+    "the marker has no time": ([COMMITS._replace(ms=None), txn_at(6)], None, False),
+    "the second record of the first batch": ([COMMITS, txn_at(4), txn_at(4)], 4, False),
+    "the second batch": ([COMMITS, txn_at(4), txn_at(9)], None, False),
+    "a first transaction": ([TXN], None, False),
+    "a plain commit": ([COMMITS, PLAIN], None, False),
+    "the marker of another producer": ([OTHER_COMMITS, TXN], None, False),
+    "requested before a resent marker only": ([*RESENT, txn_at(60, 10)], 10, False),
+    "requested before both markers": ([*RESENT, txn_at(60, -1)], 10, True),
+    "the next transaction": ([COMMITS, txn_at(2), COMMITS._replace(ms=9), txn_at(12, 8)], 3, True),
+}
+
+
+@pytest.mark.parametrize(("events", "race_ms", "is_before_marker"), RACES.values(), ids=RACES)
+def test_how_close_a_commit_came_to_the_marker_before_it(events, race_ms, is_before_marker):
+    for ending in ([], [COMMITS]):
+        last = replay(events + ending)[-1]
+        assert (last.race_ms, last.is_before_marker) == (race_ms, is_before_marker)
+
+
+VALUES = st.none() | st.integers(0, 3)
+RECORDS = st.builds(
+    CommitRecord._replace,
+    st.sampled_from([PLAIN, TXN, OTHER_TXN]),
+    partition=st.integers(0, 1),
+    committed_offset=VALUES,
 )
-def test_how_close_a_commit_came_to_the_marker_before_it(
-    facts: dict[str, Any], wanted: tuple[int | None, bool]
-) -> None:
-    assert race(**facts) == wanted
+MARKERS = st.builds(COMMITS._replace, producer_id=st.integers(7, 8), type=VALUES)
 
 
-def test_only_the_first_batch_behind_a_marker_is_in_the_race() -> None:
-    state = OffsetsReplay()
-    state.marker(MarkerRecord(0, 7, COMMIT, NOW, 0))
-    for at, append in ((1, NOW + 4), (2, NOW + 4), (3, NOW + 9)):
-        state.commit(commit(at, 5, partition=at, producer=7, append_ms=append))
-    assert [decision.race_ms for decision in state.end()] == [4, 4, None]
-    state.marker(MarkerRecord(4, 7, COMMIT, NOW + 20, 0))
-    state.commit(commit(5, 5, producer=7, append_ms=NOW + 22))
-    assert [decision.race_ms for decision in state.end()] == [2]
-
-
-def test_plain_commits_and_first_transactions_race_with_nobody() -> None:
-    state = OffsetsReplay()
-    state.commit(commit(0, 5, producer=7))
-    assert [decision.race_ms for decision in state.end()] == [None]
-    state.marker(MarkerRecord(1, 8, COMMIT, NOW, 0))
-    assert state.commit(commit(2, 5))[0].race_ms is None
-
-
-def test_a_commit_with_no_producers_marker_before_it() -> None:
-    state = OffsetsReplay()
-    state.marker(MarkerRecord(0, 8, COMMIT, NOW, 0))
-    state.commit(commit(1, 5, producer=7))
-    assert [(decision.outcome, decision.race_ms) for decision in state.end()] == [("pending", None)]
+@given(st.lists(RECORDS | MARKERS, max_size=30))
+def test_each_record_is_decided_once_and_the_last_decision_holds(events):
+    state, latest = OffsetsReplay(), {}
+    outcomes = replay(events, state)
+    offsets = [offset for offset, event in enumerate(events) if isinstance(event, CommitRecord)]
+    assert sorted(commit.record.record_offset for commit in outcomes) == offsets
+    for commit in outcomes:
+        if commit.outcome == "materialised":
+            latest["g", "t", commit.record.partition] = commit.record
+        elif commit.record.committed_offset is None:
+            latest.pop(("g", "t", commit.record.partition), None)
+    assert latest == state.materialised

@@ -1,4 +1,4 @@
-"""Runs, sequence events and unwrapped sequences: each irregular history beside its innocent twin."""
+"""Partition transactions and irregular steps. Each irregular history stands next to a similar regular one."""
 
 from __future__ import annotations
 
@@ -7,18 +7,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pipeline.wire.batch import MAX_SEQUENCE, Batch
-from tests import broker_stability
 from tests.producer_history import History, PartitionTransaction
 from tests.unit.replay.rows import ABORT, COMMIT, NOW_MS, data, marker
 
 
-def kinds(*batches: Batch, start: int = 0, is_offsets: bool = False) -> list[tuple[str, int]]:
-    history = History(batches, history_start_offset=start, is_offsets=is_offsets).events
-    return [(event["kind"], event["offset"]) for event in history]
+def list_steps(*batches: Batch, start: int = 0, is_offsets: bool = False) -> list[tuple[str, int]]:
+    return History(batches, history_start_offset=start, is_offsets=is_offsets).list_steps()
 
 
 def other(offset: int, sequence: int) -> Batch:
-    """Other bytes: what a producer that begins at 0 anew in its epoch writes."""
+    """Makes a batch with other bytes, as a producer writes that begins at 0 again in its epoch."""
     return data(offset, sequence)._replace(crc=1)
 
 
@@ -38,7 +36,7 @@ EVENTS = {
         [data(0, 0), data(1, 1), data(2, 2), data(3, 1, records=2)],
         [("overlap", 3)],
     ),
-    "from 0 anew in the same epoch (KAFKA-7190)": (
+    "from 0 again in the same epoch (KAFKA-7190)": (
         [data(0, 0), data(1, 1), data(2, 2), other(3, 0), other(4, 1), other(5, 2), other(6, 3)],
         [("reset", 3)],
     ),
@@ -46,11 +44,11 @@ EVENTS = {
         [data(0, 0), data(1, 1), data(2, 2), other(3, 0), other(4, 1), other(5, 1), other(6, 2)],
         [("reset", 3), ("exact", 5)],
     ),
-    "from 0 anew behind what was deleted": (
+    "from 0 again after what was deleted": (
         [data(0, 1), data(1, 2), other(2, 0), other(3, 1), other(4, 2)],
         [("first", 0), ("reset", 2)],
     ),
-    "from 0 anew twice, and the second once more": (
+    "from 0 again twice, and the second once more": (
         [data(0, 0), data(1, 1), other(2, 0), data(3, 0), data(4, 0)],
         [("reset", 2), ("reset", 3), ("exact", 4)],
     ),
@@ -77,12 +75,12 @@ EVENTS = {
         [data(0, 0, kept=0), data(1, 1), data(2, 0)],
         [("exact", 2)],
     ),
-    "0 behind the greatest sequence": ([data(0, MAX_SEQUENCE), data(1, 0)], [("first", 0)]),
+    "0 after the greatest sequence": ([data(0, MAX_SEQUENCE), data(1, 0)], [("first", 0)]),
     "a wrap inside a batch": (
         [data(0, MAX_SEQUENCE - 1, records=4), data(4, 2), data(5, 4)],
         [("first", 0), ("gap", 5)],
     ),
-    "0 once more behind the wrap": (
+    "0 once more after the wrap": (
         [data(0, MAX_SEQUENCE), data(1, 0), data(2, 0)],
         [("first", 0), ("exact", 2)],
     ),
@@ -90,7 +88,7 @@ EVENTS = {
         [data(0, MAX_SEQUENCE - 1, records=4), data(4, MAX_SEQUENCE - 1, records=4), data(8, 2)],
         [("first", 0), ("exact", 4)],
     ),
-    "one from before the wrap once more, behind it": (
+    "one from before the wrap once more, after it": (
         [
             data(0, MAX_SEQUENCE - 1),
             data(1, MAX_SEQUENCE),
@@ -125,28 +123,28 @@ EVENTS = {
 
 @pytest.mark.parametrize("name", EVENTS)
 def test_events(name: str) -> None:
-    batches, wanted = EVENTS[name]
-    assert kinds(*batches) == wanted
+    batches, expected = EVENTS[name]
+    assert list_steps(*batches) == expected
 
 
-def test_history_that_was_cut_gives_no_event_and_no_accomplice() -> None:
+def test_history_that_was_cut_has_no_steps_and_is_not_compared_with() -> None:
     batches = (data(0, 0), data(1, 5), data(2, 6), data(3, 0))
-    assert kinds(*batches) == [("gap", 1), ("exact", 3)]
-    assert kinds(*batches, start=2) == [("reset", 3)]
-    assert kinds(*batches, start=4) == []
+    assert list_steps(*batches) == [("gap", 1), ("exact", 3)]
+    assert list_steps(*batches, start=2) == [("reset", 3)]
+    assert list_steps(*batches, start=4) == []
 
 
 def test_a_hole_may_hold_what_seems_to_be_missing() -> None:
     gap = (data(0, 0), data(9, 5), data(10, 8))
-    assert kinds(*gap) == [("gap", 9), ("gap", 10)]
-    assert kinds(*gap, start=9) == [("gap", 10)]
+    assert list_steps(*gap) == [("gap", 9), ("gap", 10)]
+    assert list_steps(*gap, start=9) == [("gap", 10)]
     bump = (data(0, 0), data(9, 5, epoch=1), data(10, 8, epoch=2))
-    assert kinds(*bump, start=9) == [("bump_not_zero", 10)]
+    assert list_steps(*bump, start=9) == [("bump_not_zero", 10)]
 
 
 def test_sequences_mean_nothing_in_the_offsets_topic() -> None:
     batches = (data(0, 0, epoch=1), data(1, 0, epoch=1), data(2, 0))
-    assert kinds(*batches, is_offsets=True) == [("epoch_regressed", 2)]
+    assert list_steps(*batches, is_offsets=True) == [("epoch_regressed", 2)]
 
 
 def test_sequences_unwrap() -> None:
@@ -172,12 +170,12 @@ def test_an_overlap_names_each_earlier_batch_once() -> None:
     ]
 
 
-def runs(*batches: Batch) -> list[PartitionTransaction]:
+def build_txns(*batches: Batch) -> list[PartitionTransaction]:
     return History(batches).runs
 
 
-def test_a_run_from_data_to_marker() -> None:
-    actual = runs(
+def test_a_partition_transaction_from_data_to_marker() -> None:
+    actual = build_txns(
         data(10, 0, records=2, epoch=1),
         data(12, 2, records=3, kept=1, epoch=1),
         marker(15, ABORT, epoch=2, coordinator_epoch=6, time_ms=NOW_MS + 9, leader_epoch=4),
@@ -193,56 +191,50 @@ def test_a_run_from_data_to_marker() -> None:
     ]  # fmt: skip
 
 
-def test_an_open_run_knows_the_coordinator_epoch_of_the_last_marker() -> None:
+def test_an_open_partition_transaction_knows_the_coordinator_epoch_of_the_last_marker() -> None:
     """An abort by hand has to name it: the broker refuses a lower one."""
-    *_, run = runs(marker(0, coordinator_epoch=6), marker(1, coordinator_epoch=5), data(2, 0))
-    assert (run.is_open, run.coordinator_epoch_before) == (True, 6)
+    *_, txn = build_txns(marker(0, coordinator_epoch=6), marker(1, coordinator_epoch=5), data(2, 0))
+    assert (txn.is_open, txn.coordinator_epoch_before) == (True, 6)
 
 
-def test_a_marker_without_data_is_a_run() -> None:
+def test_a_marker_without_data_is_a_partition_transaction() -> None:
     """Legal: a partition was added and nothing produced, or a marker was sent again."""
-    first, second = runs(marker(0, coordinator_epoch=3), marker(1, epoch=1))
+    first, second = build_txns(marker(0, coordinator_epoch=3), marker(1, epoch=1))
     assert (first.first_offset, first.batch_count, first.marker_offset) == (None, 0, 0)
     assert (second.max_epoch_before, second.coordinator_epoch_before) == (0, 3)
     assert not first.is_transactional
     assert not second.is_open
 
 
-def test_an_emptied_batch_opens_no_run() -> None:
-    (run,) = runs(data(0, 7, kept=0))
-    assert (run.is_open, run.first_offset, run.record_count, run.first_sequence) == (
-        False,
-        None,
-        0,
-        7,
-    )
+def test_an_emptied_batch_opens_no_partition_transaction() -> None:
+    (txn,) = build_txns(data(0, 7, kept=0))
+    assert not txn.is_open
+    assert (txn.first_offset, txn.record_count, txn.first_sequence) == (None, 0, 7)
 
 
-def test_an_emptied_marker_ends_a_run_with_an_unknown_outcome() -> None:
-    first, second = runs(data(0, 0), marker(1, None), data(2, 1))
+def test_an_emptied_marker_ends_a_partition_transaction_with_an_unknown_outcome() -> None:
+    first, second = build_txns(data(0, 0), marker(1, None), data(2, 1))
     assert (first.is_open, first.marker_offset, first.marker_type) == (False, 1, None)
     assert (second.is_open, second.run_number) == (True, 1)
-    state = History([data(0, 0), marker(1, None)]).producers[1]
-    assert state.current_txn_first_offset == 0
 
 
 def test_plain_data_are_never_open() -> None:
-    (run,) = runs(data(0, 0, transactional=False), data(1, 1, transactional=False))
-    assert (run.is_transactional, run.is_open, run.last_offset) == (False, False, 1)
+    (txn,) = build_txns(data(0, 0, transactional=False), data(1, 1, transactional=False))
+    assert (txn.is_transactional, txn.is_open, txn.last_offset) == (False, False, 1)
 
 
-def test_a_run_begins_with_its_transactional_data() -> None:
-    (run,) = runs(data(0, 0, transactional=False), data(1, 1), data(2, 2, epoch=1))
-    assert (run.first_offset, run.is_open, run.min_epoch, run.max_epoch) == (1, True, 0, 1)
+def test_a_partition_transaction_begins_with_its_transactional_data() -> None:
+    (txn,) = build_txns(data(0, 0, transactional=False), data(1, 1), data(2, 2, epoch=1))
+    assert (txn.first_offset, txn.is_open, txn.min_epoch, txn.max_epoch) == (1, True, 0, 1)
 
 
-def test_only_a_brokers_clock_dates_a_run() -> None:
-    (run,) = runs(
+def test_only_a_brokers_clock_dates_a_partition_transaction() -> None:
+    (txn,) = build_txns(
         data(0, 0, time_ms=5),
         data(1, 1, time_ms=NOW_MS, log_append_time=True),
         data(2, 2, time_ms=NOW_MS - 1, log_append_time=True),
     )
-    assert run.first_append_ms == NOW_MS - 1
+    assert txn.first_append_ms == NOW_MS - 1
 
 
 INT16 = st.integers(-(2**15), 2**15 - 1)
@@ -252,8 +244,8 @@ SEQUENCES = st.sampled_from([-1, 0, 1, 2, 3, MAX_SEQUENCE - 1, MAX_SEQUENCE]) | 
 
 
 @st.composite
-def batches(draw: st.DrawFn) -> list[Batch]:
-    """Anything that the decoder lets through, at ascending offsets."""
+def draw_batches(draw: st.DrawFn) -> list[Batch]:
+    """Draws anything that the decoder lets through, at ascending offsets."""
     batches: list[Batch] = []
     offset = draw(st.integers(0, 5))
     for _ in range(draw(st.integers(0, 25))):
@@ -284,23 +276,15 @@ def batches(draw: st.DrawFn) -> list[Batch]:
 
 
 @settings(max_examples=300, deadline=None)
-@given(batches(), st.booleans(), st.integers(0, 40))
-def test_nothing_decodable_stops_the_replay(
-    found: list[Batch], is_offsets: bool, start: int
-) -> None:
-    whole = History(found, is_offsets=is_offsets, history_start_offset=start)
-    end = found[-1].last_offset + 1 if found else 0
-    stable = broker_stability.last_stable_offset(whole.runs, None, end)
-    assert stable <= end
-    holders = [pin for pin in broker_stability.pins(whole.runs) if pin.pinned_to_offset is None]
-    assert [pin.last_stable_offset for pin in holders] == ([stable] if stable < end else [])
-    broker_stability.aborted(whole.runs)
-    of_producers = [batch for batch in found if batch.producer_id >= 0]
-    assert sum(run.record_count for run in whole.runs) == sum(
+@given(draw_batches(), st.booleans(), st.integers(0, 40))
+def test_nothing_decodable_stops_the_replay(log: list[Batch], is_offsets: bool, start: int) -> None:
+    whole = History(log, is_offsets=is_offsets, history_start_offset=start)
+    of_producers = [batch for batch in log if batch.producer_id >= 0]
+    assert sum(txn.record_count for txn in whole.runs) == sum(
         batch.records_count for batch in of_producers if not batch.is_control
     )
-    assert sum(run.marker_offset is not None for run in whole.runs) == sum(
+    assert sum(txn.marker_offset is not None for txn in whole.runs) == sum(
         batch.is_control for batch in of_producers
     )
-    assert sum(run.irregular_count for run in whole.runs) == len(whole.events)
+    assert sum(txn.irregular_count for txn in whole.runs) == len(whole.events)
     assert all(event["offset"] >= start for event in whole.events)

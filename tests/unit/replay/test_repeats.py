@@ -1,4 +1,4 @@
-"""Which records were probably sent twice, and which values only come again: an offender and its innocent twins."""
+"""Which records were probably sent twice, and which values only come again."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ A, A_BUMPED, B, C, NO_ID = (7, 0, 0), (7, 1, 0), (8, 0, 0), (9, 0, 0), (-1, -1, 
 IN_TXN, NEXT_TXN = (7, 0, 1), (7, 1, 1)
 Row = tuple[str, tuple[int, int, int], int | None]
 """Content, session and CreateTime of a record in a batch of its own."""
-Told = list[tuple[str, str, int, int | None]]
+Findings = list[tuple[str, str, int, int | None]]
 
 
-def told(rows: list[Row], first_sequence: int = 5) -> Told:
-    """Label, severity, first and last offset of what is said of records at offsets 0, 1, ..."""
+def judge(rows: list[Row], first_sequence: int = 5) -> Findings:
+    """Returns label, severity, first and last offset of the findings about records at offsets 0, 1, ..."""
     written = [
         (content.encode(), Written(offset, offset, *session, create_ms, first_sequence + offset))
         for offset, (content, session, create_ms) in enumerate(rows)
@@ -35,38 +35,39 @@ def told(rows: list[Row], first_sequence: int = 5) -> Told:
 def series(
     contents: str, session: tuple[int, int, int], start_ms: int, step_ms: int = 7
 ) -> list[Row]:
-    """One record for each letter."""
+    """Makes one record for each letter."""
     return [(content, session, start_ms + at * step_ms) for at, content in enumerate(contents)]
 
 
 @pytest.mark.parametrize(
     ("rows", "expected"),
     [
+        # An unneeded epoch bump (librdkafka #4953).
         ([("a", A, 5), ("a", A_BUMPED, 5)], [("resent", "major", 1, 1)]),
         ([("a", A, 5), ("a", B, 5)], [("resent", "major", 1, 1)]),
         ([("a", NO_ID, 5), ("a", NO_ID, 5)], [("resent", "minor", 1, 1)]),
         ([("a", NO_ID, 5), ("a", A, 5)], [("resent", "minor", 1, 1)]),
         ([("a", A, 1), ("a", A, 5), ("a", B, 5), ("a", C, 9)], [("resent", "major", 2, 2)]),
         (series("xabc", A, 1) + series("abcy", B, 99), [("repeated", "major", 4, 6)]),
-        ([("x", A, 1), *((letter, who, None) for who in (A, B) for letter in "abc")], [("repeated", "major", 4, 6)]),
+        ([("x", A, 1), *((key, session, None) for session in (A, B) for key in "abc")], [("repeated", "major", 4, 6)]),
         (series("aabab", A, 1) + series("aabab", B, 1), [("resent", "major", at, at) for at in range(5, 10)]),
     ],
 )  # fmt: skip
-def test_probably_sent_twice(rows: list[Row], expected: Told) -> None:
-    assert told(rows) == expected
+def test_probably_sent_twice(rows: list[Row], expected: Findings) -> None:
+    assert judge(rows) == expected
 
 
 def test_a_session_that_starts_from_the_beginning_is_only_mentioned() -> None:
     """A counter does so after each restart."""
-    assert told(series("1234", A, 1) + series("12345", B, 99), 0) == [("repeated", "info", 4, 7)]
+    assert judge(series("1234", A, 1) + series("12345", B, 99), 0) == [("repeated", "info", 4, 7)]
 
 
 NEW_EACH = [(100 + at, 0, 0) for at in range(60)]
 PRICES = "aabbcddeeffcghhii"
 SENSORS = [
-    (value, who, 1_000 * second)
+    (value, session, 1_000 * second)
     for second, values in enumerate(["ab", "cc", "de", "fg", "hh", "ij"])
-    for who, value in zip((A, B), values, strict=True)
+    for session, value in zip((A, B), values, strict=True)
 ]
 
 
@@ -74,16 +75,14 @@ SENSORS = [
     "rows",
     [
         [("a", A, 5)],
-        [
-            ("a", A, 5),
-            ("a", A, 5),
-        ],  # the application said it twice: its session has its own numbers
+        # Within a session, only the application can have sent it twice.
+        [("a", A, 5), ("a", A, 5)],
         [("a", A, 5), ("a", A, 9)],
         [("a", A, 5), ("a", B, 9)],
         [("a", NO_ID, 5), ("a", NO_ID, 9)],
         [(price, NEW_EACH[at], 1_000 * at) for at, price in enumerate(PRICES)],
         SENSORS,
-        [("up", who, 1_000 * at) for at in range(5) for who in (A, B, C)],
+        [("up", session, 1_000 * at) for at in range(5) for session in (A, B, C)],
         series("abc", A, 1) + series("abc", B, 99) + series("abc", C, 199),
         series("abc", A, 1) + series("cba", B, 99),
         # transaction.version 2: the next transaction, no other session
@@ -92,10 +91,10 @@ SENSORS = [
     ],
 )
 def test_values_that_come_again(rows: list[Row]) -> None:
-    assert told(rows) == []
+    assert judge(rows) == []
 
 
-def test_one_statement_a_batch() -> None:
+def test_one_finding_for_each_batch() -> None:
     written = [Written(0, 0, *A, 5), Written(4, 4, *A_BUMPED, 5)]
     more = [Written(0, 1, *A, 6), Written(4, 5, *A_BUMPED, 6)]
     findings = list(
@@ -107,3 +106,4 @@ def test_one_statement_a_batch() -> None:
     assert findings[0].title.startswith("2 records of the batch at offset 4 of t-1")
     assert [place.offset for place in findings[0].places] == [0, 4]
     assert (findings[0].severity, findings[0].certainty) == ("major", "consistent_with")
+    assert (findings[0].producer_id, findings[0].producer_epoch) == A_BUMPED[:2]
