@@ -6,12 +6,15 @@ no JVM in `doctor`, `gate`, `report` and tests.
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from operator import itemgetter
 from typing import Any, TypeVar
 
 from pipeline.errors import AuditError
 
+Item = TypeVar("Item")
 Share = TypeVar("Share")
 Result = TypeVar("Result")
 
@@ -80,3 +83,14 @@ def run_shuffle(
         for number, part in divide(share):
             parts.setdefault(number, []).append(part)
     return [result for number in sorted(parts) for result in combine(parts[number])]
+
+
+def balance(items: Sequence[Item], costs: Sequence[int], share_count: int) -> list[list[Item]]:
+    """Divides items into at most so many shares of similar cost. A huge item is alone in one of the first shares."""
+    loads = [(0, number) for number in range(min(share_count, len(items)))]
+    shares: list[list[Item]] = [[] for _ in loads]
+    for cost, item in sorted(zip(costs, items, strict=True), key=itemgetter(0), reverse=True):
+        load, number = loads[0]
+        heapq.heapreplace(loads, (load + max(cost, 1), number))
+        shares[number].append(item)
+    return shares

@@ -25,15 +25,25 @@ def divide_tasks(spark: SparkSession, tasks: Sequence[Task]) -> list[list[Task]]
 
 def pack_shares(spark: SparkSession, shares: Sequence[object]) -> DataFrame:
     """Returns a frame with one partition for each share, as the input of `mapInArrow`."""
-    packed = [zlib.compress(pickle.dumps(share), 1) for share in shares]
-    rows = spark.createDataFrame(pa.table({"number": range(len(shares)), "share": packed}))
+    rows = pickle_as_rows(spark, shares)
     if len(shares) <= spark.sparkContext.defaultParallelism:
         return rows  # Spark spreads local rows over the cores by itself.
-    return rows.repartitionByRange(len(shares), "number")
+    return rows.repartitionByRange(len(shares), "share")
 
 
 def unpack_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[Any]:
     """Yields the shares that a task received from `pack_shares`."""
     for batch in batches:
-        for packed in batch.column("share").to_pylist():
-            yield pickle.loads(zlib.decompress(packed))
+        yield from map(unpickle_share, batch["packed"].to_pylist())
+
+
+def pickle_as_rows(spark: SparkSession, shares: Sequence[object]) -> DataFrame:
+    """Makes one row for each share, with its number in `share` and its content in `packed`."""
+    numbers = pa.array(range(len(shares)), pa.int32())
+    packed = [zlib.compress(pickle.dumps(share), 1) for share in shares]
+    return spark.createDataFrame(pa.table({"share": numbers, "packed": packed}))
+
+
+def unpickle_share(packed: bytes) -> Any:
+    """Returns the share in a row of `pickle_as_rows`."""
+    return pickle.loads(zlib.decompress(packed))

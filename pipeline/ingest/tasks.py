@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Collection, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -14,6 +13,7 @@ from pipeline.storage.files import get_stream, is_forward_only, open_input, read
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import MAGIC_AT, MIN_LENGTH
 from pipeline.wire.limits import DEFAULT_LIMITS, MIB
+from pipeline.workers import balance
 from schemas.codes import METADATA_TOPIC
 
 READ_KINDS = ("log", "snapshot", "txnindex")
@@ -159,14 +159,10 @@ def balance_tasks(tasks: Sequence[Task], count: int) -> list[list[Task]]:
     units: dict[object, list[Task]] = {}
     for number, task in enumerate(tasks):
         units.setdefault(get_stream(task.path) or number, []).append(task)
-    count = min(max(count, sum_costs(tasks) // BIN_BYTES), len(units))
-    heap = [(0, number) for number in range(count)]
-    shares: list[list[Task]] = [[] for _ in heap]
-    for unit in sorted(units.values(), key=sum_costs, reverse=True):
-        load, number = heapq.heappop(heap)
-        shares[number] += sorted(unit, key=lambda task: task.path)
-        heapq.heappush(heap, (load + sum_costs(unit), number))
-    return shares
+    in_order = [sorted(unit, key=lambda task: task.path) for unit in units.values()]
+    costs = list(map(sum_costs, in_order))
+    shares = balance(in_order, costs, max(count, sum(costs) // BIN_BYTES))
+    return [[task for unit in share for task in unit] for share in shares]
 
 
 def sum_costs(tasks: Sequence[Task]) -> int:

@@ -6,12 +6,11 @@ million packed rows are a few hundred binaries.
 
 from __future__ import annotations
 
-import heapq
 import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -19,24 +18,24 @@ import pyarrow.compute as pc
 from pyspark import cloudpickle
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
+from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.ingest.shares import pack_shares, pickle_as_rows, unpack_shares, unpickle_share
 from pipeline.replay.columns import Longs, group_row_numbers
 from pipeline.silver.run import Run
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import Function
 from pipeline.storage.search import Search
+from pipeline.workers import balance
 from schemas.table import Table
-
-Item = TypeVar("Item")
 
 SHARE_ROWS = 200_000
 """Rows for a task that holds its whole share in memory; some tens of megabytes."""
 STEP_ROWS = 1 << 15
 """Rows that a task replays together."""
 _ORDER = ("share", "place", "first_offset")
-_PACKED_DDL = "share int, place bigint, first_offset bigint, packed binary"
 _PACKED = pa.schema(
     zip((*_ORDER, "packed"), (pa.int32(), pa.int64(), pa.int64(), pa.binary()), strict=True)
 )
@@ -99,8 +98,8 @@ def shuffle(run: Run, job: Job) -> tuple[DataFrame, Function]:
 
     def pack_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         loaded = cloudpickle.loads(sources.value)
-        for *_, pickled in _iterate_rows(batches):
-            for number, file in cloudpickle.loads(pickled):
+        for share in unpack_shares(batches):
+            for number, file in share:
                 source = loaded[number]
                 schema = build_arrow_schema(stored.get_physical_table(source.table))
                 for piece in Search(schema, source.columns, source.only).read([file]):
@@ -117,28 +116,17 @@ def shuffle(run: Run, job: Job) -> tuple[DataFrame, Function]:
     ]
     row_counts = [file.row_count for _, file in files]
     reader_count = max(context.defaultParallelism, sum(row_counts) // stored.SHARE_ROWS)
-    readers = _pickle_as_rows(run, balance(files, row_counts, reader_count))
-    if reader_count > context.defaultParallelism:
-        # Up to this number, Spark gives each local row a task without a shuffle.
-        readers = _repartition(readers, reader_count)
-    packs = readers.mapInArrow(pack_files, _PACKED_DDL).union(_pickle_as_rows(run, job.shares))
-    order = map(F.asc_nulls_first, _ORDER)
-    return _repartition(packs, len(job.shares)).sortWithinPartitions(*order), run_shares
-
-
-def _pickle_as_rows(run: Run, shares: Sequence[Any]) -> DataFrame:
-    """Makes one row for each share. It has no place, so it arrives before the packs of that share."""
-    rows = [
-        {"share": number, "packed": cloudpickle.dumps(share)} for number, share in enumerate(shares)
-    ]
-    return run.spark.createDataFrame(pa.Table.from_pylist(rows, _PACKED), _PACKED_DDL)
-
-
-def _repartition(rows: DataFrame, share_count: int) -> DataFrame:
+    readers = pack_shares(run.spark, balance(files, row_counts, reader_count) or [[]])
+    # The row with a share's own data has no place, so it arrives before the packs.
+    rows = readers.mapInArrow(pack_files, from_arrow_schema(_PACKED)).unionByName(
+        pickle_as_rows(run.spark, job.shares), allowMissingColumns=True
+    )
     if hasattr(DataFrame, "repartitionById"):
-        return rows.repartitionById(share_count, "share")
-    # Spark 4.0 can only hash. Each share stays whole, but a task may get several or none.
-    return rows.repartition(share_count, "share")
+        rows = rows.repartitionById(len(job.shares), "share")
+    else:
+        # Spark 4.0 can only hash. Each share stays whole, but a task may get several or none.
+        rows = rows.repartition(len(job.shares), "share")
+    return rows.sortWithinPartitions(*map(F.asc_nulls_first, _ORDER)), run_shares
 
 
 def split_into_packs(routed: Routed) -> Iterator[tuple[int, Pack]]:
@@ -171,7 +159,7 @@ def _serialise(packs: Iterable[tuple[int, Pack]]) -> pa.RecordBatch:
 
 def _deserialise(rows: Iterator[tuple[Any, ...]]) -> tuple[Any, Iterator[Pack]]:
     *_, pickled = next(rows)
-    return cloudpickle.loads(pickled), (
+    return unpickle_share(pickled), (
         Pack(place, first_offset, pa.ipc.open_stream(packed).read_all())
         for _, place, first_offset, packed in rows
     )
@@ -204,17 +192,6 @@ def _sort_by_offset(pieces: Sequence[pa.Table]) -> pa.Table:
     rows = pa.concat_tables(pieces)
     is_sorted = (np.diff(rows["base_offset"].to_numpy()) > 0).all()
     return rows if is_sorted else rows.sort_by("base_offset")
-
-
-def balance(items: Sequence[Item], costs: Sequence[int], share_count: int) -> list[list[Item]]:
-    """Divides items into at most so many shares of similar cost. A huge item is alone in one of the first shares."""
-    loads = [(0, number) for number in range(min(share_count, len(items)))]
-    shares: list[list[Item]] = [[] for _ in loads]
-    for cost, item in sorted(zip(costs, items, strict=True), key=itemgetter(0), reverse=True):
-        load, number = loads[0]
-        heapq.heapreplace(loads, (load + max(cost, 1), number))
-        shares[number].append(item)
-    return shares
 
 
 def route_by_replica(

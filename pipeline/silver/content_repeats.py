@@ -5,10 +5,9 @@ This takes a second pass over the log files. Only keyed hashes leave the reader,
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Iterator, Sequence
 from functools import partial
-from itertools import groupby, islice
+from itertools import groupby
 from operator import itemgetter
 from typing import Any, NamedTuple
 
@@ -23,7 +22,7 @@ from pipeline.replay.producer import repeats
 from pipeline.replay.producer.repeats import Written
 from pipeline.silver import arrow_shuffle
 from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
-from pipeline.silver.record_reader import list_record_tasks, read_chunks
+from pipeline.silver.record_reader import batch_rows, list_record_tasks, make_hash_key, read_chunks
 from pipeline.silver.run import Run, clear_table, count_tasks
 from pipeline.storage import tables
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
@@ -39,8 +38,6 @@ ORDER = ("replica_id", "digest", "offset")
 _HASHES = pa.schema(
     {"replica_id": pa.int64(), "digest": pa.binary()} | dict.fromkeys(Written._fields, pa.int64())
 )
-_HASH_KEY_BYTES = 32
-_PYTHON_ROWS = 100_000
 _PAIRS = build_arrow_schema(silver.CONTENT_REPEAT)
 
 
@@ -91,7 +88,7 @@ def plan_hashing(run: Run) -> Job:
     return Job(
         [Source(silver.PARTITION_TXN, columns, route, {"marker_type": [CONTROL_COMMIT]})],
         [[(task, starts[task.segment_id]) for task in group] for group in groups],
-        partial(_hash_share, secrets.token_bytes(_HASH_KEY_BYTES)),
+        partial(_hash_share, make_hash_key()),
     )
 
 
@@ -119,8 +116,7 @@ def _hash_share(
             for hashed in _hash_chunk(chunk, start, key, committed.get(task.replica_id))
         )
         rows = ((task.replica_id, digest, *record) for digest, record in records)
-        while next_rows := list(islice(rows, _PYTHON_ROWS)):
-            yield from to_arrow(next_rows, _HASHES).to_batches()
+        yield from batch_rows(rows, _HASHES)
 
 
 def _hash_chunk(
@@ -164,8 +160,7 @@ def compare_hashes(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch
         for (replica_id, digest), equal in groupby(hashes, key=itemgetter(0, 1))
         for pair in repeats.find_repeats(digest, (Written(*row[2:]) for row in equal))
     )
-    while next_rows := list(islice(rows, _PYTHON_ROWS)):
-        yield from to_arrow(next_rows, _PAIRS).to_batches()
+    yield from batch_rows(rows, _PAIRS)
 
 
 def _find_candidates(batch: pa.RecordBatch) -> Iterator[tuple[Any, ...]]:

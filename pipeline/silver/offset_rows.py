@@ -17,6 +17,7 @@ from pipeline.silver.arrow_shuffle import Job, Pack, Source
 from pipeline.silver.partitions import select_producers
 from pipeline.silver.run import Run, count_tasks, sum_by_replica
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
+from pipeline.workers import balance
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
 from schemas.table import Table
@@ -51,7 +52,7 @@ def plan_job(run: Run) -> Job:
     ]
     record_counts = sum_by_replica(run, "record_count")
     costs = [record_counts[replica.replica_id] for replica in replicas]
-    shares = arrow_shuffle.balance(replicas, costs, count_tasks(run))
+    shares = balance(replicas, costs, count_tasks(run))
 
     def make_source(
         table: Table, columns: Sequence[str], select: Callable[[pa.Table], pa.Table]

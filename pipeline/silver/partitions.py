@@ -30,6 +30,7 @@ from pipeline.silver.run import Run, count_tasks, sum_by_replica
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_longs
+from pipeline.workers import balance
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
@@ -88,7 +89,7 @@ def plan_job(run: Run) -> Job:
         for replica in replayed
     ]
     share_count = count_tasks(run)
-    groups = arrow_shuffle.balance(replayed, costs, share_count)
+    groups = balance(replayed, costs, share_count)
     # Partitions that were not copied need tasks too, for their expected markers.
     groups += [[]] * (share_count - len(groups))
     share_of = {

@@ -18,6 +18,7 @@ from pipeline.ingest.read_file import scan_part
 from pipeline.ingest.shares import divide_tasks, pack_shares, unpack_shares
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan
+from pipeline.storage.arrow import to_arrow
 from pipeline.storage.files import EXPORT, TEXT, get_kind, open_input
 from pipeline.wire.arrays import Chunk
 from schemas.codes import INTERNAL_TOPICS
@@ -66,7 +67,7 @@ def hash_in_spark(
     ddl: str,
     contexts: Mapping[int, object],
 ) -> DataFrame:
-    """Returns the rows of all files, hashed with a fresh secret key that is stored nowhere and changes no result.
+    """Returns the rows of all files, hashed with a fresh key.
 
     Args:
         hash_file: Makes rows with the columns of `ddl` from the context, the task and the key.
@@ -76,13 +77,23 @@ def hash_in_spark(
         [(contexts[task.segment_id], task) for task in share]
         for share in divide_tasks(spark, tasks)
     ]
-    hash_key = secrets.token_bytes(_HASH_KEY_BYTES)
+    hash_key = make_hash_key()
     schema = to_arrow_schema(cast(StructType, StructType.fromDDL(ddl)))
 
     def hash_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         files = (file for share in unpack_shares(batches) for file in share)
         rows = (row for context, task in files for row in hash_file(context, task, hash_key))
-        while next_rows := list(islice(rows, _ROWS_PER_BATCH)):
-            yield pa.record_batch(list(map(list, zip(*next_rows, strict=True))), schema=schema)
+        return batch_rows(rows, schema)
 
     return pack_shares(spark, shares).mapInArrow(hash_shares, ddl)
+
+
+def make_hash_key() -> bytes:
+    """Makes a secret key that is stored nowhere and changes no result."""
+    return secrets.token_bytes(_HASH_KEY_BYTES)
+
+
+def batch_rows(rows: Iterator[tuple[Any, ...]], schema: pa.Schema) -> Iterator[pa.RecordBatch]:
+    """Converts any number of rows to Arrow in bounded memory."""
+    while next_rows := list(islice(rows, _ROWS_PER_BATCH)):
+        yield from to_arrow(next_rows, schema).to_batches()

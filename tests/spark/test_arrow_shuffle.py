@@ -10,6 +10,7 @@ from pyspark.sql import DataFrame
 from pipeline.silver import arrow_shuffle
 from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
 from pipeline.storage import stored
+from pipeline.workers import balance
 from schemas.table import Column, Table
 
 OFFSETS = Table("silver", "offsets", "Offsets.", (Column("base_offset", "long", "Offset."),), ())
@@ -65,8 +66,8 @@ def test_overlapping_packs_are_merged_in_small_steps(monkeypatch):
 
 
 def test_a_huge_item_is_alone_in_the_first_share():
-    assert arrow_shuffle.balance("abcde", [1, 2, 99, 1, 2], 3) == [["c"], ["b", "a"], ["e", "d"]]
-    assert arrow_shuffle.balance("ab", [0, 0], 3) == [["a"], ["b"]]
+    assert balance("abcde", [1, 2, 99, 1, 2], 3) == [["c"], ["b", "a"], ["e", "d"]]
+    assert balance("ab", [0, 0], 3) == [["a"], ["b"]]
 
 
 def test_rows_that_an_earlier_segment_holds_are_dropped():
