@@ -18,7 +18,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from pipeline.storage import store
-from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from schemas.table import Column, Table
 
 Function = Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]]
@@ -32,15 +32,7 @@ FILE_ROWS = 1 << 22
 RUN = "run_id"
 KIND = "kind"
 WRITTEN = "path string, kind string, row_count bigint, size_bytes bigint"
-"""What a task tells of its files."""
-_WRITTEN_SCHEMA = pa.schema(
-    [
-        ("path", pa.string()),
-        ("kind", pa.string()),
-        ("row_count", pa.int64()),
-        ("size_bytes", pa.int64()),
-    ]
-)
+"""The rows in which a task reports its files."""
 
 
 class File(NamedTuple):
@@ -85,12 +77,7 @@ def make_writer(table: Table, folder: str, partition: str, function: Function | 
         with _pause_garbage_collection():
             rows = batches if function is None else function(batches)
             files = write(rows, table, folder, partition)
-        columns = [list(column) for column in zip(*files, strict=True)]
-        if columns:
-            yield pa.RecordBatch.from_arrays(
-                [pa.array(*pair) for pair in zip(columns, _WRITTEN_SCHEMA.types, strict=True)],
-                schema=_WRITTEN_SCHEMA,
-            )
+        yield from to_arrow(files, parse_ddl(WRITTEN)).to_batches()
 
     return run
 
@@ -136,7 +123,7 @@ class _Part:
         self.system, self.folder = store.locate(folder)
         self.below, self.kind = below, kind
         self.pending: list[pa.RecordBatch] = []
-        self.held_rows = 0
+        self.pending_rows = 0
         self.done: list[File] = []
         self.path = ""
         self.rows = 0
@@ -146,8 +133,8 @@ class _Part:
 
     def add(self, batch: pa.RecordBatch) -> None:
         self.pending.append(batch.select(self.names))
-        self.held_rows += batch.num_rows
-        if self.held_rows >= GROUP_ROWS or len(self.pending) >= GROUP_BATCHES:
+        self.pending_rows += batch.num_rows
+        if self.pending_rows >= GROUP_ROWS or len(self.pending) >= GROUP_BATCHES:
             self._flush()
 
     def end(self) -> list[File]:
@@ -165,9 +152,9 @@ class _Part:
                 file, self.schema, self.system, **_choose_encodings(self.schema)
             )
         rows = pa.Table.from_batches(self.pending).cast(self.schema)
-        self.file.write_table(rows, row_group_size=self.held_rows)
-        self.rows += self.held_rows
-        self.pending, self.held_rows = [], 0
+        self.file.write_table(rows, row_group_size=self.pending_rows)
+        self.rows += self.pending_rows
+        self.pending, self.pending_rows = [], 0
         if self.rows >= FILE_ROWS:
             self._close()
 

@@ -56,6 +56,7 @@ class Search:
     def _read_group(
         self, file: DataFile, source: pq.ParquetFile, group: int, names: list[str]
     ) -> Iterator[pa.Table]:
+        """Reads one row group. A reader of the whole file would keep some memory of each group until its end."""
         schema = pa.schema(map(self._schema.field, names))
         in_file = [name for name in source.schema_arrow.names if name in names]
         position = sum(source.metadata.row_group(earlier).num_rows for earlier in range(group))
@@ -76,10 +77,3 @@ class Search:
                 piece = piece.filter(self._where)
             if piece.num_rows:
                 yield piece
-
-
-def read_file_pieces(source: pq.ParquetFile, columns: Sequence[str]) -> Iterator[pa.Table]:
-    """Reads a file one row group at a time, because Arrow's reader keeps some memory of each until it ends."""
-    for group in range(source.num_row_groups):
-        for batch in source.iter_batches(PIECE_ROWS, row_groups=[group], columns=list(columns)):
-            yield pa.Table.from_batches([batch])

@@ -1,6 +1,5 @@
-"""The tables of an output without Spark: rows of a run read in pieces, and small tables written.
+"""Reads the rows of a run in pieces and writes small tables. None of this needs Spark.
 
-A question to Spark costs a third of a second however few rows there are, and the gate and the report ask dozens.
 A table that an output lacks is empty, and a column that a file lacks is null. So earlier outputs stay readable.
 """
 
@@ -15,13 +14,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline import workers
-from pipeline.errors import StorageError
 from pipeline.storage import commits, parquet, store
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN
 from pipeline.storage.search import Search
-from pipeline.storage.search import read_file_pieces as read_file_pieces
 from pipeline.workers import Result
 from schemas import bronze, gold, silver
 from schemas.table import Table
@@ -72,34 +69,14 @@ def list_runs(table: Table, output: str) -> set[str]:
 
 def read_completed_runs(output: str) -> list[dict[str, Any]]:
     """Rows of `gold.run` of completed runs, oldest first."""
-    runs = [
-        row
-        for piece in Search(_build_schema(gold.RUN), gold.RUN.names).read(
-            list_files(gold.RUN, output)
-        )
-        for row in piece.to_pylist()
-        if row["is_completed"]
-    ]
+    pieces = Search(_build_schema(gold.RUN), gold.RUN.names).read(list_files(gold.RUN, output))
+    runs = [row for piece in pieces for row in piece.to_pylist() if row["is_completed"]]
     return sorted(runs, key=lambda row: int(row["sequence"]))
 
 
 def get_physical_table(table: Table) -> Table:
     """The table whose files hold the rows of a logical one."""
     return _PHYSICAL.get(table, table)
-
-
-def list_addresses(table: Table, output: str, run_id: str) -> list[str]:
-    """Addresses of the files that the current run wrote, for tasks that read them whole (`parquet.open_file`).
-
-    Raises:
-        StorageError: Rows of these files were deleted; only `pieces` leaves them out.
-    """
-    data_files = list_files(table, output, run_id)
-    if any(file.live_rows is not None for file in data_files):
-        raise StorageError(
-            f"{locate(table, output)}: rows of run {run_id} were deleted while it ran; run it again"
-        )
-    return [file.address for file in data_files]
 
 
 def read_types(table: Table, output: str, run_id: str) -> dict[str, pa.DataType]:
@@ -136,13 +113,12 @@ def read_pieces(
         only: The wanted values of any columns.
         where: A condition on the wanted columns. As in SQL, a comparison with null drops the row.
     """
-    shares = divide_files(list_files(table, output, run_id))
-    read = Search(_build_schema(table), columns, only, where).read
-    matches: Iterable[list[pa.Table] | None] = [None] * len(shares)
-    if (only or where is not None) and workers.is_distributed(shares):
-        matches = workers.run_tasks(lambda files: _collect_if_small(read(files)), shares)
-    for files, pieces in zip(shares, matches, strict=True):
-        yield from read(files) if pieces is None else pieces
+    readers = list_share_readers(table, output, run_id, columns, only, where)
+    matches: Iterable[list[pa.Table] | None] = [None] * len(readers)
+    if (only or where is not None) and workers.is_distributed(readers):
+        matches = workers.run_tasks(lambda read: _collect_if_small(read()), readers)
+    for read, pieces in zip(readers, matches, strict=True):
+        yield from read() if pieces is None else pieces
 
 
 def aggregate(
@@ -159,9 +135,8 @@ def aggregate(
     The function gets the pieces of a share, possibly none, as `read_pieces` would give them. For a large table it runs
     in Spark tasks (`workers.run_tasks`). Rows with the same key may lie in different shares.
     """
-    read = Search(_build_schema(table), columns, only, where).read
-    shares = divide_files(list_files(table, output, run_id))
-    return workers.run_tasks(lambda files: function(read(files)), shares)
+    readers = list_share_readers(table, output, run_id, columns, only, where)
+    return workers.run_tasks(lambda read: function(read()), readers)
 
 
 def list_share_readers(
@@ -233,15 +208,7 @@ def read_details(table: Table, output: str, run_id: str) -> list[dict[str, Any]]
 def replace_rows(
     rows: Sequence[Sequence[Any]], table: Table, output: str, run_id: str, also: Sequence[str] = ()
 ) -> None:
-    """Replaces one run's rows of a table in one commit.
-
-    Args:
-        rows: Values in the order of the table's columns.
-        table: Declaration.
-        output: Output root.
-        run_id: Run whose rows are replaced.
-        also: Runs whose rows are removed by the same commit.
-    """
+    """Replaces one run's rows of a table, and removes those of the runs in `also`, in one commit."""
     commits.call_hook("before", table)
     folder = locate(table, output)
     batches = to_arrow(rows, build_arrow_schema(table)).to_batches()

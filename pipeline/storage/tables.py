@@ -70,7 +70,7 @@ def read_runs(
     files = stored.list_files(table, output, run_id)
     declared = parquet.with_run(stored.get_physical_table(table))
     if not files:
-        return make_empty_frame(spark, declared)
+        return spark.createDataFrame(build_arrow_schema(declared).empty_table(), declared.ddl())
     folder = stored.locate(table, output)
     if not store.is_remote(folder) and all(_is_plain(file, folder) for file in files):
         # Without the scheme, a Hadoop cluster would look in its default file system.
@@ -102,17 +102,6 @@ def _escape_glob(path: str) -> str:
     return re.sub(r"([{}\[\]*?\\])", r"\\\1", path)
 
 
-def make_empty_frame(spark: SparkSession, table: Table) -> DataFrame:
-    """No rows, the table's columns."""
-    return spark.createDataFrame(build_arrow_schema(table).empty_table(), table.ddl())
-
-
 def make_local_frame(spark: SparkSession, rows: Sequence[Sequence[Any]], ddl: str) -> DataFrame:
-    """Rows of the driver as a local relation: Spark folds what is done to it while it plans, without a job.
-
-    Args:
-        spark: The session.
-        rows: Values in column order.
-        ddl: `name type, ...` with the types of `schemas`.
-    """
+    """Makes a local relation, on which Spark evaluates simple steps while it plans, without a job."""
     return spark.createDataFrame(to_arrow(rows, parse_ddl(ddl)), ddl)

@@ -11,7 +11,7 @@ from deltalake import DeltaTable, write_deltalake
 from pyspark.sql import SparkSession
 
 from jobs import cli
-from pipeline.errors import OutputConflict, StorageError
+from pipeline.errors import OutputConflict
 from pipeline.gate.profile import build_profile
 from pipeline.ingest import read_export
 from pipeline.inputs import exports
@@ -106,8 +106,6 @@ def test_deletion_vectors_of_spark(
     spark.sql(f"DELETE FROM {name} WHERE kind = 'batch' AND base_offset = 1")
     spark.sql(f"VACUUM {name}")
     stored.vacuum(output)
-    with pytest.raises(StorageError, match="were deleted"):
-        stored.list_addresses(bronze.BATCH, output, RUN)
     expected = read_with_delta_spark(spark, table, output)
     assert 0 < len(expected) < len(before)
     assert read_rows(table, output) == expected

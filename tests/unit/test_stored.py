@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -11,34 +9,31 @@ import pyarrow.parquet as pq
 import pytest
 
 from pipeline.storage.commits import DataFile
-from pipeline.storage.search import PIECE_ROWS, Search, read_file_pieces
+from pipeline.storage.search import PIECE_ROWS, Search
 
 GROUP_ROWS = PIECE_ROWS + 1_000
 
 
-def write_file(path: Path, groups: int) -> pq.ParquetFile:
-    """A file of so many row groups whose numbers cannot be compressed."""
-    rng = np.random.default_rng(1)
-    with pq.ParquetWriter(path, pa.schema([("a", pa.int64())])) as sink:
-        for _ in range(groups):
-            sink.write_table(pa.table({"a": rng.integers(0, 1 << 60, GROUP_ROWS)}))
-    return pq.ParquetFile(path)
+def write_and_read(path, groups):
+    """Writes row groups of numbers that cannot be compressed, and returns the pieces in which they are read."""
+    rows = pa.table({"a": np.random.default_rng(1).integers(0, 1 << 60, groups * GROUP_ROWS)})
+    pq.write_table(rows, path, row_group_size=GROUP_ROWS)
+    return Search(rows.schema, ["a"]).read([DataFile(str(path), {}, None, len(rows))])
 
 
-def test_every_row_comes_once_in_its_order(tmp_path: Path) -> None:
-    source = write_file(tmp_path / "a", 3)
-    pieces = list(read_file_pieces(source, ["a"]))
+def test_every_row_comes_once_in_its_order(tmp_path):
+    pieces = list(write_and_read(tmp_path / "a", 3))
     assert max(map(len, pieces)) <= PIECE_ROWS
-    assert pa.concat_tables(pieces).equals(source.read())
+    assert pa.concat_tables(pieces).equals(pq.read_table(tmp_path / "a"))
 
 
-def test_memory_does_not_grow_with_the_row_groups(tmp_path: Path) -> None:
-    def peak(groups: int) -> int:
-        source = write_file(tmp_path / str(groups), groups)
+def test_memory_does_not_grow_with_the_row_groups(tmp_path):
+    def measure_peak(groups):
+        pieces = write_and_read(tmp_path / str(groups), groups)
         before = pa.total_allocated_bytes()
-        return max(pa.total_allocated_bytes() - before for _ in read_file_pieces(source, ["a"]))
+        return max(pa.total_allocated_bytes() - before for _ in pieces)
 
-    assert peak(20) < 1.2 * peak(2)
+    assert measure_peak(20) < 1.2 * measure_peak(2)
 
 
 @pytest.mark.parametrize(
