@@ -47,7 +47,7 @@ class Progress(Protocol):
 
 
 def _ignore_progress(stage: str, size_bytes: int = 0, /) -> None:
-    """Says nothing."""
+    """Reports no progress."""
 
 
 def run(spark: SparkSession, config: Config, progress: Progress = _ignore_progress) -> AuditResult:
@@ -69,97 +69,104 @@ def _run(spark: SparkSession, config: Config, progress: Progress) -> AuditResult
         progress(name, size_bytes)
 
     begin_stage("finding files")
-    planned = _filter_plan_by_topics(
-        build_plan(config.inputs, cluster_id=config.cluster_id), config
-    )
-    hidden = redaction.prepare_redaction(config, planned)
-    if hidden is not None:
-        config = redaction.redact_settings(config, hidden.names, planned)
-        planned = redaction.redact_plan(planned, hidden.names)
+    plan = _filter_plan_by_topics(build_plan(config.inputs, cluster_id=config.cluster_id), config)
+    redacting = redaction.prepare_redaction(config, plan)
+    if redacting is not None:
+        config = redaction.redact_settings(config, redacting.names, plan)
+        plan = redaction.redact_plan(plan, redacting.names)
     history = stored.read_completed_runs(config.output)
-    _check_same_cluster(history, planned)
-    redaction.claim(config.output, hidden)
-    comparable = redaction.find_comparable_runs(history, hidden)
-    redaction_facts = {} if hidden is None else {"redaction": hidden.summarise()}
-    run_id = config.run_id or run_name(planned, config)
-    size = sum(file.size for file in planned.files)
-    begin_stage(f"reading {len(planned.files)} files, {size >> 20} MiB", size)
+    _check_same_cluster(history, plan)
+    redaction.claim(config.output, redacting)
+    comparable = redaction.find_comparable_runs(history, redacting)
+    redaction_facts = {} if redacting is None else {"redaction": redacting.summarise()}
+    run_id = config.run_id or run_name(plan, config)
+
+    size = sum(file.size for file in plan.files)
+    begin_stage(f"reading {len(plan.files)} files, {size >> 20} MiB", size)
     expired = _find_expired_runs(history, run_id, config.keep_runs)
-    read = _open_segment_cache(config, history)
+    cache = _open_segment_cache(config, history)
     ingested = bronze.ingest(
-        spark, planned, config.output, run_id, expired, hidden and hidden.names, read
+        spark, plan, config.output, run_id, expired, redacting and redacting.names, cache
     )
-    kept_bytes = sum(segment["kept_bytes"] for segment in ingested.segments)
+
     begin_stage("replaying coordinators and offsets")
-    before = [row for row in comparable if row["run_id"] != run_id]
-    current_run = build.prepare_run(spark, planned, ingested, config, run_id, expired, before)
+    earlier_runs = [row for row in comparable if row["run_id"] != run_id]
+    current_run = build.prepare_run(spark, plan, ingested, config, run_id, expired, earlier_runs)
     if config.stage == "ingest":
         bronze.write_segments(spark, ingested, config.output, run_id)
         return _conclude_partial_run(current_run, redaction_facts, laps, started)
     build.build(current_run, begin_stage)
     if config.stage == "replay":
         return _conclude_partial_run(current_run, redaction_facts, laps, started)
-    replayed = current_run.to_facts()
-    check(config.selection, config.output, run_id, coverage.summarise_coverage(replayed))
-    begin_stage("detecting")
-    attempted = coverage.find_unmet_needs(replayed)
-    with metrics.write_in_background(current_run):
-        detected = finding_rows.detect(replayed, attempted)
-    earlier = [row for row in history if row["run_id"] != run_id]
-    previous = _read_previous_findings(config.output, before)
-    current = finding_rows.assign_statuses(
-        detected, previous, lambda absent: lifecycle.find_resolved(replayed, attempted, absent)
-    )
-    begin_stage("writing findings")
-    current, suppressions = suppress(
-        current, config.suppressions, config.now_ms, find_consequences(current)
-    )
-    _write_findings(current, current_run)
-    begin_stage("judging")
-    facts = (
-        _collect_summary_facts(current_run, attempted, before)
-        | redaction_facts
-        | measure_records(current_run)
-    )
-    kept = [row for row in before if row["run_id"] not in expired]
-    as_of_ms = facts["coverage"]["last_broker_ms"]
-    facts["could_not_judge"] += list_questions(current_run, kept, as_of_ms)
-    facts["lost_proofs"] = find_lost_proofs(current_run, current)
-    result = conclude(facts, config, current, suppressions)
+    result = _detect_and_judge(current_run, earlier_runs, redaction_facts, begin_stage)
+
     begin_stage("writing the report")
-    is_repeated = len(earlier) < len(history)
+    other_runs = [row for row in history if row["run_id"] != run_id]
     result.summary["timing"] = _summarise_timing(laps, started, config) | {
-        "kept_bytes": kept_bytes,
-        "is_repeated": is_repeated,
+        "kept_bytes": sum(segment["kept_bytes"] for segment in ingested.segments),
+        "is_repeated": len(other_runs) < len(history),
     }
     write_files(result, config)
-    write_result(
-        result, config.output, sequence=earlier[-1]["sequence"] + 1 if earlier else 1, also=expired
-    )
-    _forget(current_run)
+    sequence = other_runs[-1]["sequence"] + 1 if other_runs else 1
+    write_result(result, config.output, sequence=sequence, also=expired)
+    _remove_expired_runs(current_run)
     update_latest(config.output, run_id)
     unfinished.clear(config.output)
-    if read is not None:
-        read.forget()
+    if cache is not None:
+        cache.forget()
     return result
 
 
-def _filter_plan_by_topics(planned: Plan, config: Config) -> Plan:
+def _detect_and_judge(
+    current_run: Run,
+    earlier_runs: list[dict[str, Any]],
+    redaction_facts: dict[str, Any],
+    begin_stage: Progress,
+) -> AuditResult:
+    """Runs the detectors on the replayed run, stores their findings, and returns the verdict."""
+    config, facts = current_run.config, current_run.to_facts()
+    check(config.selection, config.output, current_run.run_id, coverage.summarise_coverage(facts))
+
+    begin_stage("detecting")
+    unmet_needs = coverage.find_unmet_needs(facts)
+    with metrics.write_in_background(current_run):
+        detected = finding_rows.detect(facts, unmet_needs)
+    findings = finding_rows.assign_statuses(
+        detected,
+        _read_previous_findings(config.output, earlier_runs),
+        lambda absent: lifecycle.find_resolved(facts, unmet_needs, absent),
+    )
+
+    begin_stage("writing findings")
+    findings, suppressions = suppress(
+        findings, config.suppressions, config.now_ms, find_consequences(findings)
+    )
+    _write_findings(findings, current_run)
+
+    begin_stage("judging")
+    summary = _collect_summary_facts(current_run, unmet_needs, earlier_runs)
+    summary |= redaction_facts | measure_records(current_run)
+    retained_runs = [row for row in earlier_runs if row["run_id"] not in current_run.expired]
+    as_of_ms = summary["coverage"]["last_broker_ms"]
+    summary["could_not_judge"] += list_questions(current_run, retained_runs, as_of_ms)
+    summary["lost_proofs"] = find_lost_proofs(current_run, findings)
+    return conclude(summary, config, findings, suppressions)
+
+
+def _filter_plan_by_topics(plan: Plan, config: Config) -> Plan:
     """`--topics` leaves out user partitions; the internal topics are always needed.
 
     Raises:
         UsageError: See `pipeline.selection.check_topics`.
     """
     patterns = config.selection.topics
-    check_topics(config.selection, config.gate, {replica.topic for replica in planned.replicas})
+    check_topics(config.selection, config.gate, {replica.topic for replica in plan.replicas})
     if patterns is None:
-        return planned
+        return plan
     files = tuple(
-        file
-        for file in planned.files
-        if file.topic in INTERNAL_TOPICS or fits(file.topic, patterns)
+        file for file in plan.files if file.topic in INTERNAL_TOPICS or fits(file.topic, patterns)
     )
-    return replace(planned, files=files)
+    return replace(plan, files=files)
 
 
 def _open_segment_cache(
@@ -180,7 +187,7 @@ def _find_expired_runs(
     return tuple(others[: max(len(others) - keep_runs + 1, 0)])
 
 
-def _forget(current_run: Run) -> None:
+def _remove_expired_runs(current_run: Run) -> None:
     """Removes the folders of expired runs and the files that Delta no longer needs."""
     for run_id in current_run.expired:
         store.remove_folder(store.join(current_run.output, "runs", run_id))
@@ -191,12 +198,12 @@ def _forget(current_run: Run) -> None:
 def _conclude_partial_run(
     current_run: Run, redaction_facts: dict[str, Any], laps: dict[str, float], started: float
 ) -> AuditResult:
-    """A job that stops before the detectors: it judged nothing, and says so."""
+    """Ends a job that stops before the detectors. Its summary says that it judged nothing."""
     reason = f"only {current_run.config.stage} was asked for: no detector ran"
-    attempted: dict[str, str | None] = {
+    unmet_needs: dict[str, str | None] = {
         detector.code: f"not attempted: {reason}" for detector in DETECTORS
     }
-    facts = _collect_summary_facts(current_run, attempted, []) | redaction_facts
+    facts = _collect_summary_facts(current_run, unmet_needs, []) | redaction_facts
     summary = {
         **facts,
         "verdict": Verdict.UNKNOWN.value,
@@ -214,46 +221,46 @@ def _conclude_partial_run(
     return result
 
 
-def _check_same_cluster(history: list[dict[str, Any]], planned: Plan) -> None:
+def _check_same_cluster(history: list[dict[str, Any]], plan: Plan) -> None:
     """Refuse an input of another cluster. Runs without a cluster id, such as pasted texts, bind no output.
 
     Raises:
         UsageError: The output is of another cluster.
     """
     cluster_ids = {row["cluster_id"] for row in history} - {UNKNOWN_CLUSTER}
-    if cluster_ids and planned.replicas and planned.cluster_id not in cluster_ids:
+    if cluster_ids and plan.replicas and plan.cluster_id not in cluster_ids:
         raise UsageError(
-            f"the output root belongs to cluster {sorted(cluster_ids)[0]}, the input to {planned.cluster_id}: "
+            f"the output root belongs to cluster {sorted(cluster_ids)[0]}, the input to {plan.cluster_id}: "
             "use another --output"
         )
 
 
 def _read_previous_findings(output: str, earlier: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Findings of the newest other completed run that are not over."""
+    """Reads the previous run's findings that were not resolved."""
     if not earlier:
         return []
     rows = stored.read_rows(gold.FINDING, output, earlier[-1]["run_id"]).to_pylist()
     return [row for row in rows if row["status"] in ("new", "open", "not_seen", "suppressed")]
 
 
-def _write_findings(current: list[dict[str, Any]], current_run: Run) -> None:
-    rows = finding_rows.to_stored_rows(current, current_run.run_id)
+def _write_findings(findings: list[dict[str, Any]], current_run: Run) -> None:
+    rows = finding_rows.to_stored_rows(findings, current_run.run_id)
     stored.replace_rows(
         rows, gold.FINDING, current_run.output, current_run.run_id, also=current_run.expired
     )
 
 
 def _collect_summary_facts(
-    current_run: Run, attempted: dict[str, str | None], earlier: list[dict[str, Any]]
+    current_run: Run, unmet_needs: dict[str, str | None], earlier: list[dict[str, Any]]
 ) -> dict[str, Any]:
-    """What the summary says but for the verdict."""
+    """Returns the parts of the summary that do not depend on the verdict."""
     replayed = current_run.to_facts()
     return {
         "run_id": current_run.run_id,
         "version": VERSION,
         "cluster_id": current_run.plan.cluster_id,
         "could_not_judge": coverage.list_doubts(replayed),
-        "detectors": coverage.describe_detectors(replayed, attempted),
+        "detectors": coverage.describe_detectors(replayed, unmet_needs),
         "coverage": coverage.summarise_coverage(replayed)
         | _find_missing_brokers(current_run, earlier),
         "configuration": current_run.config.fingerprint(),
@@ -271,12 +278,12 @@ def _collect_summary_facts(
 
 
 def _find_missing_brokers(current_run: Run, earlier: list[dict[str, Any]]) -> dict[str, Any]:
-    """Brokers that the run before had, of those that read a log, and this one has not."""
+    """Finds the brokers that this run lacks, compared with the last run that read a log."""
     brokers = {log_dir.broker_id for log_dir in current_run.plan.log_dirs}
     for row in reversed(earlier):
-        before = json.loads(row["summary"])["coverage"]
-        if before["replicas"]:
-            missing = sorted(set(before["brokers"]) - brokers)
+        earlier_coverage = json.loads(row["summary"])["coverage"]
+        if earlier_coverage["replicas"]:
+            missing = sorted(set(earlier_coverage["brokers"]) - brokers)
             return {
                 "missing_brokers": missing,
                 "missing_since_run": row["run_id"] if missing else None,
@@ -285,6 +292,6 @@ def _find_missing_brokers(current_run: Run, earlier: list[dict[str, Any]]) -> di
 
 
 def _summarise_timing(laps: dict[str, float], started: float, config: Config) -> dict[str, Any]:
-    """What differs between two runs on the same input."""
+    """Returns the only part of the summary that differs between two runs on the same input."""
     elapsed = round(time.monotonic() - started, 1)
     return {"elapsed_s": elapsed, "stages": laps, "now_ms": config.now_ms}
