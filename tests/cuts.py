@@ -19,7 +19,7 @@ UNCUT = "__cluster_metadata-"
 
 
 @dataclass(frozen=True)
-class How:
+class Options:
     """How copies are cut.
 
     Attributes:
@@ -56,7 +56,7 @@ def _list_broker_times(rows: list[Row]) -> list[int]:
     return times
 
 
-def duration(source: Path) -> tuple[int, int]:
+def find_time_range(source: Path) -> tuple[int, int]:
     """Return the first and last broker-stamped time (ms) in `__transaction_state` and markers."""
     times = [
         row.time_ms
@@ -68,10 +68,10 @@ def duration(source: Path) -> tuple[int, int]:
     return (min(times), max(times)) if times else (0, 0)
 
 
-def cut(source: Path, target: Path, seed: int, how: How | None = None) -> Path:
+def cut(source: Path, target: Path, seed: int, how: Options | None = None) -> Path:
     """Writes one cut copy of a recording's `logs` folder to the new folder `target`, and returns it."""
-    how, rng = how or How(), random.Random(seed)
-    first, last = duration(source)
+    how, rng = how or Options(), random.Random(seed)
+    first, last = find_time_range(source)
     span = last - first
     start = last - rng.random() * how.latest * span
     is_old = rng.random() < how.old_checkpoints
@@ -92,7 +92,9 @@ def cut(source: Path, target: Path, seed: int, how: How | None = None) -> Path:
     return target
 
 
-def several(source: Path, root: Path, count: int, seed: int, how: How | None = None) -> Path:
+def cut_several(
+    source: Path, root: Path, count: int, seed: int, how: Options | None = None
+) -> Path:
     """Lay `count` cuts of one recording into one tree; cut n has seed `seed` + n."""
     for number in range(count):
         cut(source, root / f"cut-{number:03d}", seed + number, how)
@@ -161,7 +163,7 @@ def _cut_sidecars(folder: Path, log: Path, size: int, end: int, rng: random.Rand
         epochs.write_text("\n".join(["0", str(len(lines)), *lines, ""]))
 
 
-def _rearrange(folder: Path, how: How, rng: random.Random) -> None:
+def _rearrange(folder: Path, how: Options, rng: random.Random) -> None:
     logs = sorted(folder.glob("*.log"))
     if how.lose_segment and len(logs) >= 3:
         for file in folder.glob(f"{rng.choice(logs[:-1]).stem}.*"):

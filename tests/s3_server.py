@@ -19,7 +19,7 @@ boto3 = pytest.importorskip("boto3", reason="comes with moto[server]")
 
 
 @contextmanager
-def endpoint() -> Iterator[str]:
+def start_moto() -> Iterator[str]:
     """Address of a server that lives as long as the block."""
     server = moto_server.ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
     server.start()
@@ -28,7 +28,7 @@ def endpoint() -> Iterator[str]:
     server.stop()
 
 
-def bucket(address: str, key: str, secret: str) -> str:
+def upload_recording(address: str, key: str, secret: str) -> str:
     """Input address of recording 06, put there with these credentials."""
     s3 = boto3.client(
         "s3", endpoint_url=f"http://{address}", aws_access_key_id=key,
@@ -40,9 +40,9 @@ def bucket(address: str, key: str, secret: str) -> str:
         if path.is_file():
             name = f"night/{path.relative_to(logs)}"
             s3.put_object(Bucket="copies", Key=name, Body=path.read_bytes())
-    return f"s3://{key}:{secret}@copies/night?{options(address)}"
+    return f"s3://{key}:{secret}@copies/night?{format_options(address)}"
 
 
-def options(address: str) -> str:
+def format_options(address: str) -> str:
     """What Arrow's file system has to know of the server."""
     return f"endpoint_override={address}&scheme=http&region=us-east-1"

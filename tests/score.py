@@ -9,22 +9,22 @@ from typing import Any
 from pipeline.report import expectation
 
 Finding = dict[str, Any]
-matches, is_loud = expectation.matches, expectation.is_alarm
+matches, is_alarm = expectation.matches, expectation.is_alarm
 
 
-def expected(recording: Path) -> dict[str, Any]:
+def read_expectation(recording: Path) -> dict[str, Any]:
     """A recording's `expect.json`."""
     loaded: dict[str, Any] = json.loads((recording / "expect.json").read_text())
     return loaded
 
 
-def findings_of(run_folder: Path) -> list[Finding]:
+def read_findings(run_folder: Path) -> list[Finding]:
     """`findings.jsonl` of one run."""
     lines = (run_folder / "findings.jsonl").read_text().splitlines()
     return [json.loads(line) for line in lines if line.strip()]
 
 
-def complaints(
+def find_mismatches(
     findings: list[Finding], expect: dict[str, Any], exit_code: int | None = None
 ) -> list[str]:
     """Returns a line for each mismatch, and one for an exit code that `exit` does not allow."""
@@ -34,7 +34,7 @@ def complaints(
     return wrong
 
 
-def told(finding: Finding) -> str:
+def format_finding(finding: Finding) -> str:
     """A finding in one line."""
     names = ("code", "class", "severity", "certainty", "topic", "partition", "producer_id",
              "transactional_id", "first_offset", "reason")  # fmt: skip

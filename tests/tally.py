@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 
-from tests.score import Finding, is_loud, matches
+from tests.score import Finding, is_alarm, matches
 
 
 @dataclass
@@ -43,7 +43,7 @@ class Tally:
         self.planted[code] += 1
         self.found[code] += is_found
         for finding in findings:
-            if is_loud(finding):
+            if is_alarm(finding):
                 is_true = any(matches(finding, other) for other in allowed)
                 (self.true if is_true else self.false)[finding["code"]] += 1
         return is_found

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from tests.broker.broker import Cluster
+from tests.lab.broker import Cluster
 
-pytest.register_assert_rewrite("tests.broker.lab")
+pytest.register_assert_rewrite("tests.lab.lab")
 
-from tests.broker.lab import Lab  # noqa: E402  (imported after its asserts are registered)
+from tests.lab.lab import Lab  # noqa: E402  (imported after its asserts are registered)
 
 VERSIONS = os.environ.get("BROKER_VERSIONS", "4.3.1 3.9.1").split()
 VERSION_PARAMS = [

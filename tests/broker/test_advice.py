@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
-from tests.broker.lab import COORDINATORS, GRACE_MS, SKEW_MS, Finding, Lab
-from tests.broker.questions import Hanging, find_commands
-from tests.broker.raw import RawProducer
+from tests.lab.lab import COORDINATORS, GRACE_MS, SKEW_MS, Finding, Lab
+from tests.lab.questions import Hanging, find_commands
+from tests.lab.raw import RawProducer
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 

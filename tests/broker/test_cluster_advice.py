@@ -10,8 +10,8 @@ import pytest
 from kafka.protocol.metadata import ApiVersionsRequest
 
 from tests.broker.conftest import VERSIONS, run_lab
-from tests.broker.lab import Lab, wait_until
-from tests.broker.questions import find_commands
+from tests.lab.lab import Lab, wait_until
+from tests.lab.questions import find_commands
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 

@@ -15,12 +15,12 @@ import pytest
 
 from pipeline.replay.application import identify_application
 from tests import harness
-from tests.broker import artifacts
-from tests.broker.broker import HOST, find_free_port
-from tests.broker.clients import consume_records
 from tests.broker.conftest import VERSIONS, run_lab
-from tests.broker.lab import AuditedCopy, Lab, wait_until
-from tests.broker.program import Program, write_properties
+from tests.lab import artifacts
+from tests.lab.broker import HOST, find_free_port
+from tests.lab.clients import consume_records
+from tests.lab.lab import AuditedCopy, Lab, wait_until
+from tests.lab.program import Program, write_properties
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.broker.conftest import run_lab
-from tests.broker.lab import Lab
-from tests.broker.questions import find_commands
 from tests.broker.test_groups import TOPIC, add_offsets, begin, commit_offset, make_coordinators
+from tests.lab.lab import Lab
+from tests.lab.questions import find_commands
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 

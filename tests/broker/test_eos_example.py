@@ -12,7 +12,7 @@ import junitparser
 import pytest
 from packaging.requirements import Requirement
 
-from tests.broker import artifacts
+from tests.lab import artifacts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark]
 

@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.broker.clients import consume_offsets
 from tests.broker.conftest import FAULTS, VERSION_PARAMS, run_lab
-from tests.broker.lab import AuditedCopy, Finding, Lab, wait_until
-from tests.broker.questions import find_commands
-from tests.broker.raw import RawProducer, retry
+from tests.lab.clients import consume_offsets
+from tests.lab.lab import AuditedCopy, Finding, Lab, wait_until
+from tests.lab.questions import find_commands
+from tests.lab.raw import RawProducer, retry
 from tests.planting import in_sidecars
 from tests.planting.copied import CopiedLogs
 

@@ -20,13 +20,13 @@ from kafka.protocol.producer import (
 )
 
 from schemas.codes import OFFSETS_TOPIC
-from tests.broker.clients import start_producer
 from tests.broker.conftest import FAULTS, VERSION_PARAMS, run_lab
-from tests.broker.copying import copy
-from tests.broker.lab import Fault, Lab, predict_hang, wait_until
-from tests.broker.questions import find_commands
-from tests.broker.raw import RawProducer, Refused, check, retry
 from tests.broker.test_scenarios import FENCED
+from tests.lab.clients import start_producer
+from tests.lab.copying import copy
+from tests.lab.lab import Fault, Lab, predict_hang, wait_until
+from tests.lab.questions import find_commands
+from tests.lab.raw import RawProducer, Refused, check, retry
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 

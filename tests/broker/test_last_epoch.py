@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.broker.conftest import run_lab
-from tests.broker.questions import find_commands
-from tests.broker.raw import RawProducer
+from tests.lab.questions import find_commands
+from tests.lab.raw import RawProducer
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 

@@ -9,17 +9,17 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.broker import life
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
-from tests.broker.copying import copy
-from tests.broker.lab import Fault, Lab, predict_hang, wait_until
+from tests.lab import workload
+from tests.lab.copying import copy
+from tests.lab.lab import Fault, Lab, predict_hang, wait_until
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
 SECONDS = 12
 """How long partitions move to and fro."""
 PLACES = [
-    *((topic, partition) for topic in life.TOPICS for partition in range(life.PARTITIONS)),
+    *((topic, partition) for topic in workload.TOPICS for partition in range(workload.PARTITIONS)),
     *((f"__{name}", at) for name in ("transaction_state", "consumer_offsets") for at in range(4)),
     ("hangs", 0),
 ]
@@ -80,7 +80,7 @@ def test_between_brokers(brokers: Lab) -> None:
             taken.extend(brokers.ask.reassign(dict.fromkeys(some)))
 
     expected_faults = _hang(brokers)
-    for topic in life.TOPICS:
+    for topic in workload.TOPICS:
         brokers.ask.configure_topic(topic, follower_replication_throttled_replicas="*")
     brokers.ask.configure(follower_replication_throttled_rate="5000")
     _live(brokers, move, expected_faults)
@@ -94,8 +94,8 @@ def test_between_brokers(brokers: Lab) -> None:
 
 def _hang(lab: Lab) -> list[Fault]:
     """Topics, and a batch of a producer that no coordinator knows."""
-    lab.create_topic(life.TOPICS[0], life.PARTITIONS)
-    lab.create_topic(life.TOPICS[1], life.PARTITIONS, **life.COMPACTED)
+    lab.create_topic(workload.TOPICS[0], workload.PARTITIONS)
+    lab.create_topic(workload.TOPICS[1], workload.PARTITIONS, **workload.COMPACTED)
     topic = lab.create_topic("hangs", 1)
     offset = lab.write_orphan(topic)
     lab.settle()
@@ -109,7 +109,7 @@ def _live(
     halfway: Callable[[], None] = lambda: None,
 ) -> None:
     """Clients write and partitions move; copies in one pass, and in two of which the second removes nothing."""
-    workers = life.make_workers(lab.cluster, SECONDS)
+    workers = workload.make_workers(lab.cluster, SECONDS)
     copier = _Copier(lab)
     for thread in (*workers, copier):
         thread.start()
@@ -120,7 +120,7 @@ def _live(
         while time.monotonic() < end:
             move(chance)
             time.sleep(chance.random() * 1.5)
-    life.finish(workers, copier)
+    workload.finish(workers, copier)
     assert min(sum(thread.counts["commit"] for thread in workers), len(copier.copies)) > 0
     for number, started_ms in copier.copies:
         copied = lab.audit(lab.cluster.folder / number, started_ms)

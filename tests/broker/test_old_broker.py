@@ -10,15 +10,15 @@ from collections.abc import Iterator
 import pytest
 from kafka.protocol.metadata import FindCoordinatorRequest
 
-from tests.broker import artifacts
-from tests.broker.broker import HOST, find_free_port
-from tests.broker.clients import consume_offsets
 from tests.broker.conftest import run_lab
-from tests.broker.lab import COORDINATORS, Lab, wait_until
-from tests.broker.program import Program, write_properties
-from tests.broker.questions import find_commands
-from tests.broker.raw import RawProducer, check
 from tests.broker.test_groups import TOPIC, join_group, make_coordinators
+from tests.lab import artifacts
+from tests.lab.broker import HOST, find_free_port
+from tests.lab.clients import consume_offsets
+from tests.lab.lab import COORDINATORS, Lab, wait_until
+from tests.lab.program import Program, write_properties
+from tests.lab.questions import find_commands
+from tests.lab.raw import RawProducer, check
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 

@@ -12,12 +12,12 @@ from kafka.protocol.producer import EndTxnRequest, InitProducerIdRequest
 
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from tests import harness
-from tests.broker.broker import HOST, Broker
-from tests.broker.clients import consume_offsets
 from tests.broker.conftest import VERSIONS, run_lab
-from tests.broker.lab import COORDINATORS, AuditedCopy, Fault, Lab, predict_hang, wait_until
-from tests.broker.lost import skipped_markers
-from tests.broker.raw import Raw, RawProducer, Refused, check, retry
+from tests.lab.broker import HOST, Broker
+from tests.lab.clients import consume_offsets
+from tests.lab.crash_losses import skipped_markers
+from tests.lab.lab import COORDINATORS, AuditedCopy, Fault, Lab, predict_hang, wait_until
+from tests.lab.raw import Raw, RawProducer, Refused, check, retry
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 

@@ -17,12 +17,12 @@ from pipeline.settings.config import Config
 from pipeline.silver import broker_versions
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import harness
-from tests.broker import artifacts, life
 from tests.broker.conftest import run_lab
-from tests.broker.copying import copy
-from tests.broker.lab import Lab
-from tests.broker.program import run_tool
-from tests.score import is_loud
+from tests.lab import artifacts, workload
+from tests.lab.copying import copy
+from tests.lab.lab import Lab
+from tests.lab.program import run_tool
+from tests.score import is_alarm
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -40,9 +40,9 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 def test_a_proof_of_a_version_holds_for_the_leader_that_gave_it(lab: Lab) -> None:
     newer = artifacts.fetch_broker(NEW)
-    for topic in life.TOPICS:
-        lab.create_topic(topic, life.PARTITIONS)
-    kinds = (life.LibrdkafkaWorker, life.RawWorker, life.LibrdkafkaWorker)
+    for topic in workload.TOPICS:
+        lab.create_topic(topic, workload.PARTITIONS)
+    kinds = (workload.LibrdkafkaWorker, workload.RawWorker, workload.LibrdkafkaWorker)
     workers = [kind(lab.cluster, number, number) for number, kind in enumerate(kinds)]
     for worker in workers:
         worker.start()
@@ -58,7 +58,7 @@ def test_a_proof_of_a_version_holds_for_the_leader_that_gave_it(lab: Lab) -> Non
     raised_ms = time.time_ns() // 1_000_000
     _raise_features(lab, newer)
     _live(workers)
-    life.finish(workers)
+    workload.finish(workers)
     lab.stop()
     copy(lab.cluster, last / "logs")
 
@@ -75,10 +75,10 @@ def test_a_proof_of_a_version_holds_for_the_leader_that_gave_it(lab: Lab) -> Non
     assert (4, 3) in _versions(after, TXN_TOPIC)
     for folder, at in ((mixed, started_ms), (last, None)):
         config = Config(copy_started_ms=at, abort_scan_ms=500)
-        assert [row for row in harness.find(folder / "logs", config) if is_loud(row)] == []
+        assert [row for row in harness.find(folder / "logs", config) if is_alarm(row)] == []
 
 
-def _live(workers: Sequence[life.Worker]) -> None:
+def _live(workers: Sequence[workload.Worker]) -> None:
     """Until each client has committed some more."""
     wanted = [worker.counts["commit"] + COMMITS for worker in workers]
     end = time.monotonic() + 60

@@ -7,11 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
-from tests.broker.clients import consume_offsets, start_producer
-from tests.broker.copying import copy
-from tests.broker.lab import Fault, Lab, predict_hang, wait_until
-from tests.broker.questions import find_commands
-from tests.broker.raw import RawProducer, Refused
+from tests.lab.clients import consume_offsets, start_producer
+from tests.lab.copying import copy
+from tests.lab.lab import Fault, Lab, predict_hang, wait_until
+from tests.lab.questions import find_commands
+from tests.lab.raw import RawProducer, Refused
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 

@@ -10,10 +10,10 @@ from confluent_kafka import Consumer, TopicPartition
 
 from schemas import bronze
 from tests import harness
-from tests.broker.clients import start_producer
 from tests.broker.conftest import VERSIONS, run_lab
-from tests.broker.lab import AuditedCopy, Lab, wait_until
-from tests.broker.program import Program, run_tool
+from tests.lab.clients import start_producer
+from tests.lab.lab import AuditedCopy, Lab, wait_until
+from tests.lab.program import Program, run_tool
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 

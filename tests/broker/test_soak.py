@@ -18,21 +18,21 @@ import pytest
 
 from pipeline.settings.config import Config
 from tests import harness
-from tests.broker import life
 from tests.broker.conftest import VERSIONS, run_lab
-from tests.broker.copying import copy
-from tests.broker.lab import Lab
-from tests.broker.lost import (
+from tests.differential.replicas import find_best_replicas
+from tests.lab import workload
+from tests.lab.copying import copy
+from tests.lab.crash_losses import (
     Decision,
     decisions,
     is_lost_decision,
     is_skipped_marker,
     skipped_markers,
 )
-from tests.broker.raw import RawProducer, Refused
-from tests.broker.routed import Routed
-from tests.differential.replicas import find_best_replicas
-from tests.score import is_loud
+from tests.lab.lab import Lab
+from tests.lab.raw import RawProducer, Refused
+from tests.lab.routed import Routed
+from tests.score import is_alarm
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(1800)]
 
@@ -86,8 +86,8 @@ def _short_lived(lab: Lab, topic: str, chance: random.Random) -> None:
     routed = Routed(lab.cluster)
     try:
         bumps = not lab.cluster.version.startswith("3.")
-        producer = RawProducer(routed, topic, timeout_ms=life.TIMEOUT_MS, bumps=bumps)
-        for name in (topic, life.TOPICS[0]):
+        producer = RawProducer(routed, topic, timeout_ms=workload.TIMEOUT_MS, bumps=bumps)
+        for name in (topic, workload.TOPICS[0]):
             if not bumps:
                 producer.add(name, 0)
             producer.produce(name, 0)
@@ -105,9 +105,9 @@ def test_random_load_and_failures_raise_no_false_alarm(lab: Lab) -> None:
     seed = int(os.environ.get("BROKER_SOAK_SEED", random.randrange(1 << 32)))
     print(f"BROKER_SOAK_SEED={seed} BROKER_SOAK_SECONDS={SECONDS}")
     chance = random.Random(seed)
-    lab.create_topic(life.TOPICS[0], life.PARTITIONS)
-    lab.create_topic(life.TOPICS[1], life.PARTITIONS, **life.COMPACTED)
-    workers = life.make_workers(lab.cluster, seed)
+    lab.create_topic(workload.TOPICS[0], workload.PARTITIONS)
+    lab.create_topic(workload.TOPICS[1], workload.PARTITIONS, **workload.COMPACTED)
+    workers = workload.make_workers(lab.cluster, seed)
     copier = Copier(lab, chance)
     counts: Counter[str] = Counter()
     end = time.monotonic() + SECONDS
@@ -118,8 +118,8 @@ def test_random_load_and_failures_raise_no_false_alarm(lab: Lab) -> None:
         counts[disturb(lab, chance, counts.total())] += 1
         if counts.total() == 1:
             for topic in ("__transaction_state", "__consumer_offsets"):
-                lab.ask.configure_topic(topic, **life.COMPACTED)
-    life.finish(workers, copier)
+                lab.ask.configure_topic(topic, **workload.COMPACTED)
+    workload.finish(workers, copier)
     lab.stop()
     last = lab.cluster.folder / "copy-stopped"
     copy(lab.cluster, last / "logs")
@@ -138,13 +138,13 @@ def _judge(copies: list[Copy]) -> None:
     crashed_decisions: set[Decision] = set().union(*map(decisions, crashed))
     for folder, started_ms in copies:
         config = Config(copy_started_ms=started_ms, abort_scan_ms=500)
-        loud = [row for row in harness.find(folder / "logs", config) if is_loud(row)]
+        loud = [row for row in harness.find(folder / "logs", config) if is_alarm(row)]
         crashed_decisions |= set().union(*map(decisions, (folder / "logs").glob("broker-*")))
         lost = [row for row in loud if is_lost_decision(row, folder / "logs", crashed_decisions)]
         lost += [row for row in loud if is_skipped_marker(row, skipped)]
         assert [row for row in loud if row not in lost] == [], (folder, started_ms)
         for replica in find_best_replicas(folder).values():
-            if replica.place[0] != life.TOPICS[0]:
+            if replica.place[0] != workload.TOPICS[0]:
                 continue
             batches = {
                 (batch.base_offset, batch.last_offset, batch.crc) for batch in replica.batches

@@ -11,11 +11,11 @@ from confluent_kafka import Producer
 from pipeline.replay.application import identify_application
 from schemas import bronze
 from tests import harness
-from tests.broker import artifacts
-from tests.broker.clients import consume_records
 from tests.broker.conftest import VERSIONS, run_lab
-from tests.broker.lab import AuditedCopy, Lab
-from tests.broker.program import Program, write_properties
+from tests.lab import artifacts
+from tests.lab.clients import consume_records
+from tests.lab.lab import AuditedCopy, Lab
+from tests.lab.program import Program, write_properties
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 

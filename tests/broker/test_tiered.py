@@ -12,10 +12,10 @@ import pytest
 
 from pipeline.coverage_report import describe_skipped, summarise_remote_history
 from tests import harness
-from tests.broker import artifacts, life
-from tests.broker.clients import consume_offsets, start_producer
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
-from tests.broker.lab import AuditedCopy, Lab, predict_hang, wait_until
+from tests.lab import artifacts, workload
+from tests.lab.clients import consume_offsets, start_producer
+from tests.lab.lab import AuditedCopy, Lab, predict_hang, wait_until
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -91,10 +91,10 @@ def test_replicas_begin_where_the_leader_does(brokers: Lab) -> None:
 
     Then replicas move, the log start does, by retention and DeleteRecords, and clients go on.
     """
-    topic, compacted = life.TOPICS
-    places = [(topic, partition) for partition in range(life.PARTITIONS)]
-    brokers.create_topic(topic, life.PARTITIONS, **TIERED)
-    brokers.create_topic(compacted, life.PARTITIONS, **life.COMPACTED)
+    topic, compacted = workload.TOPICS
+    places = [(topic, partition) for partition in range(workload.PARTITIONS)]
+    brokers.create_topic(topic, workload.PARTITIONS, **TIERED)
+    brokers.create_topic(compacted, workload.PARTITIONS, **workload.COMPACTED)
     _reassign(brokers, places, [1])
     _write(brokers, topic)
     wait_until(lambda: all(_is_emptied(brokers, *place) for place in places[:2]))
@@ -124,7 +124,7 @@ def _reassign(lab: Lab, places: list[tuple[str, int]], nodes: list[int]) -> None
 
 def _live(lab: Lab, places: list[tuple[str, int]]) -> None:
     """Clients write while replicas come and go, and no copy has a fault."""
-    workers = life.make_workers(lab.cluster, LIFE_SECONDS)
+    workers = workload.make_workers(lab.cluster, LIFE_SECONDS)
     for worker in workers:
         worker.start()
     chance = random.Random(LIFE_SECONDS)
@@ -136,7 +136,7 @@ def _live(lab: Lab, places: list[tuple[str, int]]) -> None:
             lab.ask.delete_records(*place)
         time.sleep(chance.random() * 2)
         assert lab.copy_and_audit(is_live=True).faults == set()
-    life.finish(workers)
+    workload.finish(workers)
     wait_until(lambda: not lab.ask.list_reassignments())
     lab.disconnect()  # the admin asks the coordinators that it found once
 

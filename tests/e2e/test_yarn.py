@@ -18,8 +18,8 @@ from jobs import set_up
 from pipeline.installation import ROOT, SAMPLE
 from pipeline.report.expectation import find_mismatches
 from pipeline.spark import java
-from tests.broker import artifacts
 from tests.e2e.processes import QUICK_JVM, SPARK_HOME, build_environment, run_daemon
+from tests.lab import artifacts
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 

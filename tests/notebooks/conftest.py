@@ -10,7 +10,7 @@ from pyspark.sql import SparkSession
 from pipeline.storage import stored, tables
 from schemas import gold
 from tests.recordings import recording
-from tests.spark.audited import audited, laid_out
+from tests.spark.audits import copy_side_by_side, run_audit
 
 BEFORE, NOW = "before", "now"
 
@@ -21,7 +21,7 @@ def output(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Pat
     root = tmp_path_factory.mktemp("notebooks")
     folders = {name: recording(name) / "logs" for name in ("06", "16a")}
     output = root / "output"
-    audited(spark, laid_out(folders, root / "copies"), output, run_id=NOW)
+    run_audit(spark, copy_side_by_side(folders, root / "copies"), output, run_id=NOW)
     for table, kept in (
         (gold.FINDING, "producer_id is null or producer_id <> 424242"),
         (gold.RUN, "true"),

@@ -12,7 +12,7 @@ from pipeline import catalog
 from pipeline.settings.sections import Health
 from tests.notebooks.conftest import NOW
 from tests.recordings import recording
-from tests.spark.audited import audited
+from tests.spark.audits import run_audit
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 NOTHING_TO_FIND = {5, 8, 9, 15}
@@ -47,7 +47,7 @@ def test_applications_in_sql(
 ) -> None:
     """The function uses the pattern of the run that was opened."""
     health = Health(application_pattern=pattern)
-    audited(spark, recording("04a") / "logs", tmp_path, health=health)
+    run_audit(spark, recording("04a") / "logs", tmp_path, health=health)
     catalog.open_tables(spark, str(tmp_path))
     ids = "values (0, 'pay-0_1'), (1, 'orders-7'), (2, 'solo'), (3, null) as t(n, id)"
     query = f"select application(id) as name from {ids} order by n"
@@ -55,7 +55,7 @@ def test_applications_in_sql(
 
 
 def _answers(spark: SparkSession, name: str, output: Path) -> dict[int, list[Row]]:
-    audited(spark, recording(name) / "logs", output)
+    run_audit(spark, recording(name) / "logs", output)
     catalog.open_tables(spark, str(output))
     queries = ask.read_queries()
     return {number: spark.sql(queries[number]).collect() for number in NOTHING_TO_FIND}

@@ -16,7 +16,7 @@ from tests import harness
 from tests.property import model_output
 from tests.property.model_clients import life
 from tests.property.model_hardships import hard_life
-from tests.score import is_loud, matches, told
+from tests.score import format_finding, is_alarm, matches
 
 pytestmark = pytest.mark.slow
 HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "200"))
@@ -44,9 +44,9 @@ def find_false_alarms(seed: int, root: Path, *, moving: bool = False) -> list[st
     model_output.write(model, copy, root, rng=rng)
     started_ms = min(copy.moments.values()) if seed % 2 else None
     findings = [
-        told(finding)
+        format_finding(finding)
         for finding in harness.find(root, Config(copy_started_ms=started_ms))
-        if is_loud(finding) and not (model.has_lost and matches(finding, AFTER_LOSS))
+        if is_alarm(finding) and not (model.has_lost and matches(finding, AFTER_LOSS))
     ]
     return [f"seed {seed}: {finding}" for finding in findings]
 

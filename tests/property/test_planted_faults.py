@@ -11,7 +11,7 @@ import pytest
 from tests import harness
 from tests.property import model_output
 from tests.property.model_faults import FAULTS, plant
-from tests.score import is_loud, matches, told
+from tests.score import format_finding, is_alarm, matches
 from tests.tally import Tally
 
 pytestmark = pytest.mark.slow
@@ -31,9 +31,9 @@ def test_a_planted_fault_is_found_and_nothing_else(name: str, moving: bool, tmp_
         model_output.write(model, model_output.at_once(model), root, rng=random.Random(seed))
         findings = harness.find(root)
         assert [
-            told(finding)
+            format_finding(finding)
             for finding in findings
-            if is_loud(finding) and not matches(finding, allowed)
+            if is_alarm(finding) and not matches(finding, allowed)
         ] == []
         detections.append(TALLY.add(allowed[0]["code"], allowed[:1], findings, allowed))
     print(name, "moving" if moving else "still", sum(detections), "of", len(detections))

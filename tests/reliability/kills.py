@@ -28,7 +28,7 @@ from tests.reliability.stored import (
     list_versions,
     read_files,
 )
-from tests.spark.audited import audited
+from tests.spark.audits import run_audit
 
 ROOT = Path(__file__).resolve().parents[2]
 POINTS = [
@@ -46,7 +46,7 @@ def start_audit(output: Path, run_id: str, point: str = "") -> subprocess.Popen[
     )  # fmt: skip
 
 
-def run_audit(output: Path, run_id: str) -> None:
+def run_process(output: Path, run_id: str) -> None:
     process = start_audit(output, run_id)
     stderr = process.communicate()[1]
     assert process.returncode == 1, stderr
@@ -107,7 +107,7 @@ def main() -> None:
     output, reference = arguments.folder / "killed", arguments.folder / "whole"
     if not (reference / "runs" / RUN / "summary.json").exists():
         for root, run_id in ((reference, EARLIER), (reference, RUN), (output, EARLIER)):
-            run_audit(root, run_id)
+            run_process(root, run_id)
     earlier_files = read_files(output, EARLIER)
     for number in range(arguments.first, arguments.first + arguments.rounds):
         print(f"round {number}", end=", ", flush=True)
@@ -123,10 +123,10 @@ def main() -> None:
         return
     with session.build(log=arguments.folder / "spark.log") as spark:
         for copy in sorted(arguments.folder.glob("after-round-*")):
-            audited(spark, recording("06") / "logs", copy, run_id=RUN)
+            run_audit(spark, recording("06") / "logs", copy, run_id=RUN)
             assert_undisturbed(copy, reference, earlier_files)
             shutil.rmtree(copy)
-    run_audit(output, RUN)
+    run_process(output, RUN)
     assert_undisturbed(output, reference, earlier_files)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.recordings import recording
 from tests.reliability.disks import run_script
-from tests.reliability.kills import run_audit
+from tests.reliability.kills import run_process
 from tests.reliability.stored import EARLIER, RUN, assert_same_run, read_files
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
@@ -49,8 +49,8 @@ CASES = {
 def outputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with an output that holds the earlier run, and one that also holds the undisturbed next run."""
     folder = tmp_path_factory.mktemp("outputs")
-    run_audit(folder / EARLIER, EARLIER)
-    run_audit(shutil.copytree(folder / EARLIER, folder / RUN), RUN)
+    run_process(folder / EARLIER, EARLIER)
+    run_process(shutil.copytree(folder / EARLIER, folder / RUN), RUN)
     return folder
 
 

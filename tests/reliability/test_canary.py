@@ -17,7 +17,7 @@ from pipeline.detect import duplicate_batch
 from tests import harness
 from tests.recordings import recording
 from tests.reliability.broken import BREAKS
-from tests.score import complaints, expected
+from tests.score import find_mismatches, read_expectation
 
 ROOT = Path(__file__).resolve().parents[2]
 PLANTED = "tests/unit/detect/test_plants.py::test_a_planted_fault"
@@ -61,5 +61,5 @@ def test_a_silent_detector_turns_the_audit_of_a_recording_red(
     ]
     monkeypatch.setattr(findings, "DETECTORS", others)
     folder = recording("08a")
-    problems = complaints(harness.find(folder / "logs"), expected(folder))
+    problems = find_mismatches(harness.find(folder / "logs"), read_expectation(folder))
     assert any("duplicate_batch" in problem for problem in problems), problems

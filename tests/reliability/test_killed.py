@@ -17,23 +17,23 @@ from pipeline.storage import commits
 from tests.recordings import recording
 from tests.reliability.kills import POINTS, assert_undisturbed, start_audit
 from tests.reliability.stored import EARLIER, RUN, assert_same_run, read_files
-from tests.spark.audited import audited
+from tests.spark.audits import run_audit
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
 def test_a_real_kill(spark: SparkSession, tmp_path: Path) -> None:
     source, killed, whole = recording("06") / "logs", tmp_path / "killed", tmp_path / "whole"
-    audited(spark, source, whole, run_id=EARLIER)
+    run_audit(spark, source, whole, run_id=EARLIER)
     shutil.copytree(whole, killed)
-    audited(spark, source, whole, run_id=RUN)
+    run_audit(spark, source, whole, run_id=RUN)
     earlier = read_files(killed, EARLIER)
     process = start_audit(killed, RUN, "before gold.finding")
     stderr = process.communicate()[1]
     assert process.returncode == -signal.SIGKILL, stderr
     assert read_files(killed, EARLIER) == earlier
     assert not (killed / "runs" / RUN / "summary.json").exists()
-    audited(spark, source, killed, run_id=RUN)
+    run_audit(spark, source, killed, run_id=RUN)
     assert_undisturbed(killed, whole, earlier)
 
 
@@ -44,12 +44,12 @@ def copies(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Pat
     whole = folder / "whole"
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(commits, "COMMIT_HOOK", lambda point: shutil.copytree(whole, folder / point))
-        audited(spark, recording("06") / "logs", whole, run_id=RUN)
+        run_audit(spark, recording("06") / "logs", whole, run_id=RUN)
     return folder
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("point", POINTS)
 def test_a_kill_at_any_commit(spark: SparkSession, copies: Path, point: str) -> None:
-    audited(spark, recording("06") / "logs", copies / point, run_id=RUN)
+    run_audit(spark, recording("06") / "logs", copies / point, run_id=RUN)
     assert_same_run(copies / point, copies / "whole")

@@ -37,8 +37,8 @@ SECRETS = (KEY, SECRET, *ENVIRONMENT.values(), *SETTINGS.values())
 @pytest.fixture(scope="module")
 def address() -> Iterator[str]:
     """A recording in a bucket of a server on loopback."""
-    with s3_server.endpoint() as endpoint:
-        yield s3_server.bucket(endpoint, KEY, SECRET)
+    with s3_server.start_moto() as endpoint:
+        yield s3_server.upload_recording(endpoint, KEY, SECRET)
 
 
 def run_audit(folder: Path, address: str, level: str) -> int:

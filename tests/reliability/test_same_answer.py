@@ -23,7 +23,7 @@ from tests import builders, harness
 from tests.recordings import recording
 from tests.reliability.stored import RUN, read_tables
 from tests.segments import read_segment
-from tests.spark.audited import audited
+from tests.spark.audits import run_audit
 
 ROOT = Path(__file__).resolve().parents[2]
 TEN_YEARS_MS = 10 * 365 * 86_400_000
@@ -110,7 +110,7 @@ def test_odd_times_are_read(seed: int, tmp_path: Path) -> None:
 def test_tables_of_another_process_and_place(spark: SparkSession, tmp_path: Path) -> None:
     """A process of its own, with another hash seed, time zone and locale."""
     source = recording("06") / "logs"
-    audited(spark, source, tmp_path / "here", run_id=RUN, now_ms=time.time_ns() // 1_000_000)
+    run_audit(spark, source, tmp_path / "here", run_id=RUN, now_ms=time.time_ns() // 1_000_000)
     command = [sys.executable, "-m", "jobs", "--input", str(source), "--run-id", RUN]
     subprocess.run(
         [*command, "--output", str(tmp_path / "there")],
@@ -134,7 +134,7 @@ def test_tables_of_other_clocks(
         moved_ns = moved_ms * 1_000_000
         monkeypatch.setattr(time, "time_ns", lambda moved=moved_ns: time_ns() + moved)
         monkeypatch.setattr(time, "time", lambda moved=moved_ns: (time_ns() + moved) / 1e9)
-        audited(spark, source, output, run_id=RUN, now_ms=time.time_ns() // 1_000_000)
+        run_audit(spark, source, output, run_id=RUN, now_ms=time.time_ns() // 1_000_000)
         monkeypatch.undo()
         contents.append(read_tables(output))
     assert contents[0] == contents[1] == contents[2]
@@ -143,6 +143,6 @@ def test_tables_of_other_clocks(
 @pytest.mark.spark
 def test_an_audit_of_odd_times(spark: SparkSession, tmp_path: Path) -> None:
     copy_with_odd_times(recording("06") / "logs", tmp_path / "logs", random.Random(1))
-    result = audited(spark, tmp_path / "logs", tmp_path / "out")
+    result = run_audit(spark, tmp_path / "logs", tmp_path / "out")
     assert result.exit_code in (0, 1, 3)
     assert Path(result.output_dir, "report.html").exists()

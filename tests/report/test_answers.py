@@ -15,7 +15,7 @@ from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.questions import answer
 from pipeline.storage import commits
 from tests.recordings import recording
-from tests.spark.audited import audited, laid_out
+from tests.spark.audits import copy_side_by_side, run_audit
 from tests.storage import released
 
 pytestmark = pytest.mark.spark
@@ -26,7 +26,7 @@ SIDE_BY_SIDE = ("05a", "06", "10a", "16a", "20a")
 def flink(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The output for a Flink job that was restored after its transactions had timed out."""
     output = tmp_path_factory.mktemp("flink")
-    audited(spark, recording("64a") / "logs", output)
+    run_audit(spark, recording("64a") / "logs", output)
     return output
 
 
@@ -34,8 +34,10 @@ def flink(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Path
 def several(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """One output for several recordings, each a copy of its own."""
     root = tmp_path_factory.mktemp("several")
-    logs = laid_out({name: recording(name) / "logs" for name in SIDE_BY_SIDE}, root / "logs")
-    audited(spark, logs, root / "output")
+    logs = copy_side_by_side(
+        {name: recording(name) / "logs" for name in SIDE_BY_SIDE}, root / "logs"
+    )
+    run_audit(spark, logs, root / "output")
     return root / "output"
 
 
@@ -181,11 +183,11 @@ def test_an_output_of_the_released_version_is_answered(tmp_path: Path) -> None:
 def test_two_nights_in_one_redacted_run(
     spark: SparkSession, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    logs = laid_out(
+    logs = copy_side_by_side(
         {"b": recording("06") / "logs", "a": recording("07") / "logs"}, tmp_path / "logs"
     )
     output = tmp_path / "output"
-    waiting = audited(spark, logs, output, redact=True).summary["overview"]["waiting"]
+    waiting = run_audit(spark, logs, output, redact=True).summary["overview"]["waiting"]
     assert waiting.startswith("In the newest of 2 copies")
     assert "h-topic-5 at offset 6" in waiting
     assert "h-open-legal" not in waiting

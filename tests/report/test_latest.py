@@ -58,7 +58,7 @@ def test_latest_leads_to_the_newest_run_and_is_no_run(tmp_path: Path, newest: st
 
 @pytest.mark.full
 def test_latest_on_an_object_store(monkeypatch: pytest.MonkeyPatch) -> None:
-    with s3_server.endpoint() as address:
+    with s3_server.start_moto() as address:
         monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://{address}")
         monkeypatch.setenv("AWS_REGION", "us-east-1")
         monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")

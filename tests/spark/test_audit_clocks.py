@@ -8,8 +8,8 @@ import pytest
 from pyspark.sql import SparkSession
 
 from tests import harness
-from tests.score import is_loud, told
-from tests.spark.audited import audited, found
+from tests.score import format_finding, is_alarm
+from tests.spark.audits import list_findings, run_audit
 from tests.unit.detect.small import TOPIC
 from tests.unit.detect.two_clocks import CLOCKS, write_history
 
@@ -18,9 +18,9 @@ pytestmark = pytest.mark.spark
 
 def test_clocks_too_far_apart_are_no_pass(spark: SparkSession, tmp_path: Path) -> None:
     write_history(tmp_path / "in", CLOCKS["ahead-beyond-tolerance"])
-    result = audited(spark, tmp_path / "in", tmp_path / "out")
-    findings = found(result)
-    assert [told(row) for row in findings if is_loud(row)] == []
+    result = run_audit(spark, tmp_path / "in", tmp_path / "out")
+    findings = list_findings(result)
+    assert [format_finding(row) for row in findings if is_alarm(row)] == []
     counted = [row for row in findings if row["class"] == "other_clock"]
     assert [(row["topic"], row["title"].split()[0]) for row in counted] == [(TOPIC, "120")]
     assert result.exit_code == 3
@@ -30,6 +30,6 @@ def test_clocks_too_far_apart_are_no_pass(spark: SparkSession, tmp_path: Path) -
 def test_an_unexpected_marker_is_found_after_a_step_of_the_clock(tmp_path: Path) -> None:
     write_history(tmp_path / "in", CLOCKS["ntp-step"], stray_at=40)
     findings = harness.find(tmp_path / "in")
-    assert [(row["code"], row["class"]) for row in findings if is_loud(row)] == [
+    assert [(row["code"], row["class"]) for row in findings if is_alarm(row)] == [
         ("marker_audit", "unexpected")
     ]

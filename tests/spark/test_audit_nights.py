@@ -18,8 +18,8 @@ from tests.log_layout import LogDir
 from tests.recordings import recording
 from tests.reliability import kills
 from tests.reliability.stored import RUN, assert_same_run, read_tables
-from tests.score import complaints, expected, findings_of
-from tests.spark.audited import audited, found
+from tests.score import find_mismatches, read_expectation, read_findings
+from tests.spark.audits import list_findings, run_audit
 from tests.unit.detect.small import HOUR_MS, late_write
 
 pytestmark = pytest.mark.spark
@@ -34,8 +34,10 @@ class Killed(Exception):
 @pytest.fixture(scope="module")
 def night(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Path:
     output = tmp_path_factory.mktemp("night")
-    result = audited(spark, recording("06") / "logs", output, run_id=RUN)
-    assert complaints(result.examples, expected(recording("06")), result.exit_code) == []
+    result = run_audit(spark, recording("06") / "logs", output, run_id=RUN)
+    assert (
+        find_mismatches(result.examples, read_expectation(recording("06")), result.exit_code) == []
+    )
     return output
 
 
@@ -51,12 +53,12 @@ def test_killed_runs_and_other_settings_end_in_the_same_tables(
     for point in POINTS:
         monkeypatch.setattr(commits, "COMMIT_HOOK", partial(_kill_at, point))
         with pytest.raises(Killed, match=point):
-            audited(spark, recording("06") / "logs", tmp_path, run_id=RUN)
+            run_audit(spark, recording("06") / "logs", tmp_path, run_id=RUN)
         assert not Path(tmp_path, "runs", RUN, "summary.json").exists()
     monkeypatch.undo()
     spark.conf.set("spark.sql.shuffle.partitions", "3")
     try:
-        audited(spark, recording("06") / "logs", tmp_path, run_id=RUN)
+        run_audit(spark, recording("06") / "logs", tmp_path, run_id=RUN)
     finally:
         spark.conf.set("spark.sql.shuffle.partitions", "1")
     assert_same_run(tmp_path, night)
@@ -65,17 +67,17 @@ def test_killed_runs_and_other_settings_end_in_the_same_tables(
 
 
 def test_the_next_night_resolves_what_was_aborted(spark: SparkSession, night: Path) -> None:
-    earlier = findings_of(night / "runs" / RUN)
+    earlier = read_findings(night / "runs" / RUN)
     hanging = [row for row in earlier if row["code"] == "hanging_transaction"]
     assert [row["status"] for row in hanging] == ["new"] * 3
-    result = audited(spark, recording("07") / "logs", night)
-    findings = found(result)
+    result = run_audit(spark, recording("07") / "logs", night)
+    findings = list_findings(result)
     resolved = {row["finding_id"]: row["code"] for row in findings if row["status"] == "resolved"}
     assert {row["finding_id"] for row in hanging} <= set(resolved)
     assert set(resolved.values()) == {"hanging_transaction", "lso_pinned"}
     statuses = {row["status"] for row in findings if row["code"] == "write_outside_transaction"}
     assert statuses == {"open"}
-    assert complaints(findings, expected(recording("07")), result.exit_code) == []
+    assert find_mismatches(findings, read_expectation(recording("07")), result.exit_code) == []
 
 
 def test_the_next_night_reads_what_is_new(
@@ -90,7 +92,7 @@ def test_the_next_night_reads_what_is_new(
     logs.finish()
     nights = {"first": False, "again": False, "whole": True}
     unread = [
-        audited(spark, logs.path, output, run_id=name, read_all=read_all, now_ms=1).summary["timing"]
+        run_audit(spark, logs.path, output, run_id=name, read_all=read_all, now_ms=1).summary["timing"]
         for name, read_all in nights.items()
     ]  # fmt: skip
     assert [timing["kept_bytes"] for timing in unread] == [0, sum(map(len, closed)), 0]
@@ -108,7 +110,7 @@ def test_the_next_night_finds_what_hangs_in_a_quiet_partition(
     classes = []
     for night, until_ms in (("monday", 60_000), ("tuesday", HOUR_MS)):
         late_write(until_ms=until_ms).write_to(tmp_path / night, is_clean=False)
-        findings = found(audited(spark, tmp_path / night, tmp_path / "output"))
+        findings = list_findings(run_audit(spark, tmp_path / night, tmp_path / "output"))
         classes.append(
             [finding["class"] for finding in findings if finding["code"] == "hanging_transaction"]
         )

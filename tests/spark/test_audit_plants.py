@@ -15,8 +15,8 @@ from tests import cuts
 from tests.plant import OLD, PLANTS, plant
 from tests.planting.expected import Planted
 from tests.recordings import recording
-from tests.score import is_loud, matches, told
-from tests.spark.audited import audited, found
+from tests.score import format_finding, is_alarm, matches
+from tests.spark.audits import list_findings, run_audit
 
 pytestmark = pytest.mark.spark
 IS_FULL = os.environ.get("AUDIT_FULL") == "1"
@@ -38,7 +38,7 @@ def test_planted_faults_are_found(spark: SparkSession, recorded: str, tmp_path: 
     names = [name for name, fault in PLANTS.items() if fault.recording == recorded]
     chosen = [name for name in names if IS_FULL or name in SOME]
     planted = {name: plant(name, source, tmp_path / name) for name in chosen}
-    untouched = found(audited(spark, source, tmp_path / "untouched", deep=True))
+    untouched = list_findings(run_audit(spark, source, tmp_path / "untouched", deep=True))
     assert [name for name in chosen if _is_found(planted[name], untouched)] == []
     for number, group in enumerate(_separate(planted)):
         tree = tmp_path / f"in-{number}"
@@ -46,13 +46,13 @@ def test_planted_faults_are_found(spark: SparkSession, recorded: str, tmp_path: 
         (tree / "0-untouched").symlink_to(source)
         for name in group:
             (tmp_path / name).rename(tree / name)
-        findings = found(audited(spark, tree, tmp_path / f"out-{number}", deep=True))
+        findings = list_findings(run_audit(spark, tree, tmp_path / f"out-{number}", deep=True))
         of_group = [planted[name] for name in group]
         allowed = [wanted for fault in of_group for wanted in (fault.must, *fault.may)] + [SHORTER]
         extra = [
-            told(finding)
+            format_finding(finding)
             for finding in findings
-            if is_loud(finding) and not matches(finding, allowed)
+            if is_alarm(finding) and not matches(finding, allowed)
         ]
         assert extra == []
         assert [name for name in group if not _is_found(planted[name], findings)] == []
@@ -87,13 +87,13 @@ def _is_found(planted: Planted, findings: list[dict[str, object]]) -> bool:
 
 def test_cut_copies_raise_no_false_alarm(spark: SparkSession, tmp_path: Path) -> None:
     """Grace and skew scaled to a recording that lasts seconds."""
-    how = cuts.How(spread=0.3, latest=0.5)
-    cuts.several(recording("02") / "logs", tmp_path / "in", 40 if IS_FULL else 6, 7_000, how)
-    result = audited(
+    how = cuts.Options(spread=0.3, latest=0.5)
+    cuts.cut_several(recording("02") / "logs", tmp_path / "in", 40 if IS_FULL else 6, 7_000, how)
+    result = run_audit(
         spark, tmp_path / "in", tmp_path / "out", marker_grace_ms=150, clock_skew_ms=20,
         transaction_state_partitions=4,
     )  # fmt: skip
-    assert [told(finding) for finding in found(result) if is_loud(finding)] == []
+    assert [format_finding(finding) for finding in list_findings(result) if is_alarm(finding)] == []
     # The cut logs lie beside checkpoints of the whole recording, which show what they lack.
     assert result.exit_code == 3
     assert any("below its recovery point" in doubt for doubt in result.summary["could_not_judge"])

@@ -20,8 +20,8 @@ from pipeline.storage import stored
 from schemas import gold, silver
 from tests import harness
 from tests.recordings import all_recordings, recording
-from tests.score import complaints, expected
-from tests.spark.audited import audited, found, laid_out
+from tests.score import find_mismatches, read_expectation
+from tests.spark.audits import copy_side_by_side, list_findings, run_audit
 
 pytestmark = pytest.mark.spark
 GROUPS = {
@@ -43,11 +43,11 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     spark: SparkSession, name: str, tmp_path: Path
 ) -> None:
     folders = [recording(number) for number in GROUPS[name]]
-    tree = laid_out({path.name: path / "logs" for path in folders}, tmp_path / "in")
-    result = audited(spark, tree, tmp_path / "out", deep=True)
+    tree = copy_side_by_side({path.name: path / "logs" for path in folders}, tmp_path / "in")
+    result = run_audit(spark, tree, tmp_path / "out", deep=True)
     assert result.summary["coverage"]["copies"] == len(folders)
-    findings = found(result)
-    assert complaints(findings, _merge_expectations(folders)) == []
+    findings = list_findings(result)
+    assert find_mismatches(findings, _merge_expectations(folders)) == []
     assert [mistake for finding in findings for mistake in _find_bad_texts(finding)] == []
     in_memory = harness.read(tree, Config(deep=True))
     names = [name for name in gold.FINDING.names if name != "run_id"]
@@ -62,7 +62,7 @@ def test_recordings_hold_what_they_are_expected_to_hold(
 def _merge_expectations(folders: list[Path]) -> dict[str, Any]:
     whole: dict[str, Any] = {"must": [], "may": [], "never": [], "max_certainty_by_class": {}}
     for folder in folders:
-        expectation = expected(folder)
+        expectation = read_expectation(folder)
         for name in ("must", "may", "never"):
             whole[name] += expectation.get(name, [])
         whole["max_certainty_by_class"] |= expectation.get("max_certainty_by_class", {})
@@ -79,6 +79,6 @@ def _find_bad_texts(finding: dict[str, Any]) -> list[str]:
 @pytest.mark.skipif(not IS_FULL, reason="AUDIT_FULL=1 audits each recording alone")
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
 def test_a_recording_alone(spark: SparkSession, folder: Path, tmp_path: Path) -> None:
-    expect = expected(folder)
-    result = audited(spark, folder / expect.get("input", "logs"), tmp_path)
-    assert complaints(found(result), expect, result.exit_code) == []
+    expect = read_expectation(folder)
+    result = run_audit(spark, folder / expect.get("input", "logs"), tmp_path)
+    assert find_mismatches(list_findings(result), expect, result.exit_code) == []

@@ -21,7 +21,7 @@ from schemas import bronze
 from tests.plant import plant
 from tests.recordings import recording
 from tests.report.rendered import render_screen
-from tests.spark.audited import audited, found, laid_out
+from tests.spark.audits import copy_side_by_side, list_findings, run_audit
 
 pytestmark = pytest.mark.spark
 KEY = "a key of the tests, long enough"
@@ -55,7 +55,7 @@ def read_screen(result: AuditResult) -> str:
 
 
 def count_findings(result: AuditResult) -> Counter[tuple[Any, ...]]:
-    return Counter(tuple(finding[name] for name in SAME) for finding in found(result))
+    return Counter(tuple(finding[name] for name in SAME) for finding in list_findings(result))
 
 
 def test_no_name_leaves(
@@ -64,17 +64,17 @@ def test_no_name_leaves(
     folders = {f"host-of-{name}": tmp_path / "planted" / name for name in PLANTED}
     for name in PLANTED:
         plant(name, recording("02") / "logs", folders[f"host-of-{name}"])
-    tree = laid_out(
+    tree = copy_side_by_side(
         folders | {"first-host": recording("16a") / "logs"}, tmp_path / "tree-of-host-7"
     )
-    plain = audited(spark, tree, tmp_path / "plain", deep=True)
+    plain = run_audit(spark, tree, tmp_path / "plain", deep=True)
     ids = read_ids(tmp_path / "plain", plain.run_id) | {*folders, "first-host", "tree-of-host-7"}
     assert len(ids) > 10
     text = read_everything(tmp_path / "plain")
     assert all(name in text for name in ids)
     monkeypatch.setenv(secret.VARIABLE, KEY)
     monkeypatch.setattr("sys.argv", ["audit", "--input", str(tree), "--group=g"])
-    hidden = audited(spark, tree, tmp_path / "hidden", deep=True, redact=True)
+    hidden = run_audit(spark, tree, tmp_path / "hidden", deep=True, redact=True)
     text = read_everything(tmp_path / "hidden") + read_screen(hidden)
     assert [transactional_id for transactional_id in sorted(ids) if transactional_id in text] == []
     assert KEY not in text
@@ -83,8 +83,10 @@ def test_no_name_leaves(
     assert count_findings(plain) == count_findings(hidden)
     assert (plain.verdict, plain.exit_code) == (hidden.verdict, hidden.exit_code)
     with pytest.raises(UsageError, match="names as they are: use another --output"):
-        audited(spark, tree, tmp_path / "plain", redact=True)
-    pseudonym = next(row["transactional_id"] for row in found(hidden) if row["transactional_id"])
+        run_audit(spark, tree, tmp_path / "plain", redact=True)
+    pseudonym = next(
+        row["transactional_id"] for row in list_findings(hidden) if row["transactional_id"]
+    )
     selecting = Config(
         output=str(tmp_path / "hidden"), selection=Selection(transactional_id=pseudonym)
     )
@@ -99,8 +101,8 @@ def test_without_a_key_runs_do_not_compare(
 ) -> None:
     monkeypatch.delenv(secret.VARIABLE, raising=False)
     source, output = recording("08a") / "logs", tmp_path / "out"
-    first = audited(spark, source, output, redact=True, run_id="first")
-    second = audited(spark, source, output, redact=True, run_id="second")
+    first = run_audit(spark, source, output, redact=True, run_id="first")
+    second = run_audit(spark, source, output, redact=True, run_id="second")
     assert "do not compare over nights" in read_screen(second)
     assert first.summary["redaction"]["key_name"] != second.summary["redaction"]["key_name"]
-    assert {finding["status"] for finding in found(second)} == {"new"}
+    assert {finding["status"] for finding in list_findings(second)} == {"new"}

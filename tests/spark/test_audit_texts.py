@@ -9,7 +9,7 @@ from pyspark.sql import SparkSession
 
 from pipeline.report import terminal
 from pipeline.verdict import Verdict
-from tests.spark.audited import audited, found
+from tests.spark.audits import list_findings, run_audit
 
 pytestmark = pytest.mark.spark
 
@@ -25,8 +25,8 @@ def test_a_dump_redirected_by_powershell(
 ) -> None:
     text = (DUMPS / f"{ticket}.txt").read_text(encoding="utf-8").replace("\n", "\r\n")
     (tmp_path / "ticket.txt").write_bytes(text.encode("utf-16"))
-    result = audited(spark, tmp_path / "ticket.txt", tmp_path / "out")
-    assert [finding["class"] for finding in found(result)] == classes
+    result = run_audit(spark, tmp_path / "ticket.txt", tmp_path / "out")
+    assert [finding["class"] for finding in list_findings(result)] == classes
     assert result.verdict is (Verdict.UNKNOWN if classes else Verdict.PASSED)
 
 
@@ -46,7 +46,7 @@ def test_what_holds_no_log_is_one_sentence(
 ) -> None:
     (tmp_path / "empty").mkdir()
     source = tmp_path / "empty" if ticket == "." else DUMPS / ticket
-    result = audited(spark, source, tmp_path / "out")
+    result = run_audit(spark, source, tmp_path / "out")
     assert result.exit_code == 3
     terminal.show(result, "text")
     screen = " ".join(capsys.readouterr().out.split())

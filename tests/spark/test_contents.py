@@ -11,7 +11,7 @@ from tests.planting import in_contents
 from tests.planting.copied import CopiedLogs
 from tests.recordings import recording
 from tests.score import matches
-from tests.spark.audited import audited, found
+from tests.spark.audits import list_findings, run_audit
 
 pytestmark = pytest.mark.spark
 CODE = "content_duplicate"
@@ -20,12 +20,12 @@ CODE = "content_duplicate"
 def test_contents_are_compared_on_demand(spark: SparkSession, tmp_path: Path) -> None:
     logs = CopiedLogs(recording("08a") / "logs", tmp_path / "in")
     planted = in_contents.resent(logs)
-    off = audited(spark, logs.path, tmp_path / "off")
+    off = run_audit(spark, logs.path, tmp_path / "off")
     assert off.summary["detectors"][CODE] == "not attempted: needs deep: true"
-    assert [finding for finding in found(off) if finding["code"] == CODE] == []
-    deep = audited(spark, logs.path, tmp_path / "deep", deep=True)
+    assert [finding for finding in list_findings(off) if finding["code"] == CODE] == []
+    deep = run_audit(spark, logs.path, tmp_path / "deep", deep=True)
     assert deep.summary["detectors"][CODE] == "judged"
-    duplicates = [finding for finding in found(deep) if finding["code"] == CODE]
+    duplicates = [finding for finding in list_findings(deep) if finding["code"] == CODE]
     plain = {"topic": "d-plain", "partition": 0, "first_offset": 2, "severity": "minor"}
     assert len(duplicates) == 2
     assert all(

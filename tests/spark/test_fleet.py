@@ -8,7 +8,7 @@ from benchmarks import fleet, generate, plan
 from pipeline import workers
 from pipeline.errors import StorageError
 from pipeline.storage import stored
-from tests.spark.audited import audited
+from tests.spark.audits import run_audit
 
 pytestmark = pytest.mark.spark
 TRANSACTIONS = 8_000
@@ -28,7 +28,7 @@ def test_the_driver_reads_few_rows_of_a_fleet(spark, tmp_path, monkeypatch):
 
     monkeypatch.setattr(stored, "read_pieces", count_rows)
     monkeypatch.setattr(workers, "is_distributed", bool)
-    audited(spark, tmp_path / "logs", tmp_path / "output")
+    run_audit(spark, tmp_path / "logs", tmp_path / "output")
     assert fleet.list_wrong_findings(tmp_path / "logs", tmp_path / "output") == []
     assert rows_read
     assert {query: count for query, count in rows_read.items() if count > TRANSACTIONS / 4} == {}

@@ -9,7 +9,7 @@ from pyspark.sql import SparkSession
 
 from tests import builders
 from tests.log_layout import LogDir
-from tests.spark.audited import audited, found
+from tests.spark.audits import list_findings, run_audit
 
 pytestmark = pytest.mark.spark
 
@@ -39,7 +39,7 @@ def test_what_only_the_older_replica_has_is_told(spark: SparkSession, tmp_path: 
     new.finish(high_watermarks=new.log_ends)
     explanations = {
         finding["topic"]: finding["explanation"].partition("high watermark is 4.")[2]
-        for finding in found(audited(spark, tmp_path / "in", tmp_path / "out"))
+        for finding in list_findings(run_audit(spark, tmp_path / "in", tmp_path / "out"))
         if finding["code"] == "replica_divergence"
     }
     assert explanations == {

@@ -15,13 +15,13 @@ from pipeline.verdict import Verdict
 from tests import builders
 from tests.log_layout import LogDir
 from tests.recordings import recording
-from tests.spark.audited import audited
+from tests.spark.audits import run_audit
 
 NOW_MS = 1_800_000_000_000
 
 
 def _asked(spark: SparkSession, tree: Path, output: Path) -> tuple[Verdict, list[str]]:
-    result = audited(spark, tree, output)
+    result = run_audit(spark, tree, output)
     return result.verdict, result.summary["could_not_judge"]
 
 
@@ -30,12 +30,12 @@ def test_a_missing_broker_is_asked_for_where_nobody_else_has_its_partitions(
 ) -> None:
     tree = shutil.copytree(recording("20a") / "logs", tmp_path / "in")
     (tmp_path / "ticket.txt").write_text("[2026-11-26 02:10:00,000] ERROR of orders-0\n")
-    assert audited(spark, tmp_path / "ticket.txt", tmp_path / "out").verdict is Verdict.UNKNOWN
-    first = audited(spark, tree, tmp_path / "out")  # A text binds the output to no cluster.
+    assert run_audit(spark, tmp_path / "ticket.txt", tmp_path / "out").verdict is Verdict.UNKNOWN
+    first = run_audit(spark, tree, tmp_path / "out")  # A text binds the output to no cluster.
     assert (first.verdict, first.summary["could_not_judge"]) == (Verdict.FAILED, [])
     assert first.summary["coverage"]["missing_brokers"] == []
     shutil.rmtree(tree / "broker-2")
-    second = audited(spark, tree, tmp_path / "out")
+    second = run_audit(spark, tree, tmp_path / "out")
     assert second.summary["could_not_judge"] == []
     assert second.summary["coverage"]["missing_brokers"] == [2]
     assert second.summary["coverage"]["missing_since_run"] == first.run_id
@@ -60,17 +60,17 @@ def test_a_run_over_some_topics_does_not_tell_what_brokers_had(
         other.segment(topic, partition, [builders.batch(0)])
     other.finish()
     out, some = tmp_path / "out", {"selection": Selection(topics="a")}
-    whole = audited(spark, tmp_path / "in", out)
-    assert audited(spark, tmp_path / "in", out, **some).verdict is Verdict.PASSED
+    whole = run_audit(spark, tmp_path / "in", out)
+    assert run_audit(spark, tmp_path / "in", out, **some).verdict is Verdict.PASSED
     shutil.rmtree(tmp_path / "in" / "2")
     lost = (
         f"broker 2 is not in the copy, as it was in run {whole.run_id}, and nobody else in it has"
     )
     assert _asked(spark, tmp_path / "in", out) == (Verdict.UNKNOWN, [f"{lost} a-1, b-2"])
-    part = audited(spark, tmp_path / "in", out, **some)
+    part = run_audit(spark, tmp_path / "in", out, **some)
     assert part.summary["could_not_judge"] == [f"{lost} a-1"]
     with pytest.raises(UsageError, match="--transactional-id x fits no transactional id: none was"):
-        audited(spark, tmp_path / "in", out, selection=Selection(transactional_id="x"))
+        run_audit(spark, tmp_path / "in", out, selection=Selection(transactional_id="x"))
 
 
 def test_a_broker_that_proved_a_loss_is_asked_for(spark: SparkSession, tmp_path: Path) -> None:
@@ -90,7 +90,7 @@ def test_a_broker_that_proved_a_loss_is_asked_for(spark: SparkSession, tmp_path:
         "suppressions:\n  - {code: replica_divergence, scope: {topic: u-topic}, reason: r, owner: o, "
         "expires: 2030-01-31}\n"
     )
-    suppressed = audited(
+    suppressed = run_audit(
         spark, tree, tmp_path / "out", suppressions=load(str(answered)), now_ms=NOW_MS
     )
     assert (suppressed.verdict, suppressed.summary["could_not_judge"]) == (Verdict.PASSED, [])

@@ -19,7 +19,7 @@ import boto3
 import pytest
 from filelock import FileLock
 
-from tests.broker import artifacts
+from tests.lab import artifacts
 
 KEY, SECRET = "audit-key", "audit-s3cr3t"
 HOST = "127.0.0.1"

@@ -41,7 +41,7 @@ on_seaweedfs = pytest.mark.parametrize(
 
 @pytest.fixture(scope="module")
 def moto() -> Iterator[str]:
-    with s3_server.endpoint() as endpoint:
+    with s3_server.start_moto() as endpoint:
         yield make_bucket(endpoint)
 
 

@@ -16,7 +16,7 @@ from pipeline import catalog, rejudge
 from pipeline.storage import stored
 from schemas import bronze, gold, silver
 from tests.recordings import recording
-from tests.spark.audited import audited
+from tests.spark.audits import run_audit
 from tests.storage.released import RUNS, predict_next_night, read_statuses, unpack
 
 
@@ -78,6 +78,6 @@ def test_the_catalog_opens_it_and_the_next_night_goes_on(spark: SparkSession, ou
         assert set(table.names) <= set(spark.table(table.view_name).columns)
     rows = spark.sql("SELECT finding_id, status FROM gold_finding WHERE run_id = 'wednesday'")
     assert dict(rows.collect()) == read_statuses(output, "wednesday")
-    audited(spark, recording("07") / "logs", Path(output), run_id="thursday", keep_runs=2)
+    run_audit(spark, recording("07") / "logs", Path(output), run_id="thursday", keep_runs=2)
     assert read_statuses(output, "thursday") == predict_next_night(output)
     assert stored.list_runs(bronze.ENTRY, output) == {"wednesday", "thursday"}

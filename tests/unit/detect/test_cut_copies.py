@@ -19,7 +19,7 @@ from pipeline.settings.config import Config
 from tests import cuts, harness
 from tests.planting.copied import CopiedLogs, split
 from tests.recordings import recording
-from tests.score import complaints, expected, is_loud, told
+from tests.score import find_mismatches, format_finding, is_alarm, read_expectation
 
 pytestmark = pytest.mark.slow
 CUTS = int(os.environ.get("AUDIT_CUTS", "100"))
@@ -35,7 +35,7 @@ OPEN_MS = {"14a": 60_000}
 
 @pytest.fixture(autouse=True)
 def _durations(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cuts, "duration", _duration)
+    monkeypatch.setattr(cuts, "find_time_range", _duration)
 
 
 @functools.cache
@@ -43,7 +43,7 @@ def _duration(source: Path) -> tuple[int, int]:
     return _measured(source)
 
 
-_measured = cuts.duration
+_measured = cuts.find_time_range
 
 
 def make_config(number: str) -> Config:
@@ -54,14 +54,14 @@ def make_config(number: str) -> Config:
     )  # fmt: skip
 
 
-def choose_cut(source: Path, rng: random.Random) -> cuts.How:
+def choose_cut(source: Path, rng: random.Random) -> cuts.Options:
     """What is cut, and what is left out."""
     coordinator = sorted({path.name for path in source.glob("broker-*/__transaction_state-*")})
     brokers = sorted(path.name for path in source.glob("broker-*"))
     kind = rng.choice(KINDS)
     left_out = rng.sample(coordinator, rng.randint(1, max(1, len(coordinator) // 2)))
     lost_broker = [rng.choice(brokers)] if len(brokers) > 1 else []
-    return cuts.How(
+    return cuts.Options(
         by_time=rng.random() < 0.8,
         spread=rng.choice([0.02, 0.1, 0.3, 0.5, 1.0]),
         latest=rng.choice([0.05, 0.3, 1.0]),
@@ -81,7 +81,7 @@ def test_a_cut_copy_causes_no_alarm(seed: int, tmp_path: Path) -> None:
     print(number, how)
     cuts.cut(source, tmp_path / "cut", seed, how)
     findings = harness.find(tmp_path / "cut", make_config(number))
-    assert [told(finding) for finding in findings if is_loud(finding)] == []
+    assert [format_finding(finding) for finding in findings if is_alarm(finding)] == []
 
 
 LATE = {
@@ -99,21 +99,21 @@ LATE_CUTS = [(number, seed) for number, seeds in LATE.items() for seed in seeds]
 @pytest.mark.parametrize(("number", "seed"), LATE_CUTS)
 def test_a_late_cut_keeps_what_it_must_show(number: str, seed: int, tmp_path: Path) -> None:
     folder = recording(number)
-    first, last = cuts.duration(folder / "logs")
+    first, last = cuts.find_time_range(folder / "logs")
     spread = 0.01 * seed
-    cuts.cut(folder / "logs", tmp_path / "cut", seed, cuts.How(latest=0, spread=spread))
+    cuts.cut(folder / "logs", tmp_path / "cut", seed, cuts.Options(latest=0, spread=spread))
     begun_ms = int(last - spread / 2 * (last - first))
     scaled = Config(marker_grace_ms=50, clock_skew_ms=5, copy_started_ms=begun_ms)
     result = harness.read(tmp_path / "cut", scaled)
     ends = {(place.topic, place.partition): place.log_end_offset for place in result.replicas}
-    expect = expected(folder)
+    expect = read_expectation(folder)
     must = [
         wanted
         for wanted in expect["must"]
         if wanted["first_offset"] < ends[wanted["topic"], wanted["partition"]]
     ]
     assert must
-    assert complaints(result.findings, {**expect, "must": must}) == []
+    assert find_mismatches(result.findings, {**expect, "must": must}) == []
 
 
 @pytest.mark.parametrize("number", ["14a", "23", "26a"])
@@ -126,7 +126,7 @@ def test_a_broker_that_was_not_copied_causes_no_alarm(number: str, tmp_path: Pat
         for broker in (folder / "logs").glob("broker-*"):
             if broker.name != name:
                 (rest / broker.name).symlink_to(broker)
-        loud = [told(finding) for finding in harness.find(rest) if is_loud(finding)]
+        loud = [format_finding(finding) for finding in harness.find(rest) if is_alarm(finding)]
         allowed = number == "23" and all("replica_divergence" in finding for finding in loud)
         assert allowed or loud == [], name
 
@@ -146,7 +146,7 @@ def _find_alarms_without(segment: Path, source: Path, target: Path) -> list[str]
     for file in (target / segment.parent.relative_to(source)).glob(f"{segment.stem}.*"):
         file.unlink()
     gap = f"damaged_log gap_between_segments major proven {' '.join(segment.parent.name.rsplit('-', 1))} "
-    findings = [told(finding) for finding in harness.find(target) if is_loud(finding)]
+    findings = [format_finding(finding) for finding in harness.find(target) if is_alarm(finding)]
     findings = [finding for finding in findings if not finding.startswith(gap)]
     shutil.rmtree(target)
     return [f"{segment.parent.name} {segment.stem}: {finding}" for finding in findings]
@@ -195,4 +195,4 @@ def test_a_partition_copied_before_its_marker_is_not_stuck(number: str, tmp_path
         for finding in findings
         if (finding["topic"], finding["partition"]) != ("s-topic", 1)
     ]
-    assert [told(finding) for finding in alive if is_loud(finding)] == []
+    assert [format_finding(finding) for finding in alive if is_alarm(finding)] == []

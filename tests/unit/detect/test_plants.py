@@ -15,7 +15,7 @@ from tests.plant import PLANTS, plant
 from tests.planting import in_offsets
 from tests.planting.copied import CopiedLogs
 from tests.recordings import recording
-from tests.score import is_loud, matches, told
+from tests.score import format_finding, is_alarm, matches
 from tests.tally import Tally
 
 pytestmark = pytest.mark.slow
@@ -35,14 +35,16 @@ def test_a_planted_fault(name: str, tmp_path: Path) -> None:
     wanted = [planted.must, *OTHER.get(name, [])]
     allowed = [*wanted, *planted.may, SHORTER]
     extra = [
-        told(finding) for finding in findings if is_loud(finding) and not matches(finding, allowed)
+        format_finding(finding)
+        for finding in findings
+        if is_alarm(finding) and not matches(finding, allowed)
     ]
     assert extra == []
     if planted.must.get("severity") != "info" and planted.must["code"] != "manual_abort":
         is_found = TALLY.add(str(planted.must["code"]), wanted, findings, allowed)
     else:
         is_found = any(matches(finding, wanted) for finding in findings)
-    assert is_found, [told(finding) for finding in findings]
+    assert is_found, [format_finding(finding) for finding in findings]
 
 
 @pytest.mark.parametrize("name", ["race_regression", "healed"])

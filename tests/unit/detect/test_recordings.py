@@ -8,12 +8,12 @@ import pytest
 
 from tests import harness
 from tests.recordings import all_recordings
-from tests.score import complaints, expected
+from tests.score import find_mismatches, read_expectation
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
 def test_a_recording_holds_what_it_is_expected_to_hold(folder: Path) -> None:
-    expect = expected(folder)
-    assert complaints(harness.find(folder / expect.get("input", "logs")), expect) == []
+    expect = read_expectation(folder)
+    assert find_mismatches(harness.find(folder / expect.get("input", "logs")), expect) == []

@@ -22,7 +22,7 @@ from tests.planting.copied import CopiedLogs, Row
 from tests.planting.transactions import Coordinator
 from tests.recordings import recording
 from tests.score import matches
-from tests.spark.audited import laid_out
+from tests.spark.audits import copy_side_by_side
 
 pytestmark = pytest.mark.slow
 MINUTE = 60_000
@@ -174,7 +174,7 @@ FAR_MS = 1_890_000_000_000
 
 
 def _find_races(logs: dict[str, Path], root: Path, **settings: str) -> set[str]:
-    tree = laid_out(logs, root / "in")
+    tree = copy_side_by_side(logs, root / "in")
     findings = harness.find(tree, Config(**settings))
     return {str(finding["class"]) for finding in findings if finding["code"] == "offset_race"}
 

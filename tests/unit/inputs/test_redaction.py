@@ -16,7 +16,7 @@ from pipeline.settings.sections import Selection
 from tests import harness
 from tests.plant import PLANTS, plant
 from tests.recordings import recording
-from tests.score import is_loud
+from tests.score import is_alarm
 
 NAMES = Pseudonyms(b"a key of the tests, long enough", None, (4,))
 SAME = ("code", "class", "severity", "topic", "partition", "producer_id", "first_offset")
@@ -28,7 +28,7 @@ PLANTED = (
 
 def count_alarms(result):
     """Counts the findings, ignoring which of several ids serves as the example."""
-    findings = (row for row in result.findings if is_loud(row))
+    findings = (row for row in result.findings if is_alarm(row))
     return Counter(
         tuple(row.get(name) for name in SAME if name != "partition" or row["topic"] is not None)
         for row in findings

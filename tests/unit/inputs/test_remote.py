@@ -25,7 +25,7 @@ UNKNOWN_KEY = "AKIA0000000000NOBODY"
 @pytest.fixture(scope="module")
 def endpoint():
     """Address of a server on loopback, started and stopped here."""
-    with s3_server.endpoint() as address, pytest.MonkeyPatch.context() as patch:
+    with s3_server.start_moto() as address, pytest.MonkeyPatch.context() as patch:
         patch.setenv("AWS_EC2_METADATA_DISABLED", "true")
         yield address
 
@@ -33,7 +33,7 @@ def endpoint():
 @pytest.fixture(scope="module")
 def bucket(endpoint):
     """The address of a recording in a bucket."""
-    return s3_server.bucket(endpoint, KEY, SECRET)
+    return s3_server.upload_recording(endpoint, KEY, SECRET)
 
 
 def test_a_bucket_gives_the_findings_of_its_tree(bucket):
@@ -73,8 +73,12 @@ def test_reads_are_ranged(bucket):
 def test_an_unusable_address_is_refused(bucket, endpoint, address, message):
     with socket.socket() as reserved:
         reserved.bind(("127.0.0.1", 0))
-        silent = s3_server.options(f"127.0.0.1:{reserved.getsockname()[1]}")
-        servers = {"endpoint": endpoint, "options": s3_server.options(endpoint), "silent": silent}
+        silent = s3_server.format_options(f"127.0.0.1:{reserved.getsockname()[1]}")
+        servers = {
+            "endpoint": endpoint,
+            "options": s3_server.format_options(endpoint),
+            "silent": silent,
+        }
         check_refusal(address.format(login=f"{KEY}:{SECRET}@", **servers), message)
 
 
@@ -90,7 +94,7 @@ def test_bad_credentials_in_the_address_or_the_environment(bucket, endpoint, log
     monkeypatch.setattr(moto_settings, "INITIAL_NO_AUTH_ACTION_COUNT", 0)
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", UNKNOWN_KEY)
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
-    address = f"s3://{login}copies/night?{s3_server.options(endpoint)}"
+    address = f"s3://{login}copies/night?{s3_server.format_options(endpoint)}"
     check_refusal(address, "access was refused: check credentials")
 
 

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from tests.broker import artifacts
+from tests.lab import artifacts
 
 STOP_SECONDS = 30
 _JVM = (

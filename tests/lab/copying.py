@@ -7,7 +7,7 @@ import shutil
 import time
 from pathlib import Path
 
-from tests.broker.broker import Cluster
+from tests.lab.broker import Cluster
 
 
 def copy(cluster: Cluster, target: Path, pause_s: float = 0) -> int:

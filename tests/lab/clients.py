@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from confluent_kafka import Consumer, Message, Producer, TopicPartition
 
-from tests.broker.lab import Lab
+from tests.lab.lab import Lab
 
 
 def start_producer(lab: Lab, transactional_id: str, **settings: object) -> Producer:

@@ -8,8 +8,8 @@ from typing import Any
 from kafka.protocol.metadata import FindCoordinatorRequest, MetadataRequest
 from kafka.protocol.producer import ProduceRequest
 
-from tests.broker.broker import HOST, Cluster
-from tests.broker.raw import Raw, Refused
+from tests.lab.broker import HOST, Cluster
+from tests.lab.raw import Raw, Refused
 
 ANSWER_S = 15
 

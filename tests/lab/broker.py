@@ -14,9 +14,9 @@ from typing import Any
 
 from kafka.protocol.metadata import MetadataRequest
 
-from tests.broker import artifacts
-from tests.broker.program import Program, run_tool, write_properties
-from tests.broker.raw import Raw
+from tests.lab import artifacts
+from tests.lab.program import Program, run_tool, write_properties
+from tests.lab.raw import Raw
 
 HOST = "127.0.0.1"
 START_SECONDS = 90

@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 from confluent_kafka import Consumer as Consuming
 from confluent_kafka import KafkaException, Producer, TopicPartition
 
-from tests.broker.broker import Cluster
-from tests.broker.raw import Asking, RawProducer, Refused
-from tests.broker.routed import Routed
+from tests.lab.broker import Cluster
+from tests.lab.raw import Asking, RawProducer, Refused
+from tests.lab.routed import Routed
 
 TIMEOUT_MS = 5_000
 TOPICS = ("life-plain", "life-compacted")

@@ -11,20 +11,20 @@ from pyspark.sql import SparkSession
 from pipeline import audit
 from pipeline.audit import AuditResult
 from pipeline.settings.config import Config
-from tests.score import Finding, findings_of
+from tests.score import Finding, read_findings
 
 
-def audited(spark: SparkSession, source: Path, output: Path, **settings: Any) -> AuditResult:
+def run_audit(spark: SparkSession, source: Path, output: Path, **settings: Any) -> AuditResult:
     """Audits a tree of log directories. The settings are fields of `Config`."""
     return audit.run(spark, Config(inputs=(str(source),), output=str(output), **settings))
 
 
-def found(result: AuditResult) -> list[Finding]:
+def list_findings(result: AuditResult) -> list[Finding]:
     """Returns the lines of `findings.jsonl`."""
-    return findings_of(Path(result.output_dir))
+    return read_findings(Path(result.output_dir))
 
 
-def laid_out(folders: dict[str, Path], root: Path) -> Path:
+def copy_side_by_side(folders: dict[str, Path], root: Path) -> Path:
     """Copies `logs` folders side by side, as named copies of one cluster, so that one audit takes them all."""
     for name, folder in folders.items():
         shutil.copytree(folder, root / name)

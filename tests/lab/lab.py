@@ -15,14 +15,14 @@ from kafka.errors import (
 
 from pipeline.settings.config import Config
 from tests import harness
-from tests.broker.broker import HOST, Cluster
-from tests.broker.copying import copy
-from tests.broker.program import Program
-from tests.broker.questions import Questions
-from tests.broker.raw import Raw, RawProducer
-from tests.broker.routed import Routed
 from tests.differential.replicas import Replica, find_best_replicas, read_committed_offsets
-from tests.score import is_loud
+from tests.lab.broker import HOST, Cluster
+from tests.lab.copying import copy
+from tests.lab.program import Program
+from tests.lab.questions import Questions
+from tests.lab.raw import Raw, RawProducer
+from tests.lab.routed import Routed
+from tests.score import is_alarm
 
 # On one machine with one clock a second is enough; the defaults are for clusters.
 GRACE_MS = 1_000
@@ -257,7 +257,7 @@ class Lab:
             transaction_state_partitions=COORDINATORS,
         )  # fmt: skip
         rows = harness.find(folder / "logs", config)
-        loud = [row for row in rows if is_loud(row) or row["code"] == "manual_abort"]
+        loud = [row for row in rows if is_alarm(row) or row["code"] == "manual_abort"]
         return AuditedCopy(
             folder, started_ms,
             {Fault(row["code"], row["class"], row["topic"], row["partition"], row["first_offset"])

@@ -12,8 +12,8 @@ from kafka import KafkaAdminClient, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType
 from kafka.protocol.consumer.offsets import IsolationLevel, OffsetSpec
 
-from tests.broker.broker import Cluster
-from tests.broker.program import run_tool
+from tests.lab.broker import Cluster
+from tests.lab.program import run_tool
 
 _MAIN_CLASSES = {
     "kafka-consumer-groups.sh": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
