@@ -18,6 +18,7 @@ _MESSAGES = {
     "tuple_type": "a list is expected",
     "string_type": "one text is expected",
     "bool_parsing": "true or false is expected, not {input!r}",
+    "bool_type": "true or false is expected",
     "float_parsing": "a number with a point is expected, such as 0.8, not {input!r}",
     "value_error": "{ctx[error]}",
 }
@@ -95,6 +96,8 @@ def _suggest_setting(model: type[BaseModel], keys: tuple[int | str, ...]) -> str
         if section.startswith("suppressions") == (keys[0] == "suppressions")
     ]
     neighbours = [name for section, name in settings if section == ".".join(parents)]
+    if len(model.model_fields) == 1 and not parents:
+        return f" (did you mean {neighbours[0]!r}?)"
     by_spelling = {
         spelling: setting for setting in settings for spelling in (setting[1], ".".join(setting))
     }

@@ -23,7 +23,7 @@ class Blank(str):
 
 
 class _Loader(yaml.SafeLoader):
-    """Loads only nulls and texts. It refuses aliases, because they can expand without limit."""
+    """Loads only nulls and texts, even after a tag such as `!!int`. It refuses aliases, which can grow endlessly."""
 
     yaml_implicit_resolvers = {  # noqa: RUF012 - as the library declares it
         first: [(tag, pattern) for tag, pattern in resolvers if tag == _NULL]
@@ -41,6 +41,9 @@ class _Loader(yaml.SafeLoader):
 
 
 _Loader.add_constructor(_NULL, _Loader.construct_yaml_null)
+for _tag in ("bool", "int", "float", "timestamp"):
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_yaml_str)
+_Loader.add_constructor("tag:yaml.org,2002:binary", _Loader.construct_undefined)
 _HINTS = {
     "expected alphabetic or numeric character": "a text that begins with * or & needs quotes",
     "found character '\\t'": "indent with spaces, not with tabs",
@@ -92,7 +95,7 @@ def read(path: str) -> YamlFile:
         raise ConfigError(f"{shown}:{line}: {sanitise(problem)}{hint}") from None
     except yaml.YAMLError as error:
         raise ConfigError(f"{shown}: {sanitise(str(error).splitlines()[0])}") from None
-    if values is None:
+    if values is None or isinstance(values, Blank):
         values = {}
     if not isinstance(values, dict) or not all(isinstance(key, str) for key in values):
         raise ConfigError(
