@@ -8,6 +8,7 @@ Source: `TransactionMetadata`, `TransactionMarkerChannelManager`; KIP-98.
 
 from __future__ import annotations
 
+import io
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import pairwise
@@ -15,12 +16,13 @@ from itertools import pairwise
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+import pyarrow.parquet as pq
 from pyarrow.compute import field
 
 from pipeline import workers
-from pipeline.replay.columns import Longs
+from pipeline.replay.columns import Longs, group_row_numbers
 from pipeline.storage import stored
-from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.arrow_arrays import to_longs
 from pipeline.storage.grouping import Grouping, Prepare, group_table, select_rows
 from pipeline.workers import Result
 from schemas import silver
@@ -37,9 +39,9 @@ TIME_COLUMNS = (
     "complete_leader_epoch",
 )
 """The columns that the times of this module are computed from."""
+_NEVER_MS = 2**63 - 1
 _WINDOW_TRANSACTIONS = 500_000
-_MAX_WINDOWS = 64
-"""Each window costs a pass over the table. Beyond this number, windows grow instead, so that time stays linear."""
+"""About this many transactions are unpacked at a time."""
 
 
 def keep_if(condition: pc.Expression, value: pc.Expression) -> pc.Expression:
@@ -98,30 +100,53 @@ def sweep_windows(
     output: str,
     run_id: str,
     columns: Sequence[str] = (),
-) -> Iterator[Result]:
-    """Divides time into windows, and calls a function in a task for each window.
+) -> list[Result]:
+    """Divides time into windows, and calls a function in a task for each one. The results are in no particular order.
 
     The number of open transactions cannot be added up from shares of files, because their peaks lie at different times.
     So the function gets all transactions that overlap its window, with `begin_ms`, `end_ms` and the given columns.
+    One pass over the table chooses the windows, and a second one sends the rows to them.
     """
     files = stored.list_files(silver.TRANSACTION, output, run_id)
-    names = (*_SPAN_COLUMNS, *columns)
-    readers = stored.list_share_readers(silver.TRANSACTION, output, run_id, names)
+    count = sum(file.row_count for file in files) // _WINDOW_TRANSACTIONS + 1
+    cuts = _choose_cuts(output, run_id, count) if count > 1 else []
+    windows = [range(start, stop) for start, stop in pairwise([-_NEVER_MS, *cuts, _NEVER_MS])]
     wanted = {"begin_ms": BEGIN_MS, "end_ms": END_MS} | {name: field(name) for name in columns}
 
-    def sweep(window: range) -> Result:
-        overlaps = pc.less(BEGIN_MS, window.stop) & (
-            pc.coalesce(END_MS, window.start) >= window.start
-        )
-        parts = [select_rows(piece, wanted, overlaps) for read in readers for piece in read()]
-        no_rows = select_rows(build_arrow_schema(silver.TRANSACTION).empty_table(), wanted)
-        return function(pa.concat_tables(parts or [no_rows]), window)
+    def divide(read: Callable[[], Iterator[pa.Table]]) -> Iterator[tuple[int, tuple[int, bytes]]]:
+        for piece in read():
+            rows = select_rows(piece, wanted, BEGIN_MS.is_valid())
+            for number, overlapping in _assign_windows(rows, cuts):
+                yield number, (number, _pack_spans(overlapping))
 
-    count = min(sum(file.row_count for file in files) // _WINDOW_TRANSACTIONS + 1, _MAX_WINDOWS)
-    cuts = _choose_cuts(output, run_id, count) if count > 1 else []
-    return workers.run_tasks(
-        sweep, [range(start, stop) for start, stop in pairwise([-(2**63), *cuts, 2**63 - 1])]
+    def sweep(packs: list[tuple[int, bytes]]) -> Iterator[Result]:
+        parts = [pq.ParquetFile(pa.BufferReader(pack)).read(use_threads=False) for _, pack in packs]
+        yield function(pa.concat_tables(parts), windows[packs[0][0]])
+
+    names = (*_SPAN_COLUMNS, *columns)
+    readers = stored.list_share_readers(silver.TRANSACTION, output, run_id, names)
+    is_large = workers.is_distributed(windows) or workers.is_distributed(readers)
+    return workers.run_shuffle(divide, readers, sweep, in_spark=is_large)
+
+
+def _assign_windows(rows: pa.Table, cuts: list[int]) -> Iterator[tuple[int, pa.Table]]:
+    """Yields the number of each window with the transactions that overlap it."""
+    first, last = (
+        np.searchsorted(cuts, to_longs(rows[name], _NEVER_MS), "right")
+        for name in ("begin_ms", "end_ms")
     )
+    counts = last - first + 1
+    row_numbers = np.repeat(np.arange(len(rows)), counts)
+    windows = np.repeat(last + 1 - np.cumsum(counts), counts) + np.arange(len(row_numbers))
+    for positions in group_row_numbers(windows):
+        yield int(windows[positions[0]]), rows.take(row_numbers[positions])
+
+
+def _pack_spans(rows: pa.Table) -> bytes:
+    """Compresses transactions to a few bytes each, because without Spark one process holds all packs."""
+    sink, encodings = io.BytesIO(), dict.fromkeys(("begin_ms", "end_ms"), "DELTA_BINARY_PACKED")
+    pq.write_table(rows, sink, use_dictionary=False, column_encoding=encodings, compression="zstd")
+    return sink.getvalue()
 
 
 def _choose_cuts(output: str, run_id: str, window_count: int) -> list[int]:
