@@ -12,13 +12,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pipeline.errors import AuditError, UsageError
+from pipeline.findings import Finding
 from pipeline.installation import get_launcher
 from pipeline.report import client_errors, finding_text, screen
 from pipeline.report.advice import format_show_command
 from pipeline.report.answers import questions
 from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.mentions import find_mentions, parse_place
-from pipeline.report.causes import Finding, find_effects
+from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import build_timelines
 from pipeline.report.words import join_some

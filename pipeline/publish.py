@@ -9,14 +9,16 @@ from typing import Any
 
 from pipeline import findings as finding_rows
 from pipeline.coverage_report import count_findings
+from pipeline.findings import Finding
 from pipeline.gate.frames import Judged
-from pipeline.gate.policy import Finding, find_idle_rules, is_failing, suppress
+from pipeline.gate.policy import find_idle_rules, is_failing, suppress
 from pipeline.gate.records.suite import find_dropped_rules
 from pipeline.gate.result import combine_outcomes
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.report import open_metrics
 from pipeline.report.answers.overview import build_overview
 from pipeline.report.causes import find_consequences, find_effects
+from pipeline.report.examples import format_reference
 from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
@@ -97,14 +99,15 @@ def conclude(
         *explain_unmet_requirements(config.gate.require, facts["detectors"]),
     ]
     judged = Judged(
-        config.output,
-        facts["run_id"],
-        findings,
-        shown,
-        doubts,
-        facts["coverage"]["last_broker_ms"],
-        config.now_ms,
-        facts.get("records"),
+        output=config.output,
+        run_id=facts["run_id"],
+        findings=findings,
+        shown=shown,
+        doubts=doubts,
+        as_of_ms=facts["coverage"]["last_broker_ms"],
+        now_ms=config.now_ms,
+        name_finding=format_reference,
+        records=facts.get("records"),
     )
     # This import takes seconds, so `jobs.run` starts it in the background.
     from pipeline.gate import checkpoint

@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 from pipeline import findings as finding_rows
 from pipeline import publish
 from pipeline.errors import UsageError
-from pipeline.gate.policy import Finding, suppress
+from pipeline.findings import Finding
+from pipeline.gate.policy import suppress
 from pipeline.ingest import redaction
 from pipeline.publish import AuditResult
 from pipeline.report.causes import find_consequences

@@ -7,6 +7,8 @@ from schemas.table import Column, Table
 SEVERITIES = ("critical", "major", "minor", "info")
 CERTAINTIES = ("proven", "proven_if_complete", "consistent_with", "suspicion")
 STATUSES = ("new", "open", "resolved", "not_seen", "suppressed")
+CURRENT = ("new", "open")
+"""The statuses of findings that are present in this run and not suppressed."""
 
 EVIDENCE_TYPE = "array<struct<broker:int,file:string,position:long,offset:long,what:string>>"
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
-from pipeline.gate.policy import Finding, is_failing
+from pipeline.findings import Finding
+from pipeline.gate.policy import is_failing
 from pipeline.gate.profile import Profile, Row, format_type
 from pipeline.settings.sections import Gate
 from pipeline.storage.arrow import build_arrow_schema
@@ -27,6 +28,7 @@ class Judged(NamedTuple):
         shown: The findings that the selection includes.
         doubts: What could not be judged although it is in scope.
         as_of_ms: The newest time that a broker wrote, if any log holds one.
+        name_finding: Returns the class and place of a finding, as the reports write them.
         records: The measurements for `gate.records`, if the audit had such rules.
     """
 
@@ -37,6 +39,7 @@ class Judged(NamedTuple):
     doubts: list[str]
     as_of_ms: int | None
     now_ms: int | None
+    name_finding: Callable[[Finding], str]
     records: Row | None = None
 
 
@@ -147,11 +150,8 @@ def tabulate_findings(gate: Gate, profile: Profile, run: Judged) -> Iterator[Row
     """Yields the effect of each finding on the gate, which is `fails` or else its status."""
     yield {"what": "no finding", "effect": "passes"}
     for finding in run.shown:
-        place = "" if finding["topic"] is None else f" {finding['topic']}-{finding['partition']}"
-        offset = "" if finding["first_offset"] is None else f" offset {finding['first_offset']}"
         yield {
-            "what": f"{finding['code']}/{finding['class']}{place}{offset}: "
-            f"{finding['title']} [{finding['finding_id'][:12]}]",
+            "what": f"{run.name_finding(finding)}: {finding['title']} [{finding['finding_id'][:12]}]",
             "effect": "fails" if is_failing(finding, gate) else finding["status"],
         }
 

@@ -7,14 +7,12 @@ from datetime import UTC, datetime
 from types import MappingProxyType
 from typing import Any
 
+from pipeline.findings import Finding
 from pipeline.settings.patterns import find_unmatched, fits, suggest
 from pipeline.settings.sections import Gate
 from pipeline.settings.suppressions import Suppression
 from pipeline.text import sanitise
-from schemas.gold import CERTAINTIES, SEVERITIES
-
-Finding = dict[str, Any]
-CURRENT = ("new", "open")
+from schemas.gold import CERTAINTIES, CURRENT, SEVERITIES
 
 
 def is_failing(finding: Finding, gate: Gate) -> bool:

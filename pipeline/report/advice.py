@@ -6,8 +6,8 @@ import re
 import shlex
 from typing import NamedTuple
 
+from pipeline.findings import Finding
 from pipeline.installation import LAUNCHER
-from pipeline.report.causes import Finding
 from pipeline.report.words import Row
 from pipeline.text import sanitise
 

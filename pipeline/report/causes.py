@@ -11,10 +11,8 @@ from operator import itemgetter
 from typing import Any
 
 from pipeline.detect import get_detector
-from schemas.gold import SEVERITIES
-
-Finding = dict[str, Any]
-CURRENT = ("new", "open")
+from pipeline.findings import Finding
+from schemas.gold import CURRENT, SEVERITIES
 
 
 def find_effects(findings: Iterable[Finding]) -> dict[str, str]:

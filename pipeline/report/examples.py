@@ -7,11 +7,12 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from pipeline.detect import get_detector
+from pipeline.findings import Finding
 from pipeline.replay.application import application_name
-from pipeline.report.causes import CURRENT, Finding, find_effects
+from pipeline.report.causes import find_effects
 from pipeline.report.words import Row, name_partition
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from schemas.gold import SEVERITIES
+from schemas.gold import CURRENT, SEVERITIES
 
 
 class Examples(NamedTuple):

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-Row = dict[str, Any]
-_SILENT = ("resolved", "not_seen", "suppressed")
+from pipeline.report.words import Row
+from schemas.gold import CERTAINTIES, CURRENT
+
 _HEALTH = ("slow_transaction", "fencing_storm", "id_hygiene")
-_CERTAINTIES = ("suspicion", "consistent_with", "proven_if_complete", "proven")
 _NAMED = ("code", "class", "topic", "partition", "first_offset", "transactional_id", "group_id")
 
 
@@ -31,15 +31,16 @@ def find_mismatches(findings: Sequence[Row], expect: Row) -> list[str]:
             mismatches.append(f"false alarm: {_format_fields(finding)}")
         limits = expect.get("max_certainty_by_class", {}).get(finding["code"], {})
         limit = limits.get(finding["class"], limits.get("*"))
-        if limit and _CERTAINTIES.index(finding["certainty"]) > _CERTAINTIES.index(limit):
+        if limit and CERTAINTIES.index(finding["certainty"]) < CERTAINTIES.index(limit):
             mismatches.append(f"more certain than {limit}: {_format_fields(finding)}")
     return mismatches
 
 
 def is_alarm(finding: Row) -> bool:
     """Whether a finding reports a present fault. Information and minor remarks about health do not."""
+    is_current = (finding.get("status") or "new") in CURRENT
     is_remark = finding["code"] in _HEALTH and finding["severity"] == "minor"
-    return finding["severity"] != "info" and finding.get("status") not in _SILENT and not is_remark
+    return finding["severity"] != "info" and is_current and not is_remark
 
 
 def matches(finding: Row, entry: Row | list[Any]) -> bool:

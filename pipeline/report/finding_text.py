@@ -6,13 +6,14 @@ from collections.abc import Sequence
 
 from rich.console import Console
 
+from pipeline.findings import Finding
 from pipeline.installation import get_launcher
 from pipeline.report.advice import EARLIER_ADVICE, format_show_command, split_advice
-from pipeline.report.causes import CURRENT, Finding
 from pipeline.report.examples import format_evidence, format_location, format_reference, list_fields
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.words import format_instant, format_utc, join_some, mention_rest, spell_out
+from schemas.gold import CURRENT
 
 MAX_LISTED = 40
 

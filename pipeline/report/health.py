@@ -10,17 +10,16 @@ import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
-from pipeline.report.causes import CURRENT, Finding
+from pipeline.findings import Finding
 from pipeline.report.figures.facts import ReportTables
-from pipeline.report.words import format_duration
+from pipeline.report.words import Row, format_duration, name_partition
 from pipeline.settings.config import Config
-from pipeline.silver.facts import Row
 from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
 from pipeline.storage.grouping import Grouping, sort_rows
 from pipeline.text import format_count
-from pipeline.wire.batch import CONTROL_ABORT
 from schemas import bronze, silver
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC, ControlType
+from schemas.gold import CURRENT
 
 State = Literal["good", "look", "unknown"]
 _MANY_FENCES = 3
@@ -144,7 +143,7 @@ def _check_exposure(tables: ReportTables) -> tuple[State, str]:
     )
     if not outcomes:
         return "unknown", "No transactional data of a user topic was read."
-    aborted = outcomes.filter(field("marker_type") == CONTROL_ABORT)
+    aborted = outcomes.filter(field("marker_type") == ControlType.ABORT.value)
     if count := pc.sum(aborted["record_count_sum"]).as_py():
         text = (
             f"{format_count(count, 'aborted record')} in {format_count(len(aborted), 'partition')}"
@@ -155,11 +154,12 @@ def _check_exposure(tables: ReportTables) -> tuple[State, str]:
 
 def _check_replication(replicas: list[Row]) -> tuple[State, str]:
     brokers = {replica["broker_id"] for replica in replicas} - {None}
-    counts = Counter(
-        f"{replica['topic']}-{replica['partition']}"
+    placements = {
+        (name_partition(replica), replica["broker_id"])
         for replica in replicas
         if replica["topic"] in (TXN_TOPIC, OFFSETS_TOPIC)
-    )
+    }
+    counts = Counter(partition for partition, _ in placements)
     if not counts:
         return "unknown", "No partition of an internal topic was read."
     if len(brokers) < 2:

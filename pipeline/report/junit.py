@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
 from junitparser.junitparser import FinalResult
 
+from pipeline.findings import Finding
 from pipeline.report import run_text
-from pipeline.report.causes import Finding
 from pipeline.report.examples import (
     format_evidence,
     format_location,

@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
+from pipeline.findings import Finding
 from pipeline.report import run_text
 from pipeline.report.advice import format_show_command, hide_output, split_advice
-from pipeline.report.causes import CURRENT, Finding
 from pipeline.report.examples import (
     format_reference,
     group_by_cause,
@@ -19,6 +19,7 @@ from pipeline.report.examples import (
 )
 from pipeline.report.words import Line, Row, join_some, mention_rest, shorten, spell_out
 from pipeline.text import sanitise
+from schemas.gold import CURRENT
 
 MAX_BYTES = 900_000
 MAX_FINDINGS = 100

@@ -9,10 +9,11 @@ from typing import Any
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup
 
+from pipeline.findings import Finding
 from pipeline.installation import LAUNCHER
 from pipeline.report import advice, examples, run_text, words
 from pipeline.report import health as checklist
-from pipeline.report.causes import CURRENT, Finding, find_effects
+from pipeline.report.causes import find_effects
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
 from pipeline.report.timeline.build import build_timelines
@@ -20,6 +21,7 @@ from pipeline.report.timeline.plot import plot
 from pipeline.report.words import Row
 from pipeline.settings.config import Config
 from pipeline.text import format_count, sanitise
+from schemas.gold import CURRENT
 
 TEMPLATES = Path(__file__).with_name("templates")
 MAX_TIMELINES = 200
@@ -54,7 +56,7 @@ def render_page_files(
         ),
         health=checklist.check_health(facts, findings, config),
         cannot_see=checklist.CANNOT_SEE,
-        application_pattern=config.health.application_pattern,
+        application_pattern=config.health.application_pattern or summary.get("application_pattern"),
         docs_url=config.report.docs_url,
     )
     return ({} if is_inline else assets) | {"report.html": page}

@@ -11,12 +11,12 @@ from rich.console import Console
 from pipeline.installation import get_launcher
 from pipeline.report import run_text
 from pipeline.report.advice import format_show_command
-from pipeline.report.causes import CURRENT
 from pipeline.report.examples import format_reference, group_by_cause, sort_findings
 from pipeline.report.finding_text import print_list_entry
 from pipeline.report.screen import COLOURS, make_console, print_labelled, print_line, print_whole
 from pipeline.report.words import Line, Row, join_some, mention_rest, shorten
 from pipeline.storage import store
+from schemas.gold import CURRENT
 
 MAX_SHOWN = 5
 """How many causes the screen shows, and how many things that could not be judged."""

@@ -23,7 +23,7 @@ def judge(folder, *changes, max_copy_age_ms=None, **fields):
     for change in changes:
         change(tables)
     output = stored_output.write(folder, tables, stored_output.summary())
-    run = Judged(output, RUN_ID, [], [], [], START_MS, START_MS)._replace(**fields)
+    run = Judged(output, RUN_ID, [], [], [], START_MS, START_MS, str)._replace(**fields)
     checks = checkpoint.judge(run, Gate(max_copy_age_ms=max_copy_age_ms))
     return {check.name: check for check in checks}
 

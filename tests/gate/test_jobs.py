@@ -100,6 +100,13 @@ def test_all_outputs_show_the_same_count(output):
     assert len(output.read("findings.jsonl").splitlines()) == 40
 
 
+def test_the_evidence_of_the_gate_marks_an_offset_of_another_topic(output):
+    output.write(finding(code="committed_offset", group_id="g"))
+    assert output.run("gate") == 1
+    checks = {check["name"]: check for check in output.read("summary.json")["expectations"]}
+    assert "orders-0 (__consumer_offsets offset 0): " in checks["gate.findings"]["evidence"][0]
+
+
 def test_what_is_not_judged_never_passes_in_junit(output):
     output.summary["detectors"]["offset_race"] = "not attempted: needs x"
     output.write(could_not_judge=["orders-7 is absent"])

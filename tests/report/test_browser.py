@@ -179,7 +179,7 @@ def test_hostile_ids_are_harmless(browser: Any, tmp_path: Path) -> None:
 
 def test_a_linked_finding_is_open(browser: Any, tmp_path: Path) -> None:
     page = _write_page(tmp_path, _build_findings(3))
-    browser.get("run:blank")
+    browser.get("about:blank")
     browser.get(f"{page.as_uri()}#f-{2:064x}"[: len(page.as_uri()) + 15])
     assert _count(browser, ".finding[open]") == 1
 
@@ -233,7 +233,7 @@ def _measure_opening_s(browser: Any, page: Path) -> float:
     browser.execute_cdp_cmd("Performance.enable", {"timeDomain": "threadTicks"})
     times = []
     for _ in range(3):
-        browser.get("run:blank")
+        browser.get("about:blank")
         browser.get(page.as_uri())
         times.append(_read_busy_s(browser))  # The counter restarts with each page.
     browser.execute_cdp_cmd("Performance.disable", {})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest import mock
 from xml.etree import ElementTree
 
 import numpy as np
@@ -21,6 +22,8 @@ from pipeline.report.markdown import render_markdown
 from pipeline.report.words import format_duration, format_instant, format_utc
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Report
+from pipeline.silver import transaction_times
+from pipeline.storage.search import Search
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import stored_output
 from tests.stored_output import RUN_ID, START_MS, Tables, finding, summary
@@ -77,6 +80,22 @@ def test_timeouts_and_latency_are_held_against_their_alerts(tmp_path: Path) -> N
     # A line across all transactions would be crossed by commits.
     assert 'class="alert"' not in str(by_title["Transaction outcomes"].svg)
     assert 'class="alert"' in str(by_title[LATENCY].svg)
+
+
+def test_open_transactions_are_counted_in_two_passes_for_any_number_of_windows(
+    tmp_path, monkeypatch
+):
+    rows = _repeat_transaction(600)
+    rows["coordinator"][100] |= {"is_ended": False}
+    rows["coordinator"][200]["complete_ms"] += 200_000
+    rows["coordinator"][300] |= {"ongoing_ms": None, "start_ms": -1}
+    arguments = transaction_times.count_open, _store(tmp_path, rows).output, RUN_ID
+    (whole,) = transaction_times.sweep_windows(*arguments)
+    monkeypatch.setattr(transaction_times, "_WINDOW_TRANSACTIONS", 50)
+    with mock.patch.object(Search, "read", autospec=True, side_effect=Search.read) as read:
+        windows = transaction_times.sweep_windows(*arguments)
+    assert (len(windows), read.call_count) == (10, 2)
+    assert np.array_equal(np.hstack(windows), whole)
 
 
 def test_a_decision_without_complete_has_not_ended(tmp_path: Path) -> None:
@@ -204,6 +223,15 @@ def test_health_says_where_to_look(
     answer = health.check_health(facts, [], Config())[number]
     assert answer.state == "look"
     assert words in answer.words
+
+
+@pytest.mark.parametrize(("broker_id", "state"), [(1, "look"), (2, "good")])
+def test_a_second_copy_of_one_broker_is_no_replica(tmp_path, broker_id, state):
+    rows = stored_output.tables()
+    data, _, coordinator = rows["replica"]
+    data["broker_id"] = 2
+    rows["replica"].append(coordinator | {"replica_id": 9, "copy": 1, "broker_id": broker_id})
+    assert health.check_health(_store(tmp_path, rows), [], Config())[5].state == state
 
 
 def test_aborted_offset_commits_expose_nobody(tmp_path: Path) -> None:

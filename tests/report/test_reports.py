@@ -12,8 +12,6 @@ from markupsafe import escape
 from pipeline.report import finding_text, screen
 from pipeline.report.junit import MAX_CHANGES, render_junit
 from pipeline.report.markdown import MAX_ITEMS, render_markdown
-from pipeline.report.page import render_page_files
-from pipeline.settings.config import Config
 from tests import stored_output
 from tests.report.rendered import change_summary, render_page, render_screen
 from tests.stored_output import RUN_ID, Row, finding, summary
@@ -180,8 +178,7 @@ def test_the_application_is_named_beside_the_id(
     names: list[str],
 ) -> None:
     run, row = summary(application_pattern=pattern), finding(transactional_id=transactional_id)
-    config = Config(health={"application_pattern": pattern})
-    page = render_page_files(output, run, [row], config)["report.html"]
+    page = render_page(run, [row], output)
     finding_text.print_details(screen.make_console(), row, output, None, pattern)
     assert re.findall("<dt>application</dt><dd>(.*?)</dd>", page) == names
     assert re.findall("  Application: `(.*)`", render_markdown(run, [row], 10, output)) == names

@@ -11,7 +11,7 @@ from pyarrow.compute import field
 from pipeline.report import charts
 from pipeline.report.figures.facts import MAX_LINES, Array, Picture, ReportTables, thin_points
 from pipeline.report.figures.svg import abbreviate
-from pipeline.silver.facts import Row
+from pipeline.report.words import Row
 from pipeline.silver.transaction_times import keep_if
 from pipeline.storage.arrow_arrays import to_longs
 from pipeline.storage.grouping import Grouping

@@ -12,9 +12,8 @@ from pipeline.report.charts import Alert
 from pipeline.report.figures.facts import MAX_LINES, Picture, ReportTables
 from pipeline.report.figures.lag import draw_lag
 from pipeline.report.figures.transactions import draw_transactions
-from pipeline.report.words import format_duration
+from pipeline.report.words import Row, format_duration
 from pipeline.settings.sections import Report
-from pipeline.silver.facts import Row
 from pipeline.storage.grouping import Grouping, sort_rows
 from pipeline.text import format_count, plural
 from schemas import silver
