@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from itertools import groupby
 from operator import itemgetter
 from typing import Any, NamedTuple
@@ -15,7 +16,8 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-from pyspark import cloudpickle
+from py4j.protocol import Py4JError
+from pyspark import Broadcast, cloudpickle
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_schema
@@ -90,11 +92,14 @@ class Job(NamedTuple):
     function: Callable[[Any, Iterator[Pack]], Iterator[pa.RecordBatch]]
 
 
-def shuffle(run: Run, job: Job) -> tuple[DataFrame, Function]:
-    """Returns the shuffled packs of a job, and the function for `mapInArrow` that makes its output from them."""
-    context = run.spark.sparkContext
-    sources = context.broadcast(cloudpickle.dumps(job.sources))
-    function = context.broadcast(cloudpickle.dumps(job.function))
+@contextmanager
+def shuffle(run: Run, job: Job) -> Iterator[tuple[DataFrame, Function]]:
+    """Provides the shuffled packs of a job, and the function for `mapInArrow` that makes its output from them.
+
+    Both work only inside the block. It then releases their broadcasts, because a session may run many audits.
+    """
+    sources = run.spark.sparkContext.broadcast(cloudpickle.dumps(job.sources))
+    function = run.spark.sparkContext.broadcast(cloudpickle.dumps(job.function))
 
     def pack_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         loaded = cloudpickle.loads(sources.value)
@@ -109,6 +114,23 @@ def shuffle(run: Run, job: Job) -> tuple[DataFrame, Function]:
         for _, rows in groupby(_iterate_rows(batches), itemgetter(0)):
             yield from cloudpickle.loads(function.value)(*_deserialise(rows))
 
+    try:
+        yield _send_packs(run, job, pack_files), run_shares
+    except Exception:
+        # If the JVM has died, the release fails too. That must not hide the first error.
+        with suppress(Py4JError, OSError):
+            _release(sources, function)
+        raise
+    _release(sources, function)
+
+
+def _release(*broadcasts: Broadcast[bytes]) -> None:
+    for broadcast in broadcasts:
+        broadcast.destroy()
+
+
+def _send_packs(run: Run, job: Job, pack_files: Function) -> DataFrame:
+    context = run.spark.sparkContext
     files = [
         (number, file)
         for number, source in enumerate(job.sources)
@@ -126,7 +148,7 @@ def shuffle(run: Run, job: Job) -> tuple[DataFrame, Function]:
     else:
         # Spark 4.0 can only hash. Each share stays whole, but a task may get several or none.
         rows = rows.repartition(len(job.shares), "share")
-    return rows.sortWithinPartitions(*map(F.asc_nulls_first, _ORDER)), run_shares
+    return rows.sortWithinPartitions(*map(F.asc_nulls_first, _ORDER))
 
 
 def split_into_packs(routed: Routed) -> Iterator[tuple[int, Pack]]:

@@ -115,8 +115,8 @@ def build(run: Run, begin_stage: Callable[[str], None]) -> None:
 def _write(run: Run, table: Table) -> None:
     job = PLANNERS[table](run)
     if job.shares:
-        packs, function = arrow_shuffle.shuffle(run, job)
-        tables.replace(packs, table, run.output, run.run_id, also=run.expired, function=function)
+        with arrow_shuffle.shuffle(run, job) as (packs, function):
+            tables.replace(packs, table, run.output, run.run_id, run.expired, function)
     else:
         stored.replace_rows([], table, run.output, run.run_id, also=run.expired)
 

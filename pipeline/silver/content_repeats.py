@@ -61,12 +61,12 @@ def write_repeats(run: Run) -> None:
     if not run.config.deep or not (job := plan_hashing(run)).shares:
         clear_table(run, silver.CONTENT_REPEAT)
         return
-    packs, hash_shares = arrow_shuffle.shuffle(run, job)
-    hashes = packs.mapInArrow(hash_shares, from_arrow_schema(_HASHES))
-    ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(*ORDER)
-    tables.replace(
-        ordered, silver.CONTENT_REPEAT, run.output, run.run_id, run.expired, compare_hashes
-    )
+    with arrow_shuffle.shuffle(run, job) as (packs, hash_shares):
+        hashes = packs.mapInArrow(hash_shares, from_arrow_schema(_HASHES))
+        ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(*ORDER)
+        tables.replace(
+            ordered, silver.CONTENT_REPEAT, run.output, run.run_id, run.expired, compare_hashes
+        )
 
 
 def plan_hashing(run: Run) -> Job:
