@@ -241,6 +241,7 @@ PARTITION_TXN = Table(
             "long",
             "Steps that are not the plain next one: see `sequence_event`.",
         ),
+        Column("last_irregular_offset", "long", "First offset of the last such step.", True),
         Column("marker_offset", "long", "Offset of the closing marker.", True),
         Column(
             "marker_type", "int", "0 ABORT, 1 COMMIT; null open, or removed by the cleaner.", True

@@ -4,6 +4,7 @@ It holds no rule. `tests/spark/test_audit_recordings.py` checks that it gives th
 """
 
 import json
+import sys
 from functools import cached_property
 from types import SimpleNamespace
 from unittest import mock
@@ -18,13 +19,11 @@ from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
-from pipeline.silver import arrow_shuffle, build, content_repeats
-from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver import arrow_shuffle, build, content_repeats, sequence_events
+from pipeline.silver.facts import Facts
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from schemas import bronze, silver
-from schemas.codes import OFFSETS_TOPIC
-from tests.producer_history import find_events
 
 
 def find(root, config=None):
@@ -67,7 +66,9 @@ class Tables(dict):
         )
         with self.replace_storage():
             if table is silver.SEQUENCE_EVENT:
-                self.put_rows(table, _find_sequence_events(self.run, self))
+                facts = self.run.to_facts()
+                batches = sequence_events.read_batches(facts, sys.maxsize)
+                self.put_rows(table, sequence_events.find_in_driver(facts, batches))
             elif table is silver.CONTENT_REPEAT:
                 self.put(table, _compare_contents(self.run, self))
             else:
@@ -161,21 +162,6 @@ class Audit(Facts):
         return [
             replica for replica in self.replicas if replica.is_replayed and replica.topic == topic
         ]
-
-
-def _find_sequence_events(run, tables):
-    batches = arrow_shuffle.drop_overlaps(tables[bronze.BATCH.name], run.ingested.keep_from)
-    irregular = tables[silver.PARTITION_TXN.name].filter(pc.field("irregular_count") > 0)
-    by_replica = group_rows(irregular.to_pylist(), "replica_id")
-    for replica in run.facts:
-        if producer_ids := [row["producer_id"] for row in by_replica[replica.replica_id]]:
-            rows = batches.filter(pc.field("replica_id") == replica.replica_id)
-            for event in find_events(
-                rows.filter(pc.field("producer_id").isin(producer_ids)).to_pylist(),
-                is_offsets=replica.topic == OFFSETS_TOPIC,
-                history_start_offset=replica.history_start_offset,
-            ):
-                yield replica._asdict() | event
 
 
 def _compare_contents(run, tables):

@@ -1,13 +1,12 @@
 """Runs the product's producer history on the batches of one replica, without a JVM."""
 
-import sqlite3
 from collections import namedtuple
-from functools import cache, cached_property
+from functools import cached_property
 
 import pyarrow as pa
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import history, partitions
+from pipeline.silver import partitions, sequence_events
 from pipeline.silver.arrow_shuffle import Pack
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
@@ -16,41 +15,6 @@ from tests.builders import ABORT
 
 PartitionTransaction = namedtuple("PartitionTransaction", partitions.NO_PARTITION_TXNS)
 _SCHEMA = pa.schema([build_arrow_schema(bronze.BATCH).field(name) for name in INPUT])
-_COLUMNS = (*history.REPLICA_COLUMNS, *history.BATCH_COLUMNS)
-
-
-@cache
-def _connect():
-    database = sqlite3.connect(":memory:")
-    database.row_factory = sqlite3.Row
-    database.execute(f"CREATE TABLE batch ({', '.join(_COLUMNS)})")
-    return database
-
-
-def find_events(batches, *, is_offsets=False, history_start_offset=0):
-    """Returns rows of `silver.sequence_event` without their replica, by offset, from rows of `bronze.batch`."""
-    database = _connect()
-    database.execute("DELETE FROM batch")
-    database.executemany(
-        f"INSERT INTO batch VALUES ({', '.join('?' * len(_COLUMNS))})",
-        (
-            (0, history_start_offset, is_offsets, *(batch[name] for name in history.BATCH_COLUMNS))
-            for batch in batches
-            if batch["producer_id"] is not None and batch["producer_id"] >= 0
-        ),
-    )
-    # SQLite before 3.39 knows this comparison only by its short name.
-    query = history.SEQUENCE_EVENTS.format(batches="batch").replace("IS NOT DISTINCT FROM", "IS")
-    order = ", ".join(("`offset`", *history.REPEATED.values()))
-    events = {}
-    for row in map(dict, database.execute(f"{query} ORDER BY {order}")):
-        del row["replica_id"]
-        repeat = {field: row.pop(column) for field, column in history.REPEATED.items()}
-        row |= {"is_transactional": bool(row["is_transactional"]), "repeated": []}
-        event = events.setdefault(row["offset"], row)
-        if row["other_offset"] is not None:
-            event["repeated"].append(repeat)
-    return list(events.values())
 
 
 def pack(batches):
@@ -84,7 +48,9 @@ class History:
 
     @cached_property
     def events(self):
-        return find_events((batch._asdict() for batch in self.batches), **self.replica)
+        return sequence_events.query_sqlite(
+            batch._asdict() | self.replica | {"replica_id": 0} for batch in self.batches
+        )
 
     @cached_property
     def open_offsets(self):

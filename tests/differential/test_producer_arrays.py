@@ -1,4 +1,4 @@
-"""The producer history is the same in steps of any size, and on Spark as in the tests without a JVM."""
+"""The producer history is the same in steps of any size, and on Spark as on SQLite."""
 
 import random
 
@@ -11,6 +11,8 @@ from pipeline.silver.arrow_shuffle import Pack
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.batch import MAX_SEQUENCE
 from schemas import bronze, silver
+from tests import builders, harness
+from tests.log_layout import LogDir
 from tests.producer_history import History, pack
 from tests.unit.replay.rows import ABORT, COMMIT, data, marker
 
@@ -55,12 +57,40 @@ def test_steps_and_overlapping_packs_change_nothing(size, monkeypatch):
 
 
 def test_every_irregular_step_is_counted():
-    """The windows look only at producers with a count. In a later life the count may be higher."""
+    """In a later life of an epoch, the count may be higher than the number of steps."""
     for log in generate(300):
         for producer in {batch.producer_id for batch in log.batches}:
             count = sum(run.irregular_count for run in log.runs if run.producer_id == producer)
             kinds = [row["kind"] for row in log.events if row["producer_id"] == producer]
             assert count >= len(kinds) if "reset" in kinds else count == len(kinds)
+
+
+def test_batches_after_the_last_irregular_one_change_no_step():
+    for log in generate(100):
+        last_offsets = {
+            txn.producer_id: txn.last_irregular_offset for txn in log.runs if txn.irregular_count
+        }
+        needed = [
+            batch
+            for batch in log.batches
+            if batch.base_offset <= last_offsets.get(batch.producer_id, -1)
+        ]
+        assert History(needed, **log.replica).events == log.events
+
+
+def test_after_retention_the_query_gets_one_batch_of_each_healthy_producer(tmp_path):
+    batches = [
+        builders.batch(offset, producer_id=offset % 3, producer_epoch=0, base_sequence=offset // 3)
+        for offset in range(30, 90)
+    ]
+    log = LogDir(tmp_path)
+    log.segment("orders", 0, batches)
+    log.finish()
+    audit = harness.read(tmp_path)
+    assert len(sequence_events.read_batches(audit, limit=3)) == 3
+    assert sequence_events.read_batches(audit, limit=2) is None
+    steps = [(row["kind"], row["offset"]) for row in audit.read_rows(silver.SEQUENCE_EVENT)]
+    assert steps == [("first", 30), ("first", 31), ("first", 32)]
 
 
 @pytest.mark.spark
@@ -75,10 +105,10 @@ def test_spark_finds_the_same_steps(spark):
     ]
     batches = spark.createDataFrame(pa.Table.from_pylist(rows, pa.schema(fields)))
     events = (
-        sequence_events.find_events(batches).orderBy("replica_id", "offset").toArrow().to_pylist()
+        sequence_events.query_spark(batches).orderBy("replica_id", "offset").toArrow().to_pylist()
     )
     assert events == [
-        {"replica_id": number, **row} for number, log in enumerate(logs) for row in log.events
+        row | {"replica_id": number} for number, log in enumerate(logs) for row in log.events
     ]
     assert {row["kind"] for row in events} == KINDS
     assert {row["unknown_below"] is None for row in events} == {True, False}
@@ -124,5 +154,5 @@ def test_fields_that_a_dump_text_lacks_are_null() -> None:
         "first_sequence": 3, "first_append_ms": None, "irregular_count": 1,
         "marker_offset": 9, "marker_type": None, "marker_epoch": 0,
         "marker_coordinator_epoch": None, "marker_leader_epoch": None, "marker_ms": None,
-        "coordinator_epoch_before": None,
+        "coordinator_epoch_before": None, "last_irregular_offset": 5,
     }  # fmt: skip

@@ -16,6 +16,7 @@ from pyspark.sql import SparkSession
 
 from pipeline.detect.common.finding import pick
 from pipeline.settings.config import Config
+from pipeline.silver import sequence_events
 from pipeline.storage import stored
 from schemas import gold, silver
 from tests import harness
@@ -40,8 +41,11 @@ IS_FULL = os.environ.get("AUDIT_FULL") == "1"
 
 @pytest.mark.parametrize("name", GROUPS)
 def test_recordings_hold_what_they_are_expected_to_hold(
-    spark: SparkSession, name: str, tmp_path: Path
+    spark: SparkSession, name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    if name == "version 0":
+        # Spark runs the window functions, as for a large input.
+        monkeypatch.setattr(sequence_events, "MAX_SQLITE_BATCHES", 0)
     folders = [recording(number) for number in GROUPS[name]]
     tree = copy_side_by_side({path.name: path / "logs" for path in folders}, tmp_path / "in")
     result = run_audit(spark, tree, tmp_path / "out", deep=True)

@@ -4,7 +4,7 @@ A partition transaction is the data of one producer between two of its control b
 It differs from the broker's view in two places. A batch that the cleaner emptied opens none. A control batch whose
 record the cleaner removed ends one with a marker of unknown type: the cleaner removes a marker only after its data.
 
-Irregular steps are only counted here, so that `pipeline.silver.history` looks at the few producers that have any.
+Irregular steps are only counted and located here, so that `pipeline.silver.history` has to look at few batches.
 """
 
 from __future__ import annotations
@@ -56,6 +56,7 @@ AGGREGATES: dict[str, np.ufunc] = {
     "first_sequence": _MIN,
     "first_append_ms": _MIN,
     "irregular_count": _SUM,
+    "last_irregular_offset": _MAX,
     "marker_offset": _MAX,
     "marker_type": _MAX,
     "marker_epoch": _MAX,
@@ -275,6 +276,7 @@ class _SortedBatches:
             "first_sequence": keep_for_min(self.is_data, self.first_sequence),
             "first_append_ms": keep_for_min(is_append, batches["max_timestamp_ms"]),
             "irregular_count": irregular.astype(np.int64),
+            "last_irregular_offset": keep_for_max(irregular, batches["base_offset"]),
             "marker_offset": keep_for_max(self.is_control, batches["base_offset"]),
             "marker_type": keep_for_max(self.is_control, batches["control_type"]),
             "marker_epoch": keep_for_max(self.is_control, batches["producer_epoch"]),
