@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
-from operator import attrgetter, itemgetter
+from collections.abc import Iterable
+from operator import attrgetter
 from typing import Any
 
 from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
 from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece, find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.detect import BY_CODE, DETECTORS, damaged_log
-from pipeline.detect.common.broker_files import find_log_places
+from pipeline.detect import BY_CODE, DETECTORS
 from pipeline.detect.common.detector import Need
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import EXPORT, LOG, Skipped
 from pipeline.silver.facts import Facts
 from pipeline.silver.joins import Side
-from pipeline.text import format_count, plural
+from pipeline.text import format_count
 from pipeline.wire.batch import is_damage
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -66,14 +65,11 @@ def list_doubts(facts: Facts) -> list[str]:
             reasons.append(describe_missing_logs(facts.plan))
     elif _sum_segments(facts, "size_bytes") and not _sum_segments(facts, "batch_count"):
         reasons.append("no batch could be read from any file")
-    return [
-        *reasons,
-        *limit_doubts(_describe_missing(facts, missing), "missing parts of logs"),
-        *limit_doubts(_describe_damage(facts), "cases of damage"),
-        *limit_doubts(_describe_untimed(facts), "topics with markers that were not judged"),
-        *limit_doubts(not_read, "problems with input files"),
-        *_describe_unchecked_sidecars(facts),
-    ]
+    reasons += limit_doubts(_describe_missing(facts, missing), "missing parts of logs")
+    for _, detector in sorted(BY_CODE.items()):
+        for kind, describe in detector.doubts.items():
+            reasons += limit_doubts(describe(facts), kind)
+    return reasons + limit_doubts(not_read, "problems with input files")
 
 
 def limit_doubts(doubts: Iterable[str], kind: str) -> list[str]:
@@ -99,46 +95,6 @@ def _describe_missing(facts: Facts, pieces: list[MissingPiece]) -> list[str]:
         for piece in pieces
         if piece.is_certain and (piece not in optional or piece.partition in listed)
     ]
-
-
-def _describe_damage(facts: Facts) -> Iterator[str]:
-    damages = Counter(
-        (row["topic"], row["partition"], row["label"])
-        for row in damaged_log.list_damage(facts)
-        if row["label"] != "segment_overlap"
-        and not (row["label"] in damaged_log.TAILS and row["is_active"])
-    )
-    for (topic, partition, label), count in sorted(damages.items()):
-        yield f"{topic}-{partition}: {count} damaged {plural(count, 'place')} ({label})"
-
-
-def _describe_untimed(facts: Facts) -> Iterator[str]:
-    """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
-    side = Side(silver.PARTITION_TXN, ["topic"], only={"alignment": ["other_clock"]})
-    for row in facts.summarise(side, ["topic"]):
-        yield (
-            f"{format_count(row['count'], 'marker')} of {row['topic']} not judged: "
-            "the brokers' clocks differ by more than clock_skew_ms"
-        )
-
-
-def _describe_unchecked_sidecars(facts: Facts) -> Iterator[str]:
-    """Names one leftover segment of each log directory, if the detectors distrust the broker's sidecars for it."""
-    leftovers = [segment for segment in facts.segments if segment["is_superseded"]]
-    places = find_log_places(facts) if leftovers else {}
-    # Without checkpoints, as in a dump text, no sidecar would have counted anyway.
-    unreported = {log_dir.path for log_dir in facts.plan.log_dirs if log_dir.has_checkpoints}
-    for segment in sorted(leftovers, key=itemgetter("file")):
-        place = places.get(segment["replica_id"])
-        if place is None or place.is_cleaned:
-            continue
-        log_dir = facts.replica_by_id[segment["replica_id"]].log_dir
-        if log_dir in unreported:
-            unreported.remove(log_dir)
-            yield (
-                f"{segment['file']} may be left over from an earlier copy, so the indexes and snapshots of its "
-                "broker were not judged; copy the broker into an empty folder"
-            )
 
 
 def _select_missing_pieces(facts: Facts) -> list[MissingPiece]:

@@ -144,7 +144,7 @@ def _locate_evidence(facts: Facts, rows: list[Finding]) -> Positions:
             only={name: {row[name] for row in wanted} for name in key},
             prepare=methodcaller("join", pa.Table.from_pylist(wanted), key, join_type="left semi"),
         )
-        for row in facts.collect(batches):
+        for row in facts.read_table(batches).to_pylist():
             replica = facts.replica_by_id[row["replica_id"]]
             position = replica.broker_id, files.get(row["segment_id"]), row["position"]
             positions[*get_partition(replica), row["base_offset"]].add(position)

@@ -13,7 +13,7 @@ from typing import Any
 from pyarrow.compute import field
 
 from pipeline.coverage_report import limit_doubts
-from pipeline.detect import replica_divergence
+from pipeline.detect import get_detector
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.report.examples import format_reference
 from pipeline.report.words import join_some, name_partition
@@ -136,7 +136,7 @@ def find_lost_proofs(run: Run, findings: Iterable[dict[str, Any]]) -> dict[str, 
         evidence_brokers = {evidence["broker"] for evidence in finding["evidence"]} - {None}
         missing_brokers = sorted(evidence_brokers - brokers)
         is_proof_lost = bool(missing_brokers) and (
-            finding["code"] == replica_divergence.CODE or not evidence_brokers & brokers
+            get_detector(finding["code"]).compares_brokers or not evidence_brokers & brokers
         )
         is_retained = start_offset is not None and start_offset <= (finding["first_offset"] or 0)
         if finding["status"] == "not_seen" and is_proof_lost and is_retained:

@@ -47,7 +47,11 @@ def explain_unmet_requirements(
 ) -> list[str]:
     """Returns the reason for each required detector that could not judge or does not exist."""
     states = {code: detectors.get(code, "there is no such detector") for code in require or ()}
-    return [f"{code} is required: {state}" for code, state in states.items() if state != "judged"]
+    return [
+        f"{code} is required: {state}"
+        for code, state in states.items()
+        if not state.startswith("judged")
+    ]
 
 
 def explain_unproved(findings: list[Finding], lost: Mapping[str, str], config: Config) -> list[str]:

@@ -22,14 +22,14 @@ from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Ending, Need
 from pipeline.detect.common.finding import Finding, cite_coordinator, describe, pick, pick_record
-from pipeline.replay import version_bounds
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
 from pipeline.replay.coordinator.transaction_state import PREPARE
-from pipeline.replay.version_bounds import is_fixed
+from pipeline.replay.known_defects import find_fixed_leaders, is_fixed
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.storage.grouping import Grouping, group_table
+from pipeline.silver.joins import Side
+from pipeline.storage.grouping import Grouping
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 
@@ -59,7 +59,7 @@ _BROKEN = CLASSES["major", "proven"] | {
     "timeout_changed": "its timeout changed outside InitProducerId",
     "double_epoch_bump": "its epoch was raised twice at once",
 }
-_DOUBLE_BUMP = "double_epoch_bump"
+_DOUBLE_BUMP, _BUMP_ISSUE = "double_epoch_bump", 19367
 _UPGRADE = "KAFKA-19367: upgrade to 4.0.1 or 4.1.0. No record is lost; each fence uses up two of 32767 epochs."
 _RELOAD = (
     "Keep a copy of this partition, compare with its other replicas, and restart the "
@@ -75,17 +75,14 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 
 def _find_violations(facts: Facts) -> Iterator[Finding]:
-    defect = (CODE, _DOUBLE_BUMP)
     get_version = broker_versions.find_proven(facts)
-    fixed_leaders = version_bounds.find_fixed_leaders(
-        broker_versions.find_formats(facts), TXN_TOPIC, defect
-    )
+    fixed_leaders = find_fixed_leaders(broker_versions.find_formats(facts), TXN_TOPIC, _BUMP_ISSUE)
     for row in facts.read_rows(silver.COORDINATOR_STEP, where=field("violation").is_valid()):
         label = row["violation"]
         leader_epoch = NONE if row["leader_epoch"] is None else row["leader_epoch"]
         leader = (row["copy"], TXN_TOPIC, row["coordinator_partition"], leader_epoch)
         version = get_version(row["copy"], row["append_ms"])
-        if label == _DOUBLE_BUMP and (leader in fixed_leaders or is_fixed(*defect, version)):
+        if label == _DOUBLE_BUMP and (leader in fixed_leaders or is_fixed(_BUMP_ISSUE, version)):
             label = "epoch_rule"  # This coordinator has the fix, so the known defect is not named.
         yield describe(
             row | {"broken": _BROKEN.get(label, label)},
@@ -105,7 +102,7 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
 def _find_shared_producer_ids(facts: Facts) -> Iterator[Finding]:
     key, details = ("copy", "producer_id"), ("transactional_id", "coordinator_partition")
     holders = Grouping(key, min=details, max=["transactional_id"])
-    (producers,) = group_table(facts.aggregator, silver.OWNER, (*key, *details), holders)
+    (producers,) = facts.group(Side(silver.OWNER, (*key, *details)), holders)
     is_shared = field("transactional_id_min") != field("transactional_id_max")
     for row in producers.filter(is_shared).to_pylist():
         yield describe(

@@ -22,7 +22,7 @@ Refuted by: Another copy of the same file that is not damaged.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any
@@ -35,6 +35,8 @@ from pipeline.detect.common.broker_files import (
     REBUILD_LEADER_EPOCHS,
     REPLAY_PRODUCERS,
     LogPlace,
+    describe_leftovers,
+    explain_distrust,
     find_log_places,
 )
 from pipeline.detect.common.detector import Detector, Need
@@ -43,6 +45,7 @@ from pipeline.detect.common.snapshot_check import find_wrong_entries
 from pipeline.ingest.segment_stats import NOTHING
 from pipeline.replay.index_check import IndexProblem
 from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.text import plural
 from pipeline.wire.batch import is_damage
 
 CODE = "damaged_log"
@@ -282,6 +285,17 @@ def check_leader_epochs(
             return
 
 
+def _count_damage(facts: Facts) -> Iterator[str]:
+    """Names the partitions of which a part could not be read."""
+    damages = Counter(
+        (row["topic"], row["partition"], row["label"])
+        for row in list_damage(facts)
+        if row["label"] != "segment_overlap" and not (row["label"] in TAILS and row["is_active"])
+    )
+    for (topic, partition, label), count in sorted(damages.items()):
+        yield f"{topic}-{partition}: {count} damaged {plural(count, 'place')} ({label})"
+
+
 DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
@@ -289,4 +303,6 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="another copy of the same files in which they fit",
+    doubts={"cases of damage": _count_damage, "leftover segments": describe_leftovers},
+    explain_unjudged=explain_distrust,
 )

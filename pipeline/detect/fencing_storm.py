@@ -30,8 +30,9 @@ from pipeline.detect.common.finding import Finding, cite_coordinator, pick
 from pipeline.replay.application import identify_application
 from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH
 from pipeline.silver.facts import Facts
+from pipeline.silver.joins import Side
 from pipeline.silver.transaction_times import DAY_MS
-from pipeline.storage.grouping import Grouping, group_table, sort_rows, split_rows
+from pipeline.storage.grouping import Grouping, sort_rows, split_rows
 from pipeline.text import format_count, format_span
 from schemas import silver
 from schemas.codes import TXN_TOPIC
@@ -71,10 +72,8 @@ _EPOCHS_FOR_A_RATE = 100
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each transactional id and class."""
-    fences, producers = group_table(
-        facts.aggregator,
-        silver.COORDINATOR_STEP,
-        _COLUMNS,
+    fences, producers = facts.group(
+        Side(silver.COORDINATOR_STEP, _COLUMNS, only={"cause": _CAUSES}),
         Grouping(_ID, _IS_FENCE),
         Grouping(
             (*_ID, "producer_id"),
@@ -85,21 +84,17 @@ def find(facts: Facts) -> Iterator[Finding]:
             order=("-append_ms", "-offset"),
             first=["producer_epoch"],
         ),
-        cause=_CAUSES,
     )
-    if fences:
-        yield from _find_storms(facts, fences)
-    if producers:
-        yield from _forecast_burn(facts, producers)
+    yield from _find_storms(facts, fences)
+    yield from _forecast_burn(facts, producers)
 
 
 def _read_steps(
     facts: Facts, where: pc.Expression, **only: Collection[Any]
 ) -> Iterator[tuple[Any, pa.Table]]:
     """Yields the steps of a few suspects by copy and id, in the order of time."""
-    pieces = facts.read_pieces(silver.COORDINATOR_STEP, _COLUMNS, where, cause=_CAUSES, **only)
-    if steps := [piece.select(_DETAILS) for piece in pieces]:
-        yield from split_rows(sort_rows(pa.concat_tables(steps), *_ID, "append_ms", "offset"), *_ID)
+    side = Side(silver.COORDINATOR_STEP, _COLUMNS, where, {"cause": _CAUSES, **only})
+    return split_rows(sort_rows(facts.read_table(side), *_ID, "append_ms", "offset"), *_ID)
 
 
 def _find_storms(facts: Facts, fence_counts: pa.Table) -> Iterator[Finding]:

@@ -296,7 +296,7 @@ def _find_snapshot_only(facts: Facts) -> list[Row]:
     candidates = select_details(
         bronze.SIDECAR, columns, log_ranges, is_open_below_start, entry_kind="producer_snapshot"
     )
-    entries = facts.collect(candidates)
+    entries = facts.read_table(candidates).to_pylist()
     for entry in entries:
         replica = facts.replica_by_id[entry["replica_id"]]
         entry |= replica._asdict() | pick(entry, first_offset="current_txn_first_offset")

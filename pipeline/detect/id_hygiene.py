@@ -27,11 +27,11 @@ from pyarrow.compute import field
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite, cite_coordinator, pick
 from pipeline.replay.application import Application, identify_application
-from pipeline.settings.config import Config
 from pipeline.settings.sections import Health
-from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.silver.joins import Side
 from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
-from pipeline.storage.grouping import Grouping, group_table, sort_rows, split_rows
+from pipeline.storage.grouping import Grouping, split_rows
 from pipeline.text import format_count, format_span
 from schemas import silver
 from schemas.codes import TXN_TOPIC
@@ -69,20 +69,16 @@ def find(facts: Facts) -> Iterator[Finding]:
     is_above_max = HAS_DEADLINE & (
         field("txn_timeout_ms") > facts.config.transaction_max_timeout_ms
     )
-    ids, ids_above_max = group_table(
-        facts.aggregator,
-        silver.TRANSACTION,
-        (*_ID, "txn_timeout_ms", "coordinator_partition", "first_step_offset"),
+    columns = (*_ID, "txn_timeout_ms", "coordinator_partition", "first_step_offset")
+    longest_first = ("-txn_timeout_ms", "coordinator_partition", "first_step_offset")
+    ids, ids_above_max = facts.group(
+        Side(silver.TRANSACTION, columns),
         Grouping(_ID),
-        Grouping(
-            _ID,
-            is_above_max,
-            order=("-txn_timeout_ms", "coordinator_partition", "first_step_offset"),
-        ),
+        Grouping(_ID, is_above_max, order=longest_first),
     )
     yield from _find_unbounded(ids, facts.config.health)
-    for _, ids_of_copy in split_rows(ids_above_max, "copy"):
-        yield _describe_above_max(ids_of_copy, facts.config)
+    for (copy,), ids_of_copy in split_rows(ids_above_max, "copy"):
+        yield _describe_above_max(facts, copy, ids_of_copy)
     yield from _find_expired(facts)
     yield from _find_interleaved(facts)
 
@@ -117,8 +113,24 @@ def _find_unbounded(ids: pa.Table, limits: Health) -> Iterator[Finding]:
             )
 
 
-def _describe_above_max(ids: pa.Table, config: Config) -> Finding:
-    (row,) = sort_rows(ids, "-txn_timeout_ms", "coordinator_partition")[:1].to_pylist()
+def _choose_example(facts: Facts, copy: int, ids: pa.Table) -> Row:
+    """Returns the id with the longest timeout. Among equals, the lowest replica id and then the name decide.
+
+    The example is part of the finding's id, so another order would turn stored findings into new ones.
+    """
+    replica_ids = {
+        replica.partition: replica.replica_id
+        for replica in facts.replicas
+        if replica.is_replayed and (replica.copy, replica.topic) == (copy, TXN_TOPIC)
+    }
+    longest = ids.filter(field("txn_timeout_ms") == pc.max(ids["txn_timeout_ms"]))
+    partitions = longest["coordinator_partition"].unique().to_pylist()
+    partition = min(partitions, key=lambda number: replica_ids.get(number, number))
+    return dict(longest.filter(field("coordinator_partition") == partition)[:1].to_pylist()[0])
+
+
+def _describe_above_max(facts: Facts, copy: int, ids: pa.Table) -> Finding:
+    row, config = _choose_example(facts, copy, ids), facts.config
     name, longest = row["transactional_id"], format_span(row["txn_timeout_ms"])
     return Finding(
         label="timeout_above_max",
@@ -140,13 +152,8 @@ def _find_expired(facts: Facts) -> Iterator[Finding]:
     offsets = {
         cause: keep_if(field("cause") == cause, field("offset")) for cause in ("expiry", "init")
     }
-    (ids,) = group_table(
-        facts.aggregator,
-        silver.COORDINATOR_STEP,
-        (*key, "cause", "offset"),
-        Grouping(key, computed=offsets, min=["expiry"], max=["init"]),
-        cause=list(offsets),
-    )
+    steps = Side(silver.COORDINATOR_STEP, (*key, "cause", "offset"), only={"cause": list(offsets)})
+    (ids,) = facts.group(steps, Grouping(key, computed=offsets, min=["expiry"], max=["init"]))
     for _, returned in split_rows(ids.filter(field("init_max") > field("expiry_min")), "copy"):
         (row,) = returned[:1].to_pylist()
         only = {name: [row[name]] for name in key}
@@ -172,30 +179,20 @@ def _find_expired(facts: Facts) -> Iterator[Finding]:
 
 def _find_interleaved(facts: Facts) -> Iterator[Finding]:
     """Reports each id whose older producer id still wrote to a partition after the newer one had begun."""
-    (ids,) = group_table(facts.aggregator, silver.OWNER, _ID, Grouping(_ID))
+    (ids,) = facts.group(Side(silver.OWNER, _ID), Grouping(_ID))
     names = ids.filter(field("count") > 1)["transactional_id"].to_pylist()
-    if not names:
-        return
     get_owner = itemgetter(*_ID, "producer_id")
     ranks = {
         get_owner(row): (row["is_current"], row["append_ms"] or 0)
         for row in facts.read_rows(silver.OWNER, transactional_id=names)
     }
     place = (*_ID, "topic", "partition")
-    (extents,) = group_table(
-        facts.aggregator,
-        silver.PARTITION_TXN,
-        (*place, "producer_id", "first_offset", "last_offset"),
-        Grouping(
-            (*place, "producer_id"),
-            field("first_offset").is_valid(),
-            min=["first_offset"],
-            max=["last_offset"],
-        ),
-        transactional_id=names,
-    )
+    key, offsets = (*place, "producer_id"), ("first_offset", "last_offset")
+    has_data = field("first_offset").is_valid()
+    writes = Side(silver.PARTITION_TXN, key + offsets, has_data, {"transactional_id": names})
+    extents = facts.summarise(writes, key, min=["first_offset"], max=["last_offset"])
     overlaps = {}
-    owned = (row for row in extents.to_pylist() if get_owner(row) in ranks)
+    owned = (row for row in extents if get_owner(row) in ranks)
     for (copy, name, *_), writers in group_rows(owned, *place).items():
         for older, newer in pairwise(sorted(writers, key=lambda row: ranks[get_owner(row)])):
             if older["last_offset_max"] > newer["first_offset_min"]:

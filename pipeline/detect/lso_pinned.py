@@ -13,8 +13,7 @@ Refuted by: the marker of the transaction, in a file that was copied later.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from functools import partial
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from operator import itemgetter
 
 import pyarrow as pa
@@ -29,10 +28,12 @@ from pipeline.detect.common.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.storage.grouping import Grouping, group_table
+from pipeline.silver.joins import Side
+from pipeline.storage.grouping import Grouping
 from pipeline.text import format_count, format_span, plural
 from schemas import bronze
 from schemas.codes import OFFSETS_TOPIC
+from schemas.table import Table
 
 CODE = "lso_pinned"
 CLASSES = {
@@ -96,20 +97,14 @@ def _measure_waiting(
     def add_lso(rows: pa.Table) -> pa.Table:
         return rows.append_column("lso", offsets.take(pc.index_in(rows["replica_id"], replica_ids)))
 
-    group = partial(group_table, facts.aggregator, prepare=add_lso)
-    (batches,) = group(
-        bronze.BATCH, ("replica_id", *_BATCH), _BATCHES_BEHIND, replica_id=list(stable_offsets)
-    )
+    def select(table: Table, columns: Sequence[str], wanted: Collection[int]) -> Side:
+        return Side(table, ("replica_id", *columns), only={"replica_id": wanted}, prepare=add_lso)
+
+    (batches,) = facts.group(select(bronze.BATCH, _BATCH, stable_offsets), _BATCHES_BEHIND)
     offset_logs = [key for key in stable_offsets if facts.replica_by_id[key].topic == OFFSETS_TOPIC]
-    (commits,) = group(
-        bronze.OFFSET_COMMIT,
-        ("replica_id", "base_offset"),
-        Grouping(["replica_id"], field("base_offset") >= field("lso")),
-        replica_id=offset_logs,
-    )
-    records = dict.fromkeys(offset_logs, 0) | {
-        row["replica_id"]: row["count"] for row in commits.to_pylist()
-    }
+    commits = select(bronze.OFFSET_COMMIT, ["base_offset"], offset_logs)
+    counts = facts.summarise(commits, ["replica_id"], where=field("base_offset") >= field("lso"))
+    records = dict.fromkeys(offset_logs, 0) | {row["replica_id"]: row["count"] for row in counts}
     sizes = {}
     segments = group_rows(facts.segments, "replica_id")
     for batch in batches.to_pylist():

@@ -49,6 +49,7 @@ from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_
 from pipeline.replay.markers.torn import LATE_COPY, SKIPPED
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.silver.joins import Side
+from pipeline.text import format_count
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
@@ -262,6 +263,16 @@ def _describe_unjudged(row: Row) -> Finding:
     )
 
 
+def _describe_untimed(facts: Facts) -> Iterator[str]:
+    """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
+    side = Side(silver.PARTITION_TXN, ["topic"], only={"alignment": ["other_clock"]})
+    for row in facts.summarise(side, ["topic"]):
+        yield (
+            f"{format_count(row['count'], 'marker')} of {row['topic']} not judged: "
+            "the brokers' clocks differ by more than clock_skew_ms"
+        )
+
+
 def _get_cause_key(finding: Row) -> tuple[Any, ...] | None:
     """All markers that are missing for one decision have one cause."""
     decision = (finding["transactional_id"], finding["first_offset"])
@@ -288,6 +299,7 @@ DETECTOR = Detector(
         offset="prepare_offset",
         label="missing",
     ),
+    doubts={"topics with markers that were not judged": _describe_untimed},
     cause_rank=3,
     caused_by=Cause("hanging_transaction", _lacks_marker),
     offset_elsewhere=("missing",),

@@ -42,10 +42,10 @@ from pipeline.detect.common.finding import (
     pick_commit,
     pick_marker,
 )
-from pipeline.replay import version_bounds
 from pipeline.replay.columns import group_row_numbers
 from pipeline.replay.coverage import NEVER
-from pipeline.replay.version_bounds import FIXES, is_fixed, parse_version
+from pipeline.replay.known_defects import DEFECTS, find_fixed_leaders, is_fixed
+from pipeline.replay.version_bounds import parse_version
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, Row, group_rows, select_details, to_arrays
 from pipeline.silver.joins import Side
@@ -74,6 +74,8 @@ _ADVICE = (
     "compare its position with the committed offsets of this audit. The log is correct, and a restart of the group's "
     "coordinator makes the broker read it again."
 )
+_RACE, _EARLY_ANSWER = 17507, 17877
+"""The numbers of the two defects in Kafka's tracker."""
 _COMMIT = ("copy", "offsets_partition", "leader_epoch", "record_offset", "append_ms")
 _MARKER = ("copy", "partition", "marker_leader_epoch", "marker_offset", "marker_ms")
 _FIGURES = [
@@ -87,7 +89,7 @@ _WINDOW = ("copy", "offsets_partition", "group_id", "producer_id")
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields the windows of each group and producer, and each record or marker that shows more than a window."""
-    table, keep_exposed = silver.COMMITTED_OFFSET, _make_version_filter(facts, "window", _COMMIT)
+    table, keep_exposed = silver.COMMITTED_OFFSET, _make_version_filter(facts, _RACE, _COMMIT)
     is_window = (field("race_ms") >= 0) & (field("race_ms") < facts.config.race_window_ms)
     in_window = Side(table, table.names, is_window, {"is_transactional": [True]}, keep_exposed)
 
@@ -96,7 +98,7 @@ def find(facts: Facts) -> Iterator[Finding]:
 
     yield from facts.join(_describe_window, _WINDOW, in_window._replace(prepare=count_by_gap))
     before_marker = in_window._replace(where=field("is_before_marker"))
-    yield from map(_describe_bypass, facts.collect(before_marker))
+    yield from map(_describe_bypass, facts.read_table(before_marker).to_pylist())
     yield from _find_regressions(facts, _read_rewinds(facts, in_window))
     early = [
         row
@@ -104,24 +106,22 @@ def find(facts: Facts) -> Iterator[Finding]:
         if row["topic"] == OFFSETS_TOPIC and row["alignment"] == "early_completion"
     ]
     if early:
-        keep_markers = _make_version_filter(facts, "early_completion", _MARKER)
+        keep_markers = _make_version_filter(facts, _EARLY_ANSWER, _MARKER)
         yield from map(_describe_early, keep_markers(pa.Table.from_pylist(early)).to_pylist())
 
 
 def _make_version_filter(
-    facts: Facts, label: str, columns: Sequence[str]
+    facts: Facts, issue: int, columns: Sequence[str]
 ) -> Callable[[pa.Table], pa.Table]:
     """Makes a filter that drops rows whose broker is proven to have the fix, or for which the proof may be gone.
 
     A proof covers all brokers for some time, or one leader for its leader epoch. An exported topic has no leader
     epochs: there a proof covers the offsets after it.
     """
-    if is_fixed(CODE, label, parse_version(facts.config.kafka_version)):
+    if is_fixed(issue, parse_version(facts.config.kafka_version)):
         return lambda piece: piece[:0]
     versions = broker_versions.find_known(facts)
-    fixed_leaders = version_bounds.find_fixed_leaders(
-        broker_versions.find_formats(facts), OFFSETS_TOPIC, (CODE, label)
-    )
+    fixed_leaders = find_fixed_leaders(broker_versions.find_formats(facts), OFFSETS_TOPIC, issue)
 
     def keep_exposed(piece: pa.Table) -> pa.Table:
         copies, partitions, leader_epochs, offsets, times = to_arrays(
@@ -132,10 +132,8 @@ def _make_version_filter(
         for rows in group_row_numbers(copies, partitions, leader_epochs):
             first = rows[0]
             brokers = versions[copies[first]]
-            for from_ms, until_ms in [
-                (NEVER, brokers.unknown_until_ms),
-                *brokers.spans(FIXES[CODE, label][1]),
-            ]:
+            fixed_spans = brokers.spans(DEFECTS[issue].since)
+            for from_ms, until_ms in [(NEVER, brokers.unknown_until_ms), *fixed_spans]:
                 is_covered[rows] |= (
                     has_time[rows] & (times[rows] >= from_ms) & (times[rows] < until_ms)
                 )
@@ -220,7 +218,7 @@ def _read_rewinds(facts: Facts, in_window: Side) -> list[Row]:
     only = {**in_window.only, "record_offset": {offset for *_, offset in rewinds}}
     return [
         lower | pick(higher, window_ms="race_ms", window_leader_epoch="leader_epoch")
-        for higher in facts.collect(in_window._replace(only=only))
+        for higher in facts.read_table(in_window._replace(only=only)).to_pylist()
         for lower in rewinds[higher["copy"], higher["offsets_partition"], higher["record_offset"]]
     ]
 
@@ -274,7 +272,7 @@ def _describe_regression(row: Row) -> Finding:
 
 def _explain_skip(facts: Facts) -> str | None:
     version = facts.config.kafka_version
-    if all(is_fixed(code, label, parse_version(version)) for code, label in FIXES if code == CODE):
+    if all(is_fixed(issue, parse_version(version)) for issue in (_RACE, _EARLY_ANSWER)):
         return f"Kafka {version} has the fixes of KAFKA-17507 and KAFKA-17877"
     return None
 

@@ -131,25 +131,13 @@ def _find_committed(facts: Facts) -> set[int]:
 
 
 def _explain_losses(facts: Facts, pairs: list[Row]) -> dict[int, str]:
-    """Describes, by replica id, the records that the replayed replica has at no offset. Resent records are not lost."""
+    """Describes, by replica id, the lost records and their writers. Resent records are not lost."""
     pair_of = {
         row["replica_id"]: row for row in pairs if row["topic"] not in (TXN_TOPIC, OFFSETS_TOPIC)
     }
-    pieces = list(facts.read_pieces(silver.REPLICA_COMPARISON, where=_IS_DATA, replica_id=pair_of))
-    if not pieces:
+    lost = _read_lost_batches(facts, pair_of)
+    if not lost:
         return {}
-    lost = _add_identity(pa.concat_tables(pieces))
-    key = ["replayed_id", "producer_id", "producer_epoch", "identity"]
-    wanted = lost.select(key)
-
-    def find_resent(pieces: Iterator[pa.Table]) -> list[pa.Table]:
-        batch_key = ["replica_id", *key[1:]]
-        return [wanted.join(_add_identity(piece), key, batch_key, "left semi") for piece in pieces]
-
-    only = {"replica_id": {row["replayed_id"] for row in pair_of.values()}, "is_control": {False}}
-    for resent in facts.aggregate(find_resent, bronze.BATCH, ("replica_id", *_IDENTITY), **only):
-        if resent:
-            lost = lost.join(pa.concat_tables(resent), key, join_type="left anti")
     names = _name_producers(facts, lost["producer_id"].drop_null().unique().to_pylist())
     losses = {}
     for replica_id in lost["replica_id"].unique().to_pylist():
@@ -177,6 +165,23 @@ def _explain_losses(facts: Facts, pairs: list[Row]) -> dict[int, str]:
             + (" and others." if len(writers) > WRITERS_NAMED else ".")
         )
     return losses
+
+
+def _read_lost_batches(facts: Facts, pair_of: dict[int, Row]) -> pa.Table:
+    """Returns the differing data batches of some replicas that the replayed replica has at no offset."""
+    data = _DIFFERING._replace(where=_IS_DATA, only={"replica_id": pair_of}, prepare=_add_identity)
+    if not (differing := facts.read_table(data)):
+        return differing
+    key = ["replayed_id", "producer_id", "producer_epoch", "identity"]
+    wanted = differing.select(key)
+
+    def keep_resent(piece: pa.Table) -> pa.Table:
+        return wanted.join(_add_identity(piece), key, ["replica_id", *key[1:]], "left semi")
+
+    only = {"replica_id": {row["replayed_id"] for row in pair_of.values()}, "is_control": {False}}
+    batches = Side(bronze.BATCH, ("replica_id", *_IDENTITY), only=only, prepare=keep_resent)
+    resent = facts.read_table(batches)
+    return differing.join(resent, key, join_type="left anti") if resent else differing
 
 
 def _add_identity(batches: pa.Table) -> pa.Table:
@@ -261,5 +266,6 @@ DETECTOR = Detector(
     find,
     classes=CLASSES,
     affects_reads=True,
+    compares_brokers=True,
     kafka_issues={"same_offset_other_bytes": (18723,)},
 )

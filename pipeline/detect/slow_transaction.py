@@ -36,14 +36,9 @@ from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.settings.sections import Health
 from pipeline.silver import transaction_times
 from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.silver.joins import Side
 from pipeline.silver.transaction_times import HAS_DEADLINE, is_one_clock, keep_if
-from pipeline.storage.grouping import (
-    Grouping,
-    compute_percentiles,
-    group_table,
-    select_rows,
-    split_rows,
-)
+from pipeline.storage.grouping import Grouping, compute_percentiles, select_rows, split_rows
 from pipeline.text import format_count, format_span, plural
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas import silver
@@ -77,6 +72,8 @@ _ADVICE = {
 _NEVER_ENDED_MS = 120_000
 """A running coordinator that has not ended a transaction this long after its timeout never will."""
 _NAMED_PARTITIONS = 5
+_BLOCK_OFFSETS = 65_536
+"""Transactions are joined in blocks of the coordinator's offsets, so that a busy id does not fill a task's memory."""
 _ID = ("copy", "transactional_id")
 _ID_IN_LOG = (*_ID, "coordinator_partition")
 _DETAILS = ("coordinator_partition", "producer_id", "producer_epoch", "ongoing_ms", "complete_ms")
@@ -97,26 +94,21 @@ def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each transactional id and class."""
     limits = facts.config.health
     key = (*_ID, "label")
-    examples, histograms = group_table(
-        facts.aggregator,
-        silver.TRANSACTION,
-        (*_KEPT, *transaction_times.TIME_COLUMNS, "state"),
-        Grouping(
-            key,
-            order=("-took_ms", "first_step_offset"),
-            first=(*_DETAILS, "txn_timeout_ms", "is_open"),
-        ),
+    select_slow = partial(_select_slow, limits, facts.coordinator_lives, _read_repeats(facts))
+    columns = (*_KEPT, *transaction_times.TIME_COLUMNS, "state")
+    details = (*_DETAILS, "txn_timeout_ms", "is_open")
+    examples, histograms, timed_out = facts.group(
+        Side(silver.TRANSACTION, columns, prepare=select_slow),
+        Grouping(key, order=("-took_ms", "first_step_offset"), first=details),
         Grouping((*key, "took_ms", "txn_timeout_ms")),
-        prepare=partial(_select_slow, limits, facts.coordinator_lives, _read_repeats(facts)),
+        Grouping(["producer_id"], field("label") == "timed_out"),
     )
     if not examples:
         return
-    ids = examples["transactional_id"].to_pylist()
-    (counts,) = group_table(
-        facts.aggregator, silver.TRANSACTION, _ID, Grouping(_ID), transactional_id=ids
-    )
-    totals = {itemgetter(*_ID)(row): row["count"] for row in counts.to_pylist()}
-    hidden = group_rows(_count_hidden_records(facts), *_ID)
+    only = {"transactional_id": examples["transactional_id"].to_pylist()}
+    counts = facts.summarise(Side(silver.TRANSACTION, _ID, only=only), _ID)
+    totals = {itemgetter(*_ID)(row): row["count"] for row in counts}
+    hidden = group_rows(_count_hidden_records(facts, timed_out["producer_id"].to_pylist()), *_ID)
     for row, (_, histogram) in zip(examples.to_pylist(), split_rows(histograms, *key), strict=True):
         copy, name = itemgetter(*_ID)(row)
         row["subject"] = (
@@ -197,30 +189,48 @@ def _correct_times(
     return row
 
 
-def _count_hidden_records(facts: Facts) -> list[Row]:
+def _count_hidden_records(facts: Facts, producer_ids: list[int]) -> list[Row]:
     """Returns what the timed-out transactions of each id wrote to each partition, most records first."""
-    key = ["copy", "coordinator_partition", "transaction_offset"]
-    timed_out = facts.read_table(
-        silver.TRANSACTION, (*_ID_IN_LOG, "first_step_offset"), cause=["timeout"]
+    log = ("copy", "coordinator_partition")
+    timeouts = Side(
+        silver.TRANSACTION,
+        (*_ID_IN_LOG, "first_step_offset"),
+        only={"producer_id": producer_ids, "cause": ["timeout"]},
+        prepare=partial(_add_block, "first_step_offset"),
     )
-    timed_out = timed_out.rename_columns({"first_step_offset": "transaction_offset"})
-    if not timed_out:
-        return []
-    (partitions,) = group_table(
-        facts.aggregator,
+    data = ("topic", "partition", "first_offset", "last_offset", "record_count")
+    has_records = (field("record_count") > 0) & ~field("topic").isin(INTERNAL_TOPICS)
+    aborts = Side(
         silver.PARTITION_TXN,
-        (*key, "topic", "partition", "first_offset", "last_offset", "record_count"),
-        Grouping(
-            (*_ID, "topic", "partition"),
-            (field("record_count") > 0) & ~field("topic").isin(INTERNAL_TOPICS),
-            sum=["record_count"],
-            min=["first_offset"],
-            max=["last_offset"],
-        ),
-        prepare=lambda rows: rows.join(timed_out, key, join_type="inner", use_threads=False),
-        marker_type=[CONTROL_ABORT],
+        (*log, "transaction_offset", *data),
+        has_records
+        & field("coordinator_partition").is_valid()
+        & field("transaction_offset").is_valid(),
+        only={"producer_id": producer_ids, "marker_type": [CONTROL_ABORT]},
+        prepare=partial(_add_block, "transaction_offset"),
     )
-    return sorted(partitions.to_pylist(), key=lambda row: -row["record_count_sum"])
+    subtotals = facts.join(_sum_timed_out, (*log, "block"), timeouts, aborts)
+    return sorted(_sum_by_partition(subtotals), key=lambda row: -row["record_count"])
+
+
+def _add_block(offset: str, rows: pa.Table) -> pa.Table:
+    return rows.append_column("block", pc.divide(rows[offset], _BLOCK_OFFSETS))
+
+
+def _sum_timed_out(timeouts: list[Row], aborts: list[Row]) -> Iterator[Row]:
+    ids = {row["first_step_offset"]: pick(row, "transactional_id") for row in timeouts}
+    return _sum_by_partition(
+        [row | ids[row["transaction_offset"]] for row in aborts if row["transaction_offset"] in ids]
+    )
+
+
+def _sum_by_partition(rows: list[Row]) -> Iterator[Row]:
+    for _, parts in sorted(group_rows(rows, *_ID, "topic", "partition").items()):
+        yield parts[0] | {
+            "record_count": sum(part["record_count"] for part in parts),
+            "first_offset": min(part["first_offset"] for part in parts),
+            "last_offset": max(part["last_offset"] for part in parts),
+        }
 
 
 def _describe_slow(row: Row, histogram: pa.Table, limits: Health) -> Finding:
@@ -264,9 +274,9 @@ def _describe_timed_out(row: Row, histogram: pa.Table, hidden: list[Row]) -> Fin
     fault = f"{was} aborted by the coordinator at {its} timeout of {timeouts}. "
     named = hidden[:_NAMED_PARTITIONS]
     if hidden:
-        count = sum(part["record_count_sum"] for part in hidden)
+        count = sum(part["record_count"] for part in hidden)
         ranges = "; ".join(
-            f"{part['topic']}-{part['partition']}, offsets {part['first_offset_min']} to {part['last_offset_max']}"
+            f"{part['topic']}-{part['partition']}, offsets {part['first_offset']} to {part['last_offset']}"
             for part in named
         )
         if len(hidden) > len(named):
@@ -282,7 +292,7 @@ def _describe_timed_out(row: Row, histogram: pa.Table, hidden: list[Row]) -> Fin
     else:
         fault += "The copy holds none of the records."
     places = [cite_coordinator(row, "first_step_offset", "first record of the first one")]
-    places += [cite(part, "first_offset_min", "first hidden record") for part in named]
+    places += [cite(part, "first_offset", "first hidden record") for part in named]
     return _describe(row, title, fault, places)
 
 

@@ -4,7 +4,8 @@ Promise: A consumer with isolation.level=read_committed gets all that was commit
 (KIP-98; Kafka: `TransactionIndex`).
 
 Rule: The `.txnindex` files are compared with the markers. A transaction is judged if it begins in the retained log,
-above the cleaner's offset, and if it ends below the recovery point or the broker stopped cleanly.
+above the cleaner's offset, and if it ends below the recovery point or the broker stopped cleanly. A broker with a log
+that is cut short is not judged, and the detector's state says so.
 * `aborted_exposed`: An ABORT marker ends data, and the segment's `.txnindex` has other entries but none for it.
 * `committed_hidden`: An entry covers a transaction that ends with COMMIT.
 * `index_wrong`: The log does not have the first offset or the marker of an entry. It is minor if the entry is right but
@@ -31,6 +32,7 @@ from pipeline.detect.common.broker_files import (
     PRODUCER_KEY,
     REBUILD_TXN_INDEXES,
     LogPlace,
+    explain_distrust,
     find_log_places,
 )
 from pipeline.detect.common.detector import Detector, Need
@@ -214,6 +216,7 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the .txnindex of the same segment in another copy that lists it right",
+    explain_unjudged=explain_distrust,
     affects_reads=True,
     kafka_issues={"aborted_exposed": (7866, 13727)},
 )

@@ -71,17 +71,6 @@ FORMATS: Mapping[tuple[str, str], Format] = {
     },
 }
 """Topic and format -> what it proves."""
-OF_THE_OLDER_COORDINATOR = "KAFKA-17507"
-"""A defect that the group coordinator of KIP-848 never had."""
-FIXES: Mapping[tuple[str, str], tuple[str, Version]] = {
-    ("coordinator_state", "double_epoch_bump"): ("KAFKA-19367", (4, 0, 1)),
-    ("offset_race", "window"): (OF_THE_OLDER_COORDINATOR, (3, 9, 1)),
-    ("offset_race", "bypass"): (OF_THE_OLDER_COORDINATOR, (3, 9, 1)),
-    ("offset_race", "early_completion"): ("KAFKA-17877", (4, 0)),
-}
-"""For each class that stands for one defect: that defect, and the release from which on it is fixed."""
-
-
 SHORT_SCAN_SINCE: Version = (2, 5)
 """From this release on coordinators look for transactions past their timeout every `SHORT_SCAN_MS`, not `LONG_SCAN_MS`.
 
@@ -120,12 +109,6 @@ class Bound(NamedTuple):
     evidence: Evidence
 
 
-def is_fixed(code: str, label: str, bound: Version | None) -> bool:
-    """Whether a lower bound excludes the one defect that a class names."""
-    fix = FIXES.get((code, label))
-    return fix is not None and bound is not None and bound >= fix[1]
-
-
 def parse_version(version: str | None) -> Version | None:
     """Parses a version such as 3.9.1."""
     return None if version is None else tuple(int(part) for part in version.split("."))
@@ -145,19 +128,6 @@ def find_greatest(leaders: Mapping[Leader, Bound]) -> dict[int, Bound]:
 def _rank_bound(bound: Bound) -> tuple[Version, int]:
     """A higher version ranks higher. Of equal versions, the one that was proven first does."""
     return bound.version, -(bound.evidence.timestamp_ms or 2**62)
-
-
-def find_fixed_leaders(
-    formats: Iterable[Evidence], topic: str, defect: tuple[str, str]
-) -> dict[Leader, int]:
-    """Returns the leaders of a topic that are proven free of a defect of `FIXES`, with the first offset of a proof."""
-    name, since = FIXES[defect]
-    fixed: dict[Leader, int] = {}
-    for record in formats:
-        never_had_it = name == OF_THE_OLDER_COORDINATOR and record.proves.is_newer_coordinator
-        if record.topic == topic and (never_had_it or record.proves.leader >= since):
-            fixed[record.leader] = min(record.offset, fixed.get(record.leader, record.offset))
-    return fixed
 
 
 def format_version(version: Version) -> str:

@@ -95,7 +95,8 @@ def _judge_detector(
     if state == "judged":
         return None
     is_required = code in (summary["gate"].get("require") or ())
-    return Error(state, "not judged") if is_required else Skipped(state)
+    is_unmet = is_required and not state.startswith("judged")
+    return Error(state, "not judged") if is_unmet else Skipped(state)
 
 
 def _format_findings(summary: Row, failing: list[Finding], limit: int) -> Iterator[str]:

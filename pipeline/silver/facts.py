@@ -1,8 +1,16 @@
-"""The facts of one run as plain Python reads them: what the driver knows, and the tables piece by piece."""
+"""The facts of one run: what the driver knows, and the ways to ask its tables without Spark.
+
+* `read_rows` and `read_table` bring matching rows to the driver. Use them for rows that only faults produce.
+* `summarise` and `group` are GROUP BY. The driver holds one row for each group.
+* `join` calls a function for the rows of each key. The driver holds only what that function yields.
+
+Large tables are processed in Spark tasks, so a function that is passed along must not refer to the `Facts`.
+"""
 
 from __future__ import annotations
 
 import json
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -14,6 +22,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
+from pipeline import workers
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.inputs.inventory import Plan
 from pipeline.replay.columns import NONE, Longs
@@ -21,6 +30,7 @@ from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.silver.joins import ShareReader, Side, join_sides
+from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.grouping import Grouping, group_table
 from pipeline.workers import Result
@@ -29,8 +39,6 @@ from schemas.codes import OFFSETS_TOPIC
 from schemas.table import Table
 
 Row = dict[str, Any]
-Reader = Callable[..., Iterator[Any]]
-"""A function of `pipeline.storage.stored` whose output and run are filled in."""
 _UNJUDGED_ALIGNMENTS = ("other_clock", "ambiguous")
 """One wrong clock can leave all markers unjudged, so these rows are counted and never read."""
 _PLAIN_ALIGNMENTS = ("none", "aligned", "context", "in_flight", "not_copied", "unreadable")
@@ -49,9 +57,7 @@ class Facts:
         keep_from: Segment id -> first offset that counts, where it overlaps the segment before it.
         coverage: How far each log was read.
         newest: Replica of `__transaction_state` -> leader epoch -> how long that coordinator lived.
-        reader: Reads the other tables, like `stored.read_pieces`.
-        aggregator: Aggregates them, like `stored.aggregate`.
-        divider: Divides them into shares, like `stored.list_share_readers`.
+        list_readers: `stored.list_share_readers` for this run. All other tables are read through it.
     """
 
     plan: Plan
@@ -62,76 +68,7 @@ class Facts:
     keep_from: dict[int, int]
     coverage: Coverage
     newest: dict[int, dict[int, CoordinatorActivity]]
-    reader: Reader
-    aggregator: Reader
-    divider: Callable[..., Sequence[ShareReader]]
-
-    def read_pieces(
-        self,
-        table: Table,
-        columns: Sequence[str] = (),
-        where: pc.Expression | None = None,
-        **only: Collection[Any],
-    ) -> Iterator[pa.Table]:
-        """Reads a table in pieces of bounded size, none of them empty, in no particular order.
-
-        Args:
-            table: A bronze or silver table.
-            columns: The wanted columns; all by default.
-            where: A condition on those columns. As in SQL, a comparison with null drops the row.
-            **only: The wanted values of any columns. If a collection is empty, nothing is read.
-        """
-        if all(only.values()):
-            yield from self.reader(table, columns=columns or table.names, only=only, where=where)
-
-    def aggregate(
-        self,
-        function: Callable[[Iterator[pa.Table]], Result],
-        table: Table,
-        columns: Sequence[str],
-        where: pc.Expression | None = None,
-        **only: Collection[Any],
-    ) -> Iterator[Result]:
-        """Applies a function to each share of the matching rows, and yields the partial results to be merged.
-
-        For a large table the function runs in Spark tasks, so it must not refer to these facts.
-        """
-        if all(only.values()):
-            yield from self.aggregator(function, table, columns=columns, only=only, where=where)
-
-    def collect(self, side: Side) -> list[Row]:
-        """Returns the prepared rows of a side, which have to be few."""
-        prepare = side.prepare
-
-        def collect_share(pieces: Iterator[pa.Table]) -> list[Row]:
-            return [row for piece in pieces for row in prepare(piece).to_pylist()]
-
-        shares = self.aggregate(collect_share, side.table, side.columns, side.where, **side.only)
-        return [row for rows in shares for row in rows]
-
-    def summarise(self, side: Side, key: Sequence[str], **figures: Any) -> list[Row]:
-        """Returns a row for each value of the key, in order, with its `count` and the figures of a `Grouping`."""
-        aggregator, grouping = partial(self.aggregator, where=side.where), Grouping(key, **figures)
-        (groups,) = group_table(
-            aggregator, side.table, side.columns, grouping, prepare=side.prepare, **side.only
-        )
-        return list(groups.to_pylist())
-
-    def join(
-        self, function: Callable[..., Iterable[Result]], key: Sequence[str], *sides: Side
-    ) -> list[Result]:
-        """Calls a function once for each value of the key, and returns all that it yields.
-
-        The function gets a list of rows for each side, in no particular order; some lists may be empty. Key columns
-        must not be null. For large tables the function runs in Spark tasks, so it must not refer to these facts.
-        """
-
-        def divide(side: Side) -> Sequence[ShareReader]:
-            if not all(side.only.values()):
-                return []
-            return self.divider(side.table, columns=side.columns, only=side.only, where=side.where)
-
-        return join_sides(function, key, [(side, divide(side)) for side in sides])
+    list_readers: Callable[..., Sequence[ShareReader]]
 
     def read_rows(
         self,
@@ -140,14 +77,58 @@ class Facts:
         where: pc.Expression | None = None,
         **only: Collection[Any],
     ) -> Iterator[Row]:
-        """Like `read_pieces`, as Python rows: for filters that leave few rows."""
-        for piece in self.read_pieces(table, columns, where, **only):
+        """Yields the matching rows in no particular order. The arguments are the fields of a `Side`."""
+        for piece in self._read_pieces(Side(table, columns or table.names, where, only)):
             yield from piece.to_pylist()
 
-    def read_table(self, table: Table, columns: Sequence[str], **only: Collection[Any]) -> pa.Table:
-        """Like `read_pieces`, as one Arrow table."""
-        pieces = list(self.read_pieces(table, columns, None, **only))
-        return pa.concat_tables(pieces or [build_arrow_schema(table).empty_table().select(columns)])
+    def read_table(self, side: Side, limit: int = sys.maxsize) -> pa.Table:
+        """Returns the prepared rows as one Arrow table. If nothing matches, the table has no columns.
+
+        Reading stops as soon as there are more rows than the limit.
+        """
+        pieces, row_count = [], 0
+        for piece in self._read_pieces(side):
+            pieces.append(piece)
+            row_count += len(piece)
+            if row_count > limit:
+                break
+        return pa.concat_tables(pieces or [pa.table({})])
+
+    def summarise(self, side: Side, key: Sequence[str], **figures: Any) -> list[Row]:
+        """Returns a row for each value of the key, in order, with its `count` and the figures of a `Grouping`."""
+        (groups,) = self.group(side, Grouping(key, **figures))
+        return list(groups.to_pylist())
+
+    def group(self, side: Side, *groupings: Grouping) -> list[pa.Table]:
+        """Computes several groupings in one pass, and returns an Arrow table for each."""
+
+        def aggregate(function: Callable[..., Result], *_: Any, **search: Any) -> Iterator[Result]:
+            readers = self._divide(side._replace(**search))
+            return workers.run_tasks(lambda read: function(read()), readers)
+
+        return group_table(
+            aggregate, side.table, side.columns, *groupings, prepare=side.prepare, **side.only
+        )
+
+    def join(
+        self, function: Callable[..., Iterable[Result]], key: Sequence[str], *sides: Side
+    ) -> list[Result]:
+        """Calls a function once for each value of the key, and returns all that it yields.
+
+        The function gets a list of rows for each side, in no particular order; some lists may be empty. Key columns
+        must not be null.
+        """
+        return join_sides(function, key, [(side, self._divide(side)) for side in sides])
+
+    def _divide(self, side: Side) -> Sequence[ShareReader]:
+        if not all(side.only.values()):
+            return []
+        return self.list_readers(side.table, columns=side.columns, only=side.only, where=side.where)
+
+    def _read_pieces(self, side: Side) -> Iterator[pa.Table]:
+        prepare = side.prepare
+        readers = [partial(lambda read: map(prepare, read()), read) for read in self._divide(side)]
+        return stored.read_shares(readers, is_filtered=bool(side.only) or side.where is not None)
 
     @cached_property
     def unusual_transactions(self) -> list[Row]:

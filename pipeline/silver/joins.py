@@ -31,10 +31,12 @@ _PYTHON_ROWS = 4096
 
 
 class Side(NamedTuple):
-    """The rows that one table contributes to a join. The first four fields are as in `Facts.read_pieces`.
+    """Some rows and columns of a bronze or silver table.
 
     Attributes:
-        prepare: Converts each piece before the shuffle. It should leave as few rows as it can.
+        where: A condition on the columns. As in SQL, a comparison with null drops the row.
+        only: The wanted values of any columns. If a collection is empty, nothing is read.
+        prepare: Converts each piece in the task that reads it. It should leave as few rows as it can.
     """
 
     table: Table

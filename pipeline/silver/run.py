@@ -59,9 +59,7 @@ class Run(NamedTuple):
             keep_from=self.ingested.keep_from,
             coverage=self.coverage,
             newest=self.newest,
-            reader=partial(stored.read_pieces, output=self.output, run_id=self.run_id),
-            divider=partial(stored.list_share_readers, output=self.output, run_id=self.run_id),
-            aggregator=partial(stored.aggregate, output=self.output, run_id=self.run_id),
+            list_readers=partial(stored.list_share_readers, output=self.output, run_id=self.run_id),
         )
 
 

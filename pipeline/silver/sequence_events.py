@@ -8,7 +8,7 @@ query, however few the batches are, so SQLite runs it for a small selection.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import closing
 from operator import attrgetter, itemgetter
 
@@ -20,9 +20,11 @@ from pyspark.sql import functions as F
 from pipeline.silver import history
 from pipeline.silver.arrow_shuffle import drop_overlaps
 from pipeline.silver.facts import Facts, Row
+from pipeline.silver.joins import Side
 from pipeline.silver.run import Run, clear_table
 from pipeline.storage import stored, tables
 from pipeline.storage.arrow import parse_ddl
+from pipeline.storage.grouping import Grouping
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
@@ -35,15 +37,13 @@ _INPUT = (*history.REPLICA_COLUMNS, *history.BATCH_COLUMNS)
 _REPLICA_DDL = (
     "replica_id bigint, copy int, topic string, partition int, history_start_offset bigint"
 )
+_IRREGULAR = Side(silver.PARTITION_TXN, ("copy", *_PRODUCER, _LAST), field(_LAST).is_valid())
 
 
 def write_events(run: Run) -> None:
     """Writes the table. Batches are read only if a partition transaction has an irregular step."""
     facts, table = run.to_facts(), silver.SEQUENCE_EVENT
-    counts = facts.aggregate(
-        lambda pieces: sum(map(len, pieces)), silver.PARTITION_TXN, [_LAST], field(_LAST).is_valid()
-    )
-    txn_count = sum(counts)
+    txn_count = sum(row["count"] for row in facts.summarise(_IRREGULAR, ["copy"]))
     if not txn_count:
         clear_table(run, table)
     elif txn_count <= MAX_SQLITE_BATCHES and (batches := read_batches(facts, MAX_SQLITE_BATCHES)):
@@ -56,32 +56,17 @@ def write_events(run: Run) -> None:
 
 def read_batches(facts: Facts, limit: int) -> list[Row] | None:
     """Returns the batches that the query needs, or None if there are more than `limit`."""
-    txns = list(
-        facts.read_pieces(silver.PARTITION_TXN, [*_PRODUCER, _LAST], field(_LAST).is_valid())
-    )
-    if not txns:
-        return []
-    producers = pa.concat_tables(txns).group_by(_PRODUCER).aggregate([(_LAST, "max")])
+    (producers,) = facts.group(_IRREGULAR, Grouping(_PRODUCER, max=[_LAST]))
     keep_from = facts.keep_from
 
-    def select(pieces: Iterator[pa.Table]) -> list[pa.Table]:
-        selected, batch_count = [], 0
-        for piece in pieces:
-            rows = drop_overlaps(piece, keep_from).join(producers, _PRODUCER, join_type="inner")
-            selected.append(rows.filter(field("base_offset") <= field(f"{_LAST}_max")))
-            batch_count += len(selected[-1])
-            if batch_count > limit:
-                break
-        return selected
+    def select(piece: pa.Table) -> pa.Table:
+        rows = drop_overlaps(piece, keep_from).join(producers, _PRODUCER, join_type="inner")
+        return rows.filter(field("base_offset") <= field(f"{_LAST}_max"))
 
     columns = ("segment_id", "replica_id", *history.BATCH_COLUMNS)
     only = {name: producers[name].unique().to_pylist() for name in _PRODUCER}
-    batches: list[Row] = []
-    for pieces in facts.aggregate(select, bronze.BATCH, columns, **only):
-        if len(batches) + sum(map(len, pieces)) > limit:
-            return None
-        batches += (batch for piece in pieces for batch in piece.to_pylist())
-    return batches
+    batches = facts.read_table(Side(bronze.BATCH, columns, only=only, prepare=select), limit)
+    return None if len(batches) > limit else list(batches.to_pylist())
 
 
 def find_in_driver(facts: Facts, batches: list[Row]) -> list[Row]:

@@ -114,8 +114,15 @@ def read_pieces(
         where: A condition on the wanted columns. As in SQL, a comparison with null drops the row.
     """
     readers = list_share_readers(table, output, run_id, columns, only, where)
+    return read_shares(readers, is_filtered=bool(only) or where is not None)
+
+
+def read_shares(
+    readers: Sequence[Callable[[], Iterator[pa.Table]]], *, is_filtered: bool
+) -> Iterator[pa.Table]:
+    """Carries out `read_pieces` for the readers of a table's shares."""
     matches: Iterable[list[pa.Table] | None] = [None] * len(readers)
-    if (only or where is not None) and workers.is_distributed(readers):
+    if is_filtered and workers.is_distributed(readers):
         matches = workers.run_tasks(lambda read: _collect_if_small(read()), readers)
     for read, pieces in zip(readers, matches, strict=True):
         yield from read() if pieces is None else pieces

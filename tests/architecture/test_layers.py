@@ -12,6 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from pipeline.detect import BY_CODE
+from pipeline.detector_pages import PAGES
+
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("jobs", "pipeline", "schemas")
 PURE = {"pyspark", "pandas", "delta", "great_expectations", "logging", "time", "datetime"}
@@ -64,11 +67,10 @@ def test_every_package_can_be_imported_from_an_archive() -> None:
 def test_nothing_inside_the_pipeline_is_random_or_now() -> None:
     forbidden = re.compile(r"\.now\(|uuid4|\brandom\b|time\.time\(|current_timestamp|F\.rand\b")
     # Names of files in a Delta table must be new, and a lease expires; no row depends on either.
-    names_files = {
-        f"pipeline/storage/{name}.py" for name in ("commits", "lease", "parquet", "store")
-    }
+    exempt = {f"pipeline/storage/{name}.py" for name in ("commits", "lease", "parquet", "store")}
+    exempt.add("pipeline/settings/secret.py")  # It generates a key if the user gives none.
     for file in _modules("pipeline", "schemas"):
-        if file.relative_to(ROOT).as_posix() not in names_files:
+        if file.relative_to(ROOT).as_posix() not in exempt:
             assert not forbidden.search(file.read_text()), file
 
 
@@ -86,12 +88,7 @@ def test_versions_of_spark_and_delta_are_pinned_alike() -> None:
 
 
 def test_every_declared_module_of_a_detector_is_registered() -> None:
-    listed = (ROOT / "pipeline" / "detect" / "__init__.py").read_text()
-    for file in _modules("pipeline/detect"):
-        if re.search(r"^CODE = ", file.read_text(), re.MULTILINE):
-            assert re.search(rf"^    {file.stem}.DETECTOR,$", listed, re.MULTILINE), (
-                f"{file.stem} is not in DETECTORS"
-            )
+    assert BY_CODE.keys() == PAGES.keys()
 
 
 def test_no_two_tests_have_one_name() -> None:

@@ -9,6 +9,8 @@ Source: `LogLoader.loadSegmentFiles`, `recoverSegment` and `recoverLog`, `Unifie
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from operator import itemgetter
 from typing import NamedTuple
 
 from pipeline.coverage.certainty_limits import find_altered_dirs
@@ -55,6 +57,7 @@ class LogPlace(NamedTuple):
         is_stopped: Its broker was stopped cleanly, so all its files show the same moment.
         recovery_point: Everything below this offset was flushed; None if it is unknown.
         is_cleaned: The log cleaner works on the topic. It replaces segments together with their sidecars.
+        is_distrusted: Its broker was copied badly, so its checkpoints and its clean stop are ignored.
     """
 
     copy: int
@@ -67,6 +70,7 @@ class LogPlace(NamedTuple):
     is_stopped: bool
     recovery_point: int | None
     is_cleaned: bool
+    is_distrusted: bool = False
 
     def is_settled(self, offset: int) -> bool:
         """Whether log and sidecars have to agree there: a clean stop, or flushed and never replaced."""
@@ -116,5 +120,35 @@ def find_log_places(facts: Facts) -> dict[int, LogPlace]:
             is_stopped=log_dir.is_clean_shutdown and is_reliable,
             recovery_point=recovery_point if is_reliable else None,
             is_cleaned=(replica.copy, replica.topic) in cleaned,
+            # Without checkpoints, as in a dump text, no sidecar would have counted anyway.
+            is_distrusted=log_dir.has_checkpoints and not is_reliable,
         )
     return places
+
+
+def explain_distrust(facts: Facts) -> str | None:
+    """Names the brokers whose sidecars were not judged. A cut log is no doubt if another replica is whole."""
+    brokers = {place.broker_id for place in find_log_places(facts).values() if place.is_distrusted}
+    if not brokers:
+        return None
+    names = sorted("without an id" if broker is None else str(broker) for broker in brokers)
+    return (
+        f"judged except for the indexes and snapshots of broker {', '.join(names)}: a log there is cut short, or "
+        "files of two copies are mixed; copy the broker again into an empty folder"
+    )
+
+
+def describe_leftovers(facts: Facts) -> Iterator[str]:
+    """Names one leftover segment of each log directory, if the broker's sidecars are distrusted because of it."""
+    leftovers = [segment for segment in facts.segments if segment["is_superseded"]]
+    places = find_log_places(facts) if leftovers else {}
+    files: dict[str, str] = {}
+    for segment in sorted(leftovers, key=itemgetter("file")):
+        place = places.get(segment["replica_id"])
+        if place is not None and place.is_distrusted and not place.is_cleaned:
+            files.setdefault(facts.replica_by_id[segment["replica_id"]].log_dir, segment["file"])
+    for file in files.values():
+        yield (
+            f"{file} may be left over from an earlier copy, so the indexes and snapshots of its broker were not "
+            "judged; copy the broker into an empty folder"
+        )

@@ -75,7 +75,10 @@ class Detector(NamedTuple):
         offset_elsewhere: Classes whose `first_offset` is an offset of `__transaction_state`, not of their partition.
         get_cause_key: Gives equal keys to those of its findings that have one cause, and None to all others.
         explain_skip: Says why it need not run although its needs are met.
-        explain_unjudged: Says which part of the input it could not judge.
+        explain_unjudged: Says which part of the input it could not judge. A text that begins with "judged" is only a
+            remark, and still satisfies `gate.require`.
+        doubts: A kind of doubt, in the plural -> a function that lists them. A run with a doubt cannot pass.
+        compares_brokers: A finding can only be checked again if all brokers of its evidence are in the copy.
     """
 
     code: str
@@ -94,3 +97,5 @@ class Detector(NamedTuple):
     get_cause_key: Callable[[Row], tuple[Any, ...] | None] = lambda finding: None
     explain_skip: Callable[[Facts], str | None] = lambda facts: None
     explain_unjudged: Callable[[Facts], str | None] = lambda facts: None
+    doubts: Mapping[str, Callable[[Facts], Iterable[str]]] = MappingProxyType({})
+    compares_brokers: bool = False

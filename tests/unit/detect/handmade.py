@@ -41,10 +41,4 @@ def make_facts(config=None, **rows):
             [{"replica_id": replica_id, "detail": json.dumps(row)} for row in details]
         )
 
-    return replace(
-        cluster,
-        config=config or Config(),
-        reader=tables.read,
-        aggregator=tables.aggregate,
-        divider=tables.divide,
-    )
+    return replace(cluster, config=config or Config(), list_readers=tables.divide)

@@ -118,7 +118,7 @@ def test_slow_transactions_are_reported_with_their_times(fields, title, times):
 
 HIDDEN = {
     "copy": 0, "coordinator_partition": 3, "transaction_offset": 5, "topic": "orders", "partition": 2,
-    "first_offset": 10, "last_offset": 12, "record_count": 3,
+    "first_offset": 10, "last_offset": 12, "record_count": 3, "producer_id": 7,
 }  # fmt: skip
 
 
@@ -141,6 +141,13 @@ def test_what_a_timeout_hides_is_counted():
     ]
     assert _find_timed_out([late, own], {"topic": "__consumer_offsets"}) == [first]
     assert _find_slow(cause="timeout", prepare_ms=NOW + 61_000, complete_ms=None) == ["timed_out"]
+
+
+def test_hidden_records_are_added_up_across_blocks_of_offsets():
+    late = [{"cause": "timeout", "first_step_offset": offset} for offset in (5, 10**6)]
+    later = {"transaction_offset": 10**6, "first_offset": 20, "last_offset": 22}
+    (title,) = _find_timed_out(late, {}, later, {"transaction_offset": None})
+    assert title.endswith("6 records hidden for good (orders-2, offsets 10 to 22)")
 
 
 @pytest.mark.parametrize(("minutes", "is_named"), [(3, False), (5, True)])
@@ -194,6 +201,19 @@ NEW_IDS = [{"transactional_id": f"order-{number}"} for number in range(3)]
 def test_careless_ids(transactions, causes, labels):
     steps = [{"cause": cause, "offset": offset} for offset, cause in enumerate(causes)]
     assert _find_classes(id_hygiene, transactions, steps) == labels
+
+
+@pytest.mark.parametrize(("replica_ids", "example"), [((1, 2), "d"), ((2, 1), "b")])
+def test_the_example_of_a_long_timeout_is_the_one_in_stored_finding_ids(replica_ids, example):
+    columns = ("transactional_id", "coordinator_partition", "txn_timeout_ms")
+    ids = [("a", 1, 10**6), ("c", 1, 10**7), ("b", 1, 10**7), ("d", 0, 10**7)]
+    facts = make_facts(transaction=[TRANSACTION | dict(zip(columns, row)) for row in ids])
+    logs = [
+        facts.replicas[0]._replace(topic=TXN_TOPIC, partition=partition, replica_id=replica_id)
+        for partition, replica_id in enumerate(replica_ids)
+    ]
+    (finding,) = id_hygiene.find(replace(facts, replicas=logs))
+    assert finding.transactional_id == example
 
 
 @pytest.mark.parametrize(

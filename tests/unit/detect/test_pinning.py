@@ -91,7 +91,7 @@ def test_records_and_bytes_that_wait(lso, records, size_bytes):
     }
     facts = replace(
         make_facts(),
-        aggregator=harness.Tables(batch=pa.table(batches)).aggregate,
+        list_readers=harness.Tables(batch=pa.table(batches)).divide,
         replicas=[make_facts().replicas[0]._replace(replica_id=1, topic="t")],
         segments=[
             {"replica_id": 1, "segment_id": base, "base_offset": base}

@@ -10,6 +10,7 @@ import pytest
 
 from pipeline import coverage_report
 from pipeline.coverage.missing_pieces import find_missing_pieces
+from pipeline.publish import explain_unmet_requirements
 from pipeline.report.completeness import find_gaps
 from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
@@ -209,6 +210,22 @@ def test_a_deleted_topic_that_only_old_recovery_points_name_is_not_missing(tmp_p
     (folder / "replication-offset-checkpoint").write_text(watermarks)
     after = harness.read(tmp_path)
     assert find_missing_pieces(after.plan, after.segments) == []
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_a_cut_follower_is_named_in_the_states_but_is_no_doubt(is_cut, tmp_path):
+    batches = [builders.batch(offset) for offset in range(3)]
+    for broker_id in (1, 2):
+        log = log_layout.LogDir(tmp_path, broker_id)
+        file = log.segment(TOPIC, 0, batches)
+        log.finish()
+    if is_cut:
+        file.write_bytes(batches[0])
+    audit, codes = harness.read(tmp_path), ("visibility", "damaged_log")
+    states = coverage_report.describe_detectors(audit, dict.fromkeys(codes))
+    expected = "judged except for the indexes and snapshots of broker 2" if is_cut else "judged"
+    assert {state.partition(":")[0] for state in states.values()} == {expected}
+    assert coverage_report.list_doubts(audit) == explain_unmet_requirements(codes, states) == []
 
 
 def _keep_backup(broker):

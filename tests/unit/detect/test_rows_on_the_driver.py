@@ -1,9 +1,10 @@
 """The driver reads no more rows for a long history than for a short one. Only tasks may."""
 
-from dataclasses import replace
+from unittest import mock
 
 import pytest
 
+from pipeline.storage import stored
 from tests import harness, log_layout
 from tests.unit.detect.small import TOPIC
 from tests.unit.detect.two_clocks import write_history
@@ -16,14 +17,16 @@ def count_rows_read(root, ahead_ms, transactions):
     entries = [(1, row["first_offset"], row["marker_offset"], 0) for row in aborts]
     log.sidecar(TOPIC, 0, 0, "txnindex", log_layout.txn_index(entries))
     log.sidecar(TOPIC, 0, 2, "snapshot", log_layout.snapshot([(1, 0, 0, 0, 0, -1, -1, -1)]))
-    audit, sizes = harness.read(root), []
+    audit, sizes, read_shares = harness.read(root), [], stored.read_shares
+    assert audit.runs  # The replay's own reads are not counted.
 
-    def read(table, **search):
-        for piece in audit.reader(table, **search):
+    def read(readers, **options):
+        for piece in read_shares(readers, **options):
             sizes.append(len(piece))
             yield piece
 
-    assert {row["severity"] for row in replace(audit, reader=read).findings} == {"info"}
+    with mock.patch.object(stored, "read_shares", read):
+        assert {row["severity"] for row in audit.findings} == {"info"}
     return sum(sizes)
 
 

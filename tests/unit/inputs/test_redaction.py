@@ -56,7 +56,7 @@ def test_the_findings_are_the_same_without_names(name, tmp_path, monkeypatch):
     assert count_alarms(other) == count_alarms(plain)
     ids = {step["transactional_id"] for step in plain.steps}
     ids |= {row["group_id"] for row in plain.offsets}
-    tables = [rows.to_pylist() for rows in other.reader.func.__self__.values()]
+    tables = [rows.to_pylist() for rows in other.list_readers.func.__self__.values()]
     all_text = str([tables, other.replicas, other.segments, other.unreadable, other.findings])
     assert len(ids) > 4
     assert [

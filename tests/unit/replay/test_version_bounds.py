@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from pipeline.detect import version_inferred
 from pipeline.detector_pages import CLASSES
 from pipeline.replay import version_bounds
+from pipeline.replay.known_defects import DEFECTS, find_fixed_leaders, is_fixed
 from pipeline.replay.version_bounds import (
-    FIXES,
     NAMES_PREVIOUS_ID,
     Evidence,
     Version,
-    is_fixed,
     name_record_format,
     name_value_format,
     parse_version,
@@ -21,7 +22,6 @@ from pipeline.replay.version_times import prove_versions
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 NOW = 1_795_000_000_000
-BUMP = ("coordinator_state", "double_epoch_bump")
 
 
 def _make_evidence(topic: str, name: str, leader_epoch: int = 0, offset: int = 9) -> Evidence:
@@ -37,27 +37,24 @@ def _list_titles(*evidence: Evidence) -> list[tuple[str, str]]:
 @pytest.mark.parametrize(
     ("defect", "fixed", "unfixed"),
     [
-        (BUMP, "4.0.1", "4.0.0"),
-        (("offset_race", "window"), "3.9.1", "3.9.0"),
-        (("offset_race", "bypass"), "4.0", "3.9"),
-        (("offset_race", "early_completion"), "4.0.0", "3.9.2"),
+        (19367, "4.0.1", "4.0.0"),
+        (17507, "3.9.1", "3.9.0"),
+        (17507, "4.0", "3.9"),
+        (17877, "4.0.0", "3.9.2"),
     ],
 )
 def test_a_version_excludes_the_defects_that_it_fixed(
-    defect: tuple[str, str], fixed: str, unfixed: str
+    defect: int, fixed: str, unfixed: str
 ) -> None:
-    assert is_fixed(*defect, parse_version(fixed))
-    assert not is_fixed(*defect, parse_version(unfixed))
-    assert not is_fixed(*defect, parse_version(None))
-    assert not is_fixed("coordinator_state", "epoch_rule", parse_version(fixed))
+    assert is_fixed(defect, parse_version(fixed))
+    assert not is_fixed(defect, parse_version(unfixed))
+    assert not is_fixed(defect, parse_version(None))
 
 
 def test_every_class_that_names_a_defect_knows_its_fix() -> None:
-    names = {
-        (code, entry.name): entry.meaning for code, every in CLASSES.items() for entry in every
-    }
-    assert set(FIXES) <= set(names)
-    assert {place for place, meaning in names.items() if "KAFKA-" in meaning} <= set(FIXES)
+    issues = set(map(int, re.findall(r"KAFKA-(\d+)", str(CLASSES))))
+    assert issues
+    assert issues <= DEFECTS.keys()
 
 
 def test_a_commit_of_version_4_proves_the_one_broker_that_wrote_it() -> None:
@@ -112,11 +109,8 @@ def test_a_preview_of_the_newer_coordinator_has_no_race_but_a_defect_of_its_own(
 ) -> None:
     """KAFKA-17507 is the older one's; KAFKA-17877, fixed in 4.0, the newer one's."""
     evidence = [_make_evidence(OFFSETS_TOPIC, name, leader_epoch=7)]
-    for label, is_fixed_there in (
-        ("window", lacks_the_race),
-        ("early_completion", answers_in_time),
-    ):
-        fixed = version_bounds.find_fixed_leaders(evidence, OFFSETS_TOPIC, ("offset_race", label))
+    for issue, is_fixed_there in ((17507, lacks_the_race), (17877, answers_in_time)):
+        fixed = find_fixed_leaders(evidence, OFFSETS_TOPIC, issue)
         assert fixed == ({(0, OFFSETS_TOPIC, 1, 7): 9} if is_fixed_there else {})
 
 
@@ -137,5 +131,5 @@ def test_only_a_coordinator_that_shows_the_fix_is_free_of_the_defect(
         _make_evidence(TXN_TOPIC, name_value_format(1), 2),
         _make_evidence(TXN_TOPIC, name_value_format(1), 4),
     ]
-    fixed = version_bounds.find_fixed_leaders(evidence, TXN_TOPIC, BUMP)
+    fixed = find_fixed_leaders(evidence, TXN_TOPIC, 19367)
     assert [leader[3] for leader in fixed] == leader_epochs
