@@ -12,7 +12,7 @@ import time
 import traceback
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
 from types import FrameType
@@ -226,7 +226,7 @@ def _with_spark(
     from pipeline.spark import session
 
     input_bytes = _measure_inputs(config.inputs, session.FIRST_TIER_BYTES)
-    is_users_session = session.find_running() is not None
+    is_shared = session.has_context()
     with ThreadPoolExecutor(1) as pool:
         imported = pool.submit(import_module, "pipeline.audit")
         pool.submit(import_module, "pipeline.gate.checkpoint")
@@ -235,15 +235,15 @@ def _with_spark(
         from pipeline import audit
         from pipeline.spark import executors
 
-        with _note_interrupt(interrupted):
-            context = running.sparkContext
-            if not str(context.master).startswith("local"):
+        with _note_interrupt(interrupted), ExitStack() as stack:
+            if not str(running.sparkContext.master).startswith("local"):
                 begin_stage("waiting for an executor")
                 output = executors.make_absolute(config.output)
                 config = config.model_copy(update={"output": output})
-                if not is_users_session:
-                    executors.send_s3_variables(context, [*config.inputs, output])
-                executors.check_access(context, config.inputs, output)
+                access = executors.ensure_access(
+                    running, config.inputs, output, is_shared=is_shared
+                )
+                stack.enter_context(access)
             return audit.run(running, config, begin_stage)
 
 
@@ -277,7 +277,8 @@ def _measure_inputs(inputs: Sequence[str], enough: int) -> int:
             total += os.path.getsize(path)
         for folder, _, names in os.walk(path):
             for name in names:
-                total += os.lstat(os.path.join(folder, name)).st_size
+                with suppress(OSError):  # The planning reports what cannot be read.
+                    total += os.lstat(os.path.join(folder, name)).st_size
             if total > enough:
                 return total
     return total

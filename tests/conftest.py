@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
 os.environ["PYSPARK_PYTHON"] = sys.executable
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
 
 
 @pytest.fixture(scope="session")

@@ -15,11 +15,11 @@ from importlib.util import find_spec
 from pathlib import PurePath
 
 ARCHIVES = ("pyspark.zip", "py4j-*-src.zip")
-WANTED = ("pyspark.worker", "pipeline.ingest.bronze", "pipeline.silver.build")
+PRELOADED = ("pyspark.worker", "pipeline.ingest.bronze", "pipeline.silver.build")
 
 
 def drop_archives(path: list[str]) -> list[str]:
-    """The entries of a module path that are not Spark's own archives."""
+    """Returns the entries of a module path that are not Spark's own archives."""
     return [
         entry for entry in path if not any(fnmatch(PurePath(entry).name, name) for name in ARCHIVES)
     ]
@@ -31,7 +31,7 @@ def main() -> None:
     sys.path[:] = drop_archives(original_path)
     if find_spec("pyspark") is None or find_spec("py4j") is None:
         sys.path[:] = original_path
-    for name in WANTED:
+    for name in PRELOADED:
         import_module(name)
     from pyspark import daemon
 

@@ -2,62 +2,115 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from functools import partial
+from typing import TypeVar
 
 from pyarrow import ArrowException, fs
 from pyspark import SparkContext
+from pyspark.sql import SparkSession
 
 from pipeline.errors import StorageError
 from pipeline.inputs.input_check import resolve_local_path
+from pipeline.spark import session
 from pipeline.storage import files, store
 from pipeline.text import redact, sanitise
 
-S3_VARIABLES = (
-    "AWS_ACCESS_KEY_ID",
-    "AWS_SECRET_ACCESS_KEY",
-    "AWS_SESSION_TOKEN",
-    "AWS_REGION",
-    "AWS_DEFAULT_REGION",
-    "AWS_ENDPOINT_URL",
-    "AWS_ENDPOINT_URL_S3",
+Result = TypeVar("Result")
+
+_KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
+_REGION = ("AWS_REGION", "AWS_DEFAULT_REGION")
+_ENDPOINT = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
+_OTHER_CREDENTIALS = (
+    "AWS_PROFILE",
+    "AWS_DEFAULT_PROFILE",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
 )
 _USERS_VARIABLE = re.compile(r"spark\.(executorEnv|kubernetes\.executor\.secretKeyRef)\.AWS_")
 
 
-def send_s3_variables(context: SparkContext, addresses: Sequence[str]) -> None:
-    """Gives the driver's S3 variables to the Python workers, if one of the addresses is on S3.
-
-    They travel with each task. As Spark settings they would be written to logs and to the definitions of pods.
-    A user who sets any AWS variable for executors has to set them all, so that two sets of credentials never mix.
-    """
-    uses_s3 = any(store.normalise(address).startswith("s3://") for address in addresses)
-    if uses_s3 and not any(_USERS_VARIABLE.match(name) for name, _ in context.getConf().getAll()):
-        context.environment |= {
-            name: os.environ[name] for name in S3_VARIABLES if name in os.environ
-        }
-
-
-def check_access(context: SparkContext, inputs: Sequence[str], output: str) -> None:
+@contextmanager
+def ensure_access(
+    spark: SparkSession, inputs: Sequence[str], output: str, *, is_shared: bool
+) -> Iterator[None]:
     """Raises `StorageError` unless an executor sees the same inputs and output as the driver.
 
     Without this check, it would report every file as unreadable, or write the tables to its own disk.
-    An input that the driver cannot see either is left to the planning, which explains what is wrong with it.
+
+    Executors get the driver's S3 region and endpoint if they have none. They get its keys only if they have no
+    credentials and fail without them. The variables travel with the tasks, because Spark's settings are written to
+    logs and to the definitions of pods. A shared session gets nothing, because its Python workers outlive the audit.
     """
+    context = spark.sparkContext
+    missing = []
+    if not is_shared and _should_send_variables(context, [*inputs, output]):
+        missing = _call_on_executor(context, _list_missing_variables)
+    variables = {name: os.environ[name] for name in missing if os.environ.get(name)}
+    keys = {name: variables.pop(name) for name in _KEYS if name in variables}
+    context.environment |= variables
+    with ExitStack() as stack:
+        problem = _probe_access(context, inputs, output)
+        if problem and keys:
+            stack.enter_context(_send_keys(spark, keys))
+            problem = _probe_access(context, inputs, output)
+        if problem:
+            raise StorageError(
+                f"{sanitise(problem)}. Executors need the same folders as the driver, or their own access to the "
+                "object store (docs/cluster.md)"
+            )
+        yield
+
+
+def _should_send_variables(context: SparkContext, addresses: Sequence[str]) -> bool:
+    uses_s3 = any(store.normalise(address).startswith("s3://") for address in addresses)
+    return uses_s3 and not any(
+        _USERS_VARIABLE.match(name) for name, _ in context.getConf().getAll()
+    )
+
+
+def _list_missing_variables() -> list[str]:
+    """Runs on an executor. A group of variables is sent whole or not at all, so that two sets never mix."""
+    groups: list[Sequence[str]] = [_REGION, _ENDPOINT]
+    file = os.path.expanduser(os.environ.get("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials"))
+    if not os.path.isfile(file) and not any(map(os.environ.get, _OTHER_CREDENTIALS)):
+        groups.append(_KEYS)
+    return [name for group in groups if not any(map(os.environ.get, group)) for name in group]
+
+
+@contextmanager
+def _send_keys(spark: SparkSession, keys: dict[str, str]) -> Iterator[None]:
+    """Sends keys with the tasks of the block. Then it stops Spark, because idle Python workers would keep them."""
+    # At DEBUG, Py4J logs every value that is passed to the JVM.
+    logger = logging.getLogger("py4j")
+    level = logger.level
+    logger.setLevel(max(logger.getEffectiveLevel(), logging.INFO))
+    spark.sparkContext.environment |= keys
+    try:
+        yield
+    finally:
+        session.end(spark)
+        logger.setLevel(level)
+
+
+def _probe_access(context: SparkContext, inputs: Sequence[str], output: str) -> str | None:
+    """Returns what an executor cannot reach. An input that the driver cannot see either is left to the planning."""
     inputs = [make_absolute(path) for path in inputs if _find_obstacle(path) is None]
     probe = store.join(output, ".executor-probe")  # The caller holds the lock of the output.
     store.write_bytes(probe, b"")
     try:
-        (problem,) = context.parallelize([probe], 1).map(partial(_find_problem, inputs)).collect()
+        return _call_on_executor(context, partial(_find_problem, inputs, probe))
     finally:
         store.remove(probe)
-    if problem:
-        raise StorageError(
-            f"{sanitise(problem)}. Executors need the same folders as the driver, or their own access to the "
-            "object store (docs/cluster.md)"
-        )
+
+
+def _call_on_executor(context: SparkContext, function: Callable[[], Result]) -> Result:
+    return context.parallelize([0], 1).map(lambda _: function()).collect()[0]
 
 
 def make_absolute(address: str) -> str:
@@ -71,6 +124,8 @@ def _find_problem(inputs: Sequence[str], probe: str) -> str | None:
     try:
         if not store.exists(probe):
             return f"an executor does not see the driver's files in --output {output}"
+        if store.is_remote(probe):
+            store.write_bytes(probe, b"")  # The executor's credentials may only allow reading.
     except StorageError as error:
         return f"an executor cannot reach --output {str(error).replace(probe, output)}"
     for path in inputs:

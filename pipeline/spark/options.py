@@ -53,15 +53,15 @@ def is_submitted() -> bool:
 
 
 def find_master(options: Sequence[str]) -> str:
-    """The master that the run will have."""
+    """Returns the master that the run will have."""
     return find_setting("spark.master", options) or DEFAULT_MASTER
 
 
 def find_setting(name: str, options: Sequence[str]) -> str | None:
-    """The user's value of a setting that has to be known before the JVM starts.
+    """Returns the user's value of a setting that has to be known before the JVM starts.
 
     The order is spark-submit's: the setting's own option, `--conf`, files of properties, the environment.
-    Of a repeated option the last one counts.
+    If an option is repeated, the last value counts.
     """
     pairs = list(_iterate_pairs(options))
     flags = dict(pairs)
@@ -78,7 +78,7 @@ def find_setting(name: str, options: Sequence[str]) -> str | None:
 
 
 def find_spark_home() -> Path:
-    """SPARK_HOME, else the folder of the installed PySpark, which is not imported for this."""
+    """Returns SPARK_HOME, or else the folder of the installed PySpark, which is not imported for this."""
     if "SPARK_HOME" in os.environ:
         return Path(os.environ["SPARK_HOME"])
     package = find_spec("pyspark")
@@ -88,12 +88,12 @@ def find_spark_home() -> Path:
 
 
 def find_conf_folder() -> Path:
-    """The folder in which Spark looks for its configuration."""
+    """Returns the folder in which Spark looks for its configuration."""
     return Path(os.environ.get("SPARK_CONF_DIR") or find_spark_home() / "conf")
 
 
 def _read_variable(name: str) -> str | None:
-    """An environment variable as spark-submit sees it, which runs `spark-env.sh` first."""
+    """Returns an environment variable as spark-submit sees it, which runs `spark-env.sh` first."""
     script = find_conf_folder() / "spark-env.sh"
     if os.environ.get("SPARK_ENV_LOADED") or not script.is_file():
         return os.environ.get(name) or None
@@ -117,7 +117,7 @@ def _iterate_pairs(options: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def _read_defaults(options: Sequence[str]) -> dict[str, str]:
-    """The settings in the files of properties that spark-submit would read."""
+    """Returns the settings in the files of properties that spark-submit would read."""
     pairs = list(_iterate_pairs(options))
     named = dict(pairs).get("--properties-file")
     files = [Path(named)] if named else []

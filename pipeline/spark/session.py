@@ -36,7 +36,7 @@ JARS_VARIABLE = "AUDIT_JARS"
 """Names the Delta JARs in the form of a class path, if the Python environment does not hold them."""
 
 CLASS_ARCHIVE = Path(sys.prefix, "classes.jsa")
-"""Loaded classes (class data sharing), made at set-up; a JVM ignores one that does not fit."""
+"""The archive for class data sharing, which the set-up makes. A JVM ignores an archive that does not fit."""
 
 PLANNED_ONCE_BYTES = 64 << 20
 FIRST_TIER_BYTES = 2 << 30
@@ -137,7 +137,7 @@ def build(
 
 
 def find_running() -> SparkSession | None:
-    """The session that this process has already, whichever thread started it.
+    """Returns the session that this process has already, whichever thread started it.
 
     Raises:
         UnsupportedEnvironment: It is a session of Spark Connect, or Spark is too old.
@@ -154,8 +154,13 @@ def find_running() -> SparkSession | None:
     return running
 
 
+def has_context() -> bool:
+    """Whether this process has a running `SparkContext`, with or without a session."""
+    return SparkContext._active_spark_context is not None
+
+
 def _extend(users_list: str | None, entries: Sequence[str], separator: str = ",") -> str:
-    """A setting that is a list: the user's entries first, then those that it lacks."""
+    """Appends to the user's value of a list setting the entries that it lacks."""
     users_entries = users_list.split(separator) if users_list else []
     return separator.join(dict.fromkeys([*users_entries, *entries]))
 
@@ -175,14 +180,14 @@ def _launch(
     os.environ["PYTHONSAFEPATH"] = "1"
     if find_master(options).startswith("local"):
         os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
-    _start(_start_settings(options, input_bytes, java_flags), options, log)
+    _start(_build_start_settings(options, input_bytes, java_flags), options, log)
 
 
 def end(spark: SparkSession) -> None:
-    """Stop Spark and wait until its JVM is gone."""
+    """Stops Spark. If this process started the JVM, it also waits until that has ended."""
     gateway = SparkContext._gateway
     spark.stop()
-    if gateway is not None:
+    if gateway is not None and gateway.proc is not None:
         gateway.shutdown()
         gateway.proc.stdin.close()
         gateway.proc.wait()
@@ -190,7 +195,7 @@ def end(spark: SparkSession) -> None:
 
 
 def find_delta_jars() -> list[str]:
-    """The Delta JARs of this installation, which may have none.
+    """Returns the Delta JARs of this installation, which may have none.
 
     Raises:
         UnsupportedEnvironment: AUDIT_JARS names a place without them.
@@ -208,7 +213,7 @@ def find_delta_jars() -> list[str]:
     return jars
 
 
-def _start_settings(
+def _build_start_settings(
     options: Sequence[str], input_bytes: int, java_flags: Sequence[str]
 ) -> dict[str, str]:
     tier = ("-XX:TieredStopAtLevel=1",) if input_bytes < FIRST_TIER_BYTES else ()
@@ -252,7 +257,7 @@ def _start(settings: dict[str, str], options: Sequence[str], log: Path | None) -
 
 
 def _get_temp_folder() -> str:
-    """The folder for temporary files; a JVM would take `/tmp` whatever `TMPDIR` says.
+    """Returns the folder for temporary files. By itself, a JVM would take `/tmp` whatever `TMPDIR` says.
 
     Raises:
         AuditError: There is none, or Spark's own libraries would not find room in it.
@@ -280,7 +285,7 @@ def _make_scratch_folder(purpose: str) -> Path:
 
 
 def _build_code_archive() -> str:
-    """The project's modules as a zip that executors on other machines import from."""
+    """Packs the project's modules into a zip that executors on other machines import from."""
     archive = _make_scratch_folder("code") / "audit-code.zip"
     with ZipFile(archive, "w") as target:
         for package in ("pipeline", "schemas"):

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -61,6 +62,18 @@ def run_command(
     return subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True)
 
 
+def run_module(*arguments: str | Path, **variables: str) -> subprocess.CompletedProcess[str]:
+    """Runs `python -m` in this checkout with the test's environment, in a process group of its own."""
+    return subprocess.run(
+        [sys.executable, "-m", *arguments],
+        cwd=ROOT,
+        env=os.environ | {"PYTHONPATH": str(ROOT)} | variables,
+        start_new_session=True,
+        capture_output=True,
+        text=True,
+    )
+
+
 def write_script(file: Path, script: str) -> Path:
     """Writes an executable shell script that stands in for a program."""
     file.parent.mkdir(parents=True, exist_ok=True)
@@ -70,7 +83,7 @@ def write_script(file: Path, script: str) -> Path:
 
 
 def make_misleading_folder(folder: Path) -> Path:
-    """A working folder whose modules end any process that imports them instead of the real ones."""
+    """Makes a working folder whose modules end any process that imports them instead of the real ones."""
     folder.mkdir()
     for name in ("pipeline", "jobs", "schemas", "pyspark", "queue"):
         (folder / f"{name}.py").write_text(f"raise SystemExit('{name} of the wrong folder')\n")

@@ -1,20 +1,23 @@
-"""A standalone cluster whose worker has neither the driver's code, nor its folders, nor its AWS variables."""
+"""A standalone cluster whose worker has neither the driver's code, nor its folders, nor its AWS keys."""
 
 from __future__ import annotations
 
 import json
 import shlex
 import shutil
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from subprocess import CompletedProcess
 
 import pytest
+from pyarrow import fs
 
 from pipeline.installation import ROOT, SAMPLE
 from pipeline.report.expectation import find_mismatches
 from pipeline.storage import store
-from tests.e2e.processes import QUICK_JVM, run_command, run_standalone_cluster
+from tests.e2e.processes import QUICK_JVM, run_command, run_standalone_cluster, write_script
+from tests.reliability.test_leaks import find_leaks
 from tests.storage import servers
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
@@ -31,7 +34,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def audit(folder: Path, launcher: Path) -> Iterator[Audit]:
+def audit(folder: Path, launcher: Path, aws_variables: dict[str, str]) -> Iterator[Audit]:
     """A function that runs an audit on the cluster, which is named only in `spark-defaults.conf`."""
     home = folder / "driver"
     hidden = [home, *(ROOT / name for name in ("conf", "jobs", "pipeline", "schemas", "tests"))]
@@ -49,17 +52,17 @@ def audit(folder: Path, launcher: Path) -> Iterator[Audit]:
         arguments = ("--input", logs, "--output", output, "--run-id", "night", *options)
         return run_command(launcher, *arguments, cwd=home, **variables)
 
-    # Without any variables, a failing test would ask Amazon. These lead to a port that refuses connections.
-    with servers.reserve_closed_port() as url:
-        variables = servers.build_aws_variables(url, "other-key", "other-secret")
-        variables["JDK_JAVA_OPTIONS"] = QUICK_JVM
-        with run_standalone_cluster(folder, prefix=prefix, **variables) as master:
-            (home / "spark-defaults.conf").write_text(
-                f"spark.driver.extraJavaOptions {QUICK_JVM}\n"
-                f"spark.master {master}\nspark.executor.memory 512m\nspark.sql.shuffle.partitions 2\n"
-                f"spark.eventLog.enabled true\nspark.eventLog.compress false\nspark.eventLog.dir {home}/events\n"
-            )
-            yield run_audit
+    # The worker keeps the endpoint, so that not even a failing test asks Amazon.
+    withheld = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION")
+    variables = {name: value for name, value in aws_variables.items() if name not in withheld}
+    variables["JDK_JAVA_OPTIONS"] = QUICK_JVM
+    with run_standalone_cluster(folder, prefix=prefix, **variables) as master:
+        (home / "spark-defaults.conf").write_text(
+            f"spark.driver.extraJavaOptions {QUICK_JVM}\n"
+            f"spark.master {master}\nspark.executor.memory 512m\nspark.sql.shuffle.partitions 2\n"
+            f"spark.eventLog.enabled true\nspark.eventLog.compress false\nspark.eventLog.dir {home}/events\n"
+        )
+        yield run_audit
 
 
 @pytest.fixture(scope="module")
@@ -88,10 +91,22 @@ def test_input_and_output_in_shared_folders(audit: Audit, folder: Path) -> None:
 
 def test_input_and_output_on_s3(audit: Audit, folder: Path, aws_variables: dict[str, str]) -> None:
     output = "s3://audits/output"
-    assert_findings_of_sample(audit("s3://audits/logs", output, **aws_variables), output)
-    assert servers.SECRET not in store.read_text(f"{output}/runs/night/spark.log")
-    for file in filter(Path.is_file, folder.rglob("*")):
-        assert servers.SECRET.encode() not in file.read_bytes(), file
+    options = (
+        "--spark",
+        "-c",
+        "spark.log.level=TRACE",
+        "-c",
+        "spark.executor.syncLogLevel.enabled=true",
+    )
+    process = audit("s3://audits/logs", output, *options, **aws_variables)
+    assert_findings_of_sample(process, output)
+    (folder / "printed").write_text(process.stdout + process.stderr)
+    system, path = store.locate(output)
+    for info in system.get_file_info(fs.FileSelector(path, recursive=True)):
+        if info.is_file:
+            store.write_bytes(str(folder / info.path), store.read_bytes(f"s3://{info.path}"))
+    assert "TRACE" in (folder / path / "runs" / "night" / "spark.log").read_text()
+    assert find_leaks(folder, [servers.KEY, servers.SECRET]) == []
 
 
 @pytest.mark.parametrize(
@@ -99,17 +114,23 @@ def test_input_and_output_on_s3(audit: Audit, folder: Path, aws_variables: dict[
     [
         ("../logs", "hidden", "does not see the driver's files in --output"),
         (str(SAMPLE / "logs"), "../refused", "logs: it is missing or unreadable there"),
-        ("../logs", "s3://audits/refused", "--output s3://audits/refused: the storage does not"),
+        ("../logs", "s3://audits/refused", "--output s3://audits/refused: access was refused"),
         ("s3://audits/logs", "../refused", "--input s3://audits/logs: the storage refuses"),
     ],
     ids=["local output", "local input", "S3 output", "S3 input"],
 )
 def test_what_executors_cannot_reach_is_named(
-    audit: Audit, aws_variables: dict[str, str], logs: str, output: str, message: str
+    audit: Audit,
+    tmp_path: Path,
+    aws_variables: dict[str, str],
+    logs: str,
+    output: str,
+    message: str,
 ) -> None:
-    """The user sets one variable for the executors, so those of the driver are not sent."""
-    setting = "spark.executorEnv.AWS_REGION=us-east-1"
-    process = audit(logs, output, "--spark", "--conf", setting, **aws_variables)
+    """The Python workers have wrong keys of their own, which the driver must not replace."""
+    script = f'AWS_ACCESS_KEY_ID=own AWS_SECRET_ACCESS_KEY=own exec "{sys.executable}" "$@"'
+    python = write_script(tmp_path / "python", script)
+    process = audit(logs, output, PYSPARK_PYTHON=str(python), **aws_variables)
     assert process.returncode == 4
     (line,) = process.stderr.splitlines()
     assert line.startswith("error: an executor ")

@@ -5,10 +5,7 @@ The tests audit a bucket at Spark's most detailed log levels, with its event log
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pyarrow as pa
@@ -17,8 +14,9 @@ import pytest
 
 from pipeline.settings import secret
 from tests import s3_server
+from tests.e2e.processes import run_module
+from tests.storage.servers import reserve_closed_port
 
-ROOT = Path(__file__).resolve().parents[2]
 KEY, SECRET = "AKIAINADDRESS0001", "Zq7SecretOfTheAddress"
 ENVIRONMENT = {
     "AWS_ACCESS_KEY_ID": "AKIAINENVIRON0002",
@@ -53,18 +51,14 @@ def run_audit(folder: Path, address: str, level: str) -> int:
         "spark.eventLog.dir": (folder / "events").as_uri(),
     }
     confs = [word for name, value in settings.items() for word in ("--conf", f"{name}={value}")]
-    process = subprocess.run(
-        [sys.executable, "-P", "-m", "jobs", "--input", address,
-         "--output", str(folder / "output"), "--spark", *confs],
-        env={**os.environ, **ENVIRONMENT, "TMPDIR": str(folder / "temp"), "PYTHONPATH": str(ROOT)},
-        capture_output=True, check=False,
-    )  # fmt: skip
-    (folder / "stdout").write_bytes(process.stdout)
-    (folder / "stderr").write_bytes(process.stderr)
+    arguments = ("--input", address, "--output", folder / "output", "--spark", *confs)
+    process = run_module("jobs", *arguments, **ENVIRONMENT, TMPDIR=str(folder / "temp"))
+    (folder / "stdout").write_text(process.stdout)
+    (folder / "stderr").write_text(process.stderr)
     return process.returncode
 
 
-def find_leaks(folder: Path) -> list[str]:
+def find_leaks(folder: Path, secrets: Sequence[str] = SECRETS) -> list[str]:
     """Returns each place that holds a secret, with the bytes before it."""
     leaks, size = [], 0
     files = [path for path in folder.rglob("*") if path.is_file()]
@@ -76,12 +70,12 @@ def find_leaks(folder: Path) -> list[str]:
         size += len(data)
         if file.suffix == ".parquet":
             data += repr(pq.ParquetFile(file).read().to_pylist()).encode()
-        for needle in SECRETS:
+        for needle in secrets:
             position = data.find(needle.encode())
             if position >= 0:
                 before = data[max(position - 200, 0) : position]
                 leaks.append(f"{needle} in {file.relative_to(folder)}: {before!r}")
-    print(f"{len(files)} files, {size} bytes, {len(SECRETS)} secrets: {len(leaks)} found")
+    print(f"{len(files)} files, {size} bytes, {len(secrets)} secrets: {len(leaks)} found")
     return leaks
 
 
@@ -112,8 +106,9 @@ def test_no_secret_in_anything_that_a_run_leaves(tmp_path: Path, address: str, l
 @pytest.mark.spark
 @pytest.mark.slow
 @pytest.mark.full
-def test_no_secret_when_reading_fails(tmp_path: Path, address: str) -> None:
-    """Storage that does not answer, and a setting that is unknown."""
-    nowhere = address.replace("endpoint_override=127.0.0.1:", "endpoint_override=127.0.0.1:1&x=")
-    assert run_audit(tmp_path, nowhere, "TRACE") == 2
+@pytest.mark.parametrize("option", ["", "&x=1"], ids=["no answer", "unknown option"])
+def test_no_secret_when_reading_fails(tmp_path: Path, option: str) -> None:
+    with reserve_closed_port() as url:
+        options = s3_server.format_options(url.removeprefix("http://")) + option
+        assert run_audit(tmp_path, f"s3://{KEY}:{SECRET}@copies/night?{options}", "TRACE") == 2
     assert find_leaks(tmp_path) == []

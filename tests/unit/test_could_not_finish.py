@@ -77,3 +77,11 @@ def test_no_room_for_the_log_either(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(Path, "open", full)
     message = fail_audit(OSError(errno.ENOSPC, FULL), tmp_path, monkeypatch)
     assert message.endswith(f"({tmp_path / run.LOG} cannot be written: {FULL})")
+
+
+def test_a_file_that_vanishes_while_the_input_is_measured(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "kept").write_bytes(b"123")
+    monkeypatch.setattr("os.walk", lambda path: [(path, [], ["vanished", "kept"])])
+    assert run._measure_inputs([str(tmp_path)], 100) == 3

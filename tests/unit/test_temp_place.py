@@ -26,19 +26,19 @@ def test_the_jvm_puts_temporary_files_where_tmpdir_says(
     place = tmp_path / "a place"
     place.mkdir()
     monkeypatch.setenv("TMPDIR", str(place))
-    settings = session._start_settings((), input_bytes=0, java_flags=())
+    settings = session._build_start_settings((), input_bytes=0, java_flags=())
     assert f"-Djava.io.tmpdir={place}" in shlex.split(settings[FLAGS])
 
 
-def test_no_place_is_said_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_place_is_reported_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "_candidate_tempdir_list", lambda: ["/nonexistent"])
     with pytest.raises(AuditError, match=r"No usable temporary directory .*TMPDIR") as raised:
-        session._start_settings((), input_bytes=0, java_flags=())
+        session._build_start_settings((), input_bytes=0, java_flags=())
     assert raised.value.exit_code == 4
     assert "\n" not in str(raised.value)
 
 
-def test_too_little_room_is_said_before_spark_starts(
+def test_too_little_room_is_reported_before_spark_starts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TMPDIR", str(tmp_path))
@@ -47,5 +47,5 @@ def test_too_little_room_is_said_before_spark_starts(
     with pytest.raises(
         AuditError, match=r"no room for temporary files: .* has 8 KiB left"
     ) as raised:
-        session._start_settings((), input_bytes=0, java_flags=())
+        session._build_start_settings((), input_bytes=0, java_flags=())
     assert raised.value.exit_code == 4
