@@ -11,7 +11,7 @@ _PLACES = (_HERE / "recordings", _HERE.parent.parent / "shared" / "recordings")
 
 
 def all_recordings() -> list[Path]:
-    """Folders of all recordings at hand, by name; those of the repository win."""
+    """Returns the folders of all recordings, sorted by name. The repository's own take precedence."""
     folders: dict[str, Path] = {}
     for place in _PLACES:
         if place.is_dir():
@@ -22,11 +22,7 @@ def all_recordings() -> list[Path]:
 
 
 def recording(name: str) -> Path:
-    """Folder of one recording; skips the test when it is not at hand.
-
-    Args:
-        name: the folder's name, or its number alone ("06", "15a").
-    """
+    """Returns the folder of a recording by name or number ("15a"). Skips the test if there is none."""
     for folder in all_recordings():
         if folder.name == name or folder.name.split("-")[0] == name:
             return folder

@@ -8,28 +8,26 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import pytest
+import boto3
+from moto.server import ThreadedMotoServer
 
 from tests.recordings import recording
-
-moto_server = pytest.importorskip(
-    "moto.server", reason="the dev extra moto[server] is not installed"
-)
-boto3 = pytest.importorskip("boto3", reason="comes with moto[server]")
 
 
 @contextmanager
 def start_moto() -> Iterator[str]:
-    """Address of a server that lives as long as the block."""
-    server = moto_server.ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
+    """Runs a server during the block, and yields its host and port."""
+    server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
     server.start()
     host, port = server.get_host_and_port()
-    yield f"{host}:{port}"
-    server.stop()
+    try:
+        yield f"{host}:{port}"
+    finally:
+        server.stop()
 
 
 def upload_recording(address: str, key: str, secret: str) -> str:
-    """Input address of recording 06, put there with these credentials."""
+    """Uploads recording 06, and returns its input address, which includes the credentials."""
     s3 = boto3.client(
         "s3", endpoint_url=f"http://{address}", aws_access_key_id=key,
         aws_secret_access_key=secret, region_name="us-east-1",
@@ -44,5 +42,5 @@ def upload_recording(address: str, key: str, secret: str) -> str:
 
 
 def format_options(address: str) -> str:
-    """What Arrow's file system has to know of the server."""
+    """Returns the options of an address that lead Arrow to the server."""
     return f"endpoint_override={address}&scheme=http&region=us-east-1"

@@ -13,13 +13,11 @@ matches, is_alarm = expectation.matches, expectation.is_alarm
 
 
 def read_expectation(recording: Path) -> dict[str, Any]:
-    """A recording's `expect.json`."""
-    loaded: dict[str, Any] = json.loads((recording / "expect.json").read_text())
-    return loaded
+    return json.loads((recording / "expect.json").read_text())
 
 
 def read_findings(run_folder: Path) -> list[Finding]:
-    """`findings.jsonl` of one run."""
+    """Returns the `findings.jsonl` of one run."""
     lines = (run_folder / "findings.jsonl").read_text().splitlines()
     return [json.loads(line) for line in lines if line.strip()]
 
@@ -35,7 +33,7 @@ def find_mismatches(
 
 
 def format_finding(finding: Finding) -> str:
-    """A finding in one line."""
+    """Formats a finding as one line."""
     names = ("code", "class", "severity", "certainty", "topic", "partition", "producer_id",
              "transactional_id", "first_offset", "reason")  # fmt: skip
     return " ".join(f"{finding[name]}" for name in names if finding.get(name) is not None)

@@ -14,7 +14,7 @@ class Tally:
 
     Attributes:
         planted: Faults planted.
-        found: Faults of them that were found.
+        found: Planted faults that were found.
         true: Findings that a planted fault explains.
         false: Findings that none explains.
     """
@@ -31,14 +31,7 @@ class Tally:
         findings: list[Finding],
         allowed: list[dict[str, object]],
     ) -> bool:
-        """Count one history; answers whether its fault was found.
-
-        Args:
-            code: detector of the planted fault.
-            wanted: how it may be told.
-            findings: what was told.
-            allowed: what the fault explains.
-        """
+        """Counts one history, and returns whether a finding matches `wanted`. Alarms outside `allowed` are false."""
         is_found = any(matches(finding, wanted) for finding in findings)
         self.planted[code] += 1
         self.found[code] += is_found
@@ -49,7 +42,7 @@ class Tally:
         return is_found
 
     def lines(self) -> list[str]:
-        """One line a detector: recall, then precision."""
+        """Returns a line with recall and precision for each detector."""
         lines = []
         for code in sorted(self.planted | self.true | self.false):
             reported = self.true[code] + self.false[code]

@@ -1,4 +1,4 @@
-"""From a hanging transaction to our advice, run as it is written, to an audit that sees it done."""
+"""Runs the advice for hanging transactions as it is printed. The next audit reports them as resolved."""
 
 from __future__ import annotations
 
@@ -10,20 +10,16 @@ from pathlib import Path
 
 import pytest
 
+from pipeline.installation import ROOT
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
-from tests.lab.lab import COORDINATORS, GRACE_MS, SKEW_MS, Finding, Lab
+from tests.lab.lab import AUDIT_SETTINGS, Finding, Lab
 from tests.lab.questions import Hanging, find_commands
 from tests.lab.raw import RawProducer
+from tests.score import read_findings
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 
-LAUNCHER = Path(__file__).resolve().parents[2] / "spark-submit.sh"
-SETTINGS = {
-    "marker_grace_ms": GRACE_MS,
-    "clock_skew_ms": SKEW_MS,
-    "abort_scan_ms": 500,
-    "transaction_state_partitions": COORDINATORS,
-}
+LAUNCHER = ROOT / "spark-submit.sh"
 
 
 @pytest.fixture(scope="module")
@@ -32,9 +28,9 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 
 def audit(folder: Path, copy: Path, started_ms: int | None, status: int) -> list[Finding]:
-    """Findings of `./spark-submit.sh` over a copy."""
+    """Audits a copy with `./spark-submit.sh` and returns the findings."""
     conf = folder / "audit.yaml"
-    conf.write_text("".join(f"{name}: {value}\n" for name, value in SETTINGS.items()))
+    conf.write_text(json.dumps(AUDIT_SETTINGS))
     command = [str(LAUNCHER), "--input", str(copy / "logs"), "--output", str(folder / "audit"),
                "--conf", str(conf)]  # fmt: skip
     if started_ms is not None:
@@ -43,10 +39,10 @@ def audit(folder: Path, copy: Path, started_ms: int | None, status: int) -> list
     done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == status, done.stdout + done.stderr
     newest = max((folder / "audit" / "runs").glob("*/findings.jsonl"))
-    return [json.loads(line) for line in newest.read_text().splitlines()]
+    return read_findings(newest.parent)
 
 
-def hanging(findings: list[Finding], status: str) -> dict[Hanging, Finding]:
+def select_hanging(findings: list[Finding], status: str) -> dict[Hanging, Finding]:
     return {
         Hanging(
             finding["topic"], finding["partition"], finding["producer_id"], finding["producer_epoch"],
@@ -60,8 +56,7 @@ def hanging(findings: list[Finding], status: str) -> dict[Hanging, Finding]:
 def test_what_the_broker_finds_is_found_and_our_advice_ends_it(lab: Lab, tmp_path: Path) -> None:
     topic = lab.create_topic("orders")
     late = RawProducer(lab.raw, "orders-writer")
-    late.add(topic, 0)
-    late.produce(topic, 0)
+    late.add_and_produce(topic, 0)
     lab.commit(late)
     late.produce(topic, 1)
     lab.write_orphan(topic)
@@ -69,7 +64,7 @@ def test_what_the_broker_finds_is_found_and_our_advice_ends_it(lab: Lab, tmp_pat
 
     by_kafka = lab.ask.find_hanging()
     live = lab.copy_and_audit(is_live=True)
-    by_audit = hanging(audit(tmp_path, live.folder, live.started_ms, status=1), "new")
+    by_audit = select_hanging(audit(tmp_path, live.folder, live.started_ms, status=1), "new")
     assert set(by_audit) == by_kafka
     assert {finding["class"] for finding in by_audit.values()} == {
         "not_in_transaction",
@@ -84,8 +79,8 @@ def test_what_the_broker_finds_is_found_and_our_advice_ends_it(lab: Lab, tmp_pat
     lab.stop()
     stopped = lab.copy_and_audit(is_live=False)
     after = audit(tmp_path, stopped.folder, None, status=1)
-    assert hanging(after, "new") == hanging(after, "open") == {}
-    assert set(hanging(after, "resolved")) == by_kafka
+    assert select_hanging(after, "new") == select_hanging(after, "open") == {}
+    assert set(select_hanging(after, "resolved")) == by_kafka
     by_hand = [finding for finding in after if finding["code"] == "manual_abort"]
     assert {(finding["severity"], finding["topic"], finding["partition"]) for finding in by_hand} == {
         ("info", topic, 0), ("info", topic, 1),

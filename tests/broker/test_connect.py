@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import time
-import urllib.error
 import urllib.request
 from collections import defaultdict
 from collections.abc import Iterator
@@ -13,13 +12,11 @@ from typing import Any
 
 import pytest
 
-from pipeline.replay.application import identify_application
-from tests import harness
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab import artifacts
 from tests.lab.broker import HOST, find_free_port
 from tests.lab.clients import consume_records
-from tests.lab.lab import AuditedCopy, Lab, wait_until
+from tests.lab.lab import Lab, wait_until
 from tests.lab.program import Program, write_properties
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
@@ -64,7 +61,7 @@ class Worker(Program):
         )
 
     def ask(self, path: str, body: object = None, method: str = "GET") -> Any:
-        """The answer of the REST interface; None while it gives none."""
+        """Returns the response of the REST interface, or None while it is not ready."""
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(
             self._rest + path, data, {"Content-Type": "application/json"}, method=method
@@ -72,7 +69,7 @@ class Worker(Program):
         try:
             with urllib.request.urlopen(request, timeout=30) as answer:
                 return json.loads(answer.read() or b"true")
-        except (OSError, urllib.error.HTTPError):
+        except OSError:
             return None
 
 
@@ -97,30 +94,30 @@ def test_workers_come_and_go(lab: Lab, workers: list[Worker]) -> None:
     for name, partitions in _INTERNAL.items():
         lab.watch(f"{GROUP}-{name}", partitions)
     _configure(second, tasks=3)
-    wait_until(lambda: _running(second) == 3, workers)
+    wait_until(lambda: _count_running_tasks(second) == 3, workers)
     time.sleep(3)
     lab.check_live()
     first.kill()
     lab.check_live()
-    wait_until(lambda: _running(second) == 3, workers)
+    wait_until(lambda: _count_running_tasks(second) == 3, workers)
     time.sleep(2)
     lab.check_live()
     first.start()
     wait_until(lambda: first.ask("/connectors") is not None, workers)
     _configure(first, tasks=4)
     lab.check_live()
-    wait_until(lambda: _running(first) == 4, workers)
+    wait_until(lambda: _count_running_tasks(first) == 4, workers)
     time.sleep(3)
     lab.check_live()
     second.stop()
-    wait_until(lambda: _running(first) == 4, workers)
+    wait_until(lambda: _count_running_tasks(first) == 4, workers)
     time.sleep(2)
     first.ask(f"/connectors/{CONNECTOR}", method="DELETE")
     first.stop()
     _check_exactly_once(lab)
     copied = lab.check("beside")
     assert copied.faults == set()
-    _check_applications(copied)
+    assert copied.list_applications() == {f"{GROUP} (Connect worker)", f"{GROUP}-{CONNECTOR}"}
     lab.check_stopped()
 
 
@@ -132,13 +129,13 @@ def _configure(worker: Worker, *, tasks: int) -> None:
     )
 
 
-def _running(worker: Worker) -> int:
+def _count_running_tasks(worker: Worker) -> int:
     status = worker.ask(f"/connectors/{CONNECTOR}/status") or {}
     return sum(task["state"] == "RUNNING" for task in status.get("tasks", ()))
 
 
 def _check_exactly_once(lab: Lab) -> None:
-    """Readers of committed records see the numbers of each task without a hole and without a second time."""
+    """Readers of committed records see the numbers of each task without gaps and duplicates."""
     seen: dict[int, list[int]] = defaultdict(list)
     for partition in range(PARTITIONS):
         for record in consume_records(lab, TOPIC, partition):
@@ -146,15 +143,3 @@ def _check_exactly_once(lab: Lab) -> None:
     assert sorted(seen) == [0, 1, 2, 3]
     for numbers in seen.values():
         assert sorted(numbers) == list(range(len(numbers)))
-
-
-def _check_applications(copied: AuditedCopy) -> None:
-    read = harness.read(copied.folder / "logs")
-    assert read.unreadable == []
-    ids = {row["transactional_id"] for row in read.states}
-    applications = {
-        str(identify_application(transactional_id))
-        for transactional_id in ids
-        if not transactional_id.startswith("traffic")
-    }
-    assert applications == {f"{GROUP} (Connect worker)", f"{GROUP}-{CONNECTOR}"}

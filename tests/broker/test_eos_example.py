@@ -12,6 +12,7 @@ import junitparser
 import pytest
 from packaging.requirements import Requirement
 
+from tests.e2e.processes import write_script
 from tests.lab import artifacts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark]
@@ -60,8 +61,8 @@ def _run(environment: dict[str, str]) -> subprocess.CompletedProcess[str]:
     )  # fmt: skip
 
 
-def _earlier_output(work: Path) -> Path:
-    """What a run before left, of which the next one must take nothing."""
+def _write_earlier_output(work: Path) -> Path:
+    """Writes the summary of an earlier run, which the next run must not show."""
     run = work / "audit" / "runs" / "earlier"
     run.mkdir(parents=True)
     (run / "summary.md").write_text("the run before")
@@ -82,7 +83,7 @@ def test_the_faulty_application_passes_its_test_and_fails_the_gate(
 
 
 def test_the_correct_application_passes_both(reader: dict[str, str], tmp_path: Path) -> None:
-    earlier = _earlier_output(tmp_path)
+    earlier = _write_earlier_output(tmp_path)
     done = _run({**reader, "WORK": str(tmp_path)})
     assert done.returncode == 0, done.stdout + done.stderr
     assert "1 passed" in done.stdout
@@ -97,11 +98,8 @@ def test_the_correct_application_passes_both(reader: dict[str, str], tmp_path: P
 @pytest.mark.full
 def test_an_audit_without_summary(reader: dict[str, str], tmp_path: Path) -> None:
     """The gate's answer is the script's, and the summary of the run before is not shown for it."""
-    _earlier_output(tmp_path)
-    audit = tmp_path / "refusing" / "spark-submit.sh"
-    audit.parent.mkdir()
-    audit.write_text("#!/bin/sh\nexit 4\n")
-    audit.chmod(0o755)
+    _write_earlier_output(tmp_path)
+    audit = write_script(tmp_path / "refusing" / "spark-submit.sh", "exit 4")
     done = _run({**reader, "WORK": str(tmp_path), "AUDIT": str(audit.parent)})
     assert done.returncode == 4, done.stdout + done.stderr
     assert "1 passed" in done.stdout

@@ -123,8 +123,7 @@ def _delete_hanging_records(lab: Lab) -> None:
     lab.ask.configure_topic(topic, retention_ms="-1")
     # A starting broker drops a snapshot at the log start, so the log has to go on.
     writer = RawProducer(lab.raw, f"{topic}-writer")
-    writer.add(topic, 0)
-    writer.produce(topic, 0)
+    writer.add_and_produce(topic, 0)
     lab.commit(writer)
 
 
@@ -169,13 +168,13 @@ def test_the_warnings_against_moving_fewer_files_are_true(repair: Repair) -> Non
 
 def test_the_abort_ends_a_transaction_that_only_a_snapshot_holds(repair: Repair) -> None:
     lab = repair.lab
-    assert lab.ask.open_transactions(SNAPSHOT_ONLY, 0) == {(424_242, 0)}
+    assert lab.ask.fetch_open_transactions(SNAPSHOT_ONLY, 0) == {(424_242, 0)}
     assert lab.ask.fetch_ends(SNAPSHOT_ONLY, 0) == (3, 7)
     abort, *_ = find_commands(
         repair.damaged.find("hanging_transaction", class_=SNAPSHOT_ONLY)["advice"]
     )
     lab.ask.run_line(abort)
-    assert lab.ask.open_transactions(SNAPSHOT_ONLY, 0) == set()
+    assert lab.ask.fetch_open_transactions(SNAPSHOT_ONLY, 0) == set()
     assert lab.ask.fetch_ends(SNAPSHOT_ONLY, 0) == (8, 8)
 
 

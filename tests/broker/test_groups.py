@@ -81,15 +81,14 @@ def commit_offset(producer: RawProducer, group: str, offset: int, generation: in
 
 
 def begin(lab: Lab, name: str, timeout_ms: int = 60_000) -> RawProducer:
-    """A transaction with data."""
+    """Begins a transaction with data."""
     producer = RawProducer(lab.raw, f"{name}-id", timeout_ms=timeout_ms)
-    producer.add(TOPIC, 0)
-    producer.produce(TOPIC, 0)
+    producer.add_and_produce(TOPIC, 0)
     return producer
 
 
 @pytest.mark.parametrize("deletes", ["deleted", "offsets-deleted"])
-def test_a_group_goes_while_its_offsets_are_pending(lab: Lab, deletes: str) -> None:
+def test_a_group_is_deleted_while_its_offsets_are_pending(lab: Lab, deletes: str) -> None:
     """DeleteGroups and OffsetDelete, after one commit and before the marker of another."""
     producer = begin(lab, deletes)
     add_offsets(producer, deletes)
@@ -140,21 +139,16 @@ def test_a_member_that_was_fenced_out(lab: Lab, protocol: str) -> None:
 
 
 def join_group(lab: Lab, protocol: str) -> Consumer:
-    """A member of the group with the protocol's name, once it owns something."""
+    """Joins the group that is named like the protocol, and waits for an assignment."""
     settings = {"bootstrap.servers": lab.cluster.bootstrap, "group.id": protocol, "group.protocol": protocol,
                 "enable.auto.commit": False}  # fmt: skip
     member = Consumer(settings)
     member.subscribe([TOPIC])
-    assert _owns(member, 1)
-    return member
-
-
-def _owns(member: Consumer, partitions: int) -> bool:
-    """Whether a member is given so many partitions within a minute."""
     end = time.monotonic() + 60
-    while len(member.assignment()) < partitions and time.monotonic() < end:
+    while not member.assignment():
+        assert time.monotonic() < end
         member.poll(0.2)
-    return len(member.assignment()) >= partitions
+    return member
 
 
 def test_a_client_dies_before_it_commits_offsets(lab: Lab) -> None:
@@ -189,14 +183,13 @@ def test_an_admin_fences_many(lab: Lab) -> None:
         lab.wait_for_state(task.transactional_id, "Empty")
 
 
-def test_records_go_in_the_middle_of_a_transaction(lab: Lab) -> None:
+def test_records_are_deleted_in_the_middle_of_a_transaction(lab: Lab) -> None:
     """DeleteRecords of what it wrote so far; the topic gets a partition, and the transaction writes to that too."""
     producer = begin(lab, "cut")
     lab.ask.delete_records(TOPIC, 0)
     producer.produce(TOPIC, 0)
     lab.ask.grow(TOPIC, 3)
-    producer.add(TOPIC, 2)
-    producer.produce(TOPIC, 2)
+    producer.add_and_produce(TOPIC, 2)
     lab.commit(producer)
 
 
@@ -213,7 +206,7 @@ def test_what_hangs_is_found_beside(lab: Lab) -> None:
     copied = lab.check(topic, expected_faults)
     assert copied.faults == set(expected_faults)
     for group in GROUPS:
-        assert lab.committed(copied, group) == lab.ask.fetch_offsets(group), group
+        assert copied.read_offsets(group) == lab.ask.fetch_offsets(group), group
 
 
 def test_what_hangs_is_found_where_nothing_follows(lab: Lab) -> None:

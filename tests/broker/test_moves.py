@@ -45,9 +45,9 @@ def test_between_disks(disks: Lab) -> None:
     """AlterReplicaLogDirs; a move that waits for its quota leaves `-future` directories in the copy."""
     (broker,) = disks.cluster.brokers
 
-    def move(chance: random.Random) -> None:
-        places = [place for place in PLACES if chance.random() < 0.5]
-        chosen = {place: chance.choice(list(broker.disks.values())) for place in places}
+    def move(rng: random.Random) -> None:
+        places = [place for place in PLACES if rng.random() < 0.5]
+        chosen = {place: rng.choice(list(broker.disks.values())) for place in places}
         disks.ask.move_to_disks(chosen, broker.node)
 
     def slow_down(rate: int) -> None:
@@ -56,8 +56,8 @@ def test_between_disks(disks: Lab) -> None:
     def is_moving() -> bool:
         return any(any(disk.glob("*-future")) for disk in broker.disks.values())
 
-    expected_faults = _hang(disks)
-    _live(disks, move, expected_faults, halfway=lambda: slow_down(2_000))
+    expected_faults = _plant_hang(disks)
+    _move_under_load(disks, move, expected_faults, halfway=lambda: slow_down(2_000))
     assert is_moving()
     slow_down(1 << 30)
     wait_until(lambda: not is_moving())
@@ -71,29 +71,29 @@ def test_between_brokers(brokers: Lab) -> None:
     """AlterPartitionReassignments; some are called off while the new replica still reads."""
     taken: list[str | None] = []
 
-    def move(chance: random.Random) -> None:
-        places = [place for place in PLACES if chance.random() < 0.4]
-        brokers.ask.reassign({place: chance.sample([1, 2, 3], 2) for place in places})
-        time.sleep(chance.random() * 0.5)
+    def move(rng: random.Random) -> None:
+        places = [place for place in PLACES if rng.random() < 0.4]
+        brokers.ask.reassign({place: rng.sample([1, 2, 3], 2) for place in places})
+        time.sleep(rng.random() * 0.5)
         if going := sorted(brokers.ask.list_reassignments()):
-            some = chance.sample(going, (len(going) + 1) // 2)
+            some = rng.sample(going, (len(going) + 1) // 2)
             taken.extend(brokers.ask.reassign(dict.fromkeys(some)))
 
-    expected_faults = _hang(brokers)
+    expected_faults = _plant_hang(brokers)
     for topic in workload.TOPICS:
         brokers.ask.configure_topic(topic, follower_replication_throttled_replicas="*")
     brokers.ask.configure(follower_replication_throttled_rate="5000")
-    _live(brokers, move, expected_faults)
+    _move_under_load(brokers, move, expected_faults)
     assert None in taken
     brokers.ask.configure(follower_replication_throttled_rate=str(1 << 30))
-    wait_until(lambda: not brokers.ask.list_reassignments())
+    brokers.wait_for_reassignments()
     brokers.disconnect()  # the admin asks the coordinators that it found once
     brokers.check("hangs", expected_faults)
     brokers.check_stopped()
 
 
-def _hang(lab: Lab) -> list[Fault]:
-    """Topics, and a batch of a producer that no coordinator knows."""
+def _plant_hang(lab: Lab) -> list[Fault]:
+    """Creates the topics, and writes a batch of a producer that no coordinator knows."""
     lab.create_topic(workload.TOPICS[0], workload.PARTITIONS)
     lab.create_topic(workload.TOPICS[1], workload.PARTITIONS, **workload.COMPACTED)
     topic = lab.create_topic("hangs", 1)
@@ -102,7 +102,7 @@ def _hang(lab: Lab) -> list[Fault]:
     return predict_hang(topic, 0, offset, "orphan_producer")
 
 
-def _live(
+def _move_under_load(
     lab: Lab,
     move: Move,
     expected_faults: list[Fault],
@@ -113,13 +113,13 @@ def _live(
     copier = _Copier(lab)
     for thread in (*workers, copier):
         thread.start()
-    chance = random.Random(SECONDS)
+    rng = random.Random(SECONDS)
     for before in (lambda: None, halfway):
         before()
         end = time.monotonic() + SECONDS / 2
         while time.monotonic() < end:
-            move(chance)
-            time.sleep(chance.random() * 1.5)
+            move(rng)
+            time.sleep(rng.random() * 1.5)
     workload.finish(workers, copier)
     assert min(sum(thread.counts["commit"] for thread in workers), len(copier.copies)) > 0
     for number, started_ms in copier.copies:

@@ -15,7 +15,7 @@ from tests.broker.test_groups import TOPIC, join_group, make_coordinators
 from tests.lab import artifacts
 from tests.lab.broker import HOST, find_free_port
 from tests.lab.clients import consume_offsets
-from tests.lab.lab import COORDINATORS, Lab, wait_until
+from tests.lab.lab import COORDINATORS, Lab
 from tests.lab.program import Program, write_properties
 from tests.lab.questions import find_commands
 from tests.lab.raw import RawProducer, check
@@ -60,11 +60,10 @@ def test_the_abort_names_the_coordinator_epoch_that_the_broker_accepts(lab: Lab)
         lab.ask.reassign(
             {("__transaction_state", number): [node] for number in range(COORDINATORS)}
         )
-        wait_until(lambda: not lab.ask.list_reassignments())
+        lab.wait_for_reassignments()
     lab.disconnect()
     producer = RawProducer(lab.raw, topic)
-    producer.add(topic, 0)
-    producer.produce(topic, 0)
+    producer.add_and_produce(topic, 0)
     producer.end(commits=True)
     lab.settle()
     offset = producer.produce(topic, 0)

@@ -1,4 +1,4 @@
-"""Coordinators and leaders that go between Prepare* and Complete*, under each transaction.version."""
+"""Coordinators and leaders that fail between Prepare* and Complete*, under each transaction.version."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests import harness
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab.broker import HOST, Broker
 from tests.lab.clients import consume_offsets
-from tests.lab.crash_losses import skipped_markers
+from tests.lab.crash_losses import read_skipped_markers
 from tests.lab.lab import COORDINATORS, AuditedCopy, Fault, Lab, predict_hang, wait_until
 from tests.lab.raw import Raw, RawProducer, Refused, check, retry
 
@@ -23,12 +23,12 @@ pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mar
 
 NODES = (1, 2, 3)
 AWAY = 3
-"""The broker that goes; it has no coordinator, so that a decision never waits for it."""
+"""The broker that fails. It has no coordinator, so that a decision never waits for it."""
 KEPT, ALONE = "kept", "alone"
 FENCED_S = 20
 """After that a killed broker leads nothing any more."""
 LAST_EPOCH = 32_766
-STANDS = r"ConcurrentTransactions|InvalidTxnState"
+REFUSALS = r"ConcurrentTransactions|InvalidTxnState"
 
 
 @pytest.fixture(
@@ -42,22 +42,22 @@ STANDS = r"ConcurrentTransactions|InvalidTxnState"
 def lab(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     """Three brokers, a topic on all of them, one with a partition on each; coordinators on two."""
     version, level = request.param
-    beside = {"nodes": len(NODES)} | ({} if level is None else {"transaction_version": level})
+    options = {"nodes": len(NODES)} | ({} if level is None else {"transaction_version": level})
     folder = tmp_path_factory.mktemp("prepared") / "lab"
-    for live_lab in run_lab(version, folder, {"transaction.state.log.min.isr": 1}, **beside):
+    for live_lab in run_lab(version, folder, {"transaction.state.log.min.isr": 1}, **options):
         live_lab.expected = {
             live_lab.create_topic(KEPT, 1): set(),
             live_lab.create_placed_topic(ALONE, NODES): set(),
         }
         live_lab.write_traffic()
-        _lead(live_lab, 1, 2)
-        _until_led(live_lab)
+        _move_coordinators(live_lab, 1, 2)
+        live_lab.wait_for_reassignments()
         live_lab.disconnect()
         yield live_lab
 
 
-def _lead(lab: Lab, *nodes: int) -> None:
-    """Moves all coordinators to these brokers, by one of them: the admin may ask one that stands still."""
+def _move_coordinators(lab: Lab, *nodes: int) -> None:
+    """Moves all coordinators to these brokers, through the first one. The admin client might ask a paused broker."""
     moved = [(at, list(nodes)) for at in range(COORDINATORS)]
     request = AlterPartitionReassignmentsRequest[0](10_000, [("__transaction_state", moved)])
 
@@ -69,10 +69,6 @@ def _lead(lab: Lab, *nodes: int) -> None:
 
     with Raw(HOST, lab.cluster.brokers[nodes[0] - 1].port) as raw:
         retry(ask)
-
-
-def _until_led(lab: Lab) -> None:
-    wait_until(lambda: not lab.ask.list_reassignments())
 
 
 class Prepared(NamedTuple):
@@ -93,34 +89,32 @@ class Prepared(NamedTuple):
     away: Broker
 
 
-def _producer(lab: Lab, name: str) -> RawProducer:
+def _start_producer(lab: Lab, name: str) -> RawProducer:
     return RawProducer(lab.routed, name, bumps=lab.cluster.bumps)
 
 
 def _write(client: RawProducer) -> None:
     for topic, partition in ((KEPT, 0), *((ALONE, node - 1) for node in NODES)):
-        if not client.bumps:
-            client.add(topic, partition)
-        client.produce(topic, partition)
+        client.add_and_produce(topic, partition)
 
 
-def _end_request(client: RawProducer, *, commits: bool) -> Any:
+def _build_end_request(client: RawProducer, *, commits: bool) -> Any:
     version = 5 if client.bumps else 3
     return EndTxnRequest[version](
         client.transactional_id, client.producer_id, client.epoch, commits
     )
 
 
-def _prepared(
-    lab: Lab, client: RawProducer, go: Callable[[Broker], None], *, commits: bool
+def _prepare(
+    lab: Lab, client: RawProducer, fail: Callable[[Broker], None], *, commits: bool
 ) -> Prepared:
     name = client.transactional_id
     _write(client)
-    request = _end_request(client, commits=commits)
-    led = lab.routed.coordinator(name)
+    request = _build_end_request(client, commits=commits)
+    led = lab.routed.find_coordinator(name)
     (other,) = {1, 2} - {led}
     coordinator, taking, away = (lab.cluster.brokers[node - 1] for node in (led, other, AWAY))
-    go(away)
+    fail(away)
     lab.disconnect()
     client.raw = lab.routed
     client.end(commits=commits)
@@ -132,14 +126,14 @@ def _check_refusals(lab: Lab, prepared: Prepared) -> None:
     name = prepared.client.transactional_id
     for request in (
         prepared.end,
-        _other_way(prepared.end),
+        _reverse_outcome(prepared.end),
         InitProducerIdRequest[4](name, 60_000, -1, -1),
     ):
-        with pytest.raises(Refused, match=STANDS):
+        with pytest.raises(Refused, match=REFUSALS):
             check(lab.routed.ask(request).error_code)
 
 
-def _other_way(end: Any) -> Any:
+def _reverse_outcome(end: Any) -> Any:
     return EndTxnRequest[end.version](
         end.transactional_id, end.producer_id, end.producer_epoch, not end.committed
     )
@@ -148,7 +142,7 @@ def _other_way(end: Any) -> Any:
 def _take_over(lab: Lab, name: str) -> None:
     """Another process takes the id over, once the transaction is complete."""
     lab.disconnect()
-    client = _producer(lab, name)
+    client = _start_producer(lab, name)
     _write(client)
     client.end(commits=True)
     lab.wait_for_state(name, "CompleteCommit")
@@ -157,36 +151,36 @@ def _take_over(lab: Lab, name: str) -> None:
 @pytest.mark.parametrize("commits", [True, False])
 def test_the_coordinator_moves(lab: Lab, commits: bool) -> None:
     """The leader gets the marker of the old coordinator and of the new one."""
-    _move(lab, _producer(lab, f"moved-{commits}"), commits=commits)
+    _move(lab, _start_producer(lab, f"moved-{commits}"), commits=commits)
     lab.check(ALONE)
 
 
 def _move(lab: Lab, client: RawProducer, *, commits: bool) -> None:
     name = client.transactional_id
-    prepared = _prepared(lab, client, Broker.pause, commits=commits)
+    prepared = _prepare(lab, client, Broker.pause, commits=commits)
     _check_refusals(lab, prepared)
     lab.check_live()
-    _lead(lab, prepared.other.node)
-    wait_until(lambda: _coordinates(lab, name, prepared.other))
+    _move_coordinators(lab, prepared.other.node)
+    wait_until(lambda: _is_coordinator(lab, name, prepared.other))
     lab.check_live()
     prepared.away.resume()
     lab.disconnect()
     lab.wait_for_state(name, "CompleteCommit" if commits else "CompleteAbort")
     lab.check_live()
-    _lead(lab, 1, 2)
-    _until_led(lab)
+    _move_coordinators(lab, 1, 2)
+    lab.wait_for_reassignments()
     _take_over(lab, name)
 
 
 def test_the_coordinator_is_killed(lab: Lab) -> None:
     """The one that takes over loads Prepare* and completes."""
-    prepared = _prepared(lab, _producer(lab, "killed"), Broker.pause, commits=True)
+    prepared = _prepare(lab, _start_producer(lab, "killed"), Broker.pause, commits=True)
     _check_refusals(lab, prepared)
     prepared.coordinator.kill()
     lab.disconnect()
     lab.check_live()
     prepared.away.resume()
-    wait_until(lambda: _coordinates(lab, "killed", prepared.other))
+    wait_until(lambda: _is_coordinator(lab, "killed", prepared.other))
     lab.check_live()
     prepared.coordinator.start()  # a partition is on it alone, and gets another marker
     lab.cluster.wait()
@@ -196,9 +190,9 @@ def test_the_coordinator_is_killed(lab: Lab) -> None:
     lab.check(ALONE)
 
 
-def _coordinates(lab: Lab, name: str, broker: Broker) -> bool:
+def _is_coordinator(lab: Lab, name: str, broker: Broker) -> bool:
     try:
-        return lab.routed.coordinator(name) == broker.node
+        return lab.routed.find_coordinator(name) == broker.node
     except (Refused, OSError):
         lab.disconnect()
         return False
@@ -208,14 +202,14 @@ def _coordinates(lab: Lab, name: str, broker: Broker) -> bool:
 def test_the_answer_is_lost(lab: Lab, commits: bool) -> None:
     """The client asks for the same end once more; under version 2 with the epoch that this very end raised."""
     name = f"lost-{commits}"
-    client = _producer(lab, name)
+    client = _start_producer(lab, name)
     _write(client)
-    end = _end_request(client, commits=commits)
+    end = _build_end_request(client, commits=commits)
     check(lab.routed.ask(end).error_code)
     lab.wait_for_state(name, "CompleteCommit" if commits else "CompleteAbort")
     client.end(commits=commits)
-    with pytest.raises(Refused, match=STANDS):
-        check(lab.routed.ask(_other_way(end)).error_code)
+    with pytest.raises(Refused, match=REFUSALS):
+        check(lab.routed.ask(_reverse_outcome(end)).error_code)
     _write(client)
     client.end(commits=True)
     if client.bumps:
@@ -226,8 +220,8 @@ def test_the_answer_is_lost(lab: Lab, commits: bool) -> None:
 
 
 def test_the_coordinator_moves_at_the_last_epoch(lab: Lab) -> None:
-    """Prepare* stands with an epoch that no client ever has, and the next transaction is another producer id's."""
-    client = _producer(lab, "last")
+    """Prepare* has an epoch that no client ever gets, and the next transaction has another producer id."""
+    client = _start_producer(lab, "last")
     begun = client.producer_id
     client.raise_epoch(LAST_EPOCH)
     _move(lab, client, commits=True)
@@ -238,15 +232,15 @@ def test_the_coordinator_moves_at_the_last_epoch(lab: Lab) -> None:
 def test_a_partition_without_a_leader(lab: Lab) -> None:
     """Some versions skip its marker and declare the transaction complete (KAFKA-20734); others wait for it."""
     name = "skipped"
-    prepared = _prepared(lab, _producer(lab, name), Broker.kill, commits=True)
+    prepared = _prepare(lab, _start_producer(lab, name), Broker.kill, commits=True)
     time.sleep(FENCED_S)
     standing = lab.copy_and_audit(is_live=True)
     prepared.away.start()
     lab.cluster.wait()
     lab.disconnect()
     lab.wait_for_state(name, "CompleteCommit")
-    lost = _lost(standing, name)
-    assert ((name, ALONE, AWAY - 1) in skipped_markers(lab.cluster.folder)) == bool(lost)
+    lost = _predict_missing_marker(standing, name)
+    assert ((name, ALONE, AWAY - 1) in read_skipped_markers(lab.cluster.folder)) == bool(lost)
     hanging = [transaction for transaction in lab.ask.find_hanging() if transaction.topic == ALONE]
     assert len(hanging) == len(lost)
     expected = set(lost)
@@ -266,7 +260,7 @@ def test_a_partition_without_a_leader(lab: Lab) -> None:
     lab.check(ALONE, lost)
 
 
-def _lost(copied: AuditedCopy, name: str) -> list[Fault]:
+def _predict_missing_marker(copied: AuditedCopy, name: str) -> list[Fault]:
     """Returns the fault of a transaction that was declared complete, or none while it is in Prepare*."""
     steps = harness.read(copied.folder / "logs").steps
     own_steps = [step for step in steps if step["transactional_id"] == name]

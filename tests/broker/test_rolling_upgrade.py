@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mar
 OLD, NEW = "3.9.1", "4.3.1"
 SKEW_MS = Config().clock_skew_ms
 COMMITS = 8
-"""Of each client between two steps: some of them commit offsets."""
+"""How often each client commits between two steps. Some of these transactions commit offsets."""
 
 
 @pytest.fixture
@@ -46,40 +46,39 @@ def test_a_proof_of_a_version_holds_for_the_leader_that_gave_it(lab: Lab) -> Non
     workers = [kind(lab.cluster, number, number) for number, kind in enumerate(kinds)]
     for worker in workers:
         worker.start()
-    _live(workers)
+    _wait_for_commits(workers)
     for broker in lab.cluster.brokers:
         lab.disconnect()
         broker.stop()
         broker.jars = newer
         lab.start()
-        _live(workers)
+        _wait_for_commits(workers)
     mixed, last = lab.cluster.folder / "mixed", lab.cluster.folder / "last"
     started_ms = copy(lab.cluster, mixed / "logs")
     raised_ms = time.time_ns() // 1_000_000
     _raise_features(lab, newer)
-    _live(workers)
+    _wait_for_commits(workers)
     workload.finish(workers)
     lab.stop()
     copy(lab.cluster, last / "logs")
 
-    (before, old), (after, new) = _proven(mixed), _proven(last)
+    (before, old), (after, new) = _read_proofs(mixed), _read_proofs(last)
     assert [proof.version for proof in old.proofs] == [(3, 8)]
-    assert _versions(before, TXN_TOPIC) == set()
-    assert _versions(before, OFFSETS_TOPIC) == {(2, 1), (4, 1)}
+    assert _list_lower_bounds(before, TXN_TOPIC) == set()
+    assert _list_lower_bounds(before, OFFSETS_TOPIC) == {(2, 1), (4, 1)}
     assert new.unknown_until_ms == NEVER
     assert new.at(started_ms) == (3, 8)
     assert new.at(raised_ms + 60_000) == (4, 2)
     assert all(
         proof.from_ms >= raised_ms - SKEW_MS for proof in new.proofs if proof.version > (3, 8)
     )
-    assert (4, 3) in _versions(after, TXN_TOPIC)
+    assert (4, 3) in _list_lower_bounds(after, TXN_TOPIC)
     for folder, at in ((mixed, started_ms), (last, None)):
         config = Config(copy_started_ms=at, abort_scan_ms=500)
         assert [row for row in harness.find(folder / "logs", config) if is_alarm(row)] == []
 
 
-def _live(workers: Sequence[workload.Worker]) -> None:
-    """Until each client has committed some more."""
+def _wait_for_commits(workers: Sequence[workload.Worker]) -> None:
     wanted = [worker.counts["commit"] + COMMITS for worker in workers]
     end = time.monotonic() + 60
     while any(
@@ -90,19 +89,19 @@ def _live(workers: Sequence[workload.Worker]) -> None:
 
 
 def _raise_features(lab: Lab, jars: Path) -> None:
-    """metadata.version and transaction.version of the new release, as after every rolling upgrade."""
+    """Raises metadata.version and transaction.version, as after every rolling upgrade."""
     command = ["--bootstrap-server", lab.cluster.bootstrap, "upgrade", "--release-version", NEW[:3]]
     run_tool(jars, "org.apache.kafka.tools.FeatureCommand", command)
 
 
-def _proven(folder: Path) -> tuple[list[Evidence], ClusterVersions]:
-    """First records of each format, and what is known of all brokers."""
+def _read_proofs(folder: Path) -> tuple[list[Evidence], ClusterVersions]:
+    """Returns the first records of each format, and what is known of all brokers."""
     run: Any = harness.read(folder / "logs")
     (brokers,) = broker_versions.find_known(run).values()
     return broker_versions.find_formats(run), brokers
 
 
-def _versions(formats: list[Evidence], topic: str) -> set[Version]:
-    """Lower bounds of the leaders of an internal topic."""
+def _list_lower_bounds(formats: list[Evidence], topic: str) -> set[Version]:
+    """Returns the lowest possible versions of the leaders of an internal topic."""
     leaders = version_bounds.find_leader_bounds(formats)
     return {bound.version for (_, led, _, _), bound in leaders.items() if led == topic}

@@ -36,15 +36,14 @@ def test_commits_and_aborts(lab: Lab) -> None:
     assert lab.ask.fetch_offsets(group) == {(topic, 0): 4}
     assert len(consume_offsets(lab, topic, 0)) == 3
     copied = lab.check(topic)
-    assert lab.committed(copied, group) == {(topic, 0): 4}
+    assert copied.read_offsets(group) == {(topic, 0): 4}
 
 
 def test_copies_taken_while_clients_write_are_silent(lab: Lab) -> None:
     """Transactions begin and end between the files of a copy, and one stays open within its timeout."""
     topic = lab.create_topic("busy")
     slow = RawProducer(lab.raw, f"{topic}-slow", timeout_ms=600_000)
-    slow.add(topic, 0)
-    slow.produce(topic, 0)
+    slow.add_and_produce(topic, 0)
     lab.settle()
     for number in range(3):
         folder = lab.cluster.folder / f"busy-{number}"
@@ -61,8 +60,7 @@ def test_data_outside_any_transaction_hangs(lab: Lab) -> None:
     """KIP-890's first case: Produce without AddPartitionsToTxn, and a producer nobody knows."""
     topic = lab.create_topic("hanging")
     late = RawProducer(lab.raw, f"{topic}-late")
-    late.add(topic, 0)
-    late.produce(topic, 0)
+    late.add_and_produce(topic, 0)
     lab.commit(late)
     not_listed = late.produce(topic, 1)
     orphan = lab.write_orphan(topic)
@@ -110,15 +108,14 @@ def test_a_run_of_an_older_epoch_hangs_unseen(lab: Lab) -> None:
     """`find-hanging` asks whether the id's transaction lists the partition, not with which epoch."""
     topic = lab.create_topic("blind")
     old = RawProducer(lab.raw, f"{topic}-id")
-    old.add(topic, 0)
-    old.produce(topic, 0)
+    old.add_and_produce(topic, 0)
     lab.commit(old)
     new = RawProducer(lab.raw, old.transactional_id, timeout_ms=600_000)
     assert (new.producer_id, new.epoch) == (old.producer_id, old.epoch + 1)
     zombie = old.produce(topic, 0)
     new.add(topic, 0, 1)
     new.produce(topic, 1)
-    assert lab.ask.open_transactions(topic, 0) == {(old.producer_id, zombie)}
+    assert lab.ask.fetch_open_transactions(topic, 0) == {(old.producer_id, zombie)}
     assert [
         transaction for transaction in lab.ask.find_hanging() if transaction.topic == topic
     ] == []
@@ -134,8 +131,7 @@ def test_a_run_of_an_older_epoch_hangs_unseen(lab: Lab) -> None:
 def test_a_fenced_producer_is_refused(lab: Lab) -> None:
     topic = lab.create_topic("fenced")
     old = RawProducer(lab.raw, f"{topic}-id")
-    old.add(topic, 0)
-    old.produce(topic, 0)
+    old.add_and_produce(topic, 0)
     new = start_producer(lab, old.transactional_id)
     with pytest.raises(Refused, match=FENCED):
         old.send(topic, 0, old.batch(3))
@@ -212,10 +208,7 @@ def test_an_operator_aborts_a_live_transaction(lab: Lab) -> None:
     producer.add(topic, 0, 1)
     first, other = producer.produce(topic, 0), producer.produce(topic, 1)
     by_hand = lab.ask.fetch_ends(topic, 0).read_uncommitted
-    lab.ask.run_line(
-        "kafka-transactions.sh --bootstrap-server <host:port> abort "
-        f"--topic {topic} --partition 0 --start-offset {first}"
-    )
+    lab.ask.abort(topic, 0, first)
     later = producer.produce(topic, 0)
     lab.commit(producer)
     assert consume_offsets(lab, topic, 0) == [later, later + 1, later + 2]

@@ -8,11 +8,9 @@ from collections.abc import Iterator
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from schemas import bronze
-from tests import harness
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab.clients import start_producer
-from tests.lab.lab import AuditedCopy, Lab, wait_until
+from tests.lab.lab import Lab, wait_until
 from tests.lab.program import Program, run_tool
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
@@ -60,17 +58,18 @@ def test_members_come_and_go(lab: Lab, sharers: list[Program]) -> None:
     _write(lab, 0)
     first.start()
     second.start()
-    wait_until(lambda: _shared(sharers) >= RECORDS // 4, sharers)
+    wait_until(lambda: _count_consumed(sharers) >= RECORDS // 4, sharers)
     assert lab.copy_and_audit(is_live=True).faults == set()
     first.kill()
     _write(lab, RECORDS)
     assert lab.copy_and_audit(is_live=True).faults == set()
     first.start()
-    wait_until(lambda: _shared(sharers) >= RECORDS, sharers)
+    wait_until(lambda: _count_consumed(sharers) >= RECORDS, sharers)
     copied = lab.check(TOPIC)
     assert copied.faults == set()
-    _check_records(copied)
-    assert lab.committed(copied, BESIDE) == lab.ask.fetch_offsets(BESIDE)
+    assert copied.list_record_types(GROUP) >= {10, 11, 12, 13, 14, 15}
+    assert {replica.topic for replica in copied.read_tables().replicas} >= {STATE_TOPIC, TOPIC}
+    assert copied.read_offsets(BESIDE) == lab.ask.fetch_offsets(BESIDE)
     for sharer in sharers:
         sharer.stop()
     command = ["--bootstrap-server", lab.cluster.bootstrap, "--delete", "--group", GROUP]
@@ -80,7 +79,7 @@ def test_members_come_and_go(lab: Lab, sharers: list[Program]) -> None:
 
 
 def _write(lab: Lab, start: int) -> None:
-    """Records in transactions, a third of them aborted, with offsets of another group."""
+    """Writes records in transactions, a third of them aborted, with offsets of another group."""
     producer = start_producer(lab, "writer")
     group = Consumer({"bootstrap.servers": lab.cluster.bootstrap, "group.id": BESIDE})
     for number in range(start, start + RECORDS):
@@ -93,8 +92,8 @@ def _write(lab: Lab, start: int) -> None:
     group.close()
 
 
-def _shared(sharers: list[Program]) -> int:
-    """Records that members got, as they say."""
+def _count_consumed(sharers: list[Program]) -> int:
+    """Counts the records that the members report as consumed."""
     count = 0
     for sharer in sharers:
         for line in (sharer.folder / "output.txt").read_text().splitlines():
@@ -102,14 +101,3 @@ def _shared(sharers: list[Program]) -> int:
                 event = json.loads(line)
                 count += event["count"] if event["name"] == "records_consumed" else 0
     return count
-
-
-def _check_records(copied: AuditedCopy) -> None:
-    """Group records by their type; the state topic holds records of no producer."""
-    read = harness.read(copied.folder / "logs")
-    assert read.unreadable == []
-    record_types = {
-        row["record_type"] for row in read.read_details(bronze.GROUP_METADATA, "group_id", GROUP)
-    }
-    assert record_types >= {10, 11, 12, 13, 14, 15}
-    assert {replica.topic for replica in read.replicas} >= {STATE_TOPIC, TOPIC}

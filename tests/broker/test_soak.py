@@ -24,10 +24,10 @@ from tests.lab import workload
 from tests.lab.copying import copy
 from tests.lab.crash_losses import (
     Decision,
-    decisions,
     is_lost_decision,
     is_skipped_marker,
-    skipped_markers,
+    read_decisions,
+    read_skipped_markers,
 )
 from tests.lab.lab import Lab
 from tests.lab.raw import RawProducer, Refused
@@ -50,11 +50,11 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 class Copier(threading.Thread):
     """Copies everything at random moments."""
 
-    def __init__(self, lab: Lab, chance: random.Random) -> None:
+    def __init__(self, lab: Lab, rng: random.Random) -> None:
         super().__init__(daemon=True)
         self._lab = lab
         begins = time.monotonic()
-        self._moments = [begins + chance.random() * SECONDS for _ in range(COPIES)]
+        self._moments = [begins + rng.random() * SECONDS for _ in range(COPIES)]
         self.copies: list[Copy] = []
 
     def run(self) -> None:
@@ -64,39 +64,37 @@ class Copier(threading.Thread):
             self.copies.append((folder, copy(self._lab.cluster, folder / "logs")))
 
 
-def disturb(lab: Lab, chance: random.Random, number: int) -> str:
-    """One thing that operators and accidents do."""
-    (what,) = chance.choices(["kill", "stop", "crash", "topic"], [4, 2, 1, 4])
+def disturb(lab: Lab, rng: random.Random, number: int) -> str:
+    """Causes one random disturbance and returns its name."""
+    (what,) = rng.choices(["kill", "stop", "crash", "topic"], [4, 2, 1, 4])
     if what == "topic":
-        _short_lived(lab, f"short-{number}", chance)
+        _use_and_delete_topic(lab, f"short-{number}", rng)
         return what
-    broker = chance.choice(lab.cluster.brokers)
+    broker = rng.choice(lab.cluster.brokers)
     lab.disconnect()
     {"kill": broker.kill, "stop": broker.stop, "crash": lab.kill}[what]()
     if what == "crash":
         copy(lab.cluster, lab.cluster.folder / f"crashed-{number}")
-    time.sleep(chance.random() * 3)
+    time.sleep(rng.random() * 3)
     lab.start()
     return what
 
 
-def _short_lived(lab: Lab, topic: str, chance: random.Random) -> None:
-    """A topic that is deleted, some times in the middle of a transaction."""
+def _use_and_delete_topic(lab: Lab, topic: str, rng: random.Random) -> None:
+    """Creates a topic and deletes it, sometimes in the middle of a transaction."""
     lab.ask.create(topic, 2)
     routed = Routed(lab.cluster)
     try:
-        bumps = not lab.cluster.version.startswith("3.")
+        bumps = lab.cluster.bumps
         producer = RawProducer(routed, topic, timeout_ms=workload.TIMEOUT_MS, bumps=bumps)
         for name in (topic, workload.TOPICS[0]):
-            if not bumps:
-                producer.add(name, 0)
-            producer.produce(name, 0)
-        if chance.random() < 0.5:
+            producer.add_and_produce(name, 0)
+        if rng.random() < 0.5:
             producer.end(commits=True)
         lab.ask.delete(topic)
         producer.end(commits=True)
     except Refused:
-        pass  # of a transaction that was ended already, or of a partition that is gone
+        pass  # The transaction has ended already, or its partition is deleted.
     finally:
         routed.close()
 
@@ -104,18 +102,18 @@ def _short_lived(lab: Lab, topic: str, chance: random.Random) -> None:
 def test_random_load_and_failures_raise_no_false_alarm(lab: Lab) -> None:
     seed = int(os.environ.get("BROKER_SOAK_SEED", random.randrange(1 << 32)))
     print(f"BROKER_SOAK_SEED={seed} BROKER_SOAK_SECONDS={SECONDS}")
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     lab.create_topic(workload.TOPICS[0], workload.PARTITIONS)
     lab.create_topic(workload.TOPICS[1], workload.PARTITIONS, **workload.COMPACTED)
     workers = workload.make_workers(lab.cluster, seed)
-    copier = Copier(lab, chance)
+    copier = Copier(lab, rng)
     counts: Counter[str] = Counter()
     end = time.monotonic() + SECONDS
     for thread in (*workers, copier):
         thread.start()
     while time.monotonic() < end:
-        time.sleep(chance.random() * 4)
-        counts[disturb(lab, chance, counts.total())] += 1
+        time.sleep(rng.random() * 4)
+        counts[disturb(lab, rng, counts.total())] += 1
         if counts.total() == 1:
             for topic in ("__transaction_state", "__consumer_offsets"):
                 lab.ask.configure_topic(topic, **workload.COMPACTED)
@@ -134,15 +132,15 @@ def _judge(copies: list[Copy]) -> None:
     """Checks that only lost decisions and skipped markers are reported, and that no replicated batch disappears."""
     before: dict[tuple[str, int], set[tuple[int, int, int]]] = {}
     crashed = copies[0][0].parent.glob("crashed-*/broker-*")
-    skipped = skipped_markers(copies[0][0].parent)
-    crashed_decisions: set[Decision] = set().union(*map(decisions, crashed))
+    skipped = read_skipped_markers(copies[0][0].parent)
+    crashed_decisions: set[Decision] = set().union(*map(read_decisions, crashed))
     for folder, started_ms in copies:
         config = Config(copy_started_ms=started_ms, abort_scan_ms=500)
-        loud = [row for row in harness.find(folder / "logs", config) if is_alarm(row)]
-        crashed_decisions |= set().union(*map(decisions, (folder / "logs").glob("broker-*")))
-        lost = [row for row in loud if is_lost_decision(row, folder / "logs", crashed_decisions)]
-        lost += [row for row in loud if is_skipped_marker(row, skipped)]
-        assert [row for row in loud if row not in lost] == [], (folder, started_ms)
+        alarms = [row for row in harness.find(folder / "logs", config) if is_alarm(row)]
+        crashed_decisions |= set().union(*map(read_decisions, (folder / "logs").glob("broker-*")))
+        lost = [row for row in alarms if is_lost_decision(row, folder / "logs", crashed_decisions)]
+        lost += [row for row in alarms if is_skipped_marker(row, skipped)]
+        assert [row for row in alarms if row not in lost] == [], (folder, started_ms)
         for replica in find_best_replicas(folder).values():
             if replica.place[0] != workload.TOPICS[0]:
                 continue

@@ -8,13 +8,10 @@ from collections.abc import Iterator
 import pytest
 from confluent_kafka import Producer
 
-from pipeline.replay.application import identify_application
-from schemas import bronze
-from tests import harness
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab import artifacts
 from tests.lab.clients import consume_records
-from tests.lab.lab import AuditedCopy, Lab
+from tests.lab.lab import Lab
 from tests.lab.program import Program, write_properties
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
@@ -41,8 +38,7 @@ SESSIONS = {
     ids=lambda case: f"kafka-{case[0]}-{case[1]}",
 )
 def case(request: pytest.FixtureRequest) -> tuple[str, str]:
-    chosen: tuple[str, str] = request.param
-    return chosen
+    return request.param
 
 
 @pytest.fixture
@@ -83,7 +79,7 @@ def test_instances_come_and_go(lab: Lab, instances: list[Program], case: tuple[s
     words = _Words(lab)
     first.start()
     second.start()
-    words.until_counted(40)
+    words.send_and_wait(40)
     lab.watch(f"{STORE}-changelog", PARTITIONS)
     lab.watch(f"{STORE}-repartition", PARTITIONS)
     lab.check_live()
@@ -93,16 +89,17 @@ def test_instances_come_and_go(lab: Lab, instances: list[Program], case: tuple[s
     first.kill()
     words.send(40)
     lab.check_live()
-    words.until_counted(40)
+    words.send_and_wait(40)
     first.start()
     words.send(40)
     second.stop()
     lab.check_live()
-    words.until_counted(40)
+    words.send_and_wait(40)
     copied = lab.check("beside")
     assert copied.faults == set()
-    assert lab.committed(copied, APPLICATION) == lab.ask.fetch_offsets(APPLICATION)
-    _check_groups(copied, case[1])
+    assert copied.read_offsets(APPLICATION) == lab.ask.fetch_offsets(APPLICATION)
+    assert copied.list_record_types(APPLICATION) & {2, 17} == {2 if case[1] == "classic" else 17}
+    assert copied.list_applications() == {f"{APPLICATION} (Kafka Streams v2)"}
     for instance in instances:
         instance.stop()
     lab.settle()
@@ -127,16 +124,16 @@ class _Words:
             time.sleep(0.02)
         self._sent += lines
 
-    def until_counted(self, lines: int) -> None:
-        """Sends more, and waits until what readers of committed records see is the number of all."""
+    def send_and_wait(self, lines: int) -> None:
+        """Sends more, and waits until the committed count equals the number of all lines sent."""
         self.send(lines)
         end = time.monotonic() + 90
-        while (seen := self._counted()) != self._sent:
+        while (seen := self._read_count()) != self._sent:
             assert seen < self._sent, "a line was counted twice"
             assert time.monotonic() < end, (seen, self._sent)
             time.sleep(1)
 
-    def _counted(self) -> int:
+    def _read_count(self) -> int:
         counts = [
             int.from_bytes(record.value() or b"", "big")
             for partition in range(PARTITIONS)
@@ -145,21 +142,3 @@ class _Words:
         ]
         assert counts == list(range(1, len(counts) + 1)), "a count came twice, or was left out"
         return len(counts)
-
-
-def _check_groups(copied: AuditedCopy, protocol: str) -> None:
-    """Records of the newer groups are recognised by their type, and none is taken for damage."""
-    read = harness.read(copied.folder / "logs")
-    assert read.unreadable == []
-    record_types = {
-        row["record_type"]
-        for row in read.read_details(bronze.GROUP_METADATA, "group_id", APPLICATION)
-    }
-    assert (2 in record_types, 17 in record_types) == (protocol == "classic", protocol == "streams")
-    ids = {row["transactional_id"] for row in read.states}
-    applications = {
-        str(identify_application(transactional_id))
-        for transactional_id in ids
-        if not transactional_id.startswith("traffic")
-    }
-    assert applications == {f"{APPLICATION} (Kafka Streams v2)"}

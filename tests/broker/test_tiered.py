@@ -19,7 +19,7 @@ from tests.lab.lab import AuditedCopy, Lab, predict_hang, wait_until
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
-LIFE_SECONDS = 40
+LOAD_SECONDS = 40
 STORAGE = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage"
 TIERED = {
     "remote_storage_enable": "true", "segment_ms": "300", "local_retention_ms": "300",
@@ -27,7 +27,7 @@ TIERED = {
 }  # fmt: skip
 
 
-def _settings(version: str, remote: Path) -> dict[str, Any]:
+def _build_settings(version: str, remote: Path) -> dict[str, Any]:
     """Returns settings for brokers that share one remote storage and upload their segments at once."""
     jars = artifacts.fetch_tiered_storage(version)
     return {
@@ -50,11 +50,13 @@ def _settings(version: str, remote: Path) -> dict[str, Any]:
 @pytest.fixture(params=VERSIONS, ids=lambda version: f"kafka-{version}")
 def lab(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     folder = tmp_path_factory.mktemp("tiered")
-    yield from run_lab(request.param, folder / "lab", _settings(request.param, folder / "remote"))
+    yield from run_lab(
+        request.param, folder / "lab", _build_settings(request.param, folder / "remote")
+    )
 
 
 def test_old_segments_are_elsewhere(lab: Lab) -> None:
-    """What hangs keeps its segments on the broker; its end lets them go, and consumers still get all of it."""
+    """A hanging transaction keeps its segments on the broker until it ends. Consumers still get all records."""
     topic = lab.create_topic("tiered", **TIERED)
     _write(lab, topic)
     hangs = lab.write_orphan(topic)
@@ -63,10 +65,7 @@ def test_old_segments_are_elsewhere(lab: Lab) -> None:
     lab.check(topic, predict_hang(topic, 0, hangs, "orphan_producer"))
     _check_remote_history(lab, topic)
     assert 0 < lab.ask.fetch_starts(topic, 0).local_log <= hangs
-    lab.ask.run_line(
-        "kafka-transactions.sh --bootstrap-server <host:port> abort "
-        f"--topic {topic} --partition 0 --start-offset {hangs}"
-    )
+    lab.ask.abort(topic, 0, hangs)
     wait_until(lambda: all(_is_emptied(lab, topic, partition) for partition in (0, 1)))
     assert consume_offsets(lab, topic, 0)[0] == 0
     lab.expected[topic] = set()
@@ -82,7 +81,7 @@ def brokers(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Lab]:
     folder = tmp_path_factory.mktemp("tiered")
-    settings = _settings(request.param, folder / "remote")
+    settings = _build_settings(request.param, folder / "remote")
     yield from run_lab(request.param, folder / "lab", settings, nodes=3)
 
 
@@ -111,7 +110,7 @@ def test_replicas_begin_where_the_leader_does(brokers: Lab) -> None:
         if replica.topic == topic and replica.partition in began
     } == {(node, *place) for node in (1, 2, 3) for place in began.items()}
     brokers.ask.configure_topic(topic, **TIERED | {"retention_ms": "8000"})
-    _live(brokers, places)
+    _move_under_load(brokers, places)
     brokers.check(topic)
     brokers.check_stopped()
 
@@ -119,30 +118,30 @@ def test_replicas_begin_where_the_leader_does(brokers: Lab) -> None:
 def _reassign(lab: Lab, places: list[tuple[str, int]], nodes: list[int]) -> None:
     """Moves partitions, and waits until they are there."""
     lab.ask.reassign(dict.fromkeys(places, nodes))
-    wait_until(lambda: not lab.ask.list_reassignments())
+    lab.wait_for_reassignments()
 
 
-def _live(lab: Lab, places: list[tuple[str, int]]) -> None:
+def _move_under_load(lab: Lab, places: list[tuple[str, int]]) -> None:
     """Clients write while replicas come and go, and no copy has a fault."""
-    workers = workload.make_workers(lab.cluster, LIFE_SECONDS)
+    workers = workload.make_workers(lab.cluster, LOAD_SECONDS)
     for worker in workers:
         worker.start()
-    chance = random.Random(LIFE_SECONDS)
-    end = time.monotonic() + LIFE_SECONDS
+    rng = random.Random(LOAD_SECONDS)
+    end = time.monotonic() + LOAD_SECONDS
     while time.monotonic() < end:
-        place = chance.choice(places)
-        lab.ask.reassign({place: chance.sample([1, 2, 3], chance.choice([2, 3]))})
-        if chance.random() < 0.2:
+        place = rng.choice(places)
+        lab.ask.reassign({place: rng.sample([1, 2, 3], rng.choice([2, 3]))})
+        if rng.random() < 0.2:
             lab.ask.delete_records(*place)
-        time.sleep(chance.random() * 2)
+        time.sleep(rng.random() * 2)
         assert lab.copy_and_audit(is_live=True).faults == set()
     workload.finish(workers)
-    wait_until(lambda: not lab.ask.list_reassignments())
+    lab.wait_for_reassignments()
     lab.disconnect()  # the admin asks the coordinators that it found once
 
 
 def _write(lab: Lab, topic: str, transactions: int = 6) -> None:
-    """Transactions over both partitions, a third of them aborted, in a segment each."""
+    """Writes transactions over both partitions, a third of them aborted, in a segment each."""
     producer = start_producer(lab, "writer")
     for number in range(transactions):
         producer.begin_transaction()

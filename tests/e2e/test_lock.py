@@ -12,8 +12,8 @@ import pytest
 
 from jobs import lock
 from pipeline.errors import OutputLocked
+from pipeline.installation import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 HOLD = """
 import sys, time
 from jobs import lock
@@ -31,22 +31,22 @@ for _ in range(20):
 """
 
 
-def _python(code: str, *arguments: str) -> subprocess.Popen[str]:
+def _start_python(code: str, *arguments: str) -> subprocess.Popen[str]:
     command = [sys.executable, "-c", code, *arguments]
     return subprocess.Popen(
         command, env={**os.environ, "PYTHONPATH": str(ROOT)}, stdout=subprocess.PIPE, text=True
     )
 
 
-def _holder(output: Path, seconds: float) -> subprocess.Popen[str]:
-    process = _python(HOLD, str(output), str(seconds))
+def _start_holder(output: Path, seconds: float) -> subprocess.Popen[str]:
+    process = _start_python(HOLD, str(output), str(seconds))
     assert process.stdout is not None
     assert process.stdout.readline() == "held\n"
     return process
 
 
 def test_the_second_run_names_the_holder(tmp_path: Path) -> None:
-    with _holder(tmp_path, 60) as process:
+    with _start_holder(tmp_path, 60) as process:
         assert lock.is_held(str(tmp_path))
         with pytest.raises(OutputLocked) as error, lock.hold(str(tmp_path)):
             pass
@@ -56,7 +56,7 @@ def test_the_second_run_names_the_holder(tmp_path: Path) -> None:
 
 
 def test_a_killed_holder_leaves_no_lock(tmp_path: Path) -> None:
-    with _holder(tmp_path, 60) as process:
+    with _start_holder(tmp_path, 60) as process:
         os.kill(process.pid, signal.SIGKILL)
         process.wait()
     assert not lock.is_held(str(tmp_path))
@@ -65,13 +65,13 @@ def test_a_killed_holder_leaves_no_lock(tmp_path: Path) -> None:
 
 
 def test_the_second_run_can_wait(tmp_path: Path) -> None:
-    with _holder(tmp_path, 0.5), lock.hold(str(tmp_path), 30):
+    with _start_holder(tmp_path, 0.5), lock.hold(str(tmp_path), 30):
         assert lock.describe_holder(str(tmp_path)).startswith(f"process {os.getpid()} on ")
 
 
 def test_never_two_at_once(tmp_path: Path) -> None:
     (tmp_path / "counter").write_text("0")
-    processes = [_python(CONTEND, str(tmp_path)) for _ in range(3)]
+    processes = [_start_python(CONTEND, str(tmp_path)) for _ in range(3)]
     assert [process.wait() for process in processes] == [0, 0, 0]
     assert (tmp_path / "counter").read_text() == "60"
 

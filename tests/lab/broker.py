@@ -62,7 +62,7 @@ class Broker(Program):
 
     def format(self) -> None:
         """Writes the settings and formats the log directory."""
-        file = write_properties(self._properties, self._settings())
+        file = write_properties(self._properties, self._build_settings())
         if self.cluster.uses_zookeeper:
             return
         command = ["format", "-t", self.cluster.cluster_id, "-c", file]
@@ -84,7 +84,7 @@ class Broker(Program):
         self.send_signal(signal.SIGCONT)
         self.is_paused = False
 
-    def _settings(self) -> Mapping[str, Any]:
+    def _build_settings(self) -> Mapping[str, Any]:
         nodes = self.cluster.brokers
         replicas = len(nodes)
         settings = {
@@ -171,7 +171,7 @@ class Cluster:
         running = [broker for broker in self.brokers if broker.is_running]
         end = time.monotonic() + START_SECONDS
         for broker in running:
-            while not _knows(broker.port, len(running)):
+            while not _sees_brokers(broker.port, len(running)):
                 if not broker.is_running or time.monotonic() > end:
                     raise RuntimeError(
                         f"broker {broker.node} did not start:\n{broker.read_output()}"
@@ -202,7 +202,7 @@ def find_free_port() -> int:
     raise RuntimeError("no port is free")
 
 
-def _knows(port: int, nodes: int) -> bool:
+def _sees_brokers(port: int, nodes: int) -> bool:
     try:
         with Raw(HOST, port, timeout_s=5) as raw:
             return len(raw.ask(MetadataRequest[4](topics=[])).brokers) >= nodes

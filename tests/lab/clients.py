@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 
-from confluent_kafka import Consumer, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
 from tests.lab.lab import Lab
 
@@ -42,16 +42,19 @@ def consume_records(lab: Lab, topic: str, partition: int) -> list[Message]:
     )  # fmt: skip
     try:
         consumer.assign([TopicPartition(topic, partition, 0)])
-        return list(_until_end(consumer))
+        return list(_poll_until_end(consumer))
     finally:
         consumer.close()
 
 
-def _until_end(consumer: Consumer) -> Iterator[Message]:
+def _poll_until_end(consumer: Consumer) -> Iterator[Message]:
     end = time.monotonic() + 60
     while time.monotonic() < end:
         message = consumer.poll(0.5)
-        if message is not None and message.error():
+        if message is None:
+            continue
+        if error := message.error():
+            assert error.code() == KafkaError._PARTITION_EOF, error
             return
-        if message is not None:
-            yield message
+        yield message
+    raise TimeoutError("the consumer did not reach the end of the partition")

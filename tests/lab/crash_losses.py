@@ -27,8 +27,8 @@ _SKIPPED = re.compile(
 _PARTITION = re.compile(r"([\w.-]+)-(\d+)")
 
 
-def decisions(broker: Path) -> set[Decision]:
-    """Prepare* records in the log of one broker, whoever else has them."""
+def read_decisions(broker: Path) -> set[Decision]:
+    """Returns the Prepare* records in the log of one broker, replicated or not."""
     replayed = harness.read(broker)
     return {
         (row["transactional_id"], row["offset"], row["state"], row["producer_epoch"])
@@ -54,7 +54,7 @@ def is_lost_decision(finding: dict[str, Any], copy: Path, evidence: set[Decision
     )
 
 
-def skipped_markers(cluster: Path) -> set[Skipped]:
+def read_skipped_markers(cluster: Path) -> set[Skipped]:
     """Returns the markers that the brokers logged as skipped, including those for deleted partitions."""
     broker_logs = "".join(
         file.read_text(errors="replace") for file in cluster.glob("broker-*/output.txt")

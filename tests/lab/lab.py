@@ -13,7 +13,9 @@ from kafka.errors import (
     NotCoordinatorError,
 )
 
+from pipeline.replay.application import identify_application
 from pipeline.settings.config import Config
+from schemas import bronze
 from tests import harness
 from tests.differential.replicas import Replica, find_best_replicas, read_committed_offsets
 from tests.lab.broker import HOST, Cluster
@@ -28,6 +30,12 @@ from tests.score import is_alarm
 GRACE_MS = 1_000
 SKEW_MS = 500
 COORDINATORS = 4
+AUDIT_SETTINGS = {
+    "marker_grace_ms": GRACE_MS,
+    "clock_skew_ms": SKEW_MS,
+    "abort_scan_ms": 500,
+    "transaction_state_partitions": COORDINATORS,
+}
 SETTLED_S = (GRACE_MS + SKEW_MS) / 1000 + 0.5
 Finding = dict[str, Any]
 
@@ -62,8 +70,8 @@ class AuditedCopy(NamedTuple):
     """A copy and what was found in it.
 
     Attributes:
-        folder: With `logs/broker-<n>`.
-        started_ms: When a live copy was begun; None of stopped brokers.
+        folder: It holds `logs/broker-<n>`.
+        started_ms: When a live copy began, or None if the brokers were stopped.
         faults: Everything above `info`, and manual aborts.
         findings: All findings, with their advice.
     """
@@ -79,6 +87,25 @@ class AuditedCopy(NamedTuple):
         matches = [finding for finding in self.findings if wanted.items() <= finding.items()]
         assert len(matches) == 1, (wanted, self.faults)
         return matches[0]
+
+    def read_offsets(self, group: str) -> dict[tuple[str, int], int | None]:
+        """Returns what a group had committed according to the files."""
+        return read_committed_offsets(self.folder)[group]
+
+    def read_tables(self) -> harness.Audit:
+        """Decodes the copy, and checks that nothing in it is taken for damage."""
+        tables = harness.read(self.folder / "logs")
+        assert tables.unreadable == []
+        return tables
+
+    def list_record_types(self, group: str) -> set[int]:
+        rows = self.read_tables().read_details(bronze.GROUP_METADATA, "group_id", group)
+        return {row["record_type"] for row in rows}
+
+    def list_applications(self) -> set[str]:
+        """Returns the applications of all transactional ids except the lab's own."""
+        ids = {row["transactional_id"] for row in self.read_tables().states}
+        return {str(identify_application(name)) for name in ids if not name.startswith("traffic")}
 
 
 class Lab:
@@ -184,17 +211,20 @@ class Lab:
         for producer in self._traffic:
             self.wait_for_state(producer.transactional_id, "CompleteCommit")
 
+    def wait_for_reassignments(self) -> None:
+        wait_until(lambda: not self.ask.list_reassignments())
+
     def wait_for_state(self, transactional_id: str, state: str) -> None:
         """Waits until the coordinator, whoever it is by now, says that an id is in a state."""
         end = time.monotonic() + 60
-        while (current_state := self._state(transactional_id)) != state:
+        while (current_state := self._fetch_state(transactional_id)) != state:
             assert time.monotonic() < end, (transactional_id, current_state)
             time.sleep(0.05)
 
-    def _state(self, transactional_id: str) -> str:
+    def _fetch_state(self, transactional_id: str) -> str:
         """Returns the state of an id, or "" while the brokers disagree about its coordinator."""
         try:
-            return self.ask.state(transactional_id)
+            return self.ask.fetch_state(transactional_id)
         except (CoordinatorLoadInProgressError, CoordinatorNotAvailableError, NotCoordinatorError):
             self.ask.close()
             self._questions = None
@@ -241,7 +271,6 @@ class Lab:
         return copied
 
     def copy_and_audit(self, *, is_live: bool, config: Config | None = None) -> AuditedCopy:
-        """A copy and its audit."""
         self._copies += 1
         folder = self.cluster.folder / f"copy-{self._copies}"
         started_ms = copy(self.cluster, folder / "logs")
@@ -250,43 +279,33 @@ class Lab:
     def audit(
         self, folder: Path, started_ms: int | None, config: Config | None = None
     ) -> AuditedCopy:
-        """The audit of a copy, with `started_ms` as its `copy_started_ms`."""
-        config = config or Config(
-            copy_started_ms=started_ms,
-            marker_grace_ms=GRACE_MS, clock_skew_ms=SKEW_MS, abort_scan_ms=500,
-            transaction_state_partitions=COORDINATORS,
-        )  # fmt: skip
+        config = config or Config(copy_started_ms=started_ms, **AUDIT_SETTINGS)
         rows = harness.find(folder / "logs", config)
-        loud = [row for row in rows if is_alarm(row) or row["code"] == "manual_abort"]
-        return AuditedCopy(
-            folder, started_ms,
-            {Fault(row["code"], row["class"], row["topic"], row["partition"], row["first_offset"])
-             for row in loud},
-            rows,
-        )  # fmt: skip
-
-    def committed(self, copied: AuditedCopy, group: str) -> dict[tuple[str, int], int | None]:
-        """What a group had committed, as the files say."""
-        return read_committed_offsets(copied.folder)[group]
+        faults = {
+            Fault(row["code"], row["class"], row["topic"], row["partition"], row["first_offset"])
+            for row in rows
+            if is_alarm(row) or row["code"] == "manual_abort"
+        }
+        return AuditedCopy(folder, started_ms, faults, rows)
 
     def _fetch_broker_view(self) -> dict[tuple[str, int], object]:
-        """Ends and open transactions of each partition, as the brokers say."""
+        """Returns the ends and open transactions of each partition according to the brokers."""
         return {
-            place: (*self.ask.fetch_ends(*place), self.ask.open_transactions(*place))
-            for place in self._places()
+            place: (*self.ask.fetch_ends(*place), self.ask.fetch_open_transactions(*place))
+            for place in self._list_partitions()
         }
 
     def _replay_view(self, copied: AuditedCopy) -> dict[tuple[str, int], object]:
         """Returns the ends and open transactions of each partition according to the copied files."""
         best = find_best_replicas(copied.folder)
-        return {place: _ends(best.get(place)) for place in self._places()}
+        return {place: _replay_ends(best.get(place)) for place in self._list_partitions()}
 
-    def _places(self) -> list[tuple[str, int]]:
+    def _list_partitions(self) -> list[tuple[str, int]]:
         topics = self._topics | self._watched
         return [(topic, at) for topic, count in topics.items() for at in range(count)]
 
 
-def _ends(replica: Replica | None) -> tuple[int, int, set[tuple[int, int]]]:
+def _replay_ends(replica: Replica | None) -> tuple[int, int, set[tuple[int, int]]]:
     if replica is None:
         return 0, 0, set()
     end = replica.log_end_offset

@@ -97,22 +97,18 @@ class Questions:
         self._admin.delete_topics([topic])
 
     def move_to_disks(self, disks: Mapping[tuple[str, int], Path], node: int) -> None:
-        """AlterReplicaLogDirs (KIP-113): (topic, partition) -> log directory; of partitions that are there."""
+        """Moves replicas of a broker to other log directories (AlterReplicaLogDirs, KIP-113)."""
         asked = {(*place, node): str(disk) for place, disk in disks.items()}
         self._admin.alter_replica_log_dirs(asked)
 
     def reassign(self, replicas: Mapping[tuple[str, int], list[int] | None]) -> list[str | None]:
-        """AlterPartitionReassignments (KIP-455); None cancels the one that goes on.
-
-        Returns:
-            The error of each partition, None where it was taken.
-        """
+        """Reassigns partitions (KIP-455), and returns the error of each, or None. The target None cancels a move."""
         asked = {TopicPartition(*place): nodes for place, nodes in replicas.items()}
         response = self._admin.alter_partition_reassignments(asked)
         return [None if error is None else error.__name__ for error in response.values()]
 
     def list_reassignments(self) -> set[tuple[str, int]]:
-        """Partitions whose replicas are moving."""
+        """Returns the partitions whose replicas are moving."""
         return {
             (place.topic, place.partition) for place in self._admin.list_partition_reassignments()
         }
@@ -134,7 +130,7 @@ class Questions:
         self._admin.create_partitions({topic: partitions})
 
     def fetch_ends(self, topic: str, partition: int) -> Ends:
-        """Last stable offset and high watermark."""
+        """Returns the last stable offset and high watermark."""
         place = TopicPartition(topic, partition)
         offsets = [
             self._admin.list_partition_offsets({place: OffsetSpec.LATEST}, isolation_level=level)
@@ -143,7 +139,6 @@ class Questions:
         return Ends(*(answer[place].offset for answer in offsets))
 
     def fetch_starts(self, topic: str, partition: int) -> Starts:
-        """First offset of the log, and of the leader's own segments."""
         place = TopicPartition(topic, partition)
         specs = (OffsetSpec.EARLIEST, OffsetSpec.EARLIEST_LOCAL)
         offsets = [
@@ -151,8 +146,8 @@ class Questions:
         ]
         return Starts(*offsets)
 
-    def open_transactions(self, topic: str, partition: int) -> set[tuple[int, int]]:
-        """Producer id and first offset of each, as the partition's leader holds them."""
+    def fetch_open_transactions(self, topic: str, partition: int) -> set[tuple[int, int]]:
+        """Returns the producer id and first offset of each, as the partition's leader holds them."""
         place = TopicPartition(topic, partition)
         producers = self._admin.describe_producers([place])[place].active_producers
         return {
@@ -166,13 +161,13 @@ class Questions:
         place = TopicPartition(topic, partition)
         return len(self._admin.describe_producers([place])[place].active_producers)
 
-    def state(self, transactional_id: str) -> str:
+    def fetch_state(self, transactional_id: str) -> str:
         """Returns the id's state at its coordinator, such as Ongoing or CompleteAbort."""
         response = self._admin.describe_transactions([transactional_id])[transactional_id]
         return str(response.state.value)
 
     def fetch_offsets(self, group: str) -> dict[tuple[str, int], int]:
-        """What a group has committed."""
+        """Returns what a group has committed."""
         response = self._admin.list_group_offsets({group: None})[group]
         return {(place.topic, place.partition): commit.offset for place, commit in response.items()}
 
@@ -190,6 +185,12 @@ class Questions:
                     Hanging(topic, int(partition), int(producer_id), int(epoch), int(start))
                 )
         return hanging
+
+    def abort(self, topic: str, partition: int, start_offset: int) -> None:
+        self.run_line(
+            "kafka-transactions.sh --bootstrap-server <host:port> abort "
+            f"--topic {topic} --partition {partition} --start-offset {start_offset}"
+        )
 
     def run_line(self, line: str, jars: Path | None = None) -> str:
         """Runs a line as an operator would paste it, with the cluster's own tools unless `jars` has others."""

@@ -143,6 +143,12 @@ class RawProducer:
         self.sequences[topic, partition] = sequence + records
         return int(offset)
 
+    def add_and_produce(self, topic: str, partition: int, records: int = 3) -> int:
+        """Sends the next batch as a correct client does, and returns its base offset."""
+        if not self.bumps:
+            self.add(topic, partition)
+        return self.produce(topic, partition, records)
+
     def batch(self, sequence: int, records: int = 3) -> bytes:
         """Builds a transactional batch of this producer with the current time."""
         return builders.batch(

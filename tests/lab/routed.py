@@ -28,7 +28,7 @@ class Routed:
         self._connections.clear()
 
     def ask(self, request: Any) -> Any:
-        """The answer of the leader (Produce) or of the coordinator (all else).
+        """Returns the response of the leader (Produce) or of the coordinator (all else).
 
         Raises:
             Refused: nobody answers; it may be tried again.
@@ -36,14 +36,14 @@ class Routed:
         if isinstance(request, ProduceRequest):
             topic, ((partition, _),) = request.topic_data[0]
             key: tuple[str, object] = (topic, partition)
-            find = partial(_leader, topic=topic, partition=partition)
+            find = partial(_find_leader, topic=topic, partition=partition)
         else:
-            name = _transactional_id(request)
-            key, find = ("coordinator", name), partial(_coordinator, transactional_id=name)
+            name = _get_transactional_id(request)
+            key, find = ("coordinator", name), partial(_find_coordinator, transactional_id=name)
         try:
             if key not in self._places:
-                self._places[key] = find(self._any())
-            answer = self._connection(self._places[key]).ask(request)
+                self._places[key] = find(self._connect_to_any())
+            answer = self._connect(self._places[key]).ask(request)
         except OSError as error:
             self.forget()
             raise Refused("NotCoordinatorError") from error
@@ -52,31 +52,31 @@ class Routed:
         return answer
 
     def forget(self) -> None:
-        """Looks everything up again: a broker went, and connections with it."""
+        """Drops all connections and routes, after a broker has failed."""
         self.close()
         self._places.clear()
 
-    def coordinator(self, transactional_id: str) -> int:
-        """The broker that coordinates an id. Raises `Refused` while there is none."""
-        return _coordinator(self._any(), transactional_id)
+    def find_coordinator(self, transactional_id: str) -> int:
+        """Returns the broker that coordinates an id. Raises `Refused` while there is none."""
+        return _find_coordinator(self._connect_to_any(), transactional_id)
 
-    def _any(self) -> Raw:
+    def _connect_to_any(self) -> Raw:
         for broker in self._cluster.brokers:
             if broker.is_running and not broker.is_paused:
                 try:
-                    return self._connection(broker.node)
+                    return self._connect(broker.node)
                 except OSError:
                     continue
         raise ConnectionError("no broker answers")
 
-    def _connection(self, node: int) -> Raw:
+    def _connect(self, node: int) -> Raw:
         if node not in self._connections:
             port = self._cluster.brokers[node - 1].port
             self._connections[node] = Raw(HOST, port, ANSWER_S)
         return self._connections[node]
 
 
-def _transactional_id(request: Any) -> str:
+def _get_transactional_id(request: Any) -> str:
     for name in ("transactional_id", "v3_and_below_transactional_id", "key"):
         value = getattr(request, name, None)
         if value:
@@ -84,7 +84,7 @@ def _transactional_id(request: Any) -> str:
     raise TypeError(f"not a request of a transaction: {request}")
 
 
-def _leader(raw: Raw, topic: str, partition: int) -> int:
+def _find_leader(raw: Raw, topic: str, partition: int) -> int:
     (metadata,) = raw.ask(MetadataRequest[4](topics=[(topic,)])).topics
     for entry in metadata.partitions:
         if entry.partition_index == partition and entry.leader_id > 0:
@@ -92,7 +92,7 @@ def _leader(raw: Raw, topic: str, partition: int) -> int:
     raise Refused("LeaderNotAvailableError")
 
 
-def _coordinator(raw: Raw, transactional_id: str) -> int:
+def _find_coordinator(raw: Raw, transactional_id: str) -> int:
     response = raw.ask(FindCoordinatorRequest[2](transactional_id, 1))
     if response.error_code != 0 or response.node_id < 1:
         raise Refused("CoordinatorNotAvailableError")

@@ -9,8 +9,7 @@ from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Sequence
 
-from confluent_kafka import Consumer as Consuming
-from confluent_kafka import KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from tests.lab.broker import Cluster
 from tests.lab.raw import Asking, RawProducer, Refused
@@ -53,10 +52,10 @@ class Worker(threading.Thread, ABC):
 
     @abstractmethod
     def _run_client(self) -> None:
-        """The life of one instance, which ends by choice or because the broker refused it."""
+        """Runs one instance, which ends by choice or because the broker refused it."""
 
-    def _transactions(self, transact: Callable[[str], None]) -> None:
-        """Some transactions; the last may be left open, as by a client that died."""
+    def _run_transactions(self, transact: Callable[[str], None]) -> None:
+        """Runs some transactions. The last may be left open, as by a client that died."""
         for _ in range(self.random.randint(1, 25)):
             if self._ends.is_set():
                 return
@@ -68,10 +67,10 @@ class Worker(threading.Thread, ABC):
                 return
             time.sleep(self.random.random() * 0.1)
 
-    def _place(self) -> tuple[str, int]:
+    def _choose_partition(self) -> tuple[str, int]:
         return self.random.choice(TOPICS), self.random.randrange(PARTITIONS)
 
-    def _key(self) -> str:
+    def _choose_key(self) -> str:
         return f"key-{self.random.randrange(20)}"
 
 
@@ -83,22 +82,24 @@ class LibrdkafkaWorker(Worker):
             "bootstrap.servers": self.cluster.bootstrap, "transactional.id": self.name,
             "transaction.timeout.ms": TIMEOUT_MS, "linger.ms": 2, "log_level": 0,
         })  # fmt: skip
-        group = Consuming({"bootstrap.servers": self.cluster.bootstrap, "group.id": GROUP,
+        group = Consumer({"bootstrap.servers": self.cluster.bootstrap, "group.id": GROUP,
                            "log_level": 0})  # fmt: skip
         try:
             producer.init_transactions(60)
-            self._transactions(lambda fate: self._transact(producer, group, fate))
+            self._run_transactions(lambda fate: self._transact(producer, group, fate))
         except KafkaException:
             self.counts["refused"] += 1
         finally:
             group.close()
             producer.purge()
 
-    def _transact(self, producer: Producer, group: Consuming, fate: str) -> None:
+    def _transact(self, producer: Producer, group: Consumer, fate: str) -> None:
         producer.begin_transaction()
         for _ in range(self.random.randint(1, 8)):
-            topic, partition = self._place()
-            producer.produce(topic, b"v" * self.random.randint(0, 600), self._key(), partition)
+            topic, partition = self._choose_partition()
+            producer.produce(
+                topic, b"v" * self.random.randint(0, 600), self._choose_key(), partition
+            )
         if self.random.random() < 0.4:
             committed = TopicPartition(TOPICS[0], self.number % PARTITIONS, self.counts["commit"])
             producer.send_offsets_to_transaction([committed], group.consumer_group_metadata(), 20)
@@ -116,8 +117,8 @@ class RawWorker(Worker):
     def _run_client(self) -> None:
         routed = Routed(self.cluster)
         try:
-            producer = self._instance(routed)
-            self._transactions(lambda fate: self._transact(producer, fate))
+            producer = self._start_instance(routed)
+            self._run_transactions(lambda fate: self._transact(producer, fate))
             if self.random.random() < 0.3:
                 self._fence(producer)
         except Refused:
@@ -134,23 +135,21 @@ class RawWorker(Worker):
     def _fence(self, old: RawProducer) -> None:
         """Another instance begins while this one writes, and goes on writing."""
         self._write(old)
-        self._instance(old.raw)
+        self._start_instance(old.raw)
         self.counts["fence"] += 1
         self._write(old)
         old.end(commits=True)
 
-    def _instance(self, asking: Asking) -> RawProducer:
+    def _start_instance(self, asking: Asking) -> RawProducer:
         return RawProducer(asking, self.name, timeout_ms=TIMEOUT_MS, bumps=self.cluster.bumps)
 
     def _write(self, producer: RawProducer) -> None:
-        topic, partition = self._place()
-        if not producer.bumps:
-            producer.add(topic, partition)
-        producer.produce(topic, partition, self.random.randint(1, 4))
+        topic, partition = self._choose_partition()
+        producer.add_and_produce(topic, partition, self.random.randint(1, 4))
 
 
 def make_workers(cluster: Cluster, seed: int) -> list[Worker]:
-    """Four clients, two of either kind."""
+    """Returns four clients, two of either kind."""
     kinds = (LibrdkafkaWorker, RawWorker)
     return [kinds[number % 2](cluster, number, seed) for number in range(4)]
 

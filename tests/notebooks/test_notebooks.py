@@ -10,10 +10,10 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.errors import UsageError
+from pipeline.installation import ROOT
 from tests.notebooks.conftest import BEFORE, NOW
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
-ROOT = Path(__file__).resolve().parents[2]
 
 
 def run(name: str, **parameters: Any) -> dict[str, Any]:

@@ -11,11 +11,12 @@ from mkdocs.commands.build import build
 from mkdocs.config import load_config
 from mkdocs.exceptions import Abort
 
-ROOT = Path(__file__).resolve().parents[2]
+from pipeline.installation import ROOT
+
 LOADED = re.compile(r"<(?:link|script|img|iframe)\b[^>]*?(?:href|src)=[\"']?([^\"' >]+)")
 
 
-def _built(docs: Path, site: Path) -> Path:
+def _build_site(docs: Path, site: Path) -> Path:
     config = load_config(
         str(ROOT / "mkdocs.yml"), docs_dir=str(docs), site_dir=str(site), strict=True
     )
@@ -25,7 +26,7 @@ def _built(docs: Path, site: Path) -> Path:
 
 
 def test_every_page_is_there_and_loads_nothing_from_elsewhere(tmp_path: Path) -> None:
-    site = _built(ROOT / "docs", tmp_path)
+    site = _build_site(ROOT / "docs", tmp_path)
     written = {file.relative_to(site).with_suffix("") for file in site.rglob("*.html")}
     for page in (ROOT / "docs").rglob("*.md"):
         name = page.relative_to(ROOT / "docs").with_suffix("")
@@ -44,4 +45,4 @@ def test_a_broken_link_fails_the_build(tmp_path: Path, link: str) -> None:
     with (docs / "limits.md").open("a", encoding="utf-8") as page:
         page.write(f"\n[broken]({link})\n")
     with pytest.raises(Abort):
-        _built(docs, tmp_path / "site")
+        _build_site(docs, tmp_path / "site")

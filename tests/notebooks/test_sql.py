@@ -54,7 +54,7 @@ def test_applications_in_sql(
     assert [row["name"] for row in spark.sql(query).collect()] == expected
 
 
-def _answers(spark: SparkSession, name: str, output: Path) -> dict[int, list[Row]]:
+def _run_queries(spark: SparkSession, name: str, output: Path) -> dict[int, list[Row]]:
     run_audit(spark, recording(name) / "logs", output)
     catalog.open_tables(spark, str(output))
     queries = ask.read_queries()
@@ -62,7 +62,7 @@ def _answers(spark: SparkSession, name: str, output: Path) -> dict[int, list[Row
 
 
 def test_queries_about_timeouts(spark: SparkSession, tmp_path: Path) -> None:
-    rows = _answers(spark, "04a", tmp_path)
+    rows = _run_queries(spark, "04a", tmp_path)
     assert {row["transactional_id"] for row in rows[8]} == {"to-1", "to-2", "to-3"}
     assert all(3_000 <= row["lasted_ms"] < 5_000 for row in rows[8])
     assert rows[5]
@@ -72,8 +72,8 @@ def test_queries_about_timeouts(spark: SparkSession, tmp_path: Path) -> None:
 def test_queries_about_fences_and_live_copies(spark: SparkSession, tmp_path: Path) -> None:
     fenced = {
         row["transactional_id"]: row["fences"]
-        for row in _answers(spark, "05a", tmp_path / "fences")[9]
+        for row in _run_queries(spark, "05a", tmp_path / "fences")[9]
     }
     assert sum(fenced.values()) == 3
-    live = _answers(spark, "11a", tmp_path / "live")
+    live = _run_queries(spark, "11a", tmp_path / "live")
     assert {row["is_one_instant"] for row in live[15]} == {False}

@@ -18,6 +18,7 @@ import sys
 import time
 from pathlib import Path
 
+from pipeline.installation import ROOT
 from pipeline.spark import session
 from tests.recordings import recording
 from tests.reliability.stored import (
@@ -30,7 +31,6 @@ from tests.reliability.stored import (
 )
 from tests.spark.audits import run_audit
 
-ROOT = Path(__file__).resolve().parents[2]
 POINTS = [
     f"{when} {table.layer}.{table.name}" for table in PHYSICAL for when in ("before", "after")
 ]

@@ -1,25 +1,20 @@
 """A broken rule turns the suite red: the tests that guard it are run against it (figure 19).
 
-The same for a crashing decoder: `tests/fuzz/test_mutate.py`; for a broken detector: below.
+`tests/fuzz/test_mutate.py` checks the same for a decoder that crashes.
 """
 
 from __future__ import annotations
-
-import os
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
 from pipeline import findings
 from pipeline.detect import duplicate_batch
 from tests import harness
+from tests.e2e.processes import run_module
 from tests.recordings import recording
 from tests.reliability.broken import BREAKS
 from tests.score import find_mismatches, read_expectation
 
-ROOT = Path(__file__).resolve().parents[2]
 PLANTED = "tests/unit/detect/test_plants.py::test_a_planted_fault"
 AUDITED = "tests/unit/detect/test_recordings.py::test_a_recording_holds_what_it_is_expected_to_hold"
 GUARDS = {
@@ -30,25 +25,13 @@ GUARDS = {
 }
 
 
-def run(guard: str, broken: str) -> subprocess.CompletedProcess[str]:
-    """The guard in a process of its own, one rule broken or none."""
-    return subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "tests.reliability.broken", guard],
-        cwd=ROOT, env={**os.environ, "AUDIT_BREAK": broken, "PYTHONPATH": str(ROOT)},
-        capture_output=True, text=True, check=False,
-    )  # fmt: skip
-
-
-def test_every_break_has_a_guard() -> None:
-    assert set(GUARDS) == set(BREAKS)
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("broken", GUARDS)
+@pytest.mark.parametrize("broken", BREAKS)
 def test_a_broken_rule_turns_the_suite_red(broken: str) -> None:
-    whole = run(GUARDS[broken], "")
+    command = ("pytest", "-p", "tests.reliability.broken", GUARDS[broken])
+    whole = run_module(*command, AUDIT_BREAK="")
     assert whole.returncode == 0, whole.stdout
-    red = run(GUARDS[broken], broken)
+    red = run_module(*command, AUDIT_BREAK=broken)
     assert red.returncode == 1, red.stdout
     assert "FAILED" in red.stdout
 

@@ -17,15 +17,16 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.inputs.plan import build_plan
+from pipeline.installation import ROOT
 from pipeline.settings.config import Config
 from pipeline.wire.batch import Batch
 from tests import builders, harness
+from tests.e2e.processes import run_module
 from tests.recordings import recording
 from tests.reliability.stored import RUN, read_tables
 from tests.segments import read_segment
 from tests.spark.audits import run_audit
 
-ROOT = Path(__file__).resolve().parents[2]
 TEN_YEARS_MS = 10 * 365 * 86_400_000
 PLACES = (
     {"PYTHONHASHSEED": "0", "TZ": "UTC", "LC_ALL": "C.UTF-8"},
@@ -111,12 +112,9 @@ def test_tables_of_another_process_and_place(spark: SparkSession, tmp_path: Path
     """A process of its own, with another hash seed, time zone and locale."""
     source = recording("06") / "logs"
     run_audit(spark, source, tmp_path / "here", run_id=RUN, now_ms=time.time_ns() // 1_000_000)
-    command = [sys.executable, "-m", "jobs", "--input", str(source), "--run-id", RUN]
-    subprocess.run(
-        [*command, "--output", str(tmp_path / "there")],
-        env={**os.environ, **PLACES[1], "PYTHONPATH": str(ROOT)},
-        check=False, capture_output=True,
-    )  # fmt: skip
+    arguments = ("--input", source, "--run-id", RUN, "--output", tmp_path / "there")
+    process = run_module("jobs", *arguments, **PLACES[1])
+    assert process.returncode == 1, process.stderr
     assert read_tables(tmp_path / "there") == read_tables(tmp_path / "here")
 
 

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
+import pytest
 from pyspark.sql import SparkSession
 
 from pipeline import audit
 from pipeline.audit import AuditResult
 from pipeline.settings.config import Config
+from pipeline.storage import commits
 from tests.score import Finding, read_findings
 
 
@@ -22,6 +27,22 @@ def run_audit(spark: SparkSession, source: Path, output: Path, **settings: Any) 
 def list_findings(result: AuditResult) -> list[Finding]:
     """Returns the lines of `findings.jsonl`."""
     return read_findings(Path(result.output_dir))
+
+
+class _Killed(Exception):
+    pass
+
+
+@contextmanager
+def kill_at(commit_point: str) -> Iterator[None]:
+    """Ends the block at a commit point, such as `before gold.finding`. Fails if the block does not reach it."""
+
+    def kill(point: str) -> None:
+        if point == commit_point:
+            raise _Killed
+
+    with mock.patch.object(commits, "COMMIT_HOOK", kill), pytest.raises(_Killed):
+        yield
 
 
 def copy_side_by_side(folders: dict[str, Path], root: Path) -> Path:

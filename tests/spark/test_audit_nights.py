@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import os
-from functools import partial
 from pathlib import Path
 
 import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.ingest import segment_cache
-from pipeline.storage import commits, stored
+from pipeline.storage import stored
 from schemas import bronze
 from tests import builders
 from tests.builders import Rec
@@ -19,16 +18,12 @@ from tests.recordings import recording
 from tests.reliability import kills
 from tests.reliability.stored import RUN, assert_same_run, read_tables
 from tests.score import find_mismatches, read_expectation, read_findings
-from tests.spark.audits import list_findings, run_audit
+from tests.spark.audits import kill_at, list_findings, run_audit
 from tests.unit.detect.small import HOUR_MS, late_write
 
 pytestmark = pytest.mark.spark
 SOME = ["after bronze.entry", "before silver.partition_history", "after gold.finding"]
 POINTS = kills.POINTS if os.environ.get("AUDIT_FULL") == "1" else SOME
-
-
-class Killed(Exception):
-    """Raised at a commit, as if the process had ended there."""
 
 
 @pytest.fixture(scope="module")
@@ -41,21 +36,14 @@ def night(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Path
     return output
 
 
-def _kill_at(wanted_point: str, point: str) -> None:
-    if point == wanted_point:
-        raise Killed(point)
-
-
 def test_killed_runs_and_other_settings_end_in_the_same_tables(
-    spark: SparkSession, night: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    spark: SparkSession, night: Path, tmp_path: Path
 ) -> None:
     """Several runs are killed in one output, each at another commit. The last run finishes."""
     for point in POINTS:
-        monkeypatch.setattr(commits, "COMMIT_HOOK", partial(_kill_at, point))
-        with pytest.raises(Killed, match=point):
+        with kill_at(point):
             run_audit(spark, recording("06") / "logs", tmp_path, run_id=RUN)
         assert not Path(tmp_path, "runs", RUN, "summary.json").exists()
-    monkeypatch.undo()
     spark.conf.set("spark.sql.shuffle.partitions", "3")
     try:
         run_audit(spark, recording("06") / "logs", tmp_path, run_id=RUN)

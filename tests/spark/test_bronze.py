@@ -5,21 +5,15 @@ from collections import Counter
 import pytest
 
 from pipeline.ingest import bronze as ingesting
-from pipeline.storage import commits, tables
+from pipeline.storage import tables
 from schemas import bronze
 from tests import builders
 from tests.log_layout import LogDir
 from tests.recordings import recording
-from tests.unit.inputs.reading import (
-    plan_inputs,
-    read_input,
-)
+from tests.spark.audits import kill_at
+from tests.unit.inputs.reading import plan_inputs, read_input
 
 pytestmark = pytest.mark.spark
-
-
-class Killed(Exception):
-    """The process ended here."""
 
 
 def ingest(spark, root, output, run_id):
@@ -29,7 +23,7 @@ def ingest(spark, root, output, run_id):
 
 
 def read_rows(spark, table, output, run_id):
-    return sorted(map(tuple, ingesting.view(spark, table, str(output), run_id).collect()), key=repr)
+    return sorted(ingesting.view(spark, table, str(output), run_id).collect(), key=repr)
 
 
 def read_tables(spark, output, run_id):
@@ -46,19 +40,6 @@ def count_registered_rows(spark, output):
     return counts_by_table
 
 
-@pytest.fixture
-def hook(monkeypatch):
-    """Commit points at which the process ends."""
-    deadly = []
-
-    def stop(point):
-        if point in deadly:
-            raise Killed
-
-    monkeypatch.setattr(commits, "COMMIT_HOOK", stop)
-    return deadly
-
-
 def test_tables_hold_what_the_readers_yield(spark, tmp_path):
     root = recording("06") / "logs"
     expected = Counter({kind: len(rows) for kind, rows in read_input(root).items()})
@@ -67,31 +48,26 @@ def test_tables_hold_what_the_readers_yield(spark, tmp_path):
     for name in ("batch", "txn_state", "offset_commit", "group_metadata"):
         assert len(rows_by_table[name]) == expected[name], name
     assert len(rows_by_table["segment"]) == len(ingested.segments) == expected["scan"]
-    kinds = Counter(
-        row[bronze.SIDECAR.names.index("entry_kind")] for row in rows_by_table["sidecar"]
-    )
+    kinds = Counter(row["entry_kind"] for row in rows_by_table["sidecar"])
     assert kinds["producer_snapshot"] + kinds["aborted_txn"] == expected["sidecar"]
     assert {"leader_epoch", "replication-offset-checkpoint"} <= set(kinds)
-    columns = bronze.SEGMENT.names.index("batch_count"), bronze.SEGMENT.names.index("is_superseded")
-    assert all(row[columns[0]] > 0 and not row[columns[1]] for row in rows_by_table["segment"])
+    assert all(
+        row["batch_count"] > 0 and not row["is_superseded"] for row in rows_by_table["segment"]
+    )
 
 
-def test_a_killed_ingest_is_invisible_and_goes_with_the_next_run(spark, tmp_path, hook):
+def test_a_killed_ingest_is_invisible_and_is_removed_by_the_next_run(spark, tmp_path):
     root = recording("06") / "logs"
     output = tmp_path / "output"
     ingest(spark, root, output, "first")
     before = count_registered_rows(spark, output)
     for point in ("before bronze.entry", "after bronze.entry", "before bronze.segment"):
-        hook[:] = [point]
-        with pytest.raises(Killed):
+        with kill_at(point):
             ingest(spark, root, output, "second")
         assert count_registered_rows(spark, output) == before
-    hook.clear()
     ingest(spark, root, output, "second")
-    hook[:] = ["before bronze.segment"]
-    with pytest.raises(Killed):
+    with kill_at("before bronze.segment"):
         ingest(spark, root, output, "third")
-    hook.clear()
     ingest(spark, root, output, "fourth")
     entries = tables.read_runs(spark, bronze.ENTRY, str(output)).select(tables.RUN).distinct()
     assert {row[tables.RUN] for row in entries.collect()} == {"first", "second", "fourth"}
@@ -112,8 +88,7 @@ def test_damage_and_overlaps_reach_the_driver(spark, tmp_path):
     ingested = ingest(spark, tmp_path / "input", output, "run")
     assert list(ingested.keep_from.values()) == [10]
     assert [row["reason"] for row in ingested.unreadable] == ["torn_tail"]
-    reasons = [row[5] for row in read_rows(spark, bronze.UNREADABLE, output, "run")]
-    assert bronze.UNREADABLE.names[5] == "reason"
+    reasons = [row["reason"] for row in read_rows(spark, bronze.UNREADABLE, output, "run")]
     assert sorted(reasons) == ["bad_record", "torn_tail"]
 
 

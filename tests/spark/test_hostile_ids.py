@@ -1,4 +1,4 @@
-"""Ids, whatever they hold: a shell reads each as one word of a command, and rows that are printed draw nothing."""
+"""Whatever an id holds, a shell reads it as one word, and it sends no control character to a terminal."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ def test_each_id_is_one_word() -> None:
         assert command == shlex.join(shlex.split(command))
 
 
-def test_no_id_reads_none() -> None:
+def test_a_missing_id_is_printed_as_none() -> None:
     assert fill("{topic:shell}", {"topic": None}) == "none"
 
 
 @pytest.mark.parametrize("is_vertical", [False, True])
-def test_printed_rows_draw_nothing(
+def test_printed_rows_hold_no_control_character(
     spark: SparkSession, is_vertical: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     hostile = [(text, 1) for text in corpus() if text.encode("utf-8", "replace").decode() == text]
@@ -49,6 +49,6 @@ def test_printed_rows_draw_nothing(
     assert all(text.isprintable() for text in printed.split("\n"))
 
 
-def test_notebooks_print_so() -> None:
+def test_notebooks_print_through_the_catalog() -> None:
     for file in (Path(__file__).resolve().parents[2] / "notebooks").glob("*.py"):
         assert not re.search(r"(?<!catalog)\.show\(", file.read_text(encoding="utf-8")), file.name

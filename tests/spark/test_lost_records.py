@@ -14,8 +14,8 @@ from tests.spark.audits import list_findings, run_audit
 pytestmark = pytest.mark.spark
 
 
-def _rows(*batches: tuple[int, int, int]) -> list[bytes]:
-    """One record each, from offset 0 on: producer id, sequence, leader epoch."""
+def _build_batches(*batches: tuple[int, int, int]) -> list[bytes]:
+    """Builds a batch of one record for each (producer id, sequence, leader epoch), from offset 0 on."""
     return [
         builders.batch(
             offset, producer_id=producer, producer_epoch=0, base_sequence=sequence,
@@ -25,7 +25,7 @@ def _rows(*batches: tuple[int, int, int]) -> list[bytes]:
     ]  # fmt: skip
 
 
-def test_what_only_the_older_replica_has_is_told(spark: SparkSession, tmp_path: Path) -> None:
+def test_what_only_the_older_replica_has_is_reported(spark: SparkSession, tmp_path: Path) -> None:
     old, new = LogDir(tmp_path / "in", 1), LogDir(tmp_path / "in", 2)
     shared = [(1, 0, 0), (1, 1, 0)]
     for topic, after in {
@@ -33,8 +33,8 @@ def test_what_only_the_older_replica_has_is_told(spark: SparkSession, tmp_path: 
         "partly": [(2, 0, 1), (1, 2, 1)],
         "resent": [(2, 0, 1), (1, 2, 1), (1, 3, 1)],
     }.items():
-        old.segment(topic, 0, _rows(*shared, (1, 2, 0), (1, 3, 0)))
-        new.segment(topic, 0, _rows(*shared, *after))
+        old.segment(topic, 0, _build_batches(*shared, (1, 2, 0), (1, 3, 0)))
+        new.segment(topic, 0, _build_batches(*shared, *after))
     old.finish(high_watermarks=old.log_ends)
     new.finish(high_watermarks=new.log_ends)
     explanations = {

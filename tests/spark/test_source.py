@@ -8,9 +8,7 @@ from pipeline.spark import source
 from tests import builders
 from tests.log_layout import LogDir
 from tests.recordings import recording
-from tests.unit.inputs.reading import (
-    read_input,
-)
+from tests.unit.inputs.reading import read_input
 
 pytestmark = pytest.mark.spark
 

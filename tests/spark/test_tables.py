@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,7 @@ from pyspark.sql import SparkSession
 from pipeline.errors import OutputConflict
 from pipeline.storage import commits, stored, tables
 from schemas.table import Column, Table
+from tests.spark.audits import kill_at
 
 pytestmark = pytest.mark.spark
 THING = Table("gold", "thing", "A thing.", (Column("name", "string", "Name."),), ("name",))
@@ -23,7 +23,7 @@ def write(
     tables.replace(rows, THING, str(output), run_id, also=also)
 
 
-def content(spark: SparkSession, output: Path) -> list[tuple[str, str]]:
+def read_rows(spark: SparkSession, output: Path) -> list[tuple[str, str]]:
     rows = tables.read_runs(spark, THING, str(output)).collect()
     return sorted((row[tables.RUN], row["name"]) for row in rows)
 
@@ -33,11 +33,11 @@ def test_a_run_replaces_its_own_rows_only(spark: SparkSession, tmp_path: Path) -
     write(spark, tmp_path, "one", "a", "b")
     write(spark, tmp_path, "two", "c")
     write(spark, tmp_path, "one", "d")
-    assert content(spark, tmp_path) == [("one", "d"), ("two", "c")]
+    assert read_rows(spark, tmp_path) == [("one", "d"), ("two", "c")]
     read = tables.read(spark, THING, str(tmp_path), "two")
     assert (read.columns, read.count()) == (["name"], 1)
     write(spark, tmp_path, "three", "e", also=("one",))
-    assert content(spark, tmp_path) == [("three", "e"), ("two", "c")]
+    assert read_rows(spark, tmp_path) == [("three", "e"), ("two", "c")]
     assert stored.list_runs(THING, str(tmp_path)) == {"two", "three"}
 
 
@@ -45,7 +45,7 @@ def test_a_log_folder_without_a_commit_is_no_table(spark: SparkSession, tmp_path
     Path(stored.locate(THING, str(tmp_path)), "_delta_log").mkdir(parents=True)
     assert not stored.exists(THING, str(tmp_path))
     write(spark, tmp_path, "one", "a")
-    assert content(spark, tmp_path) == [("one", "a")]
+    assert read_rows(spark, tmp_path) == [("one", "a")]
 
 
 def test_a_table_grows_columns_and_keeps_their_types(spark: SparkSession, tmp_path: Path) -> None:
@@ -64,25 +64,11 @@ def test_a_table_grows_columns_and_keeps_their_types(spark: SparkSession, tmp_pa
         stored.replace_rows([(1,)], retyped, output, "four")
 
 
-def test_the_hook_stands_before_and_behind_each_commit(
-    spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    class Killed(Exception):
-        pass
-
-    points: list[str] = []
-
-    def kill(deadly: str, point: str) -> None:
-        points.append(point)
-        if point.startswith(deadly):
-            raise Killed
-
-    for deadly, survives in (("before", False), ("after", True)):
-        monkeypatch.setattr(commits, "COMMIT_HOOK", partial(kill, deadly))
-        with pytest.raises(Killed):
+def test_the_hook_is_called_before_and_after_a_commit(spark: SparkSession, tmp_path: Path) -> None:
+    for point, survives in (("before gold.thing", False), ("after gold.thing", True)):
+        with kill_at(point):
             write(spark, tmp_path, "one", "a")
         assert stored.exists(THING, str(tmp_path)) is survives
-    assert points == ["before gold.thing", "before gold.thing", "after gold.thing"]
 
 
 @pytest.mark.parametrize("name", ["odd [1] {a,b} *?", "feature%2Fx #ü"])
@@ -99,4 +85,4 @@ def test_an_output_may_have_any_name(spark: SparkSession, tmp_path: Path, name: 
         delta.alter.set_table_properties({"delta.deletedFileRetentionDuration": "interval 0 hours"})
     stored.vacuum(str(output))
     assert len(list(output.glob("gold/thing/run_id=*/*.parquet"))) == 2
-    assert content(spark, output) == [("00", "10"), ("01", "11")]
+    assert read_rows(spark, output) == [("00", "10"), ("01", "11")]

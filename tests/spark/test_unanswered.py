@@ -1,4 +1,4 @@
-"""What a copy asks and cannot answer makes a run unknown, and nothing else does."""
+"""The verdict is unknown only if the copy raises a question that it cannot answer."""
 
 from __future__ import annotations
 
@@ -17,10 +17,11 @@ from tests.log_layout import LogDir
 from tests.recordings import recording
 from tests.spark.audits import run_audit
 
+pytestmark = pytest.mark.spark
 NOW_MS = 1_800_000_000_000
 
 
-def _asked(spark: SparkSession, tree: Path, output: Path) -> tuple[Verdict, list[str]]:
+def _judge(spark: SparkSession, tree: Path, output: Path) -> tuple[Verdict, list[str]]:
     result = run_audit(spark, tree, output)
     return result.verdict, result.summary["could_not_judge"]
 
@@ -40,9 +41,9 @@ def test_a_missing_broker_is_asked_for_where_nobody_else_has_its_partitions(
     assert second.summary["coverage"]["missing_brokers"] == [2]
     assert second.summary["coverage"]["missing_since_run"] == first.run_id
     shutil.rmtree(tree / "broker-3")
-    verdict, asked = _asked(spark, tree, tmp_path / "out")
+    verdict, reasons = _judge(spark, tree, tmp_path / "out")
     assert verdict is Verdict.UNKNOWN
-    assert asked == [
+    assert reasons == [
         "s-topic-1 is in no copy, and 2 transactions that list it were decided and never completed",
         f"broker 3 is not in the copy, as it was in run {second.run_id}, and nobody else in it has s-topic-1",
     ]
@@ -66,7 +67,7 @@ def test_a_run_over_some_topics_does_not_tell_what_brokers_had(
     lost = (
         f"broker 2 is not in the copy, as it was in run {whole.run_id}, and nobody else in it has"
     )
-    assert _asked(spark, tmp_path / "in", out) == (Verdict.UNKNOWN, [f"{lost} a-1, b-2"])
+    assert _judge(spark, tmp_path / "in", out) == (Verdict.UNKNOWN, [f"{lost} a-1, b-2"])
     part = run_audit(spark, tmp_path / "in", out, **some)
     assert part.summary["could_not_judge"] == [f"{lost} a-1"]
     with pytest.raises(UsageError, match="--transactional-id x fits no transactional id: none was"):
@@ -76,12 +77,12 @@ def test_a_run_over_some_topics_does_not_tell_what_brokers_had(
 def test_a_broker_that_proved_a_loss_is_asked_for(spark: SparkSession, tmp_path: Path) -> None:
     """Its partitions are elsewhere too, but only its own replica holds what the others lost."""
     tree = shutil.copytree(recording("23") / "logs", tmp_path / "in")
-    assert _asked(spark, tree, tmp_path / "out") == (Verdict.FAILED, [])
+    assert _judge(spark, tree, tmp_path / "out") == (Verdict.FAILED, [])
     away = shutil.move(tree / "broker-2", tmp_path / "broker-2")
     for _ in range(2):
-        verdict, asked = _asked(spark, tree, tmp_path / "out")
+        verdict, reasons = _judge(spark, tree, tmp_path / "out")
         assert verdict is Verdict.UNKNOWN
-        assert asked == [
+        assert reasons == [
             "replica_divergence/same_offset_other_bytes u-topic-0 offset 7 was found in an earlier run, and broker 2, "
             "whose log proves it, is not in the copy"
         ]
@@ -97,28 +98,24 @@ def test_a_broker_that_proved_a_loss_is_asked_for(spark: SparkSession, tmp_path:
     assert [suppression["state"] for suppression in suppressed.summary["suppressions"]] == ["used"]
     shutil.copytree(tree / "broker-3" / "u-topic-0", Path(away) / "u-topic-0", dirs_exist_ok=True)
     shutil.move(away, tree / "broker-2")
-    assert _asked(spark, tree, tmp_path / "out") == (Verdict.PASSED, [])
+    assert _judge(spark, tree, tmp_path / "out") == (Verdict.PASSED, [])
 
 
 def test_an_open_transaction_needs_its_coordinator(spark: SparkSession, tmp_path: Path) -> None:
     tree = tmp_path / "in" / "broker-1"
     source = recording("06") / "logs" / "broker-1"
-    for name in ("h-topic-1", "meta.properties", ".kafka_cleanshutdown"):
-        (shutil.copytree if (source / name).is_dir() else _copied)(source / name, tree / name)
+    shutil.copytree(source / "h-topic-1", tree / "h-topic-1")
+    for name in ("meta.properties", ".kafka_cleanshutdown"):
+        shutil.copy(source / name, tree)
     checkpoint = "recovery-point-offset-checkpoint"
     lines = (source / checkpoint).read_text().splitlines()
     (end,) = [line for line in lines if line.startswith("h-topic 1 ")]
     (tree / checkpoint).write_text(f"0\n1\n{end}\n")
-    verdict, asked = _asked(spark, tree.parent, tmp_path / "stopped")
+    verdict, reasons = _judge(spark, tree.parent, tmp_path / "stopped")
     assert verdict is Verdict.UNKNOWN
-    assert asked == [
+    assert reasons == [
         "a transaction is open in h-topic-1 from offset 6 on, and the partition of __transaction_state that knows "
         "whether anybody will end it is not in the copy"
     ]
     (tree / ".kafka_cleanshutdown").unlink()
-    assert _asked(spark, tree.parent, tmp_path / "running") == (Verdict.PASSED, [])
-
-
-def _copied(source: Path, to: Path) -> None:
-    to.parent.mkdir(parents=True, exist_ok=True)
-    shutil.copy(source, to)
+    assert _judge(spark, tree.parent, tmp_path / "running") == (Verdict.PASSED, [])

@@ -36,13 +36,13 @@ def test_archives_of_spark_leave_the_path() -> None:
 
 @pytest.mark.spark
 def test_workers_begin_with_the_pipeline_imported_from_compiled_files(spark: SparkSession) -> None:
-    def tell(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    def list_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for _ in batches:
             names = ["pyspark.worker", "py4j", "pipeline.silver.build"]
             files = [str(sys.modules[name].__file__) for name in names if name in sys.modules]
             yield pa.RecordBatch.from_pydict({"file": files})
 
-    files = [row["file"] for row in spark.range(1).mapInArrow(tell, "file string").collect()]
+    files = [row["file"] for row in spark.range(1).mapInArrow(list_files, "file string").collect()]
     assert len(files) == 3
     assert not [file for file in files if ".zip" in file]
 
@@ -56,10 +56,7 @@ def test_numbers_that_hardly_repeat_are_written_as_differences(
     ]
     batch = pa.Table.from_pylist(rows).to_batches()[0]
 
-    def same(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        yield from batches
-
-    write = parquet.make_writer(NUMBERS, str(tmp_path), "run_id=one", same)
+    write = parquet.make_writer(NUMBERS, str(tmp_path), "run_id=one", iter)
     assert sum(result.num_rows for result in write(iter([batch]))) == 1
     [file] = tmp_path.rglob("*.parquet")
     group = pq.ParquetFile(file).metadata.row_group(0)

@@ -6,7 +6,6 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import time
 import uuid
 from collections.abc import Iterator
@@ -25,8 +24,9 @@ from pipeline.storage import lease, store, stored
 from schemas import bronze
 from schemas.table import Column, Table
 from tests import s3_server
+from tests.e2e.processes import run_module
 from tests.recordings import recording
-from tests.reliability.kills import POINTS, ROOT
+from tests.reliability.kills import POINTS
 from tests.storage import released
 from tests.storage.servers import KEY, SECRET, make_bucket, start_proxy, start_seaweedfs, use_server
 from tests.unit.inputs.test_segment_cache import is_cached, write_segment
@@ -66,14 +66,6 @@ def output(endpoint: str, monkeypatch: pytest.MonkeyPatch) -> str:
 def advance_clock(patch: pytest.MonkeyPatch, seconds: float) -> None:
     clock = SimpleNamespace(time=lambda: time.time() + seconds, monotonic=time.monotonic)
     patch.setattr(lease, "time", clock)
-
-
-def run_module(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """Runs a process of its own, whose Spark workers inherit the test's environment."""
-    return subprocess.run(
-        [sys.executable, "-m", *arguments], cwd=ROOT, start_new_session=True, capture_output=True, text=True,
-        check=False,
-    )  # fmt: skip
 
 
 def run_audit(output: str, *options: str, killed_at: str = "") -> subprocess.CompletedProcess[str]:

@@ -15,7 +15,7 @@ def test_a_table_that_fits_stays_one() -> None:
     assert format_to_width(CELLS, 29) == lines
 
 
-def test_a_wide_table_is_told_row_by_row() -> None:
+def test_a_wide_table_is_printed_row_by_row() -> None:
     assert format_to_width(CELLS, 20) == [
         "topic  orders",
         "why    two producers",
@@ -27,6 +27,8 @@ def test_a_wide_table_is_told_row_by_row() -> None:
     assert format_to_width([["topic"], ["o" * 30]], 20) == ["topic  " + "o" * 30], "for copying"
 
 
-@pytest.mark.parametrize(("width", "said"), [(20, ["topic  why", "(no row)"]), (5, ["(no row)"])])
-def test_no_row(width: int, said: list[str]) -> None:
-    assert format_to_width(CELLS[:1], width) == said
+@pytest.mark.parametrize(
+    ("width", "expected"), [(20, ["topic  why", "(no row)"]), (5, ["(no row)"])]
+)
+def test_no_row(width: int, expected: list[str]) -> None:
+    assert format_to_width(CELLS[:1], width) == expected

@@ -1,4 +1,4 @@
-"""What a run says on a terminal while it works."""
+"""What a run prints on a terminal while it works."""
 
 from __future__ import annotations
 
@@ -25,22 +25,22 @@ def test_share_rate_and_time_left(
     assert progress.format_progress(done, tasks, elapsed_s, size_bytes) == expected
 
 
-def test_a_pipe_hears_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_is_printed_into_a_pipe(monkeypatch: pytest.MonkeyPatch) -> None:
     stream = io.StringIO()
     monkeypatch.setattr("sys.stderr", stream)
-    with progress.show_progress() as say:
-        say("reading", 10)
+    with progress.show_progress() as begin_stage:
+        begin_stage("reading", 10)
     assert stream.getvalue() == ""
 
 
-def test_a_terminal_keeps_a_line_a_stage(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_terminal_keeps_a_line_for_each_stage(monkeypatch: pytest.MonkeyPatch) -> None:
     stream = io.StringIO()
     stream.isatty = lambda: True  # type: ignore[method-assign]  # a stream that says it is a terminal
     monkeypatch.setattr("sys.stderr", stream)
     monkeypatch.setenv("COLUMNS", "60")
-    with progress.show_progress() as say:
-        say("reading \x1b[2J3 files", 1 << 20)
-        say("judging")
+    with progress.show_progress() as begin_stage:
+        begin_stage("reading \x1b[2J3 files", 1 << 20)
+        begin_stage("judging")
     lines = [line.rpartition("\r")[2].rstrip() for line in stream.getvalue().split("\n")]
     assert "reading \\x1b[2J3 files" in lines[0]
     assert lines[0].endswith("MiB/s")

@@ -9,6 +9,7 @@ import pytest
 
 from jobs import set_up
 from pipeline.errors import AuditError
+from tests.e2e.processes import write_script
 
 
 def test_an_environment_without_spark_is_reported_in_one_line(
@@ -26,8 +27,7 @@ def test_java_is_brought_only_where_none_fits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str | None, is_brought: bool
 ) -> None:
     if version:
-        (tmp_path / "java").write_text(f"#!/bin/sh\necho 'version \"{version}\"'\n")
-        (tmp_path / "java").chmod(0o755)
+        write_script(tmp_path / "java", f"echo 'version \"{version}\"'")
     monkeypatch.delenv("JAVA_HOME", raising=False)
     monkeypatch.setenv("PATH", str(tmp_path))
     packages = set_up._choose_packages(is_dev=False)
@@ -76,9 +76,7 @@ def test_a_folder_that_this_user_cannot_write_to_is_named(
 def test_only_the_tests_cannot_do_without_the_delta_jars(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, arguments: list[str], code: int
 ) -> None:
-    python = tmp_path / "python"
-    python.write_text('#!/bin/sh\n[ "$3" != set-up ]\n')
-    python.chmod(0o755)
+    python = write_script(tmp_path / "python", '[ "$3" != set-up ]')
     monkeypatch.setattr(set_up, "PYTHON", python)
     monkeypatch.setattr(set_up, "VENV", tmp_path / ".venv")
     monkeypatch.setattr(set_up, "STAMP", tmp_path / "ready")

@@ -1,4 +1,4 @@
-"""What the user says behind --spark wins, and what cannot work is refused before a JVM starts."""
+"""The user's options after --spark win, and what cannot work is refused before a JVM starts."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pipeline.spark import options, versions
 
 
 @pytest.mark.parametrize(
-    ("given", "master"),
+    ("arguments", "master"),
     [
         ([], "local[*]"),
         (["--master", "spark://h:7077"], "spark://h:7077"),
@@ -21,8 +21,8 @@ from pipeline.spark import options, versions
         (["--conf=spark.master=yarn"], "yarn"),
     ],
 )
-def test_finds_the_master(given: list[str], master: str) -> None:
-    assert options.find_master(given) == master
+def test_finds_the_master(arguments: list[str], master: str) -> None:
+    assert options.find_master(arguments) == master
 
 
 def test_reads_the_defaults_file_that_spark_reads(
@@ -39,7 +39,7 @@ def test_reads_the_defaults_file_that_spark_reads(
 
 
 @pytest.mark.parametrize(
-    "given",
+    "arguments",
     [
         ["--deploy-mode", "cluster"],
         ["--deploy-mode=cluster"],
@@ -49,9 +49,9 @@ def test_reads_the_defaults_file_that_spark_reads(
         ["program.py"],
     ],
 )
-def test_refuses_what_cannot_work(given: list[str]) -> None:
+def test_refuses_what_cannot_work(arguments: list[str]) -> None:
     with pytest.raises(UsageError):
-        options.check(given)
+        options.check(arguments)
 
 
 def test_accepts_the_rest() -> None:
