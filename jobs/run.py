@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any
 from jobs import explain, lock, self_check
 from jobs.progress import StageCallback, show_progress
 from pipeline.errors import AuditError, UsageError
-from pipeline.inputs import input_check
 from pipeline.installation import CONF
 from pipeline.settings.config import Config, load
 from pipeline.spark import java, options
@@ -54,6 +53,8 @@ def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
         wait_s: How long to wait for another run on the same output.
         spark: Options for spark-submit.
     """
+    from pipeline.inputs import input_check  # It imports Arrow, which --help should not wait for.
+
     _check_spark(spark)
     for path in config.inputs:
         if "://" not in path:

@@ -30,7 +30,7 @@ from tests.score import is_alarm
 GRACE_MS = 1_000
 SKEW_MS = 500
 COORDINATORS = 4
-AUDIT_SETTINGS = {
+AUDIT_SETTINGS: dict[str, Any] = {
     "marker_grace_ms": GRACE_MS,
     "clock_skew_ms": SKEW_MS,
     "abort_scan_ms": 500,
