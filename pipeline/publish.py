@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from pipeline import findings as finding_rows
@@ -154,12 +155,8 @@ def read_topics(output: str, run_id: str) -> set[str]:
 
 def add_overview(summary: dict[str, Any], findings: list[Finding], config: Config) -> None:
     """Adds the lines about timeouts and waiting consumers, as far as the selection shows them."""
-    summary["overview"] = build_overview(
-        config.output,
-        summary,
-        findings,
-        lambda row: finding_rows.is_selected(row, config.selection),
-    )
+    is_selected = partial(finding_rows.is_selected, selection=config.selection)
+    summary["overview"] = build_overview(config.output, summary, findings, is_selected)
 
 
 def write_files(result: AuditResult, config: Config) -> None:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from pyspark import cloudpickle
 
 from jobs import cli
+from pipeline import workers
 from pipeline.replay.application import find_connect_groups, identify_application
 from pipeline.report.answers.copy_tables import open_copies
 from pipeline.report.answers.mentions import find_mentions
@@ -101,6 +103,38 @@ def test_neither_a_doubt_nor_a_selection_makes_a_copy_look_unblocked(tmp_path: P
     blocked = _write(tmp_path / "b", {"partition_txn": OPEN})
     overview = build_overview(blocked, summary(), [], lambda row: False)
     assert overview == {"waiting": "Transactions outside the selection block 1 partition."}
+
+
+def test_tasks_total_the_timeouts_and_leave_out_other_aborts(tmp_path, monkeypatch):
+    rows = stored_output.tables()
+    timeout = rows["coordinator"][3] | {"cause": "timeout", "outcome": 0}
+    abort = rows["partition_history"][0] | {"marker_type": 0, "record_count": 2}
+    for offset in range(10, 1010):
+        rows["coordinator"].append(timeout | {"first_step_offset": offset})
+        abort = abort | dict.fromkeys(("transaction_offset", "first_offset", "last_offset"), offset)
+        rows["partition_history"].append(abort)
+    for other in (
+        {"transaction_offset": 10 + 2**16},
+        {"transaction_offset": None},
+        {"transactional_id": "other"},
+        {"topic": "__consumer_offsets"},
+        {"copy": 1},
+    ):
+        rows["partition_history"].append(abort | other)
+    output = stored_output.write(tmp_path, rows, summary())
+    run_shuffle, results = workers.run_shuffle, []
+
+    def run_pickled(*arguments, in_spark):
+        results[:] = run_shuffle(*cloudpickle.loads(cloudpickle.dumps(arguments)), in_spark=False)
+        return results
+
+    monkeypatch.setattr(workers, "run_shuffle", run_pickled)
+    text = build_overview(output, summary(), [], lambda row: True)["timeouts"]
+    assert text.startswith("1,000 transactions of payments")
+    assert text.endswith("2,000 records aborted (within orders-0 offsets 10 to 1009).")
+    assert len(results) == 256
+    text = build_overview(output, summary(), [], lambda row: row["first_offset"] == 12)["timeouts"]
+    assert text.startswith("1 transaction of payments")
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from typing import Any
 import pyarrow.compute as pc
 
 from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.answers.overview import total_timeouts
 from pipeline.report.answers.partitions import MAX_PARTITIONS, find_data_ends, is_partly_read
+from pipeline.report.answers.timeouts import total_timeouts
 from pipeline.report.answers.transactions import (
     OUTCOMES,
     describe_cause,

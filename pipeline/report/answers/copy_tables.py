@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cached_property, partial
 from typing import Any
 
@@ -12,11 +12,15 @@ import pyarrow.compute as pc
 
 from pipeline.replay.application import Application, find_connect_groups, identify_application
 from pipeline.report.words import Row
+from pipeline.silver.joins import ShareReader, Side, join_sides
 from pipeline.storage import stored
 from pipeline.storage.grouping import Grouping, group_table
-from schemas import bronze, silver
+from pipeline.workers import Result
+from schemas import bronze, gold, silver
 from schemas.table import Table
 
+EMPTY_FINDING: Row = dict.fromkeys(gold.FINDING.names)
+"""Fills up a row for code that takes findings, such as selections and timelines."""
 _COLUMNS = {
     bronze.BATCH: (
         "segment_id", "replica_id", "base_offset", "last_offset", "records_count", "producer_id",
@@ -90,10 +94,21 @@ class CopyTables:
         return list(last[0].to_pylist()) if last else []
 
     def group(self, table: Table, grouping: Grouping, **only: Any) -> pa.Table:
-        """Groups the matching rows of a silver table. The grouping has no condition and no computed columns."""
+        """Groups the matching rows of a silver table. Only the columns that the result holds are read."""
         order = [name.lstrip("-") for name in grouping.order]
         columns = [*grouping.keys, *grouping.sum, *order, *grouping.first]
         return self._group(table, columns, grouping, copy=[self._copy], **only)[0]
+
+    def join(
+        self, function: Callable[..., Iterable[Result]], key: Sequence[str], *sides: Side
+    ) -> list[Result]:
+        """Works like `Facts.join`, for this copy's rows of silver tables."""
+
+        def list_readers(side: Side) -> Sequence[ShareReader]:
+            only = {**side.only, "copy": [self._copy]}
+            return stored.list_share_readers(side.table, *self._run, side.columns, only, side.where)
+
+        return join_sides(function, key, [(side, list_readers(side)) for side in sides])
 
     def count_values(self, table: Table, column: str, **only: Collection[Any]) -> Counter[Any]:
         """Counts the matching rows of a silver table by their value in a column."""
@@ -152,11 +167,11 @@ class CopyTables:
         workers = self.read(silver.OWNER, pc.starts_with(pc.field("transactional_id"), "connect-"))
         return find_connect_groups(row["transactional_id"] for row in workers)
 
-    def find_application(self, transactional_id: str) -> Application:
-        """Recognises the application of an id, with the help of the copy's other ids."""
-        return identify_application(
-            transactional_id, self._application_pattern, self.connect_groups
-        )
+    @cached_property
+    def find_application(self) -> Callable[[str], Application]:
+        """A function that recognises the application of an id with the help of the other ids. Tasks may call it."""
+        pattern, groups = self._application_pattern, self.connect_groups
+        return partial(identify_application, pattern=pattern, connect_groups=groups)
 
     def find_transaction(self, partition_txn: Row) -> Row | None:
         """Returns the coordinator's transaction that a marker was matched with."""

@@ -6,14 +6,14 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 
 from pipeline.report.answers.clients import answer_application, answer_group, answer_producer
-from pipeline.report.answers.copy_tables import CopyTables
+from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables
 from pipeline.report.answers.mentions import Mentions, parse_place
-from pipeline.report.answers.overview import total_timeouts
 from pipeline.report.answers.partitions import answer_partition, answer_topic
 from pipeline.report.answers.records import answer_record, find_batch, find_partition_txn
+from pipeline.report.answers.timeouts import total_timeouts
 from pipeline.report.examples import covers, format_location, sort_findings
 from pipeline.report.words import Line, Row, name_partition
-from schemas import gold, silver
+from schemas import silver
 
 _PRODUCER = re.compile(r"(?:producer )?(\d{1,18})", re.ASCII)
 
@@ -81,7 +81,7 @@ def match_findings(findings: Sequence[Row], question: str) -> tuple[list[Row], l
 
 def find_timeline_subject(copies: Sequence[CopyTables], question: str) -> Row | None:
     """Returns a record or transactional id with the columns of a finding, which is what timelines take."""
-    subject: Row = dict.fromkeys(gold.FINDING.names) | {"evidence": []}
+    subject = EMPTY_FINDING | {"evidence": []}
     place = parse_place(question)
     for copy in copies:
         if question in copy.transactional_ids:
