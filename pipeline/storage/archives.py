@@ -16,7 +16,7 @@ import zlib
 from collections.abc import Iterator
 from typing import IO, NamedTuple, cast
 
-from pipeline.storage.files import TAR, TAR_GZ, ZIP, encode_place
+from pipeline.storage.files import TAR, TAR_GZ, UNPACK_ERRORS, ZIP, encode_place
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import MIB
 
@@ -63,25 +63,34 @@ def list_members(path: str) -> Iterator[Member]:
     members = (
         _list_zip(path) if lower.endswith(".zip") else _list_tar(path, not lower.endswith(".tar"))
     )
-    total = count = 0
+    total = 0
     packed = os.path.getsize(path)
     try:
-        for member in members:
-            count += 1
+        for count, member in enumerate(members, 1):
             total += member.size
             if count > MAX_MEMBERS:
                 raise WireError(f"more than {MAX_MEMBERS} members", "too_large")
             if total > MAX_BYTES or (total > RATIO_FROM_BYTES and total > packed * MAX_RATIO):
                 raise WireError(f"unpacks to more than {total} bytes", "too_large")
             yield member
-    except (tarfile.TarError, zipfile.BadZipFile, gzip.BadGzipFile, EOFError, zlib.error) as error:
-        raise WireError(f"a damaged archive ({type(error).__name__})", "bad_length") from None
-    except (OverflowError, UnicodeError, NotImplementedError):
-        raise WireError("a damaged archive", "bad_length") from None
+    except (*UNPACK_ERRORS, tarfile.TarError, OverflowError, UnicodeError):
+        raise WireError("the archive is cut or damaged: copy it again", "bad_length") from None
 
 
 class _Info(tarfile.TarInfo):
-    """A tar header with a size limit, because `tarfile` reads long names and attributes into memory."""
+    """A tar header that is read more strictly.
+
+    `tarfile` takes a missing or broken header for the end of the archive, and reads long names into memory whole.
+    """
+
+    @classmethod
+    def fromtarfile(cls, archive: tarfile.TarFile) -> _Info:
+        try:
+            return super().fromtarfile(archive)
+        except tarfile.EOFHeaderError:  # type: ignore[attr-defined]  # The stubs lack this class.
+            raise  # A block of zeros is the regular end.
+        except tarfile.HeaderError as error:
+            raise tarfile.ReadError from error
 
     @classmethod
     def frombuf(cls, buf: bytes | bytearray, encoding: str | None, errors: str) -> _Info:
@@ -120,6 +129,8 @@ def _list_tar(path: str, is_packed: bool) -> Iterator[Member]:
                     kind, f"{info.offset_data:020d}", info.size, f"{crc:08x}", path
                 )
                 yield Member(name, place, info.size, None, data)
+        # gzip verifies its checksum only at the end, which follows the padding of the tar.
+        source.read(_STEP_BYTES)
 
 
 def _scan_member(archive: tarfile.TarFile, info: tarfile.TarInfo) -> tuple[int, bytes | None]:
@@ -142,7 +153,7 @@ def _list_zip(path: str) -> Iterator[Member]:
                 continue
             name, why = _check_name(info.filename)
             mode = info.external_attr >> 16
-            if why is None and mode and not stat.S_ISREG(mode) and stat.S_IFMT(mode):
+            if why is None and stat.S_IFMT(mode) and not stat.S_ISREG(mode):
                 why = "not a regular file"
             if why is None and info.flag_bits & _ENCRYPTED:
                 why = "encrypted"

@@ -6,6 +6,7 @@ kind and a NUL, which no path contains. A compressed file is read forwards throu
 
 from __future__ import annotations
 
+import errno
 import gzip
 import os
 import zipfile
@@ -19,10 +20,12 @@ from pyarrow import ArrowException, fs
 
 from pipeline.storage.store import normalise
 from pipeline.wire.errors import WireError
-from pipeline.wire.limits import DEFAULT_LIMITS, MIB, DecodeLimits, describe_excess
+from pipeline.wire.limits import DEFAULT_LIMITS, MIB, describe_excess
 
 MARK = "\0"
 TAR, TAR_GZ, ZIP, REMOTE, TEXT, EXPORT = "tar", "tar.gz", "zip", "remote", "text", "export"
+UNPACK_ERRORS = (EOFError, zlib.error, gzip.BadGzipFile, zipfile.BadZipFile, NotImplementedError)
+_DAMAGED = "the archive is damaged here"
 _WINDOW_BYTES = 32 * MIB
 _STEP_BYTES = 4 * MIB
 
@@ -83,7 +86,8 @@ def open_input(path: str) -> Iterator[Opened]:
         with open(archive, "rb", buffering=0) as stream:
             yield _Local(stream.fileno(), int(offset), int(size))
     elif kind == TAR_GZ:
-        yield _Forward(cast(IO[bytes], _open_gzip(archive)), int(offset), int(size))
+        unpacked = _open_gzip(archive, _read_version(archive))
+        yield _Forward(cast(IO[bytes], unpacked), int(offset), int(size))
     else:
         with _open_member(archive, int(offset)) as member:
             yield _Forward(member, 0, int(size))
@@ -92,14 +96,21 @@ def open_input(path: str) -> Iterator[Opened]:
 def _open_member(archive: str, number: int) -> IO[bytes]:
     """Opens a member of a zip archive. Its local header may contradict the directory at the end."""
     try:
-        return _open_zip(archive).open(_open_zip(archive).infolist()[number])
-    except (zipfile.BadZipFile, IndexError, NotImplementedError, RuntimeError, zlib.error):
-        raise OSError("the archive is damaged here") from None
+        opened = _open_zip(archive, _read_version(archive))
+        return opened.open(opened.infolist()[number])
+    except (*UNPACK_ERRORS, IndexError, RuntimeError):
+        raise OSError(errno.EIO, _DAMAGED) from None
 
 
-def read_bounded(path: str, limits: DecodeLimits = DEFAULT_LIMITS) -> bytes:
+def _read_version(file: str | int) -> object:
+    """Returns a value that changes when a local file is written to or replaced."""
+    status = os.stat(file)
+    return status.st_ino, status.st_size, status.st_mtime_ns
+
+
+def read_bounded(path: str) -> bytes:
     """Reads a small file completely. Raises `OSError`, or `WireError` before reading if it is too large."""
-    limit = limits.max_sidecar_bytes
+    limit = DEFAULT_LIMITS.max_sidecar_bytes
     with open_input(path) as file:
         if file.size > limit:
             raise WireError(describe_excess(f"a file of {file.size:,} bytes", limit), "too_large")
@@ -121,8 +132,7 @@ class _Local:
 
     @property
     def version(self) -> object:
-        status = os.fstat(self._descriptor)
-        return status.st_size, status.st_mtime_ns
+        return _read_version(self._descriptor)
 
     def read_at(self, position: int, length: int) -> bytes:
         length = max(min(length, self.size - position), 0)
@@ -161,8 +171,8 @@ class _Forward:
                 self._window.clear()
                 self._window_at = position
             self._fill(position, end)
-        except (EOFError, zlib.error, gzip.BadGzipFile, zipfile.BadZipFile, NotImplementedError):
-            raise OSError("the archive is damaged here") from None
+        except UNPACK_ERRORS:
+            raise OSError(errno.EIO, _DAMAGED) from None
         at = position - self._window_at
         return bytes(self._window[at : at + max(end - position, 0)])
 
@@ -181,17 +191,14 @@ class _Forward:
 
 
 @lru_cache(maxsize=2)
-def _open_gzip(path: str) -> gzip.GzipFile:
-    """Returns the one stream of an archive, from which its files are read in order."""
+def _open_gzip(path: str, _version: object) -> gzip.GzipFile:
+    """Returns the one stream of an archive, from which its files are read in order. A new version is opened again."""
     return gzip.GzipFile(path)
 
 
 @lru_cache(maxsize=2)
-def _open_zip(path: str) -> zipfile.ZipFile:
-    try:
-        return zipfile.ZipFile(path)
-    except zipfile.BadZipFile as error:
-        raise OSError(str(error)) from None
+def _open_zip(path: str, _version: object) -> zipfile.ZipFile:
+    return zipfile.ZipFile(path)
 
 
 @lru_cache(maxsize=8)
@@ -203,8 +210,10 @@ def open_file_system(address: str) -> tuple[fs.FileSystem, str]:
 
 @contextmanager
 def _convert_remote_errors() -> Iterator[None]:
-    """Converts Arrow's errors to `OSError` and drops their text, because the address in it may hold a secret."""
+    """Converts Arrow's errors to `OSError` and drops their text, which may hold a secret or a private path."""
     try:
         yield
-    except ArrowException as error:
-        raise OSError(f"{type(error).__name__} of the remote storage") from None
+    except (ArrowException, OSError) as error:
+        number = getattr(error, "errno", None)
+        why = os.strerror(number) if number else "the request to the remote storage failed"
+        raise OSError(number, why) from None

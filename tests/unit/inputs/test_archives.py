@@ -10,16 +10,11 @@ from pipeline.ingest.tasks import balance_tasks, list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.storage import archives
 from pipeline.storage.archives import list_members
-from pipeline.storage.files import open_input
+from pipeline.storage.files import open_input, read_bounded
 from pipeline.wire.errors import WireError
 from tests import harness
 from tests.recordings import recording
-from tests.unit.inputs.reading import (
-    LOG,
-    identify_findings,
-    plan_inputs,
-    write_files,
-)
+from tests.unit.inputs.reading import LOG, identify_findings, plan_inputs, read_input, write_files
 
 KINDS = (".tar", ".tar.gz", ".tgz", ".zip")
 
@@ -148,13 +143,28 @@ def test_an_archive_without_a_file_is_unread(tmp_path, kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_cut_archives_are_read_as_far_as_they_go(tmp_path, kind):
-    whole = pack(tmp_path / f"a{kind}", recording("06") / "logs").read_bytes()
-    for share in (0, 10, len(whole) // 3, len(whole) // 2, len(whole) - 3):
-        cut = tmp_path / f"cut{kind}"
-        cut.write_bytes(whole[:share])
-        plan = plan_inputs(cut)
-        assert plan.unread or plan.files or not plan.replicas
+def test_a_cut_archive_is_reported(tmp_path, kind):
+    archive = pack(tmp_path / f"a{kind}", recording("06") / "logs")
+    whole = archive.read_bytes().rstrip(b"\0")
+    for size in (0, 10, len(whole) // 3, len(whole) // 2, len(whole) - 3):
+        archive.write_bytes(whole[:size])
+        assert archive.name in [file.name for file in plan_inputs(archive).unread], size
+
+
+@pytest.mark.parametrize("rest", [b"", b"x" * 100, b"x" * 2048], ids=len)
+def test_a_tar_that_breaks_off_between_two_members_is_read_that_far(tmp_path, rest):
+    write_files(tmp_path, {"a.tar": tarfile.TarInfo(f"t-0/{LOG}").tobuf() + rest})
+    plan = plan_inputs(tmp_path)
+    assert [file.name for file in (*plan.files, *plan.unread)] == [f"a.tar/t-0/{LOG}", "a.tar"]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_process_notices_that_an_archive_was_replaced(tmp_path, kind):
+    """The workers of a notebook's session live longer than one audit."""
+    for content in (b"monday", b"tuesday"):
+        upload = pack(tmp_path / f"upload{kind}", write_files(tmp_path / "t-0", {LOG: content}))
+        (member,) = list_members(str(upload.replace(tmp_path / f"copy{kind}")))
+        assert read_bounded(member.path) == content
 
 
 def test_members_and_unpacked_bytes_are_limited(tmp_path, monkeypatch):
@@ -200,6 +210,5 @@ def test_a_damaged_local_header_is_reported(tmp_path):
     data = bytearray(packed.read_bytes())
     data[:4] = b"\0\0\0\0"
     packed.write_bytes(data)
-    (member,) = list_members(str(packed))
-    with pytest.raises(OSError, match="archive is damaged"), open_input(member.path):
-        pass
+    (row,) = read_input(packed)["unreadable"]
+    assert (row["reason"], row["explanation"]) == ("io", "the archive is damaged here")

@@ -11,11 +11,7 @@ from pipeline.report.completeness import find_gaps
 from pipeline.storage.files import open_input
 from tests import harness, s3_server
 from tests.recordings import recording
-from tests.unit.inputs.reading import (
-    identify_findings,
-    list_reasons,
-    read_tasks,
-)
+from tests.unit.inputs.reading import identify_findings, list_reasons, read_tasks
 
 moto_settings = pytest.importorskip("moto.settings")
 KEY, SECRET = "testing", "s3cr3t-never-shown"
@@ -105,3 +101,10 @@ def test_credentials_that_expire_after_the_listing_give_unreadable_rows(bucket, 
     assert list_reasons(rows) == ["io"]
     assert SECRET not in str(rows)
     assert KEY not in str(rows)
+
+
+def test_the_explanation_for_a_removed_object_does_not_hold_its_path(bucket):
+    """`redact: true` hides paths, and it does not look into explanations."""
+    task, *_ = list_tasks(build_plan([bucket]), ["log"])
+    (row,) = read_tasks(task._replace(path=f"{task.path}-removed"))["unreadable"]
+    assert row["explanation"] == "No such file or directory"
