@@ -6,14 +6,14 @@ from typing import Any
 
 import pyarrow as pa
 
-from pipeline.ingest import read_records, read_txn
+from pipeline.ingest import record_rows
 from pipeline.ingest.entry import build_detail_batch, build_entry_batch, build_header_batch
 from pipeline.ingest.formats import Formats
 from pipeline.ingest.tasks import Task
 from pipeline.wire.arrays import BatchArrays, Chunk
 from pipeline.wire.batch import Damage
 from pipeline.wire.internal_topics import group_offsets
-from pipeline.wire.internal_topics.keyed import Decoded
+from pipeline.wire.internal_topics.keyed import Decoded, decode_each, find_data_batches
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 
@@ -36,22 +36,21 @@ def build_chunk_rows(
     headers = chunk.arrays
     if headers_only or task.topic not in (TXN_TOPIC, OFFSETS_TOPIC):
         return [build_header_batch(task, headers)], []
+    damages: list[Damage] = []
     if task.topic == TXN_TOPIC:
         if records is None:
-            states, damages = read_txn.read_txn_rows(chunk)
+            states, damages = record_rows.read_txn_rows(chunk)
         else:
-            states, damages = [read_txn.build_rows(chunk, records)] if records.entries else [], []
+            states = [record_rows.build_txn_rows(chunk, records)] if records else []
         rows = [build_entry_batch(task, "txn_state", formats.note_values(part)) for part in states]
         is_needed = headers.is_control
     else:
         if records is None:
-            indices = read_records.find_data_batches(chunk).tolist()
-            records = group_offsets.decode_batches(chunk, indices)
-        rows, damages = [], read_records.list_damages(chunk, records.failures)
-        commits, groups = read_records.build_rows(chunk, records)
-        if commits:
+            records, damages = decode_each(chunk, find_data_batches(chunk), group_offsets.decode)
+        rows = []
+        if commits := record_rows.build_commit_rows(chunk, records):
             rows.append(build_entry_batch(task, "offset_commit", formats.note_values(commits)))
-        if groups:
+        if groups := record_rows.build_group_rows(chunk, records):
             rows.append(build_detail_batch(task, "group_metadata", formats.note_groups(groups)))
         is_needed = headers.is_control | (headers.producer_id >= 0)
     if is_needed.any():

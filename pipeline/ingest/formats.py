@@ -11,15 +11,16 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from pipeline.ingest.read_records import Columns
+from pipeline.ingest.entry import Row
+from pipeline.ingest.record_rows import Columns
 from pipeline.replay.version_bounds import (
     NAMES_PREVIOUS_ID,
     NEWER_GROUP_TYPES,
     name_record_format,
     name_value_format,
 )
+from pipeline.wire.arrays import Array
 
-Row = dict[str, Any]
 _NONE = -1
 
 
@@ -36,7 +37,7 @@ class Formats:
         epochs = _to_longs(columns["partition_leader_epoch"])
         offsets, times = _to_longs(columns["base_offset"]), _to_longs(columns["max_timestamp_ms"])
         is_named = previous >= 0 if len(previous) else np.zeros(len(versions), np.bool_)
-        # One number names epoch and version; only records that differ from the one before can be the first.
+        # Epoch and version are packed into one number. Only a record that differs from its predecessor can be first.
         value_rows = np.flatnonzero(versions >= 0)
         kinds = ((epochs + 1) * 32 + np.where(is_named, 31, np.minimum(versions, 30)))[value_rows]
         changes = np.flatnonzero(np.diff(kinds, prepend=_NONE))
@@ -66,7 +67,7 @@ class Formats:
         return [(*key, *first) for key, first in sorted(self._first.items())]
 
 
-def _to_longs(values: Any) -> np.ndarray[Any, np.dtype[np.int64]]:
+def _to_longs(values: Any) -> Array:
     """Converts a column to numbers, with -1 for null."""
     array = values if isinstance(values, pa.Array) else pa.array(values, pa.int64())
     return array.cast(pa.int64()).fill_null(_NONE).to_numpy(zero_copy_only=False)

@@ -18,7 +18,7 @@ from pipeline.replay.version_times import Level
 from pipeline.storage import files
 from pipeline.wire.altered import ALTERED, find_cause, find_cause_in_sidecar
 from pipeline.wire.arrays import Chunk
-from pipeline.wire.batch import PASSED_OVER, Damage
+from pipeline.wire.batch import Damage
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import cluster_metadata
 from pipeline.wire.limits import DEFAULT_LIMITS
@@ -76,13 +76,12 @@ def _read_log(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
                 )
                 for damage in damages:
                     note(damage)
-                    if damage.reason != PASSED_OVER:
-                        stats.add_lost_record(damage.position)
+                    stats.add_undecoded_record(damage)
                 yield from rows
             if stats.size != task.size or file.version != version:
-                note(Damage(task.start, 0, CHANGED, "changed during read", None))
+                note(Damage(task.start, 0, CHANGED, "changed during read"))
     except OSError as error:
-        note(Damage(task.start, 0, *files.describe_error(error), None))
+        note(Damage(task.start, 0, *files.describe_error(error)))
     yield build_detail_batch(task, "scan", [stats.row(task.name, task.base_offset)])
     if unreadable:
         yield build_detail_batch(task, "unreadable", unreadable)
@@ -99,7 +98,7 @@ def _scan_unless_altered(task: Task, file: files.Opened) -> Iterator[Chunk | Dam
             break
     for damage in [piece for piece in beginning if isinstance(piece, Damage)][:_EXAMINED_DAMAGES]:
         if cause := find_cause(file.read_at, file.size, damage, is_active=task.is_active):
-            yield Damage(task.start, file.size - task.start, ALTERED, cause, None)
+            yield Damage(task.start, file.size - task.start, ALTERED, cause)
             return
     yield from beginning
     yield from pieces
@@ -130,12 +129,10 @@ def _build_damage_row(task: Task, damage: Damage, stats: SegmentStats) -> Row:
 
 
 def _read_feature_levels(chunk: Chunk) -> Iterator[Level]:
-    """Yields the feature levels that a chunk of `__cluster_metadata` sets. Undecodable records prove nothing."""
-    decoded = cluster_metadata.decode_feature_levels(chunk)
+    """Yields the feature levels that a chunk of `__cluster_metadata` sets."""
     times, epochs = chunk.arrays.max_timestamp_ms, chunk.arrays.partition_leader_epoch
-    for index, offset, feature in zip(decoded.batch_index, decoded.offset, decoded.entries):
-        if feature is not None:
-            yield Level(*feature, offset, int(times[index]), int(epochs[index]))
+    for index, offset, feature in cluster_metadata.decode_feature_levels(chunk):
+        yield Level(*feature, offset, int(times[index]), int(epochs[index]))
 
 
 def _read_snapshot_levels(path: str, end_offset: int) -> list[Level]:

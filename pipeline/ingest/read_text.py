@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 import pyarrow as pa
 
@@ -14,10 +13,9 @@ from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
 from pipeline.inputs.text_input import open_text
 from pipeline.storage.files import MARK, describe_error
-from pipeline.wire.arrays import Chunk, from_batches
+from pipeline.wire.arrays import from_batches
 from pipeline.wire.dump_text.encoding import HEAD_BYTES, detect_encoding, to_utf8
 from pipeline.wire.dump_text.reader import Section, parse
-from pipeline.wire.internal_topics.keyed import Decoded
 from pipeline.wire.internal_topics.txn_state import TxnEntry
 from schemas.codes import TXN_TOPIC
 
@@ -47,16 +45,12 @@ def _build_log_rows(task: Task, section: Section, headers_only: bool) -> Iterato
     stats = SegmentStats(task.topic, 0)
     if section.batches:
         ranks = _rank_batches(section)
-        headers = from_batches([section.batches[index] for index in ranks])
-        stats.add(headers)
-        stats.size = int(headers.size_bytes.sum())
-        records: Decoded[Any] = Decoded([], [], [], [])
-        for index, offset, entry in section.entries:
-            if index in ranks and isinstance(entry, TxnEntry) == (task.topic == TXN_TOPIC):
-                records.batch_index.append(ranks[index])
-                records.offset.append(offset)
-                records.entries.append(entry)
-        chunk = Chunk(headers, b"", 0)
+        chunk = stats.add_without_bytes(from_batches([section.batches[index] for index in ranks]))
+        records = [
+            (ranks[index], offset, entry)
+            for index, offset, entry in section.entries
+            if index in ranks and isinstance(entry, TxnEntry) == (task.topic == TXN_TOPIC)
+        ]
         rows, _ = build_chunk_rows(task, chunk, stats.formats, records, headers_only=headers_only)
         yield from rows
     yield build_detail_batch(task, "scan", [stats.row(task.name, task.base_offset)])

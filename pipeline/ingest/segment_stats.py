@@ -14,8 +14,8 @@ from pipeline.inputs.log_ends import select_broker_times
 from pipeline.replay import index_check
 from pipeline.replay.index_check import IndexCheck, IndexEntries
 from pipeline.replay.version_times import Level
-from pipeline.wire.arrays import Array, BatchArrays
-from pipeline.wire.batch import Damage
+from pipeline.wire.arrays import Array, BatchArrays, Chunk
+from pipeline.wire.batch import PASSED_OVER, Damage
 
 Row = dict[str, Any]
 NOTHING = 2**63 - 1
@@ -100,15 +100,22 @@ class SegmentStats:
         for check in self._index_checks:
             check.add(headers)
 
+    def add_without_bytes(self, headers: BatchArrays) -> Chunk:
+        """Adds all headers of a dump text or an export, and returns them as a chunk."""
+        self.add(headers)
+        self.size = int(headers.size_bytes.sum())
+        return Chunk(headers, b"", 0)
+
     def add_damage(self, damage: Damage) -> None:
         """Adds unreadable bytes. If batches follow, the complete history begins with them."""
         self._stop = max(self._stop, damage.position + damage.size_bytes)
         _merge(self._figures, hole_end_offset=damage.next_offset_hint)
 
-    def add_lost_record(self, position: int) -> None:
-        """Notes an undecodable record in the newest chunk. The complete history begins after its batch."""
-        last_offset = self._last_offsets[np.searchsorted(self._positions, position)]
-        _merge(self._figures, hole_end_offset=int(last_offset) + 1)
+    def add_undecoded_record(self, damage: Damage) -> None:
+        """Notes a record of the newest chunk. Unless brokers skip it too, the complete history begins after it."""
+        if damage.reason != PASSED_OVER:
+            last_offset = self._last_offsets[np.searchsorted(self._positions, damage.position)]
+            _merge(self._figures, hole_end_offset=int(last_offset) + 1)
 
     def find_offset_before(self, position: int) -> int | None:
         """Returns the last offset that was read before a position in or after the newest chunk."""

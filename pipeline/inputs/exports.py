@@ -9,8 +9,9 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,12 +20,16 @@ import pyarrow.dataset as ds
 import pyarrow.parquet as pq
 
 from pipeline.errors import StorageError
+from pipeline.inputs.file_tasks import map_files
 from pipeline.storage import commits as delta_log
 from pipeline.storage.files import EXPORT, encode_place
 from pipeline.wire.errors import WireError
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 COLUMNS = ("key", "value", "topic", "partition", "offset", "timestamp")
+_KEY = ["topic", "partition"]
+_COST_BYTES = 50_000
+"""Scanning `_KEY` in so many bytes of an export counts as one small read."""
 
 
 def is_export(path: str) -> bool:
@@ -59,62 +64,79 @@ def _open_delta(folder: str) -> Iterator[Any]:
             yield table
     except (StorageError, pa.ArrowException):
         raise WireError(
-            "a Delta table that cannot be read: its log or its files are not whole, or it needs a newer reader",
-            "bad_record",
+            "a Delta table that cannot be read: its log or its files are incomplete, or it needs a newer reader"
         ) from None
 
 
-def _identify(folder: str) -> tuple[list[Any], int]:
-    """Returns what identifies the present content of an export, and its size in bytes."""
+def scan_partition(folder: str, columns: list[str], topic: str, number: int) -> Iterator[pa.Table]:
+    """Reads one partition of an internal topic in pieces."""
+    assert topic in (TXN_TOPIC, OFFSETS_TOPIC)
     if _has_delta_log(folder):
-        with _open_delta(folder) as table:
-            sizes = pa.table(table.get_add_actions())["size_bytes"].to_pylist()
-            return [table.metadata().id, table.version()], sum(sizes)
-    files = [(name, Path(folder, name).stat().st_size) for name in list_parquet_files(folder)]
-    return files, sum(size for _, size in files)
+        return _scan_delta(folder, columns, f"topic = '{topic}' AND \"partition\" = {number}")
+    wanted = (ds.field("topic") == topic) & (ds.field("partition") == number)
+    return _scan_parquet(folder, columns, list_parquet_files(folder), wanted)
 
 
-def scan_export(
-    folder: str, columns: list[str], only: tuple[str, int] | None = None
+def _scan_delta(folder: str, columns: list[str], predicate: str) -> Iterator[pa.Table]:
+    with _open_delta(folder) as table:
+        # The scan gives views of strings and bytes, which Arrow cannot sort.
+        declared = pa.schema(table.schema().to_arrow())
+        schema = pa.schema([declared.field(name) for name in columns])
+        for batch in pa.RecordBatchReader.from_stream(table.scan(columns, predicate)):
+            yield pa.table(batch).select(columns).cast(schema)
+
+
+def _scan_parquet(
+    folder: str, columns: list[str], names: list[str], wanted: ds.Expression | None = None
 ) -> Iterator[pa.Table]:
-    """Reads an export in pieces; `only` names an internal topic and its partition."""
-    if _has_delta_log(folder):
-        assert only is None or only[0] in (TXN_TOPIC, OFFSETS_TOPIC)
-        predicate = only and f"topic = '{only[0]}' AND \"partition\" = {only[1]}"
-        with _open_delta(folder) as table:
-            # The scan gives views of strings and bytes, which Arrow cannot sort.
-            declared = pa.schema(table.schema().to_arrow())
-            schema = pa.schema([declared.field(name) for name in columns])
-            for batch in pa.RecordBatchReader.from_stream(table.scan(columns, predicate)):
-                yield pa.table(batch).select(columns).cast(schema)
-        return
-    files = [os.path.join(folder, name) for name in list_parquet_files(folder)]
-    wanted = only and (ds.field("topic") == only[0]) & (ds.field("partition") == only[1])
-    yield from map(pa.table, ds.dataset(files, format="parquet").to_batches(columns, wanted))
+    files = [os.path.join(folder, name) for name in names]
+    return map(pa.table, ds.dataset(files, format="parquet").to_batches(columns, wanted))
 
 
 def list_partitions(folder: str) -> list[tuple[str, int, str, int]]:
     """Returns the topic, the number, the place and the size in bytes of each partition in an export.
 
+    Tasks look through a large export: through Parquet files by file, and through a Delta table by topic.
+
     Raises:
-        WireError: A Delta log that cannot be followed, or columns of other types.
-        OSError: It cannot be read.
+        WireError: The Delta log cannot be followed, or the columns have other types.
+        OSError: A file cannot be read.
     """
-    identity, size = _identify(folder)
+    if _has_delta_log(folder):
+        with _open_delta(folder) as table:
+            identity = [table.metadata().id, table.version()]
+            size = sum(pa.table(table.get_add_actions())["size_bytes"].to_pylist())
+        predicates = (f"topic = '{TXN_TOPIC}'", f"topic <> '{TXN_TOPIC}' OR topic IS NULL")
+        scans = {partial(_scan_delta, folder, _KEY, predicate): size for predicate in predicates}
+    else:
+        sizes = {name: Path(folder, name).stat().st_size for name in list_parquet_files(folder)}
+        identity, size = list(sizes.items()), sum(sizes.values())
+        scans = {partial(_scan_parquet, folder, _KEY, [name]): sizes[name] for name in sizes}
+    pairs = set()
+    for result in map_files(
+        _collect_partitions, scans, lambda scan: 1 + scans[scan] // _COST_BYTES
+    ):
+        if isinstance(result, Exception):
+            raise result
+        pairs |= result
     digest = hashlib.sha256(json.dumps(identity).encode()).hexdigest()[:16]
-    try:
-        pairs = {
-            (str(row["topic"]), int(row["partition"]))
-            for piece in scan_export(folder, ["topic", "partition"])
-            for row in piece.group_by(["topic", "partition"]).aggregate([]).to_pylist()
-        }
-    except WireError:
-        raise
-    except (pa.ArrowException, TypeError, ValueError):
-        raise WireError(
-            "columns of other types than Spark's Kafka source has", "bad_record"
-        ) from None
     return [
         (topic, number, encode_place(EXPORT, f"{topic}-{number}", size, digest, folder), size)
         for topic, number in sorted(pairs)
     ]
+
+
+def _collect_partitions(scan: Callable[[], Iterator[pa.Table]]) -> set[tuple[str, int]] | Exception:
+    """Returns the partitions that a scan finds. An error is returned too, because raising it would fail a Spark job."""
+    try:
+        return {
+            (str(row["topic"]), int(row["partition"]))
+            for piece in scan()
+            for row in piece.group_by(_KEY).aggregate([]).to_pylist()
+        }
+    except (WireError, OSError) as error:
+        return error
+    except (pa.ArrowException, TypeError, ValueError):
+        return WireError(
+            "a file is damaged, or its columns differ from those of Spark's Kafka source"
+        )

@@ -9,12 +9,7 @@ import google_crc32c
 import numpy as np
 
 from pipeline.wire import legacy
-from pipeline.wire.batch import (
-    ATTRIBUTES_MASK,
-    CODEC_MASK,
-    CODEC_ZSTD,
-    CONTROL_MASK,
-)
+from pipeline.wire.batch import ATTRIBUTES_MASK, CODEC_MASK, CODEC_ZSTD, CONTROL_MASK
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import (
     CRC_COVERS_FROM,

@@ -9,11 +9,11 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from pipeline.ingest.read_txn import read_txn_rows
+from pipeline.ingest.record_rows import read_txn_rows
 from pipeline.wire import arrays, content, log_dir, record
 from pipeline.wire.dump_text import reader
 from pipeline.wire.errors import WireError
-from pipeline.wire.internal_topics import group_offsets, txn_state
+from pipeline.wire.internal_topics import group_offsets, keyed, txn_state
 from pipeline.wire.limits import DecodeLimits
 from pipeline.wire.sidecars import checkpoints, offset_index, producer_snapshot, txn_index
 from tests import builders, log_layout
@@ -43,7 +43,7 @@ def read_segment(data: bytes) -> None:
     for item in scan_bytes(data, limits=LIMITS):
         if isinstance(item, arrays.Chunk):
             read_txn_rows(item)
-            group_offsets.decode_batches(item, range(len(item.arrays.position)))
+            keyed.decode_each(item, range(len(item.arrays.position)), group_offsets.decode)
 
 
 def read_batch(data: bytes) -> None:

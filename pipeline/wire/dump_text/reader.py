@@ -9,6 +9,7 @@ A payload that looks like the tool's own lines is recognised by the printed size
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -43,6 +44,7 @@ from pipeline.wire.dump_text.repair import (
     infer_versions,
 )
 from pipeline.wire.errors import WireError
+from pipeline.wire.internal_topics.keyed import Decoded
 from pipeline.wire.internal_topics.txn_state import TxnEntry
 from pipeline.wire.log_dir import parse_name
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
@@ -60,7 +62,7 @@ OTHER_TOOL = "other_tool"
 NO_LOG = "no_log"
 """A producer snapshot names open transactions, but the text lacks the partition's log."""
 MAX_NOT_READ = 10_000
-"""The most unread lines that a section lists. The last row stands for all further ones."""
+"""The most unread lines that a section lists for one reason. The last row stands for all further ones."""
 _PARSERS: dict[str | None, Callable[[str], Entry]] = {
     TXN_TOPIC: keyed.parse_txn_entry,
     OFFSETS_TOPIC: keyed.parse_group_entry,
@@ -90,7 +92,7 @@ class Section:
         kind: log, console, snapshot, txnindex, index or timeindex; None if it is empty. A console consumer prints no
             offsets, so its lines are numbered instead.
         topic: From the path, or from the decoder's notation.
-        entries: The batch index, offset and content of each record of an internal topic.
+        entries: The records of an internal topic.
     """
 
     path: str | None
@@ -100,7 +102,7 @@ class Section:
     kind: str | None = None
     topic: str | None = None
     batches: list[Batch] = field(default_factory=list)
-    entries: list[tuple[int, int, Entry]] = field(default_factory=list)
+    entries: Decoded[Entry] = field(default_factory=list)
     snapshots: list[SnapshotEntry] = field(default_factory=list)
     aborted: list[AbortedTxn] = field(default_factory=list)
     not_read: list[NotRead] = field(default_factory=list)
@@ -155,6 +157,7 @@ class _SectionReader:
         self._count: int | None = None
         self._ending = SectionEnding()
         self._origin: str | None = None
+        self._notes_by_reason: dict[str, list[int]] = defaultdict(list)
 
     def is_of_another_file(self, line: DumpLine) -> bool:
         kind = detect_file_kind(line)
@@ -302,13 +305,15 @@ class _SectionReader:
         self._section.entries.append((at, at, entry))
 
     def _note(self, place: NotRead, reason: str, detail: str) -> None:
-        if len(self._section.not_read) < MAX_NOT_READ:
-            self._section.not_read.append(place._replace(reason=reason, detail=detail))
+        notes, indices = self._section.not_read, self._notes_by_reason[reason]
+        if len(indices) < MAX_NOT_READ:
+            indices.append(len(notes))
+            notes.append(place._replace(reason=reason, detail=detail))
             return
-        last = self._section.not_read[-1]
-        self._section.not_read[-1] = last._replace(
+        last = notes[indices[-1]]
+        notes[indices[-1]] = last._replace(
             size_bytes=place.position + place.size_bytes - last.position,
-            detail="this and all lines that follow",
+            detail="this line and all later ones with the same reason",
         )
 
     def finish(self, end: int) -> Iterator[Section]:

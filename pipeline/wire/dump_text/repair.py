@@ -5,6 +5,7 @@ from __future__ import annotations
 from pipeline.wire.batch import Batch
 from pipeline.wire.dump_text.keyed import Entry
 from pipeline.wire.internal_topics.group_offsets import OffsetCommit
+from pipeline.wire.internal_topics.keyed import Decoded
 from pipeline.wire.internal_topics.txn_state import TxnEntry
 from schemas.codes import TransactionState
 
@@ -24,8 +25,8 @@ def has_wrong_key_size(entry: Entry, printed: int | None) -> bool:
 
 
 def drop_quoted(
-    batches: list[Batch], entries: list[tuple[int, int, Entry]]
-) -> tuple[list[Batch], list[tuple[int, int, Entry]], list[Batch]]:
+    batches: list[Batch], entries: Decoded[Entry]
+) -> tuple[list[Batch], Decoded[Entry], list[Batch]]:
     """Drops batch lines that are part of a payload. The real batches around them are adjacent in the file."""
     kept: list[int] = []
     for index, batch in enumerate(batches):
@@ -48,7 +49,7 @@ def drop_quoted(
     return [batches[index] for index in kept], moved, quoted
 
 
-def infer_versions(entries: list[tuple[int, int, Entry]]) -> list[tuple[int, int, Entry]]:
+def infer_versions(entries: Decoded[Entry]) -> Decoded[Entry]:
     """Fills in the transaction version, which decoders before 4.1 do not print.
 
     Only version 2 (KIP-890) bumps the epoch with a commit, so an id that does this once has version 2.

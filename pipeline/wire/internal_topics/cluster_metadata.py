@@ -16,8 +16,7 @@ import numpy as np
 from pipeline.wire.arrays import Array, Chunk
 from pipeline.wire.cursor import Cursor
 from pipeline.wire.examine import ReadAt
-from pipeline.wire.internal_topics.keyed import Decoded, decode_each
-from pipeline.wire.record import decode_records
+from pipeline.wire.internal_topics.keyed import Decoded, decode_each, find_data_batches
 from pipeline.wire.scan import scan
 
 _FRAME = b"\x01\x0c\x00"
@@ -52,9 +51,10 @@ def decode(_: bytes | None, value: bytes | None) -> FeatureLevel | None:
     return FeatureLevel(name, level)
 
 
-def decode_feature_levels(chunk: Chunk) -> Decoded[FeatureLevel | None]:
-    """Decodes the batches that may hold a feature level. Their other records are None."""
-    return decode_each(chunk, _find_candidates(chunk), decode)
+def decode_feature_levels(chunk: Chunk) -> Decoded[FeatureLevel]:
+    """Returns the feature levels in a chunk. Undecodable records prove nothing and are left out."""
+    records, _ = decode_each(chunk, _find_candidates(chunk), decode)
+    return [(index, offset, level) for index, offset, level in records if level is not None]
 
 
 def _find_candidates(chunk: Chunk) -> Array:
@@ -62,9 +62,8 @@ def _find_candidates(chunk: Chunk) -> Array:
     headers = chunk.arrays
     positions = [match.start() + chunk.data_position for match in _FRAMES.finditer(chunk.data)]
     matching = np.searchsorted(headers.position, np.array(positions, np.int64), "right") - 1
-    candidates = np.union1d(matching[matching >= 0], np.flatnonzero(headers.codec > 0))
-    kept: Array = candidates[~headers.is_control[candidates] & (headers.magic[candidates] == 2)]
-    return kept
+    candidates = np.union1d(matching, np.flatnonzero(headers.codec > 0))
+    return np.intersect1d(candidates, find_data_batches(chunk), assume_unique=True)
 
 
 def read_snapshot_levels(read_at: ReadAt, size: int) -> SnapshotLevels:
@@ -74,11 +73,11 @@ def read_snapshot_levels(read_at: ReadAt, size: int) -> SnapshotLevels:
         if not isinstance(piece, Chunk):
             break
         headers = np.flatnonzero(piece.arrays.control_type == _SNAPSHOT_HEADER)
-        for index in headers.tolist():
-            value = decode_records(piece.batch_bytes(index))[0].value or b""
+        records, _ = decode_each(piece, headers, lambda _, value: value or b"")
+        for _, _, value in records:
             if len(value) >= _CONTAINED.size:
                 timestamp_ms = _CONTAINED.unpack_from(value)[1]
         if not piece.arrays.is_control.all():
-            levels = [level for level in decode_feature_levels(piece).entries if level is not None]
+            levels = [level for _, _, level in decode_feature_levels(piece)]
             return SnapshotLevels(timestamp_ms or None, levels)
     return SnapshotLevels(timestamp_ms or None, [])

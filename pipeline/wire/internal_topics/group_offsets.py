@@ -8,14 +8,11 @@ types that are not known are counted, never an error: brokers skip them too.
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
-from pipeline.wire.arrays import Chunk
 from pipeline.wire.cursor import Cursor
 from pipeline.wire.errors import WireError
-from pipeline.wire.internal_topics.keyed import Decoded, decode_each
 from pipeline.wire.limits import DEFAULT_LIMITS
 
 GROUP_METADATA_TYPE = 2
@@ -97,11 +94,6 @@ def decode(key: bytes | None, value: bytes | None) -> Entry:
     if record_type == GROUP_METADATA_TYPE:
         return _decode_group_metadata(key, value)
     return _decode_newer_record(record_type, key, value)
-
-
-def decode_batches(chunk: Chunk, indices: Sequence[int]) -> Decoded[Entry]:
-    """Decodes the records of some data batches of a chunk."""
-    return decode_each(chunk, indices, decode)
 
 
 def _decode_offset_commit(key: bytes, value: bytes | None) -> OffsetCommit:

@@ -3,44 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Generic, NamedTuple, TypeVar
+from typing import TypeVar
 
 import numpy as np
 import pyarrow as pa
 
 from pipeline.wire.arrays import Array, Chunk
+from pipeline.wire.batch import Damage
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import HEADER
 from pipeline.wire.record import decode_records
 
 Entry = TypeVar("Entry")
-
-
-class Failure(NamedTuple):
-    """A record, or with `offset` None a whole batch, that could not be decoded."""
-
-    batch_index: int
-    offset: int | None
-    reason: str
-    detail: str
-
-
-class Decoded(NamedTuple, Generic[Entry]):
-    """Decoded records as three parallel lists in file order, and the records that could not be decoded."""
-
-    batch_index: list[int]
-    offset: list[int]
-    entries: list[Entry]
-    failures: list[Failure]
+Decoded = list[tuple[int, int, Entry]]
+"""The batch index, the offset and the content of each record, in file order."""
 
 
 def decode_each(
     chunk: Chunk,
     indices: Sequence[int] | Array,
     decode: Callable[[bytes | None, bytes | None], Entry],
-) -> Decoded[Entry]:
-    """Decodes every record of some batches, whose indices ascend. Errors are returned as failures."""
-    result: Decoded[Entry] = Decoded([], [], [], [])
+) -> tuple[Decoded[Entry], list[Damage]]:
+    """Decodes every record of some batches, whose indices ascend. Each error is returned as damage of its batch."""
+    decoded, damages = [], []
     indices = np.asarray(indices, np.int64)
     sole, keys, values = slice_sole_records(chunk, indices)
     offsets, times = chunk.arrays.base_offset[sole], chunk.arrays.max_timestamp_ms[sole]
@@ -51,17 +36,25 @@ def decode_each(
             is_sole = index in sole_indices
             records = [next(sole_records)] if is_sole else decode_records(chunk.batch_bytes(index))
         except WireError as error:
-            result.failures.append(Failure(index, None, error.reason, str(error)))
+            damages.append(_describe_failure(chunk, index, error))
             continue
         for offset, _, key, value in records:
             try:
-                result.entries.append(decode(key, value))
+                decoded.append((index, offset, decode(key, value)))
             except WireError as error:
-                result.failures.append(Failure(index, offset, error.reason, str(error)))
-            else:
-                result.batch_index.append(index)
-                result.offset.append(offset)
-    return result
+                damages.append(_describe_failure(chunk, index, error))
+    return decoded, damages
+
+
+def _describe_failure(chunk: Chunk, index: int, error: WireError) -> Damage:
+    position, size = chunk.arrays.position[index], chunk.arrays.size_bytes[index]
+    return Damage(int(position), int(size), error.reason, str(error))
+
+
+def find_data_batches(chunk: Chunk) -> Array:
+    """Returns the indices of the batches that hold records of a coordinator or controller."""
+    headers = chunk.arrays
+    return np.flatnonzero(~headers.is_control & (headers.magic == 2) & (headers.records_count > 0))
 
 
 def slice_sole_records(chunk: Chunk, indices: Array) -> tuple[Array, pa.Array, pa.Array]:

@@ -9,13 +9,7 @@ import pytest
 
 from pipeline.coverage.certainty_limits import describe_unread
 from tests.recordings import recording
-from tests.unit.inputs.reading import (
-    LOG,
-    list_reasons,
-    plan_inputs,
-    read_input,
-    write_files,
-)
+from tests.unit.inputs.reading import LOG, list_reasons, plan_inputs, read_input, write_files
 
 ALTERED = {
     "FTP in text mode": ("CR LF", lambda data: data.replace(b"\n", b"\r\n")),

@@ -7,11 +7,7 @@ import pytest
 
 from tests.builders import batch
 from tests.log_layout import LogDir, meta_properties, offset_checkpoint, partition_metadata
-from tests.unit.inputs.reading import (
-    LOG,
-    plan_inputs,
-    write_files,
-)
+from tests.unit.inputs.reading import LOG, plan_inputs, write_files
 
 
 def write_disk(root, partitions, *, broker=1, record_count=3, has_id=False):

@@ -8,17 +8,25 @@ import pyarrow.parquet as pq
 import pytest
 from deltalake import DeltaTable, write_deltalake
 
+from pipeline import workers
 from pipeline.coverage import certainty_limits
+from pipeline.ingest import read_export
+from pipeline.inputs import exports, file_tasks
 from pipeline.wire import record
 from pipeline.wire.batch import Batch
 from pipeline.wire.log_dir import parse_name
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from tests import harness
+from tests import builders, harness
+from tests.builders import Rec, txn_entry, txn_key, txn_value
 from tests.recordings import recording
 from tests.segments import read_segment
 from tests.unit.inputs.reading import (
+    LOG,
     identify_findings,
+    list_reasons,
     plan_inputs,
+    read_input,
+    write_files,
 )
 
 
@@ -135,3 +143,43 @@ def test_text_columns_must_be_base64(is_base64, tmp_path):
         assert not audit.states
         assert {row["reason"] for row in audit.unreadable} == {"io"}
         assert "export it as binary" in audit.unreadable[0]["explanation"]
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [(txn_key("a"), b"\0\2"), (b"\0\1\0\0", b""), (txn_key("a"), b"\0")],
+    ids=["newer version", "unknown type", "broken"],
+)
+def test_an_undecodable_record_means_the_same_as_in_a_log(tmp_path, key, value):
+    before, after = (txn_entry(offset, "a", txn_value()) for offset in (0, 2))
+    data = before + builders.batch(1, [Rec(key, value)]) + after
+    logs = write_files(tmp_path / "logs", {f"{TXN_TOPIC}-0/{LOG}": data})
+    write(tmp_path / "export", exported(logs, TXN_TOPIC))
+    export, original = read_input(tmp_path / "export"), read_input(logs)
+    assert list_reasons(export) == list_reasons(original) != []
+    assert export["scan"][0]["hole_end_offset"] == original["scan"][0]["hole_end_offset"]
+
+
+def test_a_partition_over_the_limit_is_not_judged(tmp_path, monkeypatch):
+    monkeypatch.setattr(read_export, "MAX_ROWS", 3)
+    write(tmp_path / "export", exported(recording("06") / "logs" / "broker-1", TXN_TOPIC))
+    assert set(list_reasons(read_input(tmp_path))) == {"too_large"}
+
+
+@pytest.mark.spark
+@pytest.mark.full
+def test_tasks_list_the_partitions_of_a_large_export(spark, tmp_path, monkeypatch):
+    logs = recording("02") / "logs" / "broker-1"
+    rows = exported(logs, TXN_TOPIC) + exported(logs, OFFSETS_TOPIC)
+    write_deltalake(tmp_path / "delta", pa.Table.from_pylist(rows, SCHEMA))
+    write(tmp_path / "parquet", rows)
+    write(tmp_path / "broken", rows)
+    (tmp_path / "broken/part-1.parquet").write_bytes(b"PAR1")
+    expected = plan_inputs(tmp_path)
+    assert len(expected.replicas) == 2 * len(set(map(itemgetter("topic", "partition"), rows)))
+    assert [file.name for file in expected.unread] == ["broken"]
+    monkeypatch.setattr(file_tasks, "SHARE_COST", 1)
+    monkeypatch.delattr(exports, "ds")  # The driver can no longer scan anything.
+    monkeypatch.delattr(DeltaTable, "scan")
+    with workers.use_spark(spark.sparkContext):
+        assert plan_inputs(tmp_path) == expected

@@ -13,11 +13,7 @@ from pipeline.text import sanitise
 from tests import harness
 from tests.builders import ONGOING, Rec, batch, offset_key, offset_value, txn_entry, txn_value
 from tests.stored_output import finding, summary
-from tests.unit.inputs.reading import (
-    LOG,
-    plan_inputs,
-    write_files,
-)
+from tests.unit.inputs.reading import LOG, plan_inputs, write_files
 
 TOPICS = ["orders", "a.b_c-d.e-0", "-", "__x.y__", "t" * 249, "1-2-3", "o.v1-cleanup-compact"]
 IDS = [

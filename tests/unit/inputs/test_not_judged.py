@@ -13,10 +13,7 @@ from pipeline.wire.internal_topics import group_offsets
 from pipeline.wire.limits import DEFAULT_LIMITS
 from tests import builders, harness, log_layout
 from tests.builders import Rec
-from tests.unit.inputs.reading import (
-    LOG,
-    write_files,
-)
+from tests.unit.inputs.reading import LOG, write_files
 
 STATE, OFFSETS = "__transaction_state-0", "__consumer_offsets-0"
 BEFORE, AFTER = (builders.txn_entry(offset, "a", builders.txn_value()) for offset in (0, 2))

@@ -11,10 +11,7 @@ from pipeline.inputs.plan import UNKNOWN_CLUSTER, build_plan
 from tests import builders
 from tests.log_layout import LogDir, segment_name
 from tests.recordings import recording
-from tests.unit.inputs.reading import (
-    LOG,
-    plan_inputs,
-)
+from tests.unit.inputs.reading import LOG, plan_inputs
 
 
 def write_broker(root, node_id=1, cluster="model"):

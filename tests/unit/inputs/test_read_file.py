@@ -9,12 +9,7 @@ from schemas import bronze
 from tests import builders
 from tests.builders import Rec
 from tests.log_layout import LogDir, offset_index, snapshot, txn_index
-from tests.unit.inputs.reading import (
-    list_reasons,
-    plan_inputs,
-    read_input,
-    read_tasks,
-)
+from tests.unit.inputs.reading import list_reasons, plan_inputs, read_input, read_tasks
 
 
 def write_segment(root, batches, topic="orders"):

@@ -13,9 +13,7 @@ from pipeline.settings.config import Config, load
 from pipeline.settings.values import parse_time
 from tests import harness
 from tests.recordings import all_recordings, recording
-from tests.unit.inputs.reading import (
-    plan_inputs,
-)
+from tests.unit.inputs.reading import plan_inputs
 
 
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)

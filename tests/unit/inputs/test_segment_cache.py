@@ -7,12 +7,7 @@ from pipeline.ingest.segment_cache import READ_AGAIN_EVERY, UNUSED_MS
 from pipeline.ingest.tasks import list_tasks
 from tests.builders import ABORT, COMMIT, Rec, batch, marker
 from tests.log_layout import LogDir, offset_index
-from tests.unit.inputs.reading import (
-    group_by_kind,
-    plan_inputs,
-    read_tasks,
-    write_files,
-)
+from tests.unit.inputs.reading import group_by_kind, plan_inputs, read_tasks, write_files
 
 NOW_MS = 1_800_000_000_000
 RECORDS = [Rec(value=bytes(300_000))]

@@ -7,9 +7,7 @@ import pytest
 from pipeline.coverage.certainty_limits import TEXT_REASONS
 from pipeline.inputs.text_input import read_sections
 from pipeline.wire.dump_text.tools import ToolOutput, parse_tool_output
-from tests.unit.inputs.reading import (
-    plan_inputs,
-)
+from tests.unit.inputs.reading import plan_inputs
 
 DUMPS = Path(__file__).parents[2] / "dumps"
 PROSE = "Hi, our consumers hang since Monday.\n$ kafka-transactions.sh --bootstrap-server b:9092 find-hanging\n"

@@ -9,11 +9,7 @@ from pathlib import Path
 import pytest
 
 from pipeline.ingest.tasks import list_tasks
-from tests.unit.inputs.reading import (
-    plan_inputs,
-    read_tasks,
-    write_files,
-)
+from tests.unit.inputs.reading import plan_inputs, read_tasks, write_files
 
 DUMPS = Path(__file__).parents[2] / "dumps"
 STAMP = "2026-11-27T23:53:22.403112233Z "

@@ -9,10 +9,7 @@ from jobs import doctor
 from pipeline.errors import UsageError
 from pipeline.inputs import input_check
 from pipeline.report.completeness import UnknownCompleteness, find_gaps
-from tests.unit.inputs.reading import (
-    plan_inputs,
-    write_files,
-)
+from tests.unit.inputs.reading import plan_inputs, write_files
 
 GIVE = f"; give {input_check.WANTED}"
 

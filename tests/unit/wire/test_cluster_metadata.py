@@ -22,14 +22,8 @@ LEVEL = Rec(None, builders.feature_level("metadata.version", 25))
 
 
 def read_levels(data: bytes) -> list[tuple[int, FeatureLevel]]:
-    levels = []
-    for piece in scan_bytes(data):
-        decoded = decode_feature_levels(piece)
-        assert decoded.failures == []
-        levels += [
-            (at, level) for at, level in zip(decoded.offset, decoded.entries, strict=True) if level
-        ]
-    return levels
+    chunks = scan_bytes(data)
+    return [record[1:] for chunk in chunks for record in decode_feature_levels(chunk)]
 
 
 @pytest.mark.parametrize("codec", [builders.NONE, builders.LZ4])

@@ -12,6 +12,7 @@ import pytest
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
+from pipeline.wire.dump_text import reader
 from pipeline.wire.dump_text.keyed import parse_group_entry
 from pipeline.wire.dump_text.reader import Section, is_dump, parse
 from pipeline.wire.errors import WireError
@@ -241,3 +242,10 @@ def test_edited_json_is_a_record_or_an_unread_line(original, edited, reasons) ->
     (section,) = parse(JSON_STATE.replace(original, edited).encode())
     assert [row.reason for row in section.not_read] == reasons
     assert len(section.entries) == 1 - len(reasons)
+
+
+def test_many_harmless_lines_do_not_hide_a_later_flaw(monkeypatch) -> None:
+    monkeypatch.setattr(reader, "MAX_NOT_READ", 3)
+    wrong_checksum = INSIDE.replace("isvalid: true", "isvalid: false")
+    (section,) = parse((build_dump("x") + "a note\n" * 9 + f"...\n{wrong_checksum}").encode())
+    assert [row.reason for row in section.not_read] == [*["not_understood"] * 3, "elided", "crc"]

@@ -180,18 +180,19 @@ def test_records_of_any_size_and_framing_are_found(pad: int) -> None:
             ),
         ]
     )
-    decoded = decode_each(*scan_bytes(data), range(7), txn_state.decode)
-    ids = [entry.transactional_id for entry in decoded.entries]
-    first = [name[:30000]] if pad < 32000 else []
-    assert ids == [*first, "gone", "a", "b", "h", "d"]
-    assert decoded.offset == ([0] if first else []) + [1, 2, 3, 4, 9]
-    failed = [(failure.batch_index, failure.offset) for failure in decoded.failures]
-    assert failed == ([] if first else [(0, 0)]) + [(4, 5), (5, 6)]
+    (chunk,) = scan_bytes(data)
+    records, damages = decode_each(chunk, range(7), txn_state.decode)
+    ids = [(offset, entry.transactional_id) for _, offset, entry in records]
+    first = [(0, name)] if value else []
+    assert ids == [*first, (1, "gone"), (2, "a"), (3, "b"), (4, "h"), (9, "d")]
+    failed_batches = [4, 5] if value else [0, 4, 5]
+    assert [damage.position for damage in damages] == list(chunk.arrays.position[failed_batches])
 
 
 def test_an_undecodable_batch_is_listed() -> None:
     data = bytearray(builders.batch(0, [Rec(b"k" * 10, b"v" * 10)]))
     data[61] = 0x7E
-    decoded = group_offsets.decode_batches(*scan_bytes(builders.with_crc(data)), [0])
-    assert decoded.entries == []
-    assert [failure[:3] for failure in decoded.failures] == [(0, None, "bad_record")]
+    records, (damage,) = decode_each(
+        *scan_bytes(builders.with_crc(data)), [0], group_offsets.decode
+    )
+    assert (records, damage[:3]) == ([], (0, len(data), "bad_record"))

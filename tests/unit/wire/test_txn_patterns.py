@@ -9,12 +9,11 @@ from unittest import mock
 import pyarrow as pa
 import pytest
 
-from pipeline.ingest import read_txn
-from pipeline.ingest.read_records import find_data_batches
+from pipeline.ingest import record_rows
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import txn_state
-from pipeline.wire.internal_topics.keyed import Decoded
+from pipeline.wire.internal_topics.keyed import find_data_batches
 from pipeline.wire.record import decode_records
 from tests import builders
 from tests.builders import Rec
@@ -26,20 +25,18 @@ LISTS = [None, (), [("a", 0)], [("topic", 3), ("topic", 1), ("é", 7)], [("t" * 
 
 def check(chunk: Chunk) -> int:
     """Compares both ways, and returns the number of records that patterns have matched."""
-    expected, reasons = Decoded([], [], [], []), []
+    expected, reasons = [], []
     for index in find_data_batches(chunk):
         for record in decode_records(chunk.batch_bytes(index)):
             try:
-                expected.entries.append(txn_state.decode(record.key, record.value))
-                expected.batch_index.append(index)
-                expected.offset.append(record.offset)
+                expected.append((index, record.offset, txn_state.decode(record.key, record.value)))
             except WireError as error:
                 reasons.append((chunk.arrays.position[index], error.reason))
     with mock.patch.object(txn_state, "decode", wraps=txn_state.decode) as decode:
-        groups, damages = read_txn.read_txn_rows(chunk)
+        groups, damages = record_rows.read_txn_rows(chunk)
     assert [(damage.position, damage.reason) for damage in damages] == reasons
-    assert to_rows(groups) == to_rows([read_txn.build_rows(chunk, expected)])
-    return len(expected.entries) + len(reasons) - decode.call_count
+    assert to_rows(groups) == to_rows([record_rows.build_txn_rows(chunk, expected)])
+    return len(expected) + len(reasons) - decode.call_count
 
 
 def to_rows(groups: list[dict]) -> dict:
@@ -131,11 +128,11 @@ def test_values_that_differ_only_in_partition_numbers_are_decoded_once() -> None
     (chunk,) = scan_bytes(b"".join(batches))
     assert check(chunk) == 500
     with mock.patch.object(txn_state, "decode_value", wraps=txn_state.decode_value) as decode:
-        read_txn.read_txn_rows(chunk)
+        record_rows.read_txn_rows(chunk)
     assert decode.call_count < 10
 
 
 def test_a_control_character_in_a_topic_does_not_split_the_list() -> None:
     value = builders.txn_value(1, partitions=[("a\x01b", 0)])
-    groups, _ = read_txn.read_txn_rows(*scan_bytes(builders.txn_entry(0, "id", value)))
+    groups, _ = record_rows.read_txn_rows(*scan_bytes(builders.txn_entry(0, "id", value)))
     assert to_rows(groups)["partitions"] == ["a\\x01b\x000"]
