@@ -13,7 +13,6 @@ from pipeline.ingest.read_sidecar import read_sidecar_rows
 from pipeline.ingest.read_text import read_text_rows
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
-from pipeline.replay import index_check
 from pipeline.replay.version_times import Level
 from pipeline.storage import files
 from pipeline.wire.altered import ALTERED, find_cause, find_cause_in_sidecar
@@ -23,6 +22,7 @@ from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import cluster_metadata
 from pipeline.wire.limits import DEFAULT_LIMITS
 from pipeline.wire.scan import scan
+from pipeline.wire.sidecars.indexes import IndexEntries, read_index
 from schemas.codes import METADATA_TOPIC
 
 CHANGED = "changed"
@@ -104,14 +104,14 @@ def _scan_unless_altered(task: Task, file: files.Opened) -> Iterator[Chunk | Dam
     yield from pieces
 
 
-def _read_indexes(task: Task) -> Iterator[index_check.IndexEntries]:
+def _read_indexes(task: Task) -> Iterator[IndexEntries]:
     for kind, path in task.indexes:
         try:
             data = files.read_bounded(path)
         except (OSError, WireError):
             continue  # A broker rebuilds an index that it cannot read.
         if find_cause_in_sidecar(data) is None:
-            yield index_check.read_entries(kind, data, task.base_offset)
+            yield read_index(kind, data, task.base_offset)
 
 
 def _build_damage_row(task: Task, damage: Damage, stats: SegmentStats) -> Row:

@@ -41,10 +41,7 @@ def _decode_entries(kind: str, data: bytes) -> Entries:
         if trailing_bytes and find_cause_in_sidecar(data) is not None:
             raise WireError("more bytes than entries")
         return aborted
-    snapshot = producer_snapshot.read(data)
-    if not snapshot.crc_ok:
-        raise WireError("checksum of the snapshot differs from its bytes", "crc")
-    return snapshot.entries
+    return producer_snapshot.read(data)
 
 
 def build_sidecar_batch(task: Task, entries: Entries) -> pa.RecordBatch:

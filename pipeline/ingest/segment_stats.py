@@ -11,11 +11,11 @@ import numpy as np
 
 from pipeline.ingest.formats import Formats
 from pipeline.inputs.log_ends import select_broker_times
-from pipeline.replay import index_check
-from pipeline.replay.index_check import IndexCheck, IndexEntries
+from pipeline.replay.index_check import IndexCheck, find_epoch_changes
 from pipeline.replay.version_times import Level
 from pipeline.wire.arrays import Array, BatchArrays, Chunk
 from pipeline.wire.batch import PASSED_OVER, Damage
+from pipeline.wire.sidecars.indexes import IndexEntries
 
 Row = dict[str, Any]
 NOTHING = 2**63 - 1
@@ -96,7 +96,7 @@ class SegmentStats:
         )
         self._stop = max(self._stop, int(headers.position[-1]) + int(headers.size_bytes[-1]))
         previous_epoch = self._epochs[-1][0] if self._epochs else None
-        self._epochs += index_check.find_epoch_changes(headers, previous_epoch)
+        self._epochs += find_epoch_changes(headers, previous_epoch)
         for check in self._index_checks:
             check.add(headers)
 

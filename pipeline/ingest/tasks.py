@@ -8,16 +8,15 @@ from typing import NamedTuple
 
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import Plan, SourceFile
-from pipeline.replay import index_check
 from pipeline.storage.files import get_stream, is_forward_only, open_input, read_bounded
 from pipeline.wire.errors import WireError
-from pipeline.wire.header import MAGIC_AT, MIN_LENGTH
+from pipeline.wire.header import HEADER, MIN_LENGTH, read_header
 from pipeline.wire.limits import DEFAULT_LIMITS, MIB
+from pipeline.wire.sidecars.indexes import INDEX_LAYOUTS, read_index
 from pipeline.workers import balance
 from schemas.codes import METADATA_TOPIC
 
 READ_KINDS = ("log", "snapshot", "txnindex")
-_INDEX_KINDS = ("index", "timeindex")
 _FILE_COST_BYTES = 20_000
 """Opening a file costs as much as reading so many bytes."""
 PART_BYTES = 32 * MIB
@@ -71,7 +70,7 @@ def list_tasks(
     for file in plan.files:
         if file.kind == "log":
             newest[file.replica_id] = max(newest.get(file.replica_id, 0), file.base_offset)
-        elif file.kind in _INDEX_KINDS and not is_forward_only(file.path):
+        elif file.kind in INDEX_LAYOUTS and not is_forward_only(file.path):
             indexes.setdefault((file.replica_id, file.base_offset), {})[file.kind] = file.path
     snapshots = _find_oldest_snapshots(plan)
     tasks: list[Task] = []
@@ -128,12 +127,12 @@ def _split_task(part_bytes: int, task: Task) -> list[Task]:
     starts = [0]
     try:
         data = read_bounded(dict(task.indexes)["index"])
-        index = index_check.read_entries("index", data, task.base_offset)
+        index = read_index("index", data, task.base_offset)
         last_start = task.size - part_bytes // 2
         with open_input(task.path) as file:
             for offset, position in zip(index.offset.tolist(), index.value.tolist()):
                 is_due = starts[-1] + part_bytes <= position <= last_start
-                if is_due and _is_batch_start(file.read_at(position, MAGIC_AT + 1), offset):
+                if is_due and _is_batch_start(file.read_at(position, HEADER.size), offset):
                     starts.append(position)
     except (OSError, WireError):
         return [task]  # The reader of the whole file reports what is wrong.
@@ -144,11 +143,11 @@ def _split_task(part_bytes: int, task: Task) -> list[Task]:
 
 
 def _is_batch_start(head: bytes, indexed_offset: int) -> bool:
-    if len(head) <= MAGIC_AT or head[MAGIC_AT] != 2:
+    if len(head) < HEADER.size:
         return False
-    base = int.from_bytes(head[:8], "big", signed=True)
-    length = int.from_bytes(head[8:12], "big", signed=True)
-    return 0 <= base <= indexed_offset and MIN_LENGTH <= length <= DEFAULT_LIMITS.max_batch_bytes
+    header = read_header(head)
+    has_valid_length = MIN_LENGTH <= header.batch_length <= DEFAULT_LIMITS.max_batch_bytes
+    return header.magic == 2 and has_valid_length and 0 <= header.base_offset <= indexed_offset
 
 
 def balance_tasks(tasks: Sequence[Task], count: int) -> list[list[Task]]:

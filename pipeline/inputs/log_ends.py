@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pipeline.inputs.file_tasks import estimate_cost, map_files
-from pipeline.replay import index_check
 from pipeline.storage.files import EXPORT, TEXT, get_kind, is_forward_only, open_input, read_bounded
 from pipeline.wire.arrays import Array, BatchArrays
-from pipeline.wire.batch import Damage
+from pipeline.wire.batch import LOG_APPEND_TIME, Damage
 from pipeline.wire.errors import WireError
+from pipeline.wire.examine import read_from
 from pipeline.wire.limits import DEFAULT_LIMITS
 from pipeline.wire.scan import scan
+from pipeline.wire.sidecars.indexes import read_index
 from schemas.codes import INTERNAL_TOPICS
 
 _TAIL_BYTES = 64 << 10
@@ -19,7 +20,6 @@ _TAIL_LIMITS = DEFAULT_LIMITS._replace(chunk_bytes=_TAIL_BYTES)
 """A tail begins inside a batch. With small chunks, the scanner soon returns from recovery to its fast path."""
 _MAX_FILES = 500
 """So many segments are searched for the newest time, those of internal topics first."""
-_LOG_APPEND_TIME = 1
 
 
 def select_broker_times(topic: str, headers: BatchArrays) -> Array:
@@ -27,7 +27,7 @@ def select_broker_times(topic: str, headers: BatchArrays) -> Array:
     is_stamped = headers.max_timestamp_ms >= 0
     if topic not in INTERNAL_TOPICS:
         is_marker = headers.is_control & (headers.producer_id >= 0)
-        is_stamped &= is_marker | (headers.timestamp_type == _LOG_APPEND_TIME)
+        is_stamped &= is_marker | (headers.timestamp_type == LOG_APPEND_TIME)
     times: Array = headers.max_timestamp_ms[is_stamped]
     return times
 
@@ -49,9 +49,7 @@ def _read_tail_time(segment: tuple[str, str]) -> int | None:
     except OSError:
         return None  # The ingest reports that the file is unreadable.
     times: list[int] = []
-    for piece in scan(
-        lambda start, length: tail[start : start + length], len(tail), limits=_TAIL_LIMITS
-    ):
+    for piece in scan(read_from(tail), len(tail), limits=_TAIL_LIMITS):
         if not isinstance(piece, Damage):
             times += select_broker_times(topic, piece.arrays).tolist()
     return max(times, default=None)
@@ -69,8 +67,8 @@ def read_last_offset(path: str, base_offset: int, index_path: str | None = None)
                 if isinstance(piece, Damage):
                     if last_offset is None and start:
                         return read_last_offset(path, base_offset)
-                elif len(piece.arrays.last_offset):
-                    last_offset = max(int(piece.arrays.last_offset.max()), last_offset or 0)
+                else:
+                    last_offset = int(piece.arrays.last_offset[-1])
     except OSError:
         return None  # The ingest reports that the file is unreadable.
     return last_offset
@@ -79,7 +77,7 @@ def read_last_offset(path: str, base_offset: int, index_path: str | None = None)
 def _find_last_position(index_path: str, base_offset: int, size: int) -> int:
     """Returns the last byte position in an index that lies inside the segment, or 0."""
     try:
-        index = index_check.read_entries("index", read_bounded(index_path), base_offset)
+        index = read_index("index", read_bounded(index_path), base_offset)
     except (OSError, WireError):
         return 0
     return int(index.value[(index.value >= 0) & (index.value < size)].max(initial=0))

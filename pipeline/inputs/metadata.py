@@ -28,14 +28,8 @@ PARTITION_FILES = {PARTITION_METADATA, LEADER_EPOCHS, "quorum-state"}
 Files = Mapping[str, ListedFile]
 """The files of one directory, by name."""
 
-
-def _decode_offsets(data: bytes) -> dict[tuple[str, int], int]:
-    rows = checkpoints.read_offset_checkpoint(data)
-    return {(topic, partition): offset for topic, partition, offset in rows}
-
-
 _DECODERS: dict[str, Callable[[bytes], Any]] = {
-    **dict.fromkeys(CHECKPOINTS, _decode_offsets),
+    **dict.fromkeys(CHECKPOINTS, checkpoints.read_offset_checkpoint),
     META_PROPERTIES: checkpoints.read_meta_properties,
     CLEAN_SHUTDOWN: checkpoints.read_clean_shutdown,
     PARTITION_METADATA: checkpoints.read_partition_metadata,

@@ -174,7 +174,6 @@ def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
             is_stopped = False
             why = f"without {RECOVERY_POINTS} nothing shows that the logs are whole: copy that file too"
             scanner.unread.append(Skipped(files[CLEAN_SHUTDOWN].name, "io", why))
-        stop = contents.get(CLEAN_SHUTDOWN)
         properties = contents.get(metadata.META_PROPERTIES, {})
         broker = properties.get("node.id", properties.get("broker.id", ""))
         is_number = re.fullmatch(r"[0-9]{1,10}", broker) and int(broker) <= MAX_INT32
@@ -190,7 +189,7 @@ def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
             log_starts=contents.get(metadata.LOG_STARTS, {}),
             cleaner_offsets=contents.get(metadata.CLEANER_OFFSETS, {}),
             recovery_points=contents.get(RECOVERY_POINTS, {}),
-            stop_epoch=None if stop is None else stop.broker_epoch,
+            stop_epoch=contents.get(CLEAN_SHUTDOWN),
         )
 
 

@@ -3,10 +3,7 @@
 An index is sparse, and it may be older or newer than a log that was copied from a running broker. So an entry that
 points past the last batch, or into unreadable bytes, is not judged.
 
-A truncation only lowers the count of entries. The old entries stay in the file until they are overwritten, or until the
-broker trims the file, which it does when the next segment begins and when it stops cleanly.
-
-Source: `OffsetIndex`, `TimeIndex`, `AbstractIndex.truncateToEntries0` and `trimToValidSize`, `LogSegment.append`.
+Source: `LogSegment.append`.
 """
 
 from __future__ import annotations
@@ -17,26 +14,9 @@ import numpy as np
 
 from pipeline.replay.columns import Longs, Mask
 from pipeline.wire.arrays import BatchArrays
+from pipeline.wire.sidecars.indexes import IndexEntries
 
-_OFFSET_ENTRY = np.dtype([("relative", ">i4"), ("value", ">i4")])
-_TIME_ENTRY = np.dtype([("value", ">i8"), ("relative", ">i4")])
 _NEW_FORMAT = 2
-
-
-class IndexEntries(NamedTuple):
-    """Entries of one index up to its zero tail, or to where offsets stop rising in one that was not trimmed.
-
-    Attributes:
-        kind: index or timeindex.
-        offset: Offset of each entry.
-        value: Byte position, or largest timestamp in ms up to that offset.
-        is_trimmed: Nothing follows the entries; else the last of them may be older than a truncation.
-    """
-
-    kind: str
-    offset: Longs
-    value: Longs
-    is_trimmed: bool
 
 
 class IndexProblem(NamedTuple):
@@ -55,22 +35,6 @@ class IndexProblem(NamedTuple):
     offset: int
     value: int
     expected: int
-
-
-def read_entries(kind: str, data: bytes, base_offset: int) -> IndexEntries:
-    """Reads a file of the kind `index` or `timeindex`. A torn last entry is left out."""
-    form = _OFFSET_ENTRY if kind == "index" else _TIME_ENTRY
-    raw_entries = np.frombuffer(data, form, len(data) // form.itemsize)
-    is_zero = raw_entries["relative"] == 0
-    if len(raw_entries):
-        is_zero[0] &= raw_entries["value"][0] == 0
-    end = int(np.argmax(is_zero)) if is_zero.any() else len(raw_entries)
-    is_trimmed = end == len(raw_entries)
-    offset = raw_entries["relative"][:end].astype(np.int64) + base_offset
-    if not is_trimmed:
-        is_old = np.append(False, offset[1:] <= offset[:-1])[:end]
-        end = int(np.argmax(is_old)) if is_old.any() else end
-    return IndexEntries(kind, offset[:end], raw_entries["value"][:end].astype(np.int64), is_trimmed)
 
 
 class IndexCheck:

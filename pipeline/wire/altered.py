@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterator
 
 from pipeline.wire.batch import Damage
 from pipeline.wire.dump_text.reader import is_dump
-from pipeline.wire.examine import ReadAt, Verified, Window, examine
+from pipeline.wire.examine import ReadAt, Verified, Window, examine, read_from
 from pipeline.wire.header import HEADER, LENGTH, LENGTH_AT, LOG_OVERHEAD
 from pipeline.wire.limits import DEFAULT_LIMITS
 
@@ -195,7 +195,5 @@ def _restore_cr(data: bytes) -> Iterator[bytes]:
 
 
 def _is_batch(data: bytes) -> bool:
-    window = Window(
-        lambda position, length: data[position : position + length], len(data), DEFAULT_LIMITS
-    )
+    window = Window(read_from(data), len(data), DEFAULT_LIMITS)
     return isinstance(examine(window, 0, DEFAULT_LIMITS), Verified)

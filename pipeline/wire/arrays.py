@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple, get_args, get_type_hints
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,61 +12,39 @@ from pipeline.wire.batch import Batch
 
 Array = NDArray[Any]
 
-DTYPES = {
-    "position": np.int64,
-    "size_bytes": np.int32,
-    "base_offset": np.int64,
-    "last_offset": np.int64,
-    "partition_leader_epoch": np.int32,
-    "magic": np.int8,
-    "crc": np.int64,
-    "attributes": np.int16,
-    "codec": np.int8,
-    "timestamp_type": np.int8,
-    "is_transactional": np.bool_,
-    "is_control": np.bool_,
-    "delete_horizon_ms": np.int64,
-    "base_timestamp_ms": np.int64,
-    "max_timestamp_ms": np.int64,
-    "producer_id": np.int64,
-    "producer_epoch": np.int16,
-    "base_sequence": np.int32,
-    "last_sequence": np.int32,
-    "records_count": np.int32,
-    "control_type": np.int16,
-    "coordinator_epoch": np.int32,
-}
-assert tuple(DTYPES) == Batch._fields
-
 
 class BatchArrays(NamedTuple):
-    """One array per field of `Batch`, all of one length.
+    """One array for each field of `Batch`, with the type of its elements. -1 stands for None."""
 
-    Null is -1 in the three nullable fields (delete_horizon_ms, control_type, coordinator_epoch).
-    """
+    position: Annotated[Array, np.int64]
+    size_bytes: Annotated[Array, np.int32]
+    base_offset: Annotated[Array, np.int64]
+    last_offset: Annotated[Array, np.int64]
+    partition_leader_epoch: Annotated[Array, np.int32]
+    magic: Annotated[Array, np.int8]
+    crc: Annotated[Array, np.int64]
+    attributes: Annotated[Array, np.int16]
+    codec: Annotated[Array, np.int8]
+    timestamp_type: Annotated[Array, np.int8]
+    is_transactional: Annotated[Array, np.bool_]
+    is_control: Annotated[Array, np.bool_]
+    delete_horizon_ms: Annotated[Array, np.int64]
+    base_timestamp_ms: Annotated[Array, np.int64]
+    max_timestamp_ms: Annotated[Array, np.int64]
+    producer_id: Annotated[Array, np.int64]
+    producer_epoch: Annotated[Array, np.int16]
+    base_sequence: Annotated[Array, np.int32]
+    last_sequence: Annotated[Array, np.int32]
+    records_count: Annotated[Array, np.int32]
+    control_type: Annotated[Array, np.int16]
+    coordinator_epoch: Annotated[Array, np.int32]
 
-    position: Array
-    size_bytes: Array
-    base_offset: Array
-    last_offset: Array
-    partition_leader_epoch: Array
-    magic: Array
-    crc: Array
-    attributes: Array
-    codec: Array
-    timestamp_type: Array
-    is_transactional: Array
-    is_control: Array
-    delete_horizon_ms: Array
-    base_timestamp_ms: Array
-    max_timestamp_ms: Array
-    producer_id: Array
-    producer_epoch: Array
-    base_sequence: Array
-    last_sequence: Array
-    records_count: Array
-    control_type: Array
-    coordinator_epoch: Array
+
+DTYPES = {
+    name: get_args(hint)[1]
+    for name, hint in get_type_hints(BatchArrays, include_extras=True).items()
+}
+assert tuple(DTYPES) == Batch._fields
 
 
 class Chunk(NamedTuple):

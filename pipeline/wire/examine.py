@@ -1,4 +1,4 @@
-"""Verifies the batch at one position, or says message is wrong with it."""
+"""Verifies the batch at one position, or says what is wrong with it."""
 
 from __future__ import annotations
 
@@ -63,6 +63,11 @@ class Flaw(NamedTuple):
     is_crc_right: bool = False
 
 
+def read_from(data: bytes) -> ReadAt:
+    """Returns a function that reads bytes in memory like a file."""
+    return lambda position, length: data[position : position + length]
+
+
 class Window:
     """Reads a file by position and caches one piece. `size` shrinks if the file turns out to be shorter."""
 
@@ -103,7 +108,7 @@ def examine(window: Window, position: int, limits: DecodeLimits) -> Verified | F
         return Flaw("torn_tail", f"batch of {size} bytes, {rest} left")
     if magic > 2:
         if _is_newer_format(window, position, size, limits):
-            return Flaw("bad_version", f"message format {magic}", size, True)
+            return Flaw("bad_version", f"message format {magic}", size, is_crc_right=True)
         return Flaw("bad_magic", f"magic {magic}", size)
     if size > limits.max_batch_bytes:
         message = describe_excess(f"a batch of {size:,} bytes", limits.max_batch_bytes)

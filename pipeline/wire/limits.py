@@ -7,23 +7,20 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from pipeline.wire.errors import WireError
-
 MIB = 1 << 20
 
 
 class DecodeLimits(NamedTuple):
-    """Upper bounds.
+    """The upper bounds of the decoders.
 
     Attributes:
-        chunk_bytes: log bytes held at once by a scan.
-        max_batch_bytes: one batch as stored (`max.message.bytes` is 1 MiB unless raised, up to 2 GiB).
-        max_records_per_batch: records of one batch that are held together.
-        max_decompressed_bytes: one batch after decompression.
+        chunk_bytes: A scan holds so many bytes of a log at once.
+        max_batch_bytes: A batch as it is stored. `max.message.bytes` is 1 MiB by default, and at most 2 GiB.
+        max_decompressed_bytes: A batch after decompression.
         max_segment_bytes: `segment.bytes` is an int32, so no segment exceeds 2 GiB plus one batch.
-        max_sidecar_bytes: one index, snapshot or checkpoint file; a snapshot has 46 bytes for each producer.
-        max_partitions: topic partitions in one `__transaction_state` record.
-        max_members: members in one group metadata record.
+        max_sidecar_bytes: An index, snapshot or checkpoint file. A snapshot has 46 bytes for each producer.
+        max_partitions: The partitions in one record of `__transaction_state`.
+        max_members: The members in one record of group metadata.
     """
 
     chunk_bytes: int = 4 * MIB
@@ -41,9 +38,3 @@ DEFAULT_LIMITS = DecodeLimits()
 
 def describe_excess(what: str, limit: int) -> str:
     return f"{what}, the limit is {limit:,}"
-
-
-def check_sidecar_size(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> None:
-    if len(data) > limits.max_sidecar_bytes:
-        message = describe_excess(f"a file of {len(data):,} bytes", limits.max_sidecar_bytes)
-        raise WireError(message, "too_large")

@@ -15,7 +15,7 @@ MAX_INT64 = 2**63 - 1
 
 _DIRECTORY = re.compile(
     r"(?P<topic>[a-zA-Z0-9._-]{1,249})-(?P<partition>[0-9]{1,10})"
-    r"(?:\.(?P<hex>[0-9a-f]{32})-(?P<suffix>future|delete|stray))?"
+    r"(?:\.[0-9a-f]{32}-(?P<suffix>future|delete|stray))?"
 )
 _FILE = re.compile(
     r"(?P<offset>[0-9]{20})(?:-[0-9]{10})?\.(?P<kind>log|index|timeindex|snapshot|txnindex|checkpoint)"
@@ -24,27 +24,26 @@ _FILE = re.compile(
 
 
 _RENAMED_TOGETHER = ("log", "index", "timeindex", "txnindex")
-"""Files of a segment (Kafka: `LogSegment.changeFileSuffixes`)."""
+"""The files of a segment (Kafka: `LogSegment.changeFileSuffixes`)."""
 _REMOTE_INDEXES = "remote-log-index-cache"
 _REMOTE_METADATA = frozenset({"_rlmm_committed_offsets", "remote_log_snapshot"})
 
 
 class PartitionDir(NamedTuple):
-    """A partition directory; suffix is '', 'future', 'delete' or 'stray', hex is '' without one."""
+    """A partition directory. `suffix` is empty, `future`, `delete` or `stray`."""
 
     topic: str
     partition: int
     suffix: str
-    hex: str
 
 
 class SegmentFile(NamedTuple):
     """A file of one segment.
 
     Attributes:
-        base_offset: the number in the name (for a snapshot the exclusive end offset).
+        base_offset: The number in the name. For a snapshot it is the exclusive end offset.
         kind: log, index, timeindex, snapshot, txnindex or checkpoint (a KRaft snapshot).
-        suffix: '', deleted, cleaned or swap.
+        suffix: Empty, deleted, cleaned or swap.
     """
 
     base_offset: int
@@ -60,7 +59,7 @@ def parse_name(name: str) -> PartitionDir | None:
     partition = int(match["partition"])
     if partition > MAX_INT32 or str(partition) != match["partition"]:
         return None
-    return PartitionDir(match["topic"], partition, match["suffix"] or "", match["hex"] or "")
+    return PartitionDir(match["topic"], partition, match["suffix"] or "")
 
 
 def parse_file(name: str) -> SegmentFile | None:
@@ -94,15 +93,16 @@ def complete_swaps(names: Iterable[str]) -> dict[str, SegmentFile]:
     }
     kept = {file.base_offset for file in current.values() if file.kind == "log"}
     replaced = {file.base_offset for file in new.values() if file.kind == "log"} - kept
-    old = {name: file for name, file in current.items() if file.base_offset in replaced}
-    for name, file in old.items():
-        if file.kind in _RENAMED_TOGETHER:
-            del current[name]
+    current = {
+        name: file
+        for name, file in current.items()
+        if file.base_offset not in replaced or file.kind not in _RENAMED_TOGETHER
+    }
     present = set(current.values())
     for name, file in new.items():
         # The names of a segment's files change one after the other, that of the log first.
-        is_behind = file.kind == "txnindex" and file not in present
-        if file.base_offset in replaced or is_behind:
+        is_renamed_later = file.kind == "txnindex" and file not in present
+        if file.base_offset in replaced or is_renamed_later:
             current[name] = file
     return current
 

@@ -38,8 +38,7 @@ class Replica:
 
     def _read_checkpoint(self, name):
         path = self.folder.parent / f"{name}-offset-checkpoint"
-        rows = read_offset_checkpoint(path.read_bytes()) if path.is_file() else ()
-        return {(topic, partition): offset for topic, partition, offset in rows}.get(self.place, 0)
+        return read_offset_checkpoint(path.read_bytes()).get(self.place, 0) if path.is_file() else 0
 
     def read_files(self, suffix):
         """Returns the offset in the name and the content of each file of a kind."""

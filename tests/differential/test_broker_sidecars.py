@@ -21,9 +21,8 @@ def test_producer_state_equals_each_snapshot(folder):
     for replica in list_replicas(folder):
         for offset, content in replica.read_files("snapshot"):
             snapshot, history = producer_snapshot.read(content), replica.replay(offset)
-            assert snapshot.crc_ok
-            assert set(history.open_offsets) <= {entry.producer_id for entry in snapshot.entries}
-            for entry in snapshot.entries:
+            assert set(history.open_offsets) <= {entry.producer_id for entry in snapshot}
+            for entry in snapshot:
                 if not 0 <= entry.last_offset < replica.history_start:
                     check_entry(folder, entry, history.describe_producer(entry.producer_id))
 

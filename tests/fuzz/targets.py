@@ -15,7 +15,7 @@ from pipeline.wire.dump_text import reader
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import group_offsets, keyed, txn_state
 from pipeline.wire.limits import DecodeLimits
-from pipeline.wire.sidecars import checkpoints, offset_index, producer_snapshot, txn_index
+from pipeline.wire.sidecars import checkpoints, indexes, producer_snapshot, txn_index
 from tests import builders, log_layout
 from tests.segments import read_and_split, scan_bytes
 
@@ -108,7 +108,7 @@ def make_targets() -> list[Target]:
         Target(
             "index",
             [log_layout.offset_index([(5, 9), (7, 99)], zero_bytes=32)],
-            lambda data: offset_index.read_offset_index(data, 0),
+            lambda data: [indexes.read_index(kind, data, 0) for kind in indexes.INDEX_LAYOUTS],
         ),
         Target(
             "checkpoint",

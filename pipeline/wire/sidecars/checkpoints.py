@@ -8,11 +8,9 @@ from __future__ import annotations
 
 import json
 import re
-from typing import NamedTuple
 
 from pipeline.wire.cursor import decode_text
 from pipeline.wire.errors import WireError
-from pipeline.wire.limits import check_sidecar_size
 
 _INTEGER = re.compile(r"-?[0-9]{1,19}")
 _TOPIC = re.compile(r"[a-zA-Z0-9._-]{1,249}")
@@ -20,21 +18,14 @@ _VERSION = 0
 _KNOWN_PROPERTIES = frozenset({"version", "cluster.id", "node.id", "broker.id", "directory.id"})
 
 
-class CleanShutdown(NamedTuple):
-    """`.kafka_cleanshutdown`; both fields are None in the empty file of old brokers."""
-
-    version: int | None
-    broker_epoch: int | None
-
-
-def read_offset_checkpoint(data: bytes) -> list[tuple[str, int, int]]:
-    """Returns (topic, partition, offset) from a replication, recovery-point, log-start or cleaner checkpoint."""
-    entries: list[tuple[str, int, int]] = []
-    for fields in _parse_rows(data, 3):
-        if _TOPIC.fullmatch(fields[0]) is None:
-            raise WireError("not a topic name")
-        entries.append((fields[0], _parse_integer(fields[1]), _parse_integer(fields[2])))
-    return entries
+def read_offset_checkpoint(data: bytes) -> dict[tuple[str, int], int]:
+    """Returns the offsets of a replication, recovery-point, log-start or cleaner checkpoint, by topic and partition."""
+    offsets = {}
+    for topic, partition, offset in _parse_rows(data, 3):
+        if _TOPIC.fullmatch(topic) is None:
+            raise WireError("an entry has no valid topic name")
+        offsets[topic, _parse_integer(partition)] = _parse_integer(offset)
+    return offsets
 
 
 def read_leader_epoch_checkpoint(data: bytes) -> list[tuple[int, int]]:
@@ -60,40 +51,32 @@ def read_meta_properties(data: bytes) -> dict[str, str]:
     return {key: value for key, value in _parse_pairs(data, "=") if key in _KNOWN_PROPERTIES}
 
 
-def read_clean_shutdown(data: bytes) -> CleanShutdown:
-    """Reads `.kafka_cleanshutdown`, which is empty or holds JSON."""
-    content = _decode_content(data).strip()
+def read_clean_shutdown(data: bytes) -> int | None:
+    """Returns the broker epoch in `.kafka_cleanshutdown`. Old brokers leave the file empty."""
+    content = decode_text(data).strip()
     if not content:
-        return CleanShutdown(None, None)
+        return None
     try:
         fields = json.loads(content)
     except (ValueError, RecursionError):
-        raise WireError("clean shutdown file is not JSON") from None
+        raise WireError("the file is not JSON") from None
     if not isinstance(fields, dict):
-        raise WireError("clean shutdown file is not a JSON object")
+        raise WireError("the file is not a JSON object")
     version, broker_epoch = fields.get("version"), fields.get("brokerEpoch")
     if type(version) is not int or type(broker_epoch) not in (int, type(None)):
-        raise WireError("clean shutdown file without a version")
-    return CleanShutdown(version, broker_epoch)
-
-
-def _decode_content(data: bytes) -> str:
-    check_sidecar_size(data)
-    return decode_text(data)
+        raise WireError("the file has no valid version and broker epoch")
+    return broker_epoch
 
 
 def _parse_integer(field: str) -> int:
-    if _INTEGER.fullmatch(field) is None:
-        raise WireError("not an integer")
-    value = int(field)
-    if not -(2**63) <= value < 2**63:
-        raise WireError("not an int64")
-    return value
+    if _INTEGER.fullmatch(field) is None or not -(2**63) <= int(field) < 2**63:
+        raise WireError("a field is not a 64-bit integer")
+    return int(field)
 
 
 def _parse_pairs(data: bytes, separator: str) -> list[tuple[str, str]]:
     pairs: list[tuple[str, str]] = []
-    for line in _decode_content(data).split("\n"):
+    for line in decode_text(data).split("\n"):
         key, matched_separator, value = line.strip().partition(separator)
         if matched_separator and not key.startswith("#"):
             pairs.append((key.strip(), value.strip()))
@@ -101,11 +84,11 @@ def _parse_pairs(data: bytes, separator: str) -> list[tuple[str, str]]:
 
 
 def _parse_rows(data: bytes, width: int) -> list[list[str]]:
-    lines = _decode_content(data).replace("\r\n", "\n").split("\n")
-    if lines and lines[-1] == "":
+    lines = decode_text(data).replace("\r\n", "\n").split("\n")
+    if lines[-1] == "":
         lines.pop()
     if not lines:
-        return []  # brokers create the file long before they first write it
+        return []  # Brokers create the file long before they first write to it.
     if len(lines) < 2:
         raise WireError("checkpoint without a number of entries", "torn_tail")
     if _parse_integer(lines[0]) != _VERSION:
@@ -116,5 +99,5 @@ def _parse_rows(data: bytes, width: int) -> list[list[str]]:
         raise WireError(f"{announced} entries announced, {len(rows)} lines")
     for row in rows:
         if len(row) != width:
-            raise WireError(f"an entry of {len(row)} fields")
+            raise WireError(f"an entry has {len(row)} fields instead of {width}")
     return rows

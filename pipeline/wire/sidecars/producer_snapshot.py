@@ -12,29 +12,23 @@ from typing import NamedTuple
 import google_crc32c
 
 from pipeline.wire.errors import WireError
-from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, check_sidecar_size
 
 _VERSION = 1
-_HEADER = struct.Struct(
-    ">"
-    "h"  # version
-    "I"  # crc of everything behind it
-    "i"  # number of entries
-)
+_HEADER = struct.Struct(">hIi")  # version, CRC-32C of everything after it, number of entries
 _CRC_START = struct.calcsize(">hI")
 _ENTRY = struct.Struct(">qhiqiqiq")
 
 
 class SnapshotEntry(NamedTuple):
-    """State of one producer.
+    """The state of one producer.
 
     Attributes:
-        last_sequence: -1 when no data batch is kept.
-        last_offset: -1 when the only entry is a marker.
-        offset_delta: last minus first sequence of the last batch.
-        timestamp_ms: of the last data batch or marker (which of them differs by broker version).
-        coordinator_epoch: of the last marker, -1 when none was seen.
-        current_txn_first_offset: -1 when no transaction is open.
+        last_sequence: -1 if no data batch is kept.
+        last_offset: -1 if the producer has only a marker.
+        offset_delta: The last sequence of the last batch minus its first.
+        timestamp_ms: The time of the last data batch or of the last marker, depending on the broker's version.
+        coordinator_epoch: That of the last marker, or -1.
+        current_txn_first_offset: -1 if no transaction is open.
     """
 
     producer_id: int
@@ -47,21 +41,8 @@ class SnapshotEntry(NamedTuple):
     current_txn_first_offset: int
 
 
-class Snapshot(NamedTuple):
-    """A whole file; `crc_ok` False means a broker would delete it and take an older one."""
-
-    version: int
-    crc_ok: bool
-    entries: tuple[SnapshotEntry, ...]
-
-
-def read(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> Snapshot:
-    """Reads a snapshot.
-
-    Raises:
-        WireError: too short, too large, unknown version, or a count that differs from the size.
-    """
-    check_sidecar_size(data, limits)
+def read(data: bytes) -> list[SnapshotEntry]:
+    """Returns the producers. Raises `WireError` for a file that a broker would delete in favour of an older one."""
     if len(data) < _HEADER.size:
         raise WireError(f"snapshot of {len(data)} bytes", "torn_tail")
     version, crc, count = _HEADER.unpack_from(data)
@@ -72,6 +53,6 @@ def read(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> Snapshot:
         is_cut = count * _ENTRY.size > len(body)
         reason = "torn_tail" if is_cut else "bad_record"
         raise WireError(f"{count} entries announced in {len(body)} bytes", reason)
-    crc_ok = google_crc32c.value(data[_CRC_START:]) == crc
-    entries = tuple(map(SnapshotEntry._make, _ENTRY.iter_unpack(body)))
-    return Snapshot(version, crc_ok, entries)
+    if google_crc32c.value(data[_CRC_START:]) != crc:
+        raise WireError("checksum of the snapshot differs from its bytes", "crc")
+    return list(map(SnapshotEntry._make, _ENTRY.iter_unpack(body)))

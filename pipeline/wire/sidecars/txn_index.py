@@ -10,7 +10,6 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from pipeline.wire.errors import WireError
-from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, check_sidecar_size
 
 _ENTRY = struct.Struct(">hqqqq")
 ENTRY_BYTES = _ENTRY.size
@@ -26,15 +25,14 @@ class AbortedTxn(NamedTuple):
     last_stable_offset: int
 
 
-def read(data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> tuple[list[AbortedTxn], int]:
+def read(data: bytes) -> tuple[list[AbortedTxn], int]:
     """Returns all whole entries and the number of bytes after them.
 
     The entries end at one of zeros, which no broker writes: its last stable offset would not exceed its last offset.
 
     Raises:
-        WireError: An entry has an unknown version, or the file exceeds the limit.
+        WireError: An entry has an unknown version.
     """
-    check_sidecar_size(data, limits)
     entries: list[AbortedTxn] = []
     whole_entries = memoryview(data)[: len(data) - len(data) % ENTRY_BYTES]
     for entry in map(AbortedTxn._make, takewhile(any, _ENTRY.iter_unpack(whole_entries))):

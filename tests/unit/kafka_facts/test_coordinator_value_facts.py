@@ -151,12 +151,10 @@ def test_records_beside_one_of_another_version_are_read() -> None:
     value = builders.txn_value(PREPARE_COMMIT, version=1, partitions=FIVE[:2])
     valid_record = builders.Rec(builders.txn_key("one"), value)
     data = builders.batch(0, [builders.Rec(unknown, unknown), valid_record])
-    decoded = decode_each(*scan_bytes(data), [0], txn_state.decode)
+    records, damages = decode_each(*scan_bytes(data), [0], txn_state.decode)
     expected = {
         "transactional_id": "one", "producer_id": 1, "producer_epoch": 0, "txn_timeout_ms": 60_000,
         "state": PREPARE_COMMIT, "partitions": FIVE[:2],
     }  # fmt: skip
-    assert [pick(entry, expected) for entry in decoded.entries] == [expected]
-    assert [(failure.offset, failure.reason) for failure in decoded.failures] == [
-        (0, "unknown_type")
-    ]
+    assert [pick(entry, expected) for _, _, entry in records] == [expected]
+    assert [damage.reason for damage in damages] == ["unknown_type"]

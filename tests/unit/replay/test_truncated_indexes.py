@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from pipeline.ingest.segment_stats import SegmentStats
-from pipeline.replay import index_check
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.scan import scan
+from pipeline.wire.sidecars.indexes import read_index
 from tests import builders, log_layout
 from tests.builders import NOW_MS
 
@@ -62,10 +62,7 @@ def _problems(
     extent = SegmentStats(
         "t",
         0,
-        [
-            index_check.read_entries(*index_file, 0)
-            for index_file in zip(KINDS, (index, times), strict=True)
-        ],
+        [read_index(*index_file, 0) for index_file in zip(KINDS, (index, times), strict=True)],
     )
     for chunk in scan(lambda position, length: log[position : position + length], len(log)):
         assert isinstance(chunk, Chunk)

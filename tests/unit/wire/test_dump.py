@@ -11,7 +11,7 @@ from pipeline.wire.dump_text.batch import parse_record
 from pipeline.wire.dump_text.reader import parse
 from pipeline.wire.internal_topics import group_offsets, txn_state
 from pipeline.wire.record import decode_records
-from pipeline.wire.sidecars import offset_index, producer_snapshot, txn_index
+from pipeline.wire.sidecars import indexes, producer_snapshot, txn_index
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.recordings import all_recordings
 from tests.segments import read_and_split
@@ -50,7 +50,8 @@ def test_bytes_equal_their_dump(folder):
         data = source.read_bytes()
         if source.suffix == ".index":
             printed = re.findall(rb"(?m)^offset: (\d+) position: ([1-9]\d*)$", text)
-            entries = offset_index.read_offset_index(data, int(source.stem))
+            index = indexes.read_index("index", data, int(source.stem))
+            entries = list(zip(index.offset, index.value))
             assert entries == [(int(offset), int(position)) for offset, position in printed]
         # The tool itself fails on some indexes of a running broker.
         for section in () if b"\nEXCEPTION " in text else parse(text):
@@ -66,8 +67,7 @@ def test_bytes_equal_their_dump(folder):
 
 
 def check_snapshot(snapshot, printed_entries):
-    assert snapshot.crc_ok
-    for decoded, printed in zip(sorted(snapshot.entries), sorted(printed_entries), strict=True):
+    for decoded, printed in zip(sorted(snapshot), sorted(printed_entries), strict=True):
         assert printed in (decoded, decoded._replace(timestamp_ms=-1))
 
 

@@ -9,28 +9,24 @@ import pytest
 
 from pipeline.wire import log_dir
 from pipeline.wire.errors import WireError
-from pipeline.wire.limits import DecodeLimits
-from pipeline.wire.sidecars import checkpoints, offset_index, producer_snapshot, txn_index
+from pipeline.wire.sidecars import checkpoints, indexes, producer_snapshot, txn_index
 from tests import log_layout
 from tests.recordings import all_recordings
+from tests.unit.inputs.reading import plan_inputs
 
 
 def test_snapshot() -> None:
-    data = log_layout.snapshot([(7, 1, 5, 9, 0, 1000, 3, 8), (8, 0, -1, -1, 0, 1000, 3, -1)])
-    snapshot = producer_snapshot.read(data)
-    assert snapshot.crc_ok
-    assert snapshot.entries[0] == producer_snapshot.SnapshotEntry(7, 1, 5, 9, 0, 1000, 3, 8)
-    assert [entry.current_txn_first_offset for entry in snapshot.entries] == [8, -1]
-    broken = bytearray(data)
-    broken[-1] ^= 1
-    assert not producer_snapshot.read(bytes(broken)).crc_ok
-    for size in range(len(data)):
-        with pytest.raises(WireError):
-            producer_snapshot.read(data[:size])
-    with pytest.raises(WireError):
-        producer_snapshot.read(log_layout.snapshot([], version=2))
-    with pytest.raises(WireError):
-        producer_snapshot.read(data[:6] + struct.pack(">i", -1))
+    entries = [(7, 1, 5, 9, 0, 1000, 3, 8), (8, 0, -1, -1, 0, 1000, 3, -1)]
+    data = log_layout.snapshot(entries)
+    assert producer_snapshot.read(data) == entries
+    broken = {data[:size]: "torn_tail" for size in range(len(data))}
+    broken[data[:-1] + b"\0"] = "crc"
+    broken[data[:6] + struct.pack(">i", -1)] = "bad_record"
+    broken[log_layout.snapshot([], version=2)] = "bad_version"
+    for content, reason in broken.items():
+        with pytest.raises(WireError) as raised:
+            producer_snapshot.read(content)
+        assert raised.value.reason == reason
 
 
 def test_txn_index() -> None:
@@ -46,25 +42,23 @@ def test_txn_index() -> None:
 
 def test_an_index_ends_at_its_zero_tail() -> None:
     data = log_layout.offset_index([(105, 4096), (109, 8192)], 100, zero_bytes=801)
-    entries = offset_index.read_offset_index(data, 100)
-    assert entries == [(105, 4096), (109, 8192)]
-    assert offset_index.read_offset_index(bytes(4096), 5) == []
-    with pytest.raises(WireError):
-        offset_index.read_offset_index(data, 100, DecodeLimits(max_sidecar_bytes=8))
+    index = indexes.read_index("index", data, 100)
+    assert list(zip(index.offset, index.value)) == [(105, 4096), (109, 8192)]
+    assert not len(indexes.read_index("index", bytes(4096), 5).offset)
 
 
 def test_checkpoints() -> None:
     data = log_layout.offset_checkpoint({("a-b", 0): 5, ("t", 11): -1})
-    assert checkpoints.read_offset_checkpoint(data) == [("a-b", 0, 5), ("t", 11, -1)]
-    assert checkpoints.read_offset_checkpoint(b"") == []
+    assert checkpoints.read_offset_checkpoint(data) == {("a-b", 0): 5, ("t", 11): -1}
+    assert checkpoints.read_offset_checkpoint(b"") == {}
     data = log_layout.leader_epoch_checkpoint([(0, 0), (4, 17)])
     assert checkpoints.read_leader_epoch_checkpoint(data) == [(0, 0), (4, 17)]
     metadata = log_layout.partition_metadata("t")
     assert checkpoints.read_partition_metadata(metadata) == log_layout.topic_id("t")
     properties = checkpoints.read_meta_properties(b"#x\nnode.id=3\ncluster.id=c\nsecret=s\n")
     assert properties == {"node.id": "3", "cluster.id": "c"}
-    assert checkpoints.read_clean_shutdown(b"") == (None, None)
-    assert checkpoints.read_clean_shutdown(b'{"version":0,"brokerEpoch":9}') == (0, 9)
+    assert checkpoints.read_clean_shutdown(b"") is None
+    assert checkpoints.read_clean_shutdown(b'{"version":0,"brokerEpoch":9}') == 9
 
 
 @pytest.mark.parametrize(
@@ -101,26 +95,18 @@ def test_bad_clean_shutdown(data: bytes) -> None:
 
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
 def test_every_checkpoint_of_the_recordings_is_read(folder: Path) -> None:
-    for path in (folder / "logs").rglob("*checkpoint"):
-        if path.name == "leader-epoch-checkpoint":
-            checkpoints.read_leader_epoch_checkpoint(path.read_bytes())
-        elif path.name.endswith("-offset-checkpoint"):
-            checkpoints.read_offset_checkpoint(path.read_bytes())
-    for path in (folder / "logs").rglob("partition.metadata"):
-        checkpoints.read_partition_metadata(path.read_bytes())
-    for path in (folder / "logs").rglob("meta.properties"):
-        properties = checkpoints.read_meta_properties(path.read_bytes())
-        assert properties.keys() & {"node.id", "broker.id"}  # cluster.id comes with 2.4
-    for path in (folder / "logs").rglob(".kafka_cleanshutdown"):
-        checkpoints.read_clean_shutdown(path.read_bytes())
+    plan = plan_inputs(folder / "logs")
+    assert not plan.unread
+    for directory in plan.log_dirs:
+        assert (directory.broker_id is not None) == Path(directory.path, "meta.properties").exists()
 
 
 def test_directory_names() -> None:
-    assert log_dir.parse_name("a-b-12") == log_dir.PartitionDir("a-b", 12, "", "")
+    assert log_dir.parse_name("a-b-12") == log_dir.PartitionDir("a-b", 12, "")
     code = "0123456789abcdef" * 2
     for suffix in ("future", "delete", "stray"):
         parsed = log_dir.parse_name(f"t-0.{code}-{suffix}")
-        assert parsed == log_dir.PartitionDir("t", 0, suffix, code)
+        assert parsed == log_dir.PartitionDir("t", 0, suffix)
     for name in (
         "t",
         "t-",
