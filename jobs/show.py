@@ -30,9 +30,9 @@ from pipeline.text import format_count, sanitise
 
 MIN_ID_LENGTH = 6
 EVENTS, LANES = 200, 50
-"""How many events the timeline of a finding holds, and of how many partitions, ids and groups."""
+"""The limits of a finding's timeline. A lane is a partition, a transactional id or a group."""
 CONTEXT_EVENTS = 12
-"""How many events follow an answer that no finding is about."""
+"""How many events follow an answer that has no finding."""
 MAX_QUESTIONS = 10
 """How many subjects of a pasted text are answered."""
 MAX_TEXT_BYTES = 16 << 20

@@ -74,7 +74,7 @@ def report(config: Config) -> AuditResult:
     publish.add_overview(summary, run.findings, config)
     result = AuditResult(run.run_id, verdict, summary["exit_code"], summary, shown, directory)
     gate = {key: value for key, value in run.summary["gate"].items() if key in Gate.model_fields}
-    judged_with = config.gate.model_validate(gate)
+    judged_with = Gate.model_validate(gate)
     judged = publish.select_findings(run.findings, judged_selection)
     publish.render(result, config.model_copy(update={"gate": judged_with}), judged)
     return result
@@ -140,7 +140,7 @@ def _keep_record_rules(config: Config, summary: dict[str, Any]) -> Config:
 
 
 def _check_selection(config: Config, run: CompletedRun) -> None:
-    """Refuse a selection of something that the run did not read, because it would always pass."""
+    """Refuses a selection of something that the run did not read, because it would always pass."""
     run_id, _, summary, findings = run
     topics, selection = publish.read_topics(config.output, run_id), config.selection
     read_patterns = summary["input"].get("topics")

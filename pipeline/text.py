@@ -73,12 +73,12 @@ def format_count(count: int, singular: str, many: str = "") -> str:
     return f"{count:,} {plural(count, singular, many)}"
 
 
-def format_span(milliseconds: int) -> str:
+def format_span(milliseconds: float) -> str:
     """Formats a length of time in a suitable unit."""
-    for unit, size in (("days", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1_000)):
+    for unit, size in (("days", 86_400_000), ("h", 3_600_000), ("min", 60_000)):
         if milliseconds >= 2 * size:
             return f"{format_figure(milliseconds / size)} {unit}"
-    return f"{milliseconds} ms"
+    return f"{milliseconds / 1000:.3g} s" if milliseconds >= 1000 else f"{milliseconds:.0f} ms"
 
 
 def format_figure(value: float) -> str:

@@ -60,10 +60,8 @@ def _validate(
     batch = source.get_batch({"dataframe": frame})
     result: dict[str, Any] = batch.validate(expectation, result_format=_FORMAT).to_json_dict()
     exception_info = result.get("exception_info") or {}
-    for report in (
-        exception_info,
-        *exception_info.values(),
-    ):  # Each metric can have its own report.
+    # Each metric can have its own report.
+    for report in (exception_info, *exception_info.values()):
         if isinstance(report, dict) and report.get("raised_exception"):
             raise RuntimeError(report.get("exception_message") or "no message")
     return result

@@ -1,1 +1,1 @@
-"""What people and machines read: files of a run, and the terminal."""
+"""The reports of a run, in files and on the terminal."""

@@ -1,6 +1,6 @@
 """Groups findings that have one cause: a single fault can show in several places and to several detectors.
 
-Each finding stays, with its own id; people begin with the one whose advice ends the cause.
+Each finding keeps its own id. Reports begin with the one whose advice removes the cause.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
 def find_consequences(findings: Iterable[Finding]) -> dict[str, str]:
     """Maps the id of each current finding to the id of another detector's finding that causes it, if there is one.
 
-    Whoever accepts the cause also accepts its consequence. The same fault in another partition is no consequence.
+    Whoever accepts the cause also accepts its consequence. The same fault in another partition is not a consequence.
     """
     return {
         finding["finding_id"]: cause["finding_id"]

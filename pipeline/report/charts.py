@@ -54,8 +54,8 @@ class _Frame:
     ) -> None:
         self._colours = colours
         self._names = _lay_out_legend(names)
-        more = max((row for _, row, _ in self._names), default=0)
-        self.canvas = Canvas(WIDTH, HEIGHT + LEGEND * more, label)
+        extra_rows = max((row for _, row, _ in self._names), default=0)
+        self.canvas = Canvas(WIDTH, HEIGHT + LEGEND * extra_rows, label)
         self.x = TimeScale(*span, LEFT, WIDTH - RIGHT)
         is_far = alert is not None and alert.value > FAR * max(highest, 1e-9)
         top = max(highest, alert.value) if alert is not None and not is_far else highest
@@ -72,14 +72,14 @@ class _Frame:
             self.canvas.line(LEFT, self.y(value), WIDTH - RIGHT, self.y(value), class_="grid")
             self.canvas.text(LEFT - 6, self.y(value) + 4, abbreviate(value), anchor="end")
         self.canvas.text(LEFT, TOP - 14, unit, fill=SOFT)
-        last = -1e9
+        label_end = -1e9
         for time_ms, words in self.x.choose_ticks():
             at = self.x.at(time_ms)
-            if at - last > 6.4 * len(words) + 10 and at < WIDTH - 30:
+            if at - label_end > 6.4 * len(words) + 10 and at < WIDTH - 30:
                 anchor = "start" if at < LEFT + 3 * len(words) else "middle"
                 self.canvas.line(at, HEIGHT - BOTTOM, at, HEIGHT - BOTTOM + 4, stroke=SOFT)
                 self.canvas.text(at, HEIGHT - BOTTOM + 16, words, anchor=anchor)
-                last = at + (3.2 * len(words) if anchor == "start" else 0)
+                label_end = at + (3.2 * len(words) if anchor == "start" else 0)
 
     def finish(self) -> Markup:
         """Draws the threshold and the legend, and returns the picture."""
@@ -97,7 +97,7 @@ class _Frame:
         self.canvas.line(
             LEFT, at, WIDTH - RIGHT, at, stroke=ALERT, stroke_dasharray="5 4", class_="alert"
         )
-        # Above the plot: on the line it would stand on the data.
+        # The label is above the plot, where it cannot cover any data.
         self.canvas.text(WIDTH - RIGHT, TOP - 14, words, fill=ALERT, anchor="end")
 
 
@@ -106,11 +106,11 @@ def _lay_out_legend(names: Sequence[str]) -> list[tuple[float, int, str]]:
     entries, at, row = [], LEFT, 0
     for name in names:
         shown = clip_name(name, 26)
-        wide = 26 + 6.4 * len(shown)
-        if at > LEFT and at + wide > WIDTH:
+        width = 26 + 6.4 * len(shown)
+        if at > LEFT and at + width > WIDTH:
             at, row = LEFT, row + 1
         entries.append((at, row, shown))
-        at += wide
+        at += width
     return entries
 
 
@@ -154,14 +154,14 @@ def stacked(
     totals = [sum(heights[number] for heights in series.values()) for number in range(len(starts))]
     span = (starts[0], starts[-1] + bucket_ms)
     frame = _Frame(label, unit, span, max(totals), None, list(series), colours)
-    wide = max(frame.x.at(starts[0] + bucket_ms) - frame.x.at(starts[0]) - 1.5, 1.0)
+    width = max(frame.x.at(starts[0] + bucket_ms) - frame.x.at(starts[0]) - 1.5, 1.0)
     for number, start in enumerate(starts):
         base, left = 0.0, frame.x.at(start) + 0.75
         for colour, (name, heights) in zip(cycle(colours), series.items()):
             if heights[number]:
                 top = frame.y(base + heights[number])
                 hint = f"{name}: {abbreviate(heights[number])}"
-                frame.canvas.rect(left, top, wide, frame.y(base) - top, colour, hint)
+                frame.canvas.rect(left, top, width, frame.y(base) - top, colour, hint)
                 base += heights[number]
     return frame.finish()
 
@@ -178,24 +178,26 @@ def ranking(
     """
     if not rows:
         return None
-    high, name_width = 22.0, 210.0
-    canvas = Canvas(WIDTH, high * len(rows) + (12 if alert is None else 28), label)
+    row_height, name_width = 22.0, 210.0
+    canvas = Canvas(WIDTH, row_height * len(rows) + (12 if alert is None else 28), label)
     top = max(max(value for _, value, _ in rows), 1e-9) if whole is None else whole
-    room = WIDTH - name_width - 110
+    full_length = WIDTH - name_width - 110
     for number, (name, value, words) in enumerate(rows):
-        y = 6 + number * high
+        y = 6 + number * row_height
         shown = clip_name(name, 32)
         canvas.text(name_width - 8, y + 14, shown, fill=INK, anchor="end")
         if whole is not None:
-            canvas.line(name_width, y + 10, name_width + room, y + 10, class_="grid")
-        length = room * value / top
-        canvas.rect(name_width, y + 3, max(length, 1.5), high - 8, PALETTE[0], f"{name}: {words}")
-        end = length if whole is None else room
+            canvas.line(name_width, y + 10, name_width + full_length, y + 10, class_="grid")
+        length = full_length * value / top
+        canvas.rect(
+            name_width, y + 3, max(length, 1.5), row_height - 8, PALETTE[0], f"{name}: {words}"
+        )
+        end = length if whole is None else full_length
         canvas.text(name_width + end + 6, y + 14, words)
     if alert is not None:
         is_far = alert.value > top
-        at = name_width + room * (1 if is_far else alert.value / top)
-        bottom = high * len(rows) + 8
+        at = name_width + full_length * (1 if is_far else alert.value / top)
+        bottom = row_height * len(rows) + 8
         canvas.line(at, 2, at, bottom, stroke=ALERT, stroke_dasharray="5 4", class_="alert")
         alert_label = alert.words + (" (far beyond these bars)" if is_far else "")
         canvas.text(at, bottom + 14, alert_label, fill=ALERT, anchor="end")

@@ -13,7 +13,7 @@ class ClientError(NamedTuple):
     """One error that an application or a framework logs.
 
     Attributes:
-        names: The exception's class first, then other names: of the protocol, of other clients.
+        names: The exception's class first, then its names in the protocol and in other clients.
         messages: Phrases that identify the error in a line that holds none of its names.
         data: What it means for the records.
         log: What the copied logs show of it, and what they cannot show.
@@ -33,16 +33,16 @@ ERRORS = (
         ("there is a newer producer with the same transactionalid",),
         "The coordinator raised the epoch, so this producer may not write any more. Either its transaction ran "
         "into transaction.timeout.ms, or a newer producer called initTransactions with the same transactional id. "
-        "The message speaks of a newer producer in both cases, also with clients of version 4.",
+        "The message mentions a newer producer in both cases, even with clients of version 4.",
         "The transaction that was open is aborted: read_committed consumers never see its records. They are lost "
         "unless the application sends them again. Kafka Streams does; a Flink job that was restored from a "
-        "checkpoint that includes them does not. Transactions that were committed before stay.",
+        "checkpoint that includes them does not. Earlier commits are not affected.",
         "Each change of the epoch with its time, and whether a client, a timeout or a fence ended the "
         "transaction. They do not show the newer producer's host. `fencing_storm` reports ids whose producers "
         "fence each other again and again.",
         "Close this producer and find out how its transaction ended. After a timeout, check that the records were "
         "sent again, and raise transaction.timeout.ms. After a fence by a restart or a rebalance, the newer "
-        "producer goes on. If fences come back, look for two deployments with the same transactional.id (Kafka "
+        "producer continues. If this repeats, look for two deployments with the same transactional.id (Kafka "
         "Streams: application.id).",
     ),
     ClientError(
@@ -56,7 +56,7 @@ ERRORS = (
         "The transaction is aborted: read_committed consumers never see its records.",
         "Which of the two it was, when, and the records that were aborted: `slow_transaction` reports those that a "
         "timeout ended.",
-        "Abort, then send the records again in a new transaction. The producer may go on if it was a timeout; if "
+        "Abort, then send the records again in a new transaction. The producer can continue if it was a timeout; if "
         "it was fenced, the abort fails with ProducerFencedException.",
     ),
     ClientError(
@@ -69,7 +69,7 @@ ERRORS = (
         "`replica_divergence` reports records that a new leader did not have, `sequence_gap` where numbers are "
         "missing. A refused batch itself leaves no trace.",
         "In a transaction: abort it and send all its records again. Without one: the failed sends are those whose "
-        "future or callback has an error; send these again. If it comes back, look for unclean leader elections.",
+        "future or callback has an error; send these again. If it repeats, look for unclean leader elections.",
     ),
     ClientError(
         ("InvalidPidMappingException", "INVALID_PRODUCER_ID_MAPPING"),
@@ -79,7 +79,7 @@ ERRORS = (
         "Nothing that was committed is lost. What this producer sends is refused.",
         "The removal of the id from `__transaction_state`, until it is compacted: `id_hygiene` reports ids that "
         "expired.",
-        "Create a new producer and call initTransactions. Clients from 2.5 to 3.9 can also abort and go on; "
+        "Create a new producer and call initTransactions. Clients from 2.5 to 3.9 can also abort and continue; "
         "another producer may have done the same work meanwhile, so continue from the committed offsets.",
     ),
     ClientError(
@@ -112,7 +112,7 @@ ERRORS = (
         "The broker could not verify that a partition belongs to the transaction, or add it.",
         "The refused write is not in the log; what the transaction wrote before has to be aborted.",
         "The transaction and its abort. The refused write leaves no trace.",
-        "Abort, and send all records of the transaction again. The producer may go on.",
+        "Abort, and send all records of the transaction again. The producer can continue.",
     ),
     ClientError(
         ("TimeoutException", "ERR__TIMED_OUT", "ERR__TIMED_OUT_QUEUE"),
@@ -157,7 +157,7 @@ ERRORS = (
         "transaction.timeout.ms of the producer is longer than the brokers' transaction.max.timeout.ms, 15 "
         "minutes by default. Flink's sink asks for 1 hour unless it is set.",
         "Nothing was written.",
-        "The timeouts of the ids that work.",
+        "The timeouts of the producers that the brokers accepted.",
         "Raise the brokers' limit where a Flink job needs the time to be restored: a shorter timeout aborts "
         "records that its checkpoints count as written. For other producers lower transaction.timeout.ms.",
     ),
@@ -181,7 +181,7 @@ ERRORS = (
         "longer held what its checkpoint names. It rebuilds the state from the changelog.",
         "With exactly-once the open transaction is aborted and its input read again: nothing is lost or duplicated.",
         "How the transaction ended, and whether the changelog's log lost its end (`replica_divergence`).",
-        "Nothing, if it happens once. If it comes back, look at why commits time out.",
+        "Nothing, if it happens once. If it repeats, look at why commits time out.",
     ),
     ClientError(
         ("TaskMigratedException",),
@@ -190,7 +190,7 @@ ERRORS = (
         "was silent for too long.",
         "With exactly-once the open transaction is aborted and its input read again by the other instance.",
         "The fence, and how the transaction ended.",
-        "Nothing, if it happens at a rebalance. If it comes back, look at max.poll.interval.ms and transaction "
+        "Nothing, if it happens at a rebalance. If it repeats, look at max.poll.interval.ms and transaction "
         "timeouts.",
     ),
     ClientError(

@@ -40,8 +40,8 @@ def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
     effects = find_effects(unordered)
 
     def rank(finding: Finding) -> tuple[bool, int, bool]:
-        is_over = finding["status"] not in CURRENT
-        return is_over, SEVERITIES.index(finding["severity"]), finding["finding_id"] in effects
+        is_earlier = finding["status"] not in CURRENT
+        return is_earlier, SEVERITIES.index(finding["severity"]), finding["finding_id"] in effects
 
     return sorted(unordered, key=rank)
 

@@ -12,11 +12,11 @@ from pyarrow.compute import field
 from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
 from pipeline.findings import Finding
 from pipeline.report.figures.facts import ReportTables
-from pipeline.report.words import Row, format_duration, name_partition
+from pipeline.report.words import Row, name_partition
 from pipeline.settings.config import Config
 from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
 from pipeline.storage.grouping import Grouping, sort_rows
-from pipeline.text import format_count
+from pipeline.text import format_count, format_span
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC, ControlType
 from schemas.gold import CURRENT
@@ -95,7 +95,7 @@ def _check_timeouts(versions: pa.Table, limit_ms: int) -> tuple[State, str]:
     if longest_ms is None:
         return "unknown", "No transaction with a timeout was read."
     text = (
-        f"Longest {format_duration(longest_ms)}, maximum {format_duration(limit_ms)} "
+        f"Longest {format_span(longest_ms)}, maximum {format_span(limit_ms)} "
         "(transaction_max_timeout_ms in the settings). "
         "A crashed producer may hold read_committed consumers for the longest of them."
     )

@@ -11,8 +11,7 @@ from markupsafe import Markup
 
 from pipeline.findings import Finding
 from pipeline.installation import LAUNCHER
-from pipeline.report import advice, examples, run_text, words
-from pipeline.report import health as checklist
+from pipeline.report import advice, examples, health, run_text, words
 from pipeline.report.causes import find_effects
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
@@ -38,7 +37,7 @@ def render_page_files(
         for kind in ("css", "js")
     }
     is_inline = config.report.html_assets == "inline"
-    facts = ReportTables(output, summary["run_id"])
+    tables = ReportTables(output, summary["run_id"])
     shown, left_out = examples.pick_examples(findings, config.max_examples)
     current = [finding for finding in shown if finding["status"] in CURRENT]
     timelines = build_timelines(output, summary["run_id"], current[:MAX_TIMELINES])
@@ -52,10 +51,10 @@ def render_page_files(
         timelines={row["finding_id"]: timeline for row, timeline in zip(current, timelines)},
         first_causes=_pick_first_causes(current, summary["gate"]),
         pictures=draw_pictures(
-            facts, config.report, summary["coverage"]["last_broker_ms"], config.clock_skew_ms
+            tables, config.report, summary["coverage"]["last_broker_ms"], config.clock_skew_ms
         ),
-        health=checklist.check_health(facts, findings, config),
-        cannot_see=checklist.CANNOT_SEE,
+        health=health.check_health(tables, findings, config),
+        cannot_see=health.CANNOT_SEE,
         application_pattern=config.health.application_pattern or summary.get("application_pattern"),
         docs_url=config.report.docs_url,
     )

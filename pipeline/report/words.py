@@ -7,8 +7,6 @@ from datetime import UTC, datetime
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from pipeline.text import format_figure
-
 Row = dict[str, Any]
 MAX_NAMED = 3
 """How many places or findings a sentence names. It counts the others."""
@@ -74,17 +72,3 @@ def format_period(first_ms: int | None, last_ms: int | None) -> str:
     """Returns `FIRST to LAST`, or one time if the other is unknown or the same."""
     times = (format_utc(time_ms) for time_ms in (first_ms, last_ms) if time_ms is not None)
     return " to ".join(dict.fromkeys(times))
-
-
-def format_duration(milliseconds: float) -> str:
-    """Returns a duration in the largest unit that suits it."""
-    seconds = milliseconds / 1000
-    if seconds < 1:
-        return f"{milliseconds:.0f} ms"
-    if seconds < 120:
-        return f"{seconds:.3g} s"
-    if seconds < 7200:
-        return f"{seconds / 60:.3g} min"
-    if seconds < 172_800:
-        return f"{seconds / 3600:.3g} h"
-    return f"{format_figure(seconds / 86_400)} d"

@@ -45,12 +45,12 @@ def find_misspelt(patterns: str, names: Collection[str]) -> str | None:
     if unmatched is None:
         return None
     lower = [name.lower() for name in names]
-    slips = (fnmatch.filter(lower, variant) for variant in _undo_typos(unmatched.lower()))
-    return unmatched if any(slips) else None
+    matches = (fnmatch.filter(lower, variant) for variant in _undo_typos(unmatched.lower()))
+    return unmatched if any(matches) else None
 
 
 def _undo_typos(pattern: str) -> Iterator[str]:
-    """Yield the pattern with each possible typing mistake undone."""
+    """Yields the pattern with each possible typing mistake undone."""
     yield pattern
     for word in re.finditer(r"[^\W\d_]{5,}", pattern):
         for at in range(word.start(), word.end()):

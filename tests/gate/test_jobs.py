@@ -100,6 +100,27 @@ def test_all_outputs_show_the_same_count(output):
     assert len(output.read("findings.jsonl").splitlines()) == 40
 
 
+def test_all_outputs_count_a_cause_once(output):
+    codes = ("lso_pinned", "hanging_transaction")
+    output.write(*(finding(code=code, partition=number) for code in codes for number in (0, 1)))
+    assert output.run("gate") == 1
+    page, notes, summary = map(output.read, ("report.html", "summary.md", "summary.json"))
+    for text in (output.text, page, notes):
+        assert "4 findings at or above major, proven, from 2 causes" in text
+    assert (summary["gate"]["failing"], summary["gate"]["effects"]) == (4, 2)
+    assert page.count('<h3>Of the same cause</h3>\n<details class="finding') == 2
+    assert notes.count("- **CRITICAL**") == 2
+
+
+def test_a_secret_in_the_command_line_is_in_no_file(output, monkeypatch):
+    output.write()
+    monkeypatch.setattr("sys.argv", ["jobs", "s3://user:hunter2@bucket", "token=hunter2"])
+    assert output.run("gate") == 0
+    assert "token=***" in str(output.read("summary.json")["judged_by"])
+    for file in filter(Path.is_file, output.root.rglob("*")):
+        assert b"hunter2" not in file.read_bytes(), file
+
+
 def test_the_evidence_of_the_gate_marks_an_offset_of_another_topic(output):
     output.write(finding(code="committed_offset", group_id="g"))
     assert output.run("gate") == 1

@@ -96,7 +96,7 @@ def test_a_copy_that_fails_is_reported_and_not_audited(tmp_path, chat):
     assert not list((tmp_path / "copies").iterdir())
 
 
-def test_a_chat_that_refuses_hides_nothing_but_its_address(tmp_path, chat):
+def test_an_undelivered_message_is_printed_without_the_address_of_the_chat(tmp_path, chat):
     process = run_night(tmp_path, chat[0] + "-secret", "exit 2")
     assert process.returncode == 2
     assert "did not finish (exit code 2)" in process.stdout

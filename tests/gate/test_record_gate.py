@@ -27,11 +27,11 @@ def make_records(keys):
     return [Rec(SECRET + key.encode(), SECRET) for key in keys]
 
 
-def plain(keys, offset=0):
+def make_batch(keys, offset=0):
     return batch(offset, make_records(keys), codec=builders.GZIP)
 
 
-def transaction(keys, offset, outcome, epoch=0, producer=1):
+def make_txn(keys, offset, outcome, epoch=0, producer=1):
     writer = {"producer_id": producer, "producer_epoch": epoch}
     data = batch(offset, make_records(keys), transactional=True, base_sequence=0, **writer)
     return [data] if outcome is None else [data, marker(offset + len(keys), outcome, **writer)]
@@ -49,7 +49,7 @@ def write_restart(broker):
             steps.append(builders.txn_entry(len(steps), APPLICATION, value))
     broker.segment("__transaction_state", 0, steps)
     broker.segment(
-        "restarted", 0, transaction("ab", 0, COMMIT, 0, 7) + transaction("abc", 3, COMMIT, 1, 7)
+        "restarted", 0, make_txn("ab", 0, COMMIT, 0, 7) + make_txn("abc", 3, COMMIT, 1, 7)
     )
 
 
@@ -132,25 +132,25 @@ COUNTED = [
 @pytest.fixture(scope="module")
 def stopped(spark, tmp_path_factory):
     root = tmp_path_factory.mktemp("records")
-    data, abort = transaction("ab", 0, ABORT)
+    data, abort = make_txn("ab", 0, ABORT)
     logs = {
-        "orders": [[plain("ab")], [plain("c")], []],
-        "retried": [[data, abort, *transaction("abc", 3, COMMIT, 1)]],
-        "lost_abort": [[data, abort[:-1] + b"!", *transaction("abc", 3, COMMIT, 1)]],
-        "spread": [[plain("a")], [plain("a")]],
-        "deleted": [[plain("a"), batch(1, [Rec(SECRET + b"a", None)]), plain("a", 2)]],
+        "orders": [[make_batch("ab")], [make_batch("c")], []],
+        "retried": [[data, abort, *make_txn("abc", 3, COMMIT, 1)]],
+        "lost_abort": [[data, abort[:-1] + b"!", *make_txn("abc", 3, COMMIT, 1)]],
+        "spread": [[make_batch("a")], [make_batch("a")]],
+        "deleted": [[make_batch("a"), batch(1, [Rec(SECRET + b"a", None)]), make_batch("a", 2)]],
         "keyless": [[batch(0, [Rec(), Rec(headers=(("attempt", b"2"),))])]],
         "empty": [[]],
-        "blocked": [[plain("a"), *transaction("b", 1, None), plain("ac", 2)]],
-        "other": [[plain("az")]],
-        "trimmed": [[plain("c", 2)]],
-        "trimmed_twice": [[plain("aa", 2)]],
-        "compacted": [[plain("a"), plain("c", 2)]],
-        "half": [[plain("ab")], [plain("c")]],
-        "cut": [[plain("ab")]],
-        "recreated": [[plain("a")], [plain("a")]],
-        "legacy": [[plain("a")]],
-        "xcluded": [[plain("a")]],
+        "blocked": [[make_batch("a"), *make_txn("b", 1, None), make_batch("ac", 2)]],
+        "other": [[make_batch("az")]],
+        "trimmed": [[make_batch("c", 2)]],
+        "trimmed_twice": [[make_batch("aa", 2)]],
+        "compacted": [[make_batch("a"), make_batch("c", 2)]],
+        "half": [[make_batch("ab")], [make_batch("c")]],
+        "cut": [[make_batch("ab")]],
+        "recreated": [[make_batch("a")], [make_batch("a")]],
+        "legacy": [[make_batch("a")]],
+        "xcluded": [[make_batch("a")]],
     }
     for node_id in (1, 2):  # A second replica doubles nothing.
         broker = LogDir(root / "logs", node_id)
@@ -231,9 +231,9 @@ def test_a_finished_audit_clears_the_mark_of_a_killed_one(stopped):
 def test_high_watermarks_and_running_brokers(spark, tmp_path):
     running, follower = LogDir(tmp_path / "logs", 1), LogDir(tmp_path / "logs", 2)
     for topic, keys in {"orders": "abc", "behind": "ab", "level": "cba", "stale": "aa"}.items():
-        running.segment(topic, 0, [plain(keys)])
+        running.segment(topic, 0, [make_batch(keys)])
     running.finish(clean=False, high_watermarks={("stale", 0): 0, ("level", 0): 0})
-    follower.segment("unreplicated", 0, [plain("a"), plain("a", 1)])
+    follower.segment("unreplicated", 0, [make_batch("a"), make_batch("a", 1)])
     follower.finish(high_watermarks={("unreplicated", 0): 1})
     cases = [
         ("unique.stale", "failed", "1 key occurs twice"),
@@ -256,9 +256,9 @@ def test_high_watermarks_and_running_brokers(spark, tmp_path):
 )
 def test_inputs_that_cannot_pass(spark, tmp_path, words):
     broker = LogDir(tmp_path / "logs" / "monday")
-    broker.segment("orders", 0, [plain("ab")])
+    broker.segment("orders", 0, [make_batch("ab")])
     if words == "lacks a broker":
-        broker.segment("other", 1, [plain("a")])
+        broker.segment("other", 1, [make_batch("a")])
     if "checkpoint" not in words:
         broker.finish()
     if words == "several copies":
@@ -280,7 +280,7 @@ def test_inputs_that_cannot_pass(spark, tmp_path, words):
 def test_redaction_covers_rules_and_their_answers(spark, tmp_path):
     broker, topic = LogDir(tmp_path / "logs"), "payroll-store-changelog"
     write_restart(broker)
-    broker.segment(topic, 0, [plain("aa")])
+    broker.segment(topic, 0, [make_batch("aa")])
     broker.finish()
     result = run_audit(spark, tmp_path, {"unique": ["restarted", topic]}, redact=True)
     assert [check["outcome"] for check in result.summary["expectations"][:2]] == ["failed"] * 2

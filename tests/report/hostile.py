@@ -1,4 +1,4 @@
-"""Two hundred texts that somebody might use as an id, a topic or a file name to act on whoever reads about it."""
+"""Two hundred texts for ids, topics and file names, which a browser, shell or terminal could interpret."""
 
 from __future__ import annotations
 

@@ -5,14 +5,21 @@ from __future__ import annotations
 import io
 import json
 from contextlib import redirect_stdout
+from functools import partial
 from pathlib import Path
 
+import numpy as np
 import pytest
 from pyspark.sql import SparkSession
 
 from jobs import cli
+from pipeline import workers
+from pipeline.findings import is_selected
 from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.questions import answer
+from pipeline.report.answers.timeouts import describe_timeouts
+from pipeline.settings.sections import Selection
+from pipeline.silver.transaction_times import count_open, sweep_windows
 from pipeline.storage import commits
 from tests.recordings import recording
 from tests.spark.audits import copy_side_by_side, run_audit
@@ -126,7 +133,7 @@ def test_a_table_of_find_hanging_is_answered(several: Path) -> None:
     assert f"show {text.split('(finding ')[1][:12]} --output {several}" in text
 
 
-def test_a_timeout_is_said_first_everywhere(flink: Path) -> None:
+def test_every_report_begins_with_the_timeouts(flink: Path) -> None:
     sentence = "2 transactions of orders-sink (Flink) ended by timeout, 75 records aborted (within fl-out-0"
     screen = _read_first_lines(flink, "gate")
     assert sentence in screen
@@ -142,6 +149,20 @@ def test_a_timeout_is_said_first_everywhere(flink: Path) -> None:
     )
 
 
+@pytest.mark.full
+def test_spark_tasks_count_timeouts_and_open_transactions_alike(spark, flink, monkeypatch):
+    (file,) = flink.glob("runs/*/summary.json")
+    summary = json.loads(file.read_text())
+    (copy,) = open_copies(str(flink), summary, [])
+    arguments = count_open, str(flink), summary["run_id"]
+    levels = sweep_windows(*arguments)
+    monkeypatch.setattr(workers, "is_distributed", bool)
+    with workers.use_spark(spark.sparkContext):
+        timeouts = describe_timeouts(copy, partial(is_selected, selection=Selection()))
+        assert timeouts == summary["overview"]["timeouts"]
+        assert np.array_equal(sweep_windows(*arguments), levels)
+
+
 def test_a_record_that_a_timeout_aborted(flink: Path) -> None:
     text = _read_first_lines(flink, "show", "fl-out-0@672")
     assert text.startswith("ABORTED fl-out-0@672 belongs to a transaction of orders-sink-0-6")
@@ -150,11 +171,8 @@ def test_a_record_that_a_timeout_aborted(flink: Path) -> None:
     assert _read_first_lines(flink, "show", "fl-in-0@0").startswith("WRITTEN")
 
 
-def test_the_timeline_of_a_record_has_the_markers_of_its_transaction(
-    flink: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert cli.run(["show", "fl-out-0@672", "--output", str(flink)]) == 0
-    text = capsys.readouterr().out
+def test_the_timeline_of_a_record_has_the_markers_of_its_transaction(flink: Path) -> None:
+    text = _read_first_lines(flink, "show", "fl-out-0@672", count=None)
     assert "ABORT marker fl-out-0 offset 717" in text
     assert "ABORT marker fl-out-1 offset 33" in text
 

@@ -178,10 +178,10 @@ def test_hostile_ids_are_harmless(browser: Any, tmp_path: Path) -> None:
 
 
 def test_a_linked_finding_is_open(browser: Any, tmp_path: Path) -> None:
-    page = _write_page(tmp_path, _build_findings(3))
-    browser.get("about:blank")
-    browser.get(f"{page.as_uri()}#f-{2:064x}"[: len(page.as_uri()) + 15])
-    assert _count(browser, ".finding[open]") == 1
+    findings = [finding(partition=number) for number in range(3)]
+    anchor = f"#f-{findings[2]['finding_id'][:12]}"
+    browser.get(_write_page(tmp_path, findings).as_uri() + anchor)
+    assert _count(browser, ".finding[open]") == _count(browser, f"{anchor}[open]") == 1
 
 
 def test_a_consequence_is_inside_its_cause_and_can_be_found(browser: Any, tmp_path: Path) -> None:
@@ -230,13 +230,13 @@ def test_nothing_is_wider_than_the_screen(browser: Any, tmp_path: Path, width: i
 
 def _measure_opening_s(browser: Any, page: Path) -> float:
     """Returns the processor time of the page's own thread, which does not depend on the machine's load."""
+    browser.execute_cdp_cmd("Performance.disable", {})
     browser.execute_cdp_cmd("Performance.enable", {"timeDomain": "threadTicks"})
     times = []
     for _ in range(3):
         browser.get("about:blank")
         browser.get(page.as_uri())
         times.append(_read_busy_s(browser))  # The counter restarts with each page.
-    browser.execute_cdp_cmd("Performance.disable", {})
     print(f"{page.stat().st_size / 1e6:.1f} MB, open in {median(times):.2f} s of processor time")
     return median(times)
 
@@ -245,11 +245,11 @@ def test_ten_thousand_findings_open_quickly(browser: Any, tmp_path: Path) -> Non
     page = _write_page(tmp_path, _build_findings(10_000))
     assert page.stat().st_size < 10_000_000
     assert 0 < _measure_opening_s(browser, page) < 2
-    before = time.monotonic()
+    before_s = _read_busy_s(browser)
     _choose(browser, "by-code", "zombie_write")
     _search(browser, "topic-3")
     assert _count(browser) > 0
-    assert time.monotonic() - before < 5
+    assert 0 < _read_busy_s(browser) - before_s < 5
 
 
 def test_five_thousand_partitions_open_quickly(browser: Any, tmp_path: Path) -> None:

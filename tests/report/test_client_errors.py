@@ -1,4 +1,4 @@
-"""Exceptions are known in each way that people paste them, and what is said of them names things that exist."""
+"""Exceptions are recognised in pasted text, and their pages name only detectors and classes that exist."""
 
 from __future__ import annotations
 

@@ -35,17 +35,17 @@ def list_gaps(path: Path) -> list[CopyGap]:
 
 @pytest.fixture
 def copy(tmp_path: Path) -> Path:
-    """A whole copy that a test may spoil."""
+    """A whole copy that a test may damage."""
     return Path(shutil.copytree(recording("06") / "logs", tmp_path / "logs"))
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_an_archive_says_what_its_tree_says(copy: Path, tmp_path: Path, kind: str) -> None:
+def test_an_archive_has_the_same_gaps_as_its_tree(copy: Path, tmp_path: Path, kind: str) -> None:
     assert list_gaps(pack(tmp_path / f"whole{kind}", copy)) == list_gaps(copy) == []
     for partition in copy.rglob("h-topic-1"):
         shutil.rmtree(partition)
-    for checkpoint in copy.rglob(PROPERTIES):
-        checkpoint.unlink()
+    for file in copy.rglob(PROPERTIES):
+        file.unlink()
     from_tree, packed = list_gaps(copy), list_gaps(pack(tmp_path / f"poor{kind}", copy))
     assert [gap[1:] for gap in packed] == [gap[1:] for gap in from_tree]
     descriptions = " ".join(gap.what for gap in packed)

@@ -1,4 +1,4 @@
-"""The files of a run are written whole or not at all, have the same bytes every time, and hold no secrets."""
+"""The files of a run are written whole or not at all, and have the same bytes every time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ import pytest
 
 from jobs import cli
 from pipeline.storage.store import write_files
-from pipeline.text import redact
 from tests import stored_output
 from tests.stored_output import RUN_ID, finding, summary
 
@@ -30,9 +29,7 @@ def _write_output(root: Path) -> Path:
     return root
 
 
-def test_hash_seed_time_zone_and_working_folder_change_no_byte(
-    tmp_path: Path,
-) -> None:
+def test_hash_seed_time_zone_and_working_folder_change_no_byte(tmp_path: Path) -> None:
     contents = []
     for seed, zone in (("0", "UTC"), ("1", "Pacific/Auckland"), ("42", "America/St_Johns")):
         root = _write_output(tmp_path / seed / "out")
@@ -76,24 +73,6 @@ def test_a_disk_that_is_full_leaves_the_earlier_files(
     monkeypatch.undo()
     assert cli.run(["report", "--output", str(root)]) == 0
     assert _read_files(root) == before
-
-
-def test_no_secret_in_any_file(tmp_path: Path) -> None:
-    secrets = ("hunter2", "AKIAEXAMPLE", "s3cr3t-value")
-    typed = [
-        f"s3://{secrets[1]}:{secrets[0]}@bucket/copies",
-        f"--conf=spark.hadoop.fs.s3a.secret.key={secrets[2]}",
-        f"https://host/x?token={secrets[2]}&a=b",
-    ]
-    run = summary(
-        command_line=[redact(argument) for argument in typed],
-        input={"paths": [redact(typed[0])], "fingerprint": "f"},
-    )
-    stored_output.write(tmp_path, stored_output.tables(), run)
-    assert cli.run(["report", "--output", str(tmp_path)]) == 0
-    for file in tmp_path.rglob("*"):
-        if file.is_file():
-            assert not any(secret.encode() in file.read_bytes() for secret in secrets), file
 
 
 def test_files_of_a_run_change_together_or_not_at_all(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Figures of the page from known tables: each number is counted by hand here."""
+"""The pictures and the health checklist, from tables that are small enough to verify each number."""
 
 from __future__ import annotations
 
@@ -19,11 +19,12 @@ from pipeline.report.figures.pictures import draw_pictures
 from pipeline.report.figures.svg import TimeScale, choose_value_ticks, clip_name
 from pipeline.report.figures.transactions import choose_bucket_ms
 from pipeline.report.markdown import render_markdown
-from pipeline.report.words import format_duration, format_instant, format_utc
+from pipeline.report.words import format_instant, format_utc
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Report
 from pipeline.silver import transaction_times
 from pipeline.storage.search import Search
+from pipeline.text import format_span
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import stored_output
 from tests.stored_output import RUN_ID, START_MS, Tables, finding, summary
@@ -42,7 +43,7 @@ def _draw(root, rows=None, **limits):
 
 
 def _repeat_transaction(count: int, **changed: object) -> Tables:
-    """The transaction of the small run, again and again a second later."""
+    """Returns the small run with its transaction repeated once a second."""
     rows = stored_output.tables()
     plain = next(row for row in rows["coordinator"] if row["kind"] == "transaction")
     for number in range(1, count):
@@ -71,7 +72,7 @@ def test_the_small_run(tmp_path: Path) -> None:
     )
 
 
-def test_timeouts_and_latency_are_held_against_their_alerts(tmp_path: Path) -> None:
+def test_timeouts_and_latency_are_compared_with_their_alerts(tmp_path: Path) -> None:
     rows = _repeat_transaction(10, cause="timeout", outcome=0)
     by_title = _draw(tmp_path, rows, commit_latency_ms=999, timed_out_per_s=0.5)
     assert "9 timeout" in by_title["Transaction outcomes"].words
@@ -166,7 +167,7 @@ def test_the_sampled_lag_of_a_long_history_keeps_its_peak(tmp_path, monkeypatch)
     assert max(value for _, value in points) == 77
 
 
-def test_long_names_keep_the_end_that_tells_them_apart() -> None:
+def test_long_names_keep_their_end() -> None:
     assert clip_name("short", 5) == "short"
     assert clip_name("orders-by-customer-changelog-17", 15) == "orders-…elog-17"
 
@@ -181,7 +182,7 @@ def test_an_epoch_forecast(tmp_path: Path) -> None:
     owner["producer_epoch"] = 20
     words = _draw(tmp_path, rows)["Producer epochs used up"].words
     # 10 epochs a second: (32,767 - 20) / 10 seconds are left.
-    assert f"in {format_duration(3274.7 * 1000)}" in words
+    assert f"in {format_span(3274.7 * 1000)}" in words
 
 
 @pytest.mark.parametrize("epoch", [2, 16_384, 32_767])
@@ -203,7 +204,7 @@ def test_nothing_to_draw_says_so(tmp_path: Path) -> None:
         assert picture.words.startswith("No ")
 
 
-def test_health_tells_good_from_unknown(tmp_path: Path) -> None:
+def test_health_distinguishes_good_from_unknown(tmp_path: Path) -> None:
     states = [answer.state for answer in health.check_health(_store(tmp_path), [], Config())]
     assert states == ["good", "good", "good", "good", "good", "unknown", "good"]
 
@@ -234,7 +235,7 @@ def test_a_second_copy_of_one_broker_is_no_replica(tmp_path, broker_id, state):
     assert health.check_health(_store(tmp_path, rows), [], Config())[5].state == state
 
 
-def test_aborted_offset_commits_expose_nobody(tmp_path: Path) -> None:
+def test_aborted_offset_commits_do_not_count_as_aborted_records(tmp_path: Path) -> None:
     rows = stored_output.tables()
     for table in rows.values():
         for row in table:

@@ -1,1 +1,1 @@
-"""`gate.records`: whether committed records were lost or doubled."""
+"""`gate.records`: whether committed records were lost or duplicated."""

@@ -23,7 +23,7 @@ class TopicExtent:
 
     Attributes:
         gaps: Why records may be missing from what is compared, each in one sentence.
-        visible_ends: Replica to read -> the offset at which a read_committed consumer stops.
+        visible_ends: For each replica to read, the offset at which a read_committed consumer stops.
         is_final: The brokers were stopped cleanly, so no record was still on its way.
     """
 

@@ -49,7 +49,7 @@ def _belongs_to(copy: CopyTables, transactional_id: str, name: str) -> bool:
 
 
 def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Line]:
-    """Answers for a producer id, also where no copied coordinator knows it."""
+    """Answers for a producer id, even if no copied coordinator knows it."""
     name, only = f"producer {producer_id}", {"producer_id": [producer_id]}
     if next(copy.read(silver.OWNER, **only), None):
         yield from _describe_writer(copy, name, "producer_id", {producer_id})
@@ -151,7 +151,7 @@ def _describe_ended(copy: CopyTables, transaction: Row) -> str:
 
 
 def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
-    """Says whether a transaction holds a group up, and what its lag consists of in each partition."""
+    """Says whether a transaction blocks a group, and what its lag consists of in each partition."""
     if group not in copy.groups:
         return
     commits = _find_commits(copy, group)

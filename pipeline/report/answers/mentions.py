@@ -12,7 +12,7 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 MAX_DIRECTORIES = 10
 _PARTITION = r"(?<![\w.-])([\w.-]{1,249})-(\d{1,9})(?![\w-]|\.\w)"
 _NUMBER = r"(\d{1,3}(?:[,._'\u00a0\u202f]\d{3}){1,5}|\d{1,18})\b(?![,.']\d)"
-"""An offset, with or without thousands separators. The beginning of another number is none."""
+"""An offset, with or without thousands separators. It never matches only a part of a number."""
 _AT_OFFSET = r"(?: ?@ ?|[,:]? (?i:(?:at )?offset)[ =:]{1,3})"
 _PLACE = re.compile(rf"{_PARTITION}(?:{_AT_OFFSET}{_NUMBER})?", re.ASCII)
 _BRACKETED_PARTITION = re.compile(rf"(?<=\w) ?\[(\d{{1,9}})\](?={_AT_OFFSET}\d)", re.ASCII)
@@ -81,7 +81,7 @@ class Mentions:
         producers: Producer ids of lines that name no record and no transactional id.
         connect_tasks: Tasks of Kafka Connect, as `CONNECTOR-NUMBER`.
         failed: The places, tasks and transactional ids that are in a line with an error.
-        words: All its words; the tables may know some of them as names.
+        words: All its words. Some of them may be names that occur in the tables.
     """
 
     places: list[str] = field(default_factory=list)
@@ -100,7 +100,7 @@ class Mentions:
         return sorted(subjects, key=lambda subject: subject not in self.failed)
 
     def advise_copy(self, answered: Collection[str] = ()) -> str:
-        """Says which directories hold the answers that are still missing; empty when none is."""
+        """Names the directories that hold the missing answers. The text is empty if none is missing."""
         missing = set(self.list_subjects()).difference(answered)
         if not missing:
             return ""
@@ -133,7 +133,7 @@ def find_mentions(text: str) -> Mentions:
             pairs = _NAMED_PARTITION.findall(line) + _TOPIC_AND_PARTITION.findall(line)
             places = list(dict.fromkeys(f"{topic}-{number}" for topic, number in pairs))
             offsets = set(map(_parse_offset, _OFFSET.findall(line)))
-            # A broker that refuses a batch logs the offset it would have had. Another record stands there now.
+            # A broker that refuses a batch logs the offset it would have had. Another record is there now.
             if len(places) == len(offsets) == 1 and not _PRODUCER_REFUSED.search(line):
                 places = [f"{places[0]}@{offsets.pop()}"]
         ids = [name for name in _TRANSACTIONAL_ID.findall(line) if name != "null"]

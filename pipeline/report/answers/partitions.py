@@ -1,4 +1,4 @@
-"""Whether readers of a partition or topic are blocked, and what stands at the last offsets."""
+"""Whether readers of a partition or topic are blocked, and what the last offsets hold."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def answer_partition(copy: CopyTables, replica: Row) -> Iterator[Line]:
 
 
 def answer_topic(copy: CopyTables, topic: str) -> Iterator[Line]:
-    """Says the same more briefly for each copied partition of a topic, blocked ones first."""
+    """Describes each copied partition of a topic in one line, beginning with the blocked ones."""
     keys = [key for key in copy.partitions if key[0] == topic]
     keys.sort(key=lambda key: (key not in copy.blockers, key))
     replicas = [copy.partitions[key] for key in keys]
@@ -171,12 +171,12 @@ def _describe_state(copy: CopyTables, name: str, replicas: Sequence[Row]) -> Lin
     keys = [(replica["topic"], replica["partition"]) for replica in replicas]
     if blockers := [copy.blockers[key] for key in keys if key in copy.blockers]:
         return Line("BLOCKED", describe_blockers(copy, blockers))
-    if partial := [
+    if partly_read := [
         name_partition(replica) for replica in replicas if is_partly_read(copy, replica)
     ]:
         return Line(
             "UNKNOWN",
-            f"No transaction is open in what was read of {name}, but a part of {join_some(partial)} is "
+            f"No transaction is open in what was read of {name}, but a part of {join_some(partly_read)} is "
             "missing or unreadable.",
         )
     if replicas[0]["topic"] in INTERNAL_TOPICS:

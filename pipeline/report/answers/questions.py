@@ -19,7 +19,7 @@ _PRODUCER = re.compile(r"(?:producer )?(\d{1,18})", re.ASCII)
 
 
 def answer(copies: Sequence[CopyTables], question: str) -> list[Line]:
-    """Returns the answer of each copy that knows the subject; empty when none does."""
+    """Returns the answer of each copy that holds the subject."""
     return _ask_each(copies, lambda copy: _answer_from(copy, question))
 
 
@@ -59,7 +59,7 @@ def _answer_from(copy: CopyTables, question: str) -> Iterator[Line]:
 
 
 def match_findings(findings: Sequence[Row], question: str) -> tuple[list[Row], list[Row]]:
-    """Returns the findings about the very place, id or group, and those that are related more loosely."""
+    """Returns the findings about exactly this place, id or group, and those that are related more loosely."""
     place, producer = parse_place(question), _PRODUCER.fullmatch(question)
     exact, related = [], []
     for finding in sort_findings(findings):

@@ -1,4 +1,4 @@
-"""The fate of the record at one offset."""
+"""Explains what happened to the record at one offset."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def find_batch(copy: CopyTables, replica: Row, offset: int) -> Row | None:
 
 
 def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Line]:
-    """Says what became of an offset; the label of the first line is its fate."""
+    """Says what happened to the record at an offset. The label of the first line is the outcome."""
     place = f"{name_partition(replica)}@{offset}"
     log_start = replica["log_start_offset"] or 0
     batch = find_batch(copy, replica, offset)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from pipeline.replay.application import FLINK, Application
 from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.words import Row, format_duration, format_utc, name_partition
+from pipeline.report.words import Row, format_utc, name_partition
 from pipeline.storage.grouping import Grouping
+from pipeline.text import format_span
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
 
@@ -66,7 +67,7 @@ def format_at(time_ms: int | None) -> str:
 def describe_cause(transaction: Row) -> str:
     """Says who ended a transaction of the coordinator, as the end of a sentence."""
     cause = _CAUSES.get(transaction["cause"], "for a reason that the logs no longer show")
-    return cause.format(timeout=format_duration(transaction["txn_timeout_ms"]))
+    return cause.format(timeout=format_span(transaction["txn_timeout_ms"]))
 
 
 def describe_end(copy: CopyTables, partition_txn: Row) -> str:
@@ -146,7 +147,7 @@ def find_open_since(copy: CopyTables, partition_txn: Row) -> int | None:
 
 
 def describe_open(copy: CopyTables, partition_txn: Row) -> str:
-    """Says whose an open transaction is, since when it is open and what ends it; the text begins "a transaction"."""
+    """Describes the owner, start and deadline of an open transaction. The text begins with "a transaction"."""
     judgement = partition_txn["judgement"]
     is_listed = judgement in _LISTED
     transaction = _find_unfinished(copy, partition_txn)

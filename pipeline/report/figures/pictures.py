@@ -12,17 +12,17 @@ from pipeline.report.charts import Alert
 from pipeline.report.figures.facts import MAX_LINES, Picture, ReportTables
 from pipeline.report.figures.lag import draw_lag
 from pipeline.report.figures.transactions import draw_transactions
-from pipeline.report.words import Row, format_duration
+from pipeline.report.words import Row
 from pipeline.settings.sections import Report
 from pipeline.storage.grouping import Grouping, sort_rows
-from pipeline.text import format_count, plural
+from pipeline.text import format_count, format_span, plural
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 
 _MAP_SIZE = 24
 _BUSIEST_IDS = 12
 _FORECAST_EPOCHS = 10
-"""A forecast needs this many epochs, so that a single fence makes none."""
+"""A forecast needs this many epochs, so that a single fence does not cause one."""
 
 
 def draw_pictures(
@@ -48,20 +48,17 @@ def _draw_backlog(replicas: list[Row], limits: Report) -> Picture:
             broker = "" if replica["broker_id"] is None else f" (broker {replica['broker_id']})"
             name = f"{TXN_TOPIC}-{replica['partition']}{broker}"
             rows.append((name, behind, format_count(behind, "record")))
+    if not rows:
+        return Picture(title, None, f"No partition of {TXN_TOPIC} with a checkpoint was read.")
     rows.sort(key=lambda row: (-row[1], row[0]))
     shown = [row for row in rows if row[1] > 0][:MAX_LINES] or rows[:1]
     alert = Alert(limits.coordinator_backlog, f"alert: {limits.coordinator_backlog:,} records")
-    svg = charts.ranking(title, shown, alert)
-    if not rows:
-        return Picture(
-            title, None, "No partition of __transaction_state with a checkpoint was read."
-        )
     words = (
         f"Records of {TXN_TOPIC} above the checkpointed high watermark: highest {rows[0][2]} "
         f"(alert at {limits.coordinator_backlog:,}). A checkpoint is written every few seconds, so some are normal "
         "in a copy of a running broker."
     )
-    return Picture(title, svg, words)
+    return Picture(title, charts.ranking(title, shown, alert), words)
 
 
 def _draw_epochs(tables: ReportTables) -> Picture:
@@ -79,13 +76,13 @@ def _draw_epochs(tables: ReportTables) -> Picture:
         if epoch_ms.get(name):
             left_ms = (MAX_EPOCH - epoch) * epoch_ms[name]
             forecasts.append((left_ms, name))
-            words += f", {format_duration(left_ms)} left"
+            words += f", {format_span(left_ms)} left"
         bars.append((name, epoch, words))
     caption = f"A producer id has {MAX_EPOCH:,} epochs. Then the coordinator gives out a new id. "
     if forecasts:
         left_ms, name = min(forecasts)
         caption += (
-            f"At the observed rate, {name} is the first to need one, in {format_duration(left_ms)}."
+            f"At the observed rate, {name} is the first to need one, in {format_span(left_ms)}."
         )
     else:
         caption += (

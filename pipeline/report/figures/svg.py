@@ -63,17 +63,17 @@ class Canvas:
         height: float,
         fill: str,
         hint: str = "",
-        **more: object,
+        **attributes: object,
     ) -> None:
         """Draws a filled rectangle."""
         width, height = max(width, 0.0), max(height, 0.0)
-        self._add("rect", hint, x=x, y=y, width=width, height=height, fill=fill, **more)
+        self._add("rect", hint, x=x, y=y, width=width, height=height, fill=fill, **attributes)
 
     def line(
-        self, x1: float, y1: float, x2: float, y2: float, stroke: str = GRID, **more: object
+        self, x1: float, y1: float, x2: float, y2: float, stroke: str = GRID, **attributes: object
     ) -> None:
         """Draws a straight line."""
-        self._add("line", "", x1=x1, y1=y1, x2=x2, y2=y2, stroke=stroke, **more)
+        self._add("line", "", x1=x1, y1=y1, x2=x2, y2=y2, stroke=stroke, **attributes)
 
     def polyline(self, points: Iterable[tuple[float, float]], stroke: str, hint: str = "") -> None:
         """Draws a line through points."""
@@ -82,10 +82,10 @@ class Canvas:
         self._add("polyline", hint, points=joined, **style, stroke_linejoin="round")
 
     def circle(
-        self, x: float, y: float, radius: float, fill: str, hint: str = "", **more: object
+        self, x: float, y: float, radius: float, fill: str, hint: str = "", **attributes: object
     ) -> None:
         """Draws a dot."""
-        self._add("circle", hint, cx=x, cy=y, r=radius, fill=fill, **more)
+        self._add("circle", hint, cx=x, cy=y, r=radius, fill=fill, **attributes)
 
     def polygon(self, points: Sequence[tuple[float, float]], fill: str, hint: str = "") -> None:
         """Draws a filled shape."""
@@ -99,13 +99,13 @@ class Canvas:
         content: str,
         fill: str = SOFT,
         anchor: str = "start",
-        **more: object,
+        **attributes: object,
     ) -> None:
         """Draws a line of text."""
         name = "ink" if fill in (INK, SOFT) else "tint"
         if anchor != "start":  # The default of SVG; a page has thousands of labels.
-            more["text_anchor"] = anchor
-        element = self._add("text", "", x=x, y=y, fill=fill, class_=name, **more)
+            attributes["text_anchor"] = anchor
+        element = self._add("text", "", x=x, y=y, fill=fill, class_=name, **attributes)
         element.text = sanitise(content)
 
     def markup(self) -> Markup:
@@ -140,10 +140,10 @@ class TimeScale:
             clock = f"{moment:%H:%M:%S}" if step >= 1000 else f"{moment:%H:%M:%S.%f}"[:-3]
             clock = f"{moment:%H:%M}" if step >= 60_000 else clock
             words = f"{moment:%Y-%m-%d}" if step >= 86_400_000 else clock
-            today = f"{moment:%m-%d}"
-            if step < 86_400_000 and today != day:
-                words = f"{today} {clock}"
-            day = today
+            tick_day = f"{moment:%m-%d}"
+            if step < 86_400_000 and tick_day != day:
+                words = f"{tick_day} {clock}"
+            day = tick_day
             ticks.append((number * step, words))
         return ticks[: count * 3]
 

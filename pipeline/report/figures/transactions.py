@@ -13,7 +13,6 @@ from pyarrow.compute import field
 from pipeline.report import charts
 from pipeline.report.charts import Alert
 from pipeline.report.figures.facts import Picture, ReportTables, thin_points
-from pipeline.report.words import format_duration
 from pipeline.settings.sections import Report
 from pipeline.silver import transaction_times
 from pipeline.silver.transaction_times import (
@@ -25,7 +24,7 @@ from pipeline.silver.transaction_times import (
     round_down,
 )
 from pipeline.storage.grouping import Grouping, compute_percentiles, split_rows
-from pipeline.text import format_count
+from pipeline.text import format_count, format_span
 from schemas import silver
 
 BUCKETS_MS = (
@@ -114,7 +113,7 @@ def _draw_outcomes(outcomes: pa.Table, bucket_ms: int, limits: Report) -> Pictur
         if any(heights):
             series[name] = heights
             colours.append(colour)
-    unit = f"transactions per {format_duration(bucket_ms)}"
+    unit = f"transactions per {format_span(bucket_ms)}"
     svg = charts.stacked(title, unit, bucket_ms, starts, series, colours=colours)
     totals = ", ".join(f"{sum(heights):,} {name}" for name, heights in series.items())
     timed_out = max(series.get("timeout", [0])) / (bucket_ms / 1000)
@@ -136,10 +135,10 @@ def _draw_latency(
             series[name].append((start + bucket_ms / 2, value))
     values = compute_percentiles(histogram, "latency_ms", (*QUANTILES, 100))
     overall = ", ".join(
-        f"{name} {format_duration(value)}"
+        f"{name} {format_span(value)}"
         for name, value in zip([*series, "longest"], values, strict=True)
     )
-    counts, limit = histogram["count"].to_numpy(), format_duration(limits.commit_latency_ms)
+    counts, limit = histogram["count"].to_numpy(), format_span(limits.commit_latency_ms)
     slow = counts[histogram["latency_ms"].to_numpy() > limits.commit_latency_ms].sum()
     so_far = f"; {waiting:,} without Complete*, counted as far as the log goes" if waiting else ""
     words = (
@@ -154,7 +153,7 @@ def _describe_left_out(count: int, longest_ms: int, clock_skew_ms: int) -> str:
     """Describes the transactions whose latency was measured by two clocks, if there are any."""
     if not count:
         return ""
-    longest = f"; the longest took about {format_duration(longest_ms)}"
+    longest = f"; the longest took about {format_span(longest_ms)}"
     return (
         f"Left out: {format_count(count, 'transaction')} whose coordinator changed between Prepare* and Complete*, "
         f"so that the times come from two clocks{longest if longest_ms > clock_skew_ms else ''}. "

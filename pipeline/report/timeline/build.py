@@ -20,9 +20,9 @@ from pipeline.text import format_count
 from schemas.codes import OFFSETS_TOPIC
 
 CONTEXT = 12
-"""How many events a lane holds that are not of the finding's transaction."""
+"""How many events of other transactions a lane holds."""
 CONTEXT_LANES = 4
-"""How many lanes without any event of that transaction are shown, beside the finding's own and the coordinator's."""
+"""How many lanes are shown that hold only other transactions, apart from the finding's and the coordinator's."""
 MAX_EVENTS, MAX_LANES = 48, 12
 """The limits of a timeline on the page. Two hundred timelines then take about 4 MB at most."""
 
