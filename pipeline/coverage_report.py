@@ -20,6 +20,7 @@ from pipeline.text import format_count
 from pipeline.wire.batch import is_damage
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.gold import CURRENT
 
 NAMED = 20
 """How many skipped files or incomplete partitions are named as examples."""
@@ -125,7 +126,7 @@ def _select_missing_pieces(facts: Facts) -> list[MissingPiece]:
 
 def count_findings(findings: list[dict[str, Any]]) -> dict[str, Any]:
     """Counts findings by severity, class, certainty and status."""
-    current = [finding for finding in findings if finding["status"] in ("new", "open")]
+    current = [finding for finding in findings if finding["status"] in CURRENT]
     return {
         "by_severity": dict(Counter(finding["severity"] for finding in current)),
         "by_certainty": dict(Counter(finding["certainty"] for finding in current)),

@@ -182,4 +182,6 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="logs of the application that show restarts one after the other, never two instances",
+    is_about_health=True,
+    second_instance=dict.fromkeys(("storm", "id_reuse_race"), "two instances may share it"),
 )

@@ -217,4 +217,5 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the application's configuration of transactional.id and transaction.timeout.ms",
+    is_about_health=True,
 )

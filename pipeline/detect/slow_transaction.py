@@ -316,4 +316,5 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="a clock of the coordinator's broker that was set in between",
+    is_about_health=True,
 )

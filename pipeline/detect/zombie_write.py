@@ -152,4 +152,7 @@ DETECTOR = Detector(
     caused_by=INSIDE_HANGING_TRANSACTION,
     get_cause_key=_get_cause_key,
     kafka_issues={"stale_coordinator": (9144,)},
+    second_instance=dict.fromkeys(
+        ("after_fence", "epoch_regressed"), "an older instance of the id was still running"
+    ),
 )

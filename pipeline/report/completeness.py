@@ -18,11 +18,9 @@ from pipeline.coverage.segment_ends import read_segments
 from pipeline.inputs import remote
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import EXPORT, LOG, LogDir, Plan
+from pipeline.inputs.metadata import HIGH_WATERMARKS, META_PROPERTIES
 from pipeline.inputs.plan import build_plan
 from schemas.codes import TXN_TOPIC
-
-CHECKPOINT = "replication-offset-checkpoint"
-PROPERTIES = "meta.properties"
 
 
 class CopyGap(NamedTuple):
@@ -100,11 +98,12 @@ def _format_path(path: str, name: str) -> str:
 
 
 def _check_directory(folder: str, log_dir: LogDir, unread: set[str]) -> Iterator[CopyGap]:
-    is_known = log_dir.broker_id is not None or log_dir.cluster_id is not None
-    if not is_known and posixpath.join(log_dir.name, PROPERTIES).removeprefix("./") not in unread:
-        what = f"no {PROPERTIES} with an id: broker and cluster are unknown"
-        yield CopyGap(folder, what, f"copy {PROPERTIES}")
-    is_unread = posixpath.join(log_dir.name, CHECKPOINT).removeprefix("./") in unread
-    if not log_dir.has_checkpoints and not is_unread:
-        what = f"no {CHECKPOINT}: it is unknown what else is missing"
-        yield CopyGap(folder, what, f"copy {CHECKPOINT}")
+    def is_unread(name: str) -> bool:
+        return posixpath.join(log_dir.name, name).removeprefix("./") in unread
+
+    if log_dir.broker_id is None and log_dir.cluster_id is None and not is_unread(META_PROPERTIES):
+        what = f"no {META_PROPERTIES} with an id: broker and cluster are unknown"
+        yield CopyGap(folder, what, f"copy {META_PROPERTIES}")
+    if not log_dir.has_checkpoints and not is_unread(HIGH_WATERMARKS):
+        what = f"no {HIGH_WATERMARKS}: it is unknown what else is missing"
+        yield CopyGap(folder, what, f"copy {HIGH_WATERMARKS}")

@@ -12,7 +12,6 @@ from typing import Any
 from pipeline.report.words import Row
 from schemas.gold import CERTAINTIES, CURRENT
 
-_HEALTH = ("slow_transaction", "fencing_storm", "id_hygiene")
 _NAMED = ("code", "class", "topic", "partition", "first_offset", "transactional_id", "group_id")
 
 
@@ -38,8 +37,11 @@ def find_mismatches(findings: Sequence[Row], expect: Row) -> list[str]:
 
 def is_alarm(finding: Row) -> bool:
     """Whether a finding reports a present fault. Information and minor remarks about health do not."""
+    # The command line imports this module, and must start without loading the detectors and Arrow.
+    from pipeline.detect import get_detector
+
     is_current = (finding.get("status") or "new") in CURRENT
-    is_remark = finding["code"] in _HEALTH and finding["severity"] == "minor"
+    is_remark = get_detector(finding["code"]).is_about_health and finding["severity"] == "minor"
     return finding["severity"] != "info" and is_current and not is_remark
 
 

@@ -9,6 +9,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
+from pipeline.detect import get_detector
 from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
 from pipeline.findings import Finding
 from pipeline.report.figures.facts import ReportTables
@@ -25,15 +26,6 @@ State = Literal["good", "look", "unknown"]
 _MANY_FENCES = 3
 """An id that was fenced this often is probably used by two instances."""
 _MANY_IDS = 100
-_SECOND_INSTANCE = (
-    ("fencing_storm", ("storm", "id_reuse_race"), "two instances may share it"),
-    (
-        "zombie_write",
-        ("after_fence", "epoch_regressed"),
-        "an older instance of the id was still running",
-    ),
-)
-"""The detectors and classes that show two instances of one id, and what to say about them."""
 _NO_TRANSACTION: tuple[State, str] = ("unknown", "No transaction was read.")
 
 
@@ -107,10 +99,10 @@ def _check_timeouts(versions: pa.Table, limit_ms: int) -> tuple[State, str]:
 def _check_fences(ids: pa.Table, findings: list[Finding]) -> tuple[State, str]:
     if not ids:
         return _NO_TRANSACTION
-    for code, classes, meaning in _SECOND_INSTANCE:
-        for row in findings:
-            if row["status"] in CURRENT and row["code"] == code and row["class"] in classes:
-                return "look", f"{row['title']}: {meaning}."
+    for row in findings:
+        meaning = get_detector(row["code"]).second_instance.get(row["class"])
+        if meaning and row["status"] in CURRENT:
+            return "look", f"{row['title']}: {meaning}."
     total = pc.sum(ids["fences_sum"]).as_py()
     if not total:
         return "good", "No transaction was fenced."

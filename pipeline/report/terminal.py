@@ -8,6 +8,7 @@ from typing import Protocol
 
 from rich.console import Console
 
+from pipeline.detect import lso_pinned
 from pipeline.installation import get_launcher
 from pipeline.report import run_text
 from pipeline.report.advice import format_show_command
@@ -66,7 +67,7 @@ def render(result: Result, target: Console) -> None:
         print_line(target, line, "dim")
     print_labelled(target, _list_last_lines(result))
     print_whole(target, f"Report    {result.output_dir}/report.html")
-    if notable := faults or [row for row in current if row["code"] == "lso_pinned"]:
+    if notable := faults or [row for row in current if row["code"] == lso_pinned.CODE]:
         output, launcher = store.parent(store.parent(result.output_dir)), get_launcher()
         print_whole(target, f"Next      {format_show_command(notable[0], output, launcher)}")
         print_whole(target, f"          {launcher} explain {notable[0]['code']}")

@@ -13,14 +13,9 @@ import pytest
 from jobs import doctor
 from pipeline.errors import UsageError
 from pipeline.inputs.exports import COLUMNS
+from pipeline.inputs.metadata import HIGH_WATERMARKS, META_PROPERTIES
 from pipeline.inputs.plan import build_plan
-from pipeline.report.completeness import (
-    CHECKPOINT,
-    PROPERTIES,
-    CopyGap,
-    UnknownCompleteness,
-    find_gaps,
-)
+from pipeline.report.completeness import CopyGap, UnknownCompleteness, find_gaps
 from tests.recordings import recording
 from tests.unit.inputs.test_archives import KINDS, pack
 
@@ -44,21 +39,21 @@ def test_an_archive_has_the_same_gaps_as_its_tree(copy: Path, tmp_path: Path, ki
     assert list_gaps(pack(tmp_path / f"whole{kind}", copy)) == list_gaps(copy) == []
     for partition in copy.rglob("h-topic-1"):
         shutil.rmtree(partition)
-    for file in copy.rglob(PROPERTIES):
+    for file in copy.rglob(META_PROPERTIES):
         file.unlink()
     from_tree, packed = list_gaps(copy), list_gaps(pack(tmp_path / f"poor{kind}", copy))
     assert [gap[1:] for gap in packed] == [gap[1:] for gap in from_tree]
     descriptions = " ".join(gap.what for gap in packed)
     assert "h-topic-1 is absent, its high watermark is" in descriptions
-    assert f"no {PROPERTIES}" in descriptions
+    assert f"no {META_PROPERTIES}" in descriptions
     assert packed[0].folder.startswith(str(tmp_path / f"poor{kind}"))
 
 
 def test_what_cannot_be_read_is_named_once(copy: Path) -> None:
-    for checkpoint in copy.rglob(CHECKPOINT):
+    for checkpoint in copy.rglob(HIGH_WATERMARKS):
         checkpoint.write_bytes(b"\xff\xff")
     (only,) = list_gaps(copy)
-    assert only.folder.endswith(CHECKPOINT)
+    assert only.folder.endswith(HIGH_WATERMARKS)
     assert only.what.startswith("it cannot be read (")
 
 

@@ -253,12 +253,13 @@ def test_aborted_offset_commits_do_not_count_as_aborted_records(tmp_path: Path) 
         ({"class": "after_fence"}, "look"),
         ({"class": "after_fence", "status": "resolved"}, "good"),
         ({"class": "stale_coordinator"}, "good"),
+        ({"code": "fencing_storm", "class": "storm"}, "look"),
     ],
 )
 def test_a_zombie_is_a_second_instance(
     tmp_path: Path, changed: dict[str, object], state: str
 ) -> None:
-    zombie = finding(code="zombie_write", **changed)
+    zombie = finding(code="zombie_write") | changed
     assert health.check_health(_store(tmp_path), [zombie], Config())[2].state == state
 
 

@@ -68,6 +68,8 @@ class Detector(NamedTuple):
         classes: The module's `CLASSES`. A finding gets the severity and certainty of its class unless it sets them.
         kafka_issues: Class -> the numbers of Kafka's defects that can cause it (`pipeline.replay.known_defects`).
         affects_reads: A finding above `info` means that consumers may get something else than the replayed log holds.
+        is_about_health: Its minor findings are remarks on the use of transactions, which a healthy cluster can have.
+        second_instance: For each class that shows two instances of one id, what the health checklist says.
         ending: How a finding is resolved; None for faults that stay in the log.
         not_in_id: Columns that may change from run to run while the fault stays the same.
         cause_rank: Of several findings about the same bytes, the one with the lowest rank is the cause.
@@ -89,6 +91,8 @@ class Detector(NamedTuple):
     classes: Mapping[tuple[str, str], Mapping[str, str]] = MappingProxyType({})
     kafka_issues: Mapping[str, tuple[int, ...]] = MappingProxyType({})
     affects_reads: bool = False
+    is_about_health: bool = False
+    second_instance: Mapping[str, str] = MappingProxyType({})
     ending: Ending | None = None
     not_in_id: tuple[str, ...] = ()
     cause_rank: int = 100

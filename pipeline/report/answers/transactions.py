@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pipeline.detect import hanging_transaction
 from pipeline.replay.application import FLINK, Application
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.words import Row, format_utc, name_partition
@@ -130,7 +131,7 @@ def index_hanging(copy: CopyTables) -> dict[tuple[str, int], Row]:
     return {
         (name_partition(finding), finding["first_offset"]): finding
         for finding in copy.findings
-        if finding["code"] == "hanging_transaction" and finding["severity"] != "info"
+        if finding["code"] == hanging_transaction.CODE and finding["severity"] != "info"
     }
 
 
