@@ -8,7 +8,7 @@ from operator import attrgetter
 from typing import Any
 
 from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
-from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece, find_missing_pieces
+from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect import BY_CODE, DETECTORS
 from pipeline.detect.common.detector import Need
@@ -114,7 +114,7 @@ def _select_missing_pieces(facts: Facts) -> list[MissingPiece]:
     }
     return [
         piece
-        for piece in find_missing_pieces(facts.plan, facts.segments)
+        for piece in facts.missing_pieces
         if (
             piece.log_dir_path not in altered
             and (piece.log_dir_path, piece.topic, piece.partition) in replayed

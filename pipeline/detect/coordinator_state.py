@@ -1,17 +1,18 @@
 """`coordinator_state`: the coordinator's log breaks its own state machine.
 
-Promise: every record follows legally from the one before (Kafka: `TransactionMetadata.completeTransitionTo`,
+Promise: Every record follows legally from the one before (Kafka: `TransactionMetadata.completeTransitionTo`,
 `TransactionState.validPreviousStates`).
 
-Rule: an illegal transition; a partition set that shrank; an epoch or producer id that may not follow; a state that is
-never written, or an Empty that lists partitions; an id in the wrong partition; one producer id held by two ids; a
-timeout changed outside InitProducerId; Prepare* that stays although all markers are there (`prepare_with_all_markers`);
-an epoch bumped twice (`double_epoch_bump`).
+Rule: The audit replays the records of each transactional id. It reports an illegal transition, a partition set that
+shrank, an epoch or producer id that may not follow, and a timeout that changed outside InitProducerId. It also reports
+a state that is never written, an Empty that lists partitions, an id in the wrong partition, and one producer id that
+two ids hold. `prepare_with_all_markers` is a Prepare* that stays although all markers are there. `double_epoch_bump` is
+an epoch that was raised twice at once.
 
-Normal: a step written again after a failed append (`repeated_append`); gaps in history that the cleaner cut; epochs
-that jump under transaction.version 0 and 1 (KAFKA-9666).
+Normal: A step may be written again after a failed append (`repeated_append`). The cleaner leaves gaps in the history.
+Epochs may jump under transaction.version 0 and 1 (KAFKA-9666).
 
-Refuted by: a record between the two that is not in the copy.
+Refuted by: A record between the two that is not in the copy.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ FIXED_IN = {
     "*": "no defect known",
 }
 _BROKEN = CLASSES["major", "proven"] | {
-    "wrong_partition": "a record stands in a partition that its hash does not belong to",
+    "wrong_partition": "a record is in a partition that the id does not hash to",
     "timeout_changed": "its timeout changed outside InitProducerId",
     "double_epoch_bump": "its epoch was raised twice at once",
 }
@@ -110,11 +111,10 @@ def _find_shared_producer_ids(facts: Facts) -> Iterator[Finding]:
             label="producer_id_shared",
             title="producer id {producer_id} is held by {count} transactional ids",
             explanation="Producer id {producer_id} was given to {transactional_id_min} and to "
-            "{transactional_id_max}: their sequences and "
-            "transactions mix.",
+            "{transactional_id_max}: their sequences and transactions mix.",
             advice="Give one of the two applications a new transactional.id: an id keeps its producer id over restarts "
             "until it expires or its epochs end. Brokers before 3.5.2, 3.6.1 and 3.7.0 could give a block of producer "
-            "ids twice while they moved from ZooKeeper to KRaft (KAFKA-15552); what was given then stays in use.",
+            "ids twice while they moved from ZooKeeper to KRaft (KAFKA-15552); those producer ids stay in use.",
             refuted_by="only a damaged record: both records are in the log",
             topic=TXN_TOPIC,
             partition=row["coordinator_partition_min"],
@@ -139,7 +139,7 @@ def _find_stuck(facts: Facts) -> Iterator[Finding]:
                 row | {"waited": life.newest_ms - last_ms},
                 label="prepare_with_all_markers",
                 title="transactional id {transactional_id} stays prepared although all markers are written",
-                explanation="Prepare* stands at offset {prepare_offset}. The same coordinator went on for {waited} ms "
+                explanation="Prepare* is at offset {prepare_offset}. The same coordinator went on for {waited} ms "
                 "after the last marker and wrote no Complete*.",
                 advice="Restart the broker that leads this coordinator partition: it sends the markers again on "
                 "loading and writes Complete*.",

@@ -21,7 +21,6 @@ Refuted by: Only a damaged header, because both batches are in the log.
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Iterator
 from operator import itemgetter
 
@@ -29,8 +28,17 @@ from pyarrow.compute import field
 
 from pipeline.detect.common.broker_files import PRODUCER_KEY
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place, cite, describe, pick_batch
-from pipeline.silver.facts import Facts, Row
+from pipeline.detect.common.finding import (
+    Finding,
+    Place,
+    Ranges,
+    cite,
+    describe,
+    format_offsets,
+    is_one_offset,
+    pick_batch,
+)
+from pipeline.silver.facts import Facts, Row, find_last_before
 from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas import silver
@@ -49,8 +57,6 @@ _KEEP = (
     "Keep producer.id.expiration.ms longer than delivery.timeout.ms of every producer, and look for a retry "
     "after the broker had lost the producer's state."
 )
-Ranges = list[tuple[int, int]]
-"""First and last offsets, in order."""
 
 
 def find(facts: Facts) -> list[Finding]:
@@ -83,8 +89,8 @@ def _judge_producer(events: list[Row], aborted: list[Row]) -> Iterator[Finding]:
 
 
 def _is_within(offset: int, transactions: list[Row]) -> bool:
-    begun = bisect_right(transactions, offset, key=itemgetter("first_offset"))
-    return begun > 0 and offset <= transactions[begun - 1]["marker_offset"]
+    transaction = find_last_before(transactions, "first_offset", offset + 1)
+    return transaction is not None and offset <= transaction["marker_offset"]
 
 
 def _describe_exact(row: Row) -> Finding:
@@ -109,7 +115,7 @@ def _describe_overlap(row: Row) -> Finding:
     duplicates = _find_uncovered(row, others)
     earlier = sorted({part["other_offset"] for part in row["repeated"]})
     title = "{again} of {topic}-{partition} " + (
-        "is a duplicate" if _is_single(duplicates) else "are duplicates"
+        "is a duplicate" if is_one_offset(duplicates) else "are duplicates"
     )
     explanation = (
         "Producer {producer_id} epoch {producer_epoch} wrote sequences "
@@ -118,19 +124,17 @@ def _describe_overlap(row: Row) -> Finding:
     )
     advice = "Skip {again} when reprocessing"
     if others and row["unknown_below"] is None:
-        title += ", {rest} is new" if _is_single(others) else ", {rest} are new"
+        title += ", {rest} is new" if is_one_offset(others) else ", {rest} are new"
         explanation += " The records at {rest} were not delivered before."
         advice += ", but not {rest}"
     elif others:
         title += ", {rest} could not be judged"
-        explanation += (
-            " No remaining batch holds the sequences of {rest}, but the log is incomplete"
-        )
-        explanation += " below offset {unknown_below}."
+        explanation += " No remaining batch holds the sequences of {rest}, "
+        explanation += "but the log is incomplete below offset {unknown_below}."
         advice += ". Compare {rest} with what was processed before: they may be duplicates too"
     words = {
-        "again": _format_offsets(duplicates),
-        "rest": _format_offsets(others),
+        "again": format_offsets(duplicates),
+        "rest": format_offsets(others),
         "earlier_count": len(earlier),
         "named": ", ".join(map(str, earlier[:EARLIER_NAMED])),
         "more": ", ..." if len(earlier) > EARLIER_NAMED else "",
@@ -158,16 +162,6 @@ def _find_uncovered(batch: Row, ranges: Ranges) -> Ranges:
             uncovered.append((start, first - 1))
         start = max(start, last + 1)
     return uncovered
-
-
-def _is_single(ranges: Ranges) -> bool:
-    return len(ranges) == 1 and ranges[0][0] == ranges[0][1]
-
-
-def _format_offsets(ranges: Ranges) -> str:
-    """Returns for example `offset 3`, or `offsets 3..5, 9`."""
-    parts = (str(first) if first == last else f"{first}..{last}" for first, last in ranges)
-    return ("offset " if _is_single(ranges) else "offsets ") + ", ".join(parts)
 
 
 DETECTOR = Detector(

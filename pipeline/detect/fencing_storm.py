@@ -1,17 +1,17 @@
 """`fencing_storm`: instances of one transactional id that fence each other, and epochs that run out.
 
-Promise: one instance at a time works under a transactional id; a new one fences the old (KIP-98, KIP-360; Kafka:
+Promise: One instance at a time works under a transactional id; a new one fences the old (KIP-98, KIP-360; Kafka:
 `TransactionCoordinator.handleInitProducerId`).
 
-Rule: a fence is a transaction that InitProducerId of another instance aborted. One id has `health.storm_fences` fences
+Rule: A fence is a transaction that InitProducerId of another instance aborted. One id has `health.storm_fences` fences
 within `health.storm_window_ms` (`storm`), or `health.reuse_fences` within `health.reuse_window_ms` (`id_reuse_race`).
 At the observed rate, producer epochs that no transaction uses reach 32767 within `health.forecast_days` (`epoch_burn`).
 
-Normal: a rolling restart, or a deployment that restarts every instance a few times. InitProducerId is no fence while
+Normal: A rolling restart, or a deployment that restarts every instance a few times. InitProducerId is no fence while
 nothing is open; Flink with pooled ids sends it before each transaction. One epoch for each transaction is normal too,
 as under transaction.version 2.
 
-Refuted by: logs of the application that show restarts one after the other, never two instances.
+Refuted by: Logs of the application that show restarts one after the other, never two instances.
 """
 
 from __future__ import annotations

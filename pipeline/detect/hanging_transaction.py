@@ -158,6 +158,10 @@ _NEVER_APPLIED = (
     "These offsets were committed, and no marker will ever apply them: {transactional_id} has another producer id now. "
     "Set the group's offsets to the later ones before it starts, or it processes records twice. Run: "
 )
+_NEVER_ABORTED = (
+    "These records were aborted, and no marker will come: "
+    "{transactional_id} has another producer id now. Run: "
+)
 _LOST_ABORT = (
     "These records were aborted. "
     + _NEXT_MARKER_DECIDES
@@ -250,14 +254,12 @@ def _choose_advice(row: Row, label: str) -> str:
     """Chooses the template of the advice, by the reason of the judgement or else by the class."""
     is_offsets = row["topic"] == OFFSETS_TOPIC
     abort, checked_abort = _choose_abort(row), _DESCRIBE + _choose_abort(row, _CHECK_ON_OLD_BROKERS)
+    never_ended = "{cost}" + _NEVER_APPLIED if is_offsets else _NEVER_SHOWN
     by_reason = {
         LOST_COMMIT: _KEEP_COMMITTED + ("" if is_offsets else _SAVE) + _KEEP_RUNNING,
-        LOST_COMMIT + SUCCEEDED: ("{cost}" + _NEVER_APPLIED if is_offsets else _NEVER_SHOWN)
-        + abort,
+        LOST_COMMIT + SUCCEEDED: never_ended + abort,
         LOST_ABORT: _LOST_ABORT + checked_abort,
-        LOST_ABORT
-        + SUCCEEDED: "These records were aborted, and no marker will come: {transactional_id} has "
-        "another producer id now. Run: " + abort,
+        LOST_ABORT + SUCCEEDED: _NEVER_ABORTED + abort,
         LAST_EPOCH: _EPOCH_EXHAUSTED + _ABORT,
     }
     by_class = {
@@ -337,14 +339,9 @@ def _describe_snapshot_only(row: Row) -> Finding:
 
 def _get_cause_key(finding: Row) -> tuple[Any, ...] | None:
     """A transaction that its coordinator has to end is one cause in all of its partitions."""
-    if (
-        finding["class"] not in ("prepare_stuck", "past_deadline")
-        or finding["transactional_id"] is None
-    ):
-        return None
-    return tuple(
-        finding[name] for name in ("class", "transactional_id", "producer_id", "producer_epoch")
-    )
+    key = itemgetter("class", "transactional_id", "producer_id", "producer_epoch")(finding)
+    is_coordinators_job = finding["class"] in ("prepare_stuck", "past_deadline")
+    return key if is_coordinators_job and finding["transactional_id"] is not None else None
 
 
 DETECTOR = Detector(

@@ -1,16 +1,16 @@
 """`id_hygiene`: transactional ids that are used in a way that weakens their protection.
 
-Promise: an id is stable over restarts, so that a new instance fences the old one (KIP-98, KIP-447; Kafka:
+Promise: An id is stable over restarts, so that a new instance fences the old one (KIP-98, KIP-447; Kafka:
 `TransactionStateManager`).
 
-Rule: one application has at least `health.unbounded_ids` ids, and nine of ten had a single transaction
+Rule: One application has at least `health.unbounded_ids` ids, and nine of ten had a single transaction
 (`unbounded_ids`). An id expired and was used again (`idle_expired`). The brokers allowed a timeout above
 `transaction_max_timeout_ms` of the settings (`timeout_above_max`, info). Two producer ids of one id wrote to one
 partition in turn (`interleaved_producers`).
 
-Normal: many ids in a short copy that happens to hold one transaction of each.
+Normal: Many ids in a short copy that happens to hold one transaction of each.
 
-Refuted by: the application's configuration of transactional.id and transaction.timeout.ms.
+Refuted by: The application's configuration of transactional.id and transaction.timeout.ms.
 """
 
 from __future__ import annotations

@@ -1,14 +1,14 @@
 """`lso_pinned`: an open transaction at which read_committed consumers and the cleaner stop.
 
-Promise: the last stable offset follows the log as transactions end (KIP-98; Kafka: `UnifiedLog.lastStableOffset`).
+Promise: The last stable offset follows the log as transactions end (KIP-98; Kafka: `UnifiedLog.lastStableOffset`).
 
-Rule: the oldest open transaction of each partition is reported (`pinned`), with the records and bytes that wait, its
+Rule: The oldest open transaction of each partition is reported (`pinned`), with the records and bytes that wait, its
 age, and the compaction that it blocks. If the transaction hangs, both findings have the same severity; otherwise this
 one is `info`.
 
-Normal: every transaction pins while it is open; a copy of a running broker nearly always shows some.
+Normal: Every transaction pins while it is open; a copy of a running broker nearly always shows some.
 
-Refuted by: the marker of the transaction, in a file that was copied later.
+Refuted by: The marker of the transaction, in a file that was copied later.
 """
 
 from __future__ import annotations

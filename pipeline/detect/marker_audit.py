@@ -92,10 +92,6 @@ _TITLES = {
     "early_completion": "marker written after the transaction was declared complete",
     "duplicate": "marker sent again",
 }
-_UNJUDGED = {
-    "other_clock": "the brokers' clocks differ",
-    "ambiguous": "two transactions fit",
-}
 _EARLY = "marker in the middle of a transaction that is still open"
 _LEGAL = "Nothing to do: this is normal after a retry or a coordinator failover."
 _COMPARE = (
@@ -103,14 +99,20 @@ _COMPARE = (
     "the marker (kafka-transactions abort, a delayed WriteTxnMarkers)."
 )
 _LATE = " Under transaction.version 2 brokers from 4.2.0 on refuse a marker that comes so late (KAFKA-19446)."
-_CLOCKS = (
-    "their times and those of their neighbours fit no transaction. The clocks of this partition's leader and of the "
-    "transaction coordinator differ by more than clock_skew_ms, or one of them jumped"
-)
-_TWO_FIT = (
-    "each fits two transactions of its producer, one right after the other, within the tolerance of the clocks. "
-    "Therefore neither transaction is reported as missing its marker"
-)
+_UNJUDGED = {
+    "other_clock": {
+        "why": "the brokers' clocks differ",
+        "detail": "their times and those of their neighbours fit no transaction. The clocks of this partition's leader "
+        "and of the transaction coordinator differ by more than clock_skew_ms, or one of them jumped",
+        "advice": "Synchronise the brokers' clocks; set clock_skew_ms above their difference and audit again.",
+    },
+    "ambiguous": {
+        "why": "two transactions fit",
+        "detail": "each fits two transactions of its producer, one right after the other, within the tolerance of the "
+        "clocks. Therefore neither transaction is reported as missing its marker",
+        "advice": "Nothing to do. If the clocks allow it, a smaller clock_skew_ms lets the audit judge more of them.",
+    },
+}
 _TRANSACTION = ("copy", "coordinator_partition", "transactional_id", "transaction_offset")
 
 
@@ -229,32 +231,20 @@ def _choose_foreign_advice(row: Row, label: str) -> str:
         action = effect_on_groups + "check the committed offsets of this application's groups."
     if row["reason"] == LATE_COPY:
         return "The records at offsets {first_offset}..{last_offset}" + fate + action + _LATE
-    return (
-        "The records of that transaction, from offset {first_offset} on,"
-        + fate
-        + action
-        + " "
-        + SKIPPED_PARTITION
-    )
+    records = "The records of that transaction, from offset {first_offset} on,"
+    return f"{records}{fate}{action} {SKIPPED_PARTITION}"
 
 
 def _describe_unjudged(row: Row) -> Finding:
     """What could not be judged must not look clean."""
-    label = row["alignment"]
-    if label == "other_clock":
-        detail = _CLOCKS
-        advice = "Synchronise the brokers' clocks; set clock_skew_ms above their difference and audit again."
-    else:
-        detail = _TWO_FIT
-        advice = "Nothing to do; a smaller clock_skew_ms tells more of them apart where the clocks allow it."
     row |= pick(row, first_offset="marker_offset_min", last_offset="marker_offset_max")
     return describe(
-        row | {"why": _UNJUDGED[label], "detail": detail},
-        label=label,
+        row | _UNJUDGED[row["alignment"]],
+        label=row["alignment"],
         title="{count:marker|markers} of {topic}-{partition} not judged: {why}",
         explanation="{count:marker|markers} of {topic}-{partition}, offsets {first_offset}..{last_offset}: "
         "{detail}.",
-        advice=advice,
+        advice="{advice}",
         refuted_by="clocks that were never further apart than clock_skew_ms",
         places=[cite(row, "first_offset", "first marker that was not judged")],
         first_timestamp_ms=row["marker_ms_min"],

@@ -26,7 +26,7 @@ import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, cite, describe, fill, pick
+from pipeline.detect.common.finding import Finding, cite, describe, fill, format_offsets, pick
 from pipeline.silver.facts import Facts, Row, group_rows, to_arrays
 from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -56,12 +56,17 @@ _SAVE = (
     "truncates what differs. These files hold acknowledged records that the leader lost. From them, write again the "
     "committed records that no producer has resent since. Set unclean.leader.election.enable=false."
 )
+_LOSS = (
+    " Broker {broker_id} lacks {count:record|records} that broker {other_broker_id} has at {offsets}, "
+    "written by {writers}{more}."
+)
 _ADVICE = {
     "other_incarnation": "Nothing shows that these directories ever held the same topic. If it was deleted and created "
     "again, leave the old directory out of the copy; if not, the older replica's files hold lost records.",
     "uncommitted_tail": "Nothing to do: under acks=all, records that were not replicated were not acknowledged.",
 }
 """The advice of the classes that show no loss."""
+_PLACE = ("copy", "topic", "partition", "broker_id")
 _IDENTITY = ("producer_id", "producer_epoch", "base_sequence", "crc")
 _DIFFERING = Side(
     silver.REPLICA_COMPARISON, silver.REPLICA_COMPARISON.names, field("result") != "same"
@@ -78,14 +83,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     of_other_topic, committed = _find_other_topics(facts, pairs), _find_committed(facts)
     for row in pairs:
         replayed, other = (facts.replica_by_id[row[name]] for name in key)
-        row |= pick(
-            replayed._asdict(),
-            "copy",
-            "topic",
-            "partition",
-            "broker_id",
-            newer_epoch="max_leader_epoch",
-        )
+        row |= pick(replayed._asdict(), *_PLACE, newer_epoch="max_leader_epoch")
         row |= pick(other._asdict(), other_broker_id="broker_id", older_epoch="max_leader_epoch")
         row |= {"offset": row["base_offset_min"], "high_watermark": other.high_watermark or 0}
         if other.replica_id in of_other_topic:
@@ -139,31 +137,28 @@ def _explain_losses(facts: Facts, pairs: list[Row]) -> dict[int, str]:
     if not lost:
         return {}
     names = _name_producers(facts, lost["producer_id"].drop_null().unique().to_pylist())
+
+    def name_writer(copy: int, producer_id: int) -> str:
+        if producer_id < 0:
+            return "a producer without id"
+        return names.get((copy, producer_id), f"producer {producer_id}")
+
     losses = {}
     for replica_id in lost["replica_id"].unique().to_pylist():
         row = pair_of[replica_id]
         batches = lost.filter(field("replica_id") == replica_id)
-        producer_ids, firsts, lasts = to_arrays(
-            batches.select(["producer_id", "base_offset", "last_offset"])
-        ).values()
-        first, last = firsts.min(), lasts.max()
+        columns = to_arrays(batches.select(["producer_id", "base_offset", "last_offset"]))
+        producer_ids, firsts, lasts = columns.values()
         writers = sorted(
-            {
-                names.get((row["copy"], producer_id), f"producer {producer_id}")
-                if producer_id >= 0
-                else "a producer without id"
-                for producer_id in set(producer_ids.tolist())
-            }
+            {name_writer(row["copy"], number) for number in set(producer_ids.tolist())}
         )
-        losses[replica_id] = (
-            fill(
-                " Broker {broker_id} lacks {count:record|records} that broker {other_broker_id} has at ",
-                row | {"count": int((lasts - firsts + 1).sum())},
-            )
-            + (f"offset {first}" if first == last else f"offsets {first}..{last}")
-            + f", written by {', '.join(writers[:WRITERS_NAMED])}"
-            + (" and others." if len(writers) > WRITERS_NAMED else ".")
-        )
+        words = {
+            "count": int((lasts - firsts + 1).sum()),
+            "offsets": format_offsets([(firsts.min(), lasts.max())]),
+            "writers": ", ".join(writers[:WRITERS_NAMED]),
+            "more": " and others" if len(writers) > WRITERS_NAMED else "",
+        }
+        losses[replica_id] = fill(_LOSS, row | words)
     return losses
 
 

@@ -1,19 +1,19 @@
 """`slow_transaction`: transactions that time out or nearly do, stay open long, or are marked late.
 
-Promise: none is broken, but read_committed consumers wait for the slowest transaction of a partition (KIP-98; Kafka:
+Promise: None is broken, but read_committed consumers wait for the slowest transaction of a partition (KIP-98; Kafka:
 `TransactionMetadata`).
 
-Rule: the coordinator aborted the transaction after transaction.timeout.ms (`timed_out`). Any other transaction took
+Rule: The coordinator aborted the transaction after transaction.timeout.ms (`timed_out`). Any other transaction took
 more than `health.long_running_ms` from its first Ongoing to Prepare* (`long_running`). More than
 `health.commit_latency_ms` passed from Prepare* to Complete* (`slow_markers`). The client ended the transaction after
 more than `health.near_timeout_share` of its timeout (`near_timeout`). Times are compared only between records of one
 leader epoch, because these come from one clock.
 
-Normal: a batch job with few large transactions, or a broker that was down while markers were due. A two-phase commit
+Normal: A batch job with few large transactions, or a broker that was down while markers were due. A two-phase commit
 (KIP-939, a timeout of 2147483647 ms) is never long-running, because another system decides when it ends. If the
 coordinator had to append a step again, the delay is not the fault of the client or the partitions, and is not reported.
 
-Refuted by: a clock of the coordinator's broker that was set in between.
+Refuted by: A clock of the coordinator's broker that was set in between.
 """
 
 from __future__ import annotations

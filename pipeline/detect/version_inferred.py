@@ -1,16 +1,16 @@
 """`version_inferred`: what formats and feature levels prove about the versions that wrote the log.
 
-Promise: none is broken; a defect is never reported for brokers that are proven to have its fix (Kafka:
+Promise: None is broken; a defect is never reported for brokers that are proven to have its fix (Kafka:
 `TransactionLogValue`, `OffsetCommitValue`, `FeatureLevelRecord`; KIP-584, KIP-848, KIP-890, KIP-1022).
 
-Rule: the transactions show their transaction.version (`transaction_version`). Records such as metadata.version in
+Rule: The transactions show their transaction.version (`transaction_version`). Records such as metadata.version in
 `__cluster_metadata` prove a lowest version of all brokers, or a higher one of the broker that led one leader epoch
 (`broker_version`). Some records are written only by the newer group coordinator (`group_coordinator`). A feature level
 proves the first release that knows it, even if only for tests: the level of 4.3 proves 4.2.
 
-Normal: always. A log without such records proves nothing, which does not mean that its brokers are old.
+Normal: Always. A log without such records proves nothing, which does not mean that its brokers are old.
 
-Refuted by: only a copy that is not of this cluster.
+Refuted by: Only a copy that is not of this cluster.
 """
 
 from __future__ import annotations

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import json
 import sys
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -23,6 +24,7 @@ import pyarrow.compute as pc
 from pyarrow.compute import field
 
 from pipeline import workers
+from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.inputs.inventory import Plan
 from pipeline.replay.columns import NONE, Longs
@@ -144,6 +146,11 @@ class Facts:
         return list(self.read_rows(silver.PARTITION_TXN, where=is_unusual))
 
     @cached_property
+    def missing_pieces(self) -> list[MissingPiece]:
+        """What the copy lacks of any replica."""
+        return find_missing_pieces(self.plan, self.segments)
+
+    @cached_property
     def offsets_partitions(self) -> dict[int, tuple[int, int]]:
         """The copy and the partition of each replayed replica of `__consumer_offsets`, by its id."""
         return {
@@ -205,3 +212,9 @@ def group_rows(rows: Iterable[Row], *columns: str) -> defaultdict[Any, list[Row]
     for row in rows:
         grouped[get_key(row)].append(row)
     return grouped
+
+
+def find_last_before(rows: Sequence[Row], column: str, offset: int) -> Row | None:
+    """Returns the last row whose column is below an offset. The rows must be sorted by that column."""
+    count = bisect_left(rows, offset, key=itemgetter(column))
+    return rows[count - 1] if count else None

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from pipeline.coverage.certainty_limits import find_altered_dirs
 from pipeline.coverage.clean_stops import identify_broker
 from pipeline.coverage.gaps import find_cleaned_topics
-from pipeline.coverage.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
+from pipeline.coverage.missing_pieces import AHEAD, END, MIXED
 from pipeline.silver.facts import Facts
 
 REBUILD_INDEXES = (
@@ -92,7 +92,7 @@ def find_log_places(facts: Facts) -> dict[int, LogPlace]:
     # If one log of a broker is cut short, its other files may be cut too, or come from an earlier copy.
     badly_copied = {
         brokers[piece.log_dir_path]
-        for piece in find_missing_pieces(plan, segments)
+        for piece in facts.missing_pieces
         if piece.is_certain and piece.kind in (END, AHEAD, MIXED)
     }
     # The same holds if a segment is left over that the cleaner did not replace.

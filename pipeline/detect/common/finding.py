@@ -11,6 +11,8 @@ from pipeline.silver.facts import Row
 from schemas import gold
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
+Ranges = list[tuple[int, int]]
+"""First and last offsets, in order."""
 _TEMPLATES = ("title", "explanation", "advice")
 _PRODUCER = ("topic", "partition", "producer_id")
 _COLUMNS = frozenset(gold.FINDING.names)
@@ -72,6 +74,16 @@ def fill(template: str, row: Row) -> str:
                 value += " " + form.split("|")[row[name] != 1]
             parts.append(value)
     return "".join(parts)
+
+
+def is_one_offset(ranges: Ranges) -> bool:
+    return len(ranges) == 1 and ranges[0][0] == ranges[0][1]
+
+
+def format_offsets(ranges: Ranges) -> str:
+    """Returns for example `offset 3`, or `offsets 3..5, 9`."""
+    parts = (str(first) if first == last else f"{first}..{last}" for first, last in ranges)
+    return ("offset " if is_one_offset(ranges) else "offsets ") + ", ".join(parts)
 
 
 def pick(row: Row, *names: str, **renamed: str) -> Row:

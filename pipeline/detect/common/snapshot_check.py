@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from functools import partial
@@ -14,7 +13,7 @@ from pyarrow.compute import field
 
 from pipeline.detect.common.broker_files import PRODUCER_KEY, LogPlace
 from pipeline.replay.columns import NONE, Longs, group_row_numbers
-from pipeline.silver.facts import Facts, Row, select_details, to_arrays
+from pipeline.silver.facts import Facts, Row, find_last_before, select_details, to_arrays
 from pipeline.silver.joins import Side
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT, MAX_SEQUENCE, NO_SEQUENCE
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
@@ -97,21 +96,16 @@ def _check_producer(
     for entry in entries:
         place, end = places[entry["replica_id"]], entry["end_offset"]
         start = place.history_start_offset
-        data = _find_last_before(data_batches, "base_offset", end)
-        marker = _find_last_before(markers, "base_offset", end)
+        data = find_last_before(data_batches, "base_offset", end)
+        marker = find_last_before(markers, "base_offset", end)
         # An entry is judged only if all that it describes lies in the complete part of the log.
         described = {entry["last_offset"], *(row["base_offset"] for row in (data, marker) if row)}
         if not start < end <= place.log_end_offset or min(described - {NONE}, default=NONE) < start:
             continue
-        transaction = _find_last_before(transactions, "first_offset", end)
+        transaction = find_last_before(transactions, "first_offset", end)
         difference = _compare_batches(entry, data, marker, start)
         if difference := difference or _compare_transaction(entry, transaction, start):
             yield entry | {"difference": difference}
-
-
-def _find_last_before(rows: list[Row], column: str, offset: int) -> Row | None:
-    count = bisect_left(rows, offset, key=itemgetter(column))
-    return rows[count - 1] if count else None
 
 
 def _compare_batches(
