@@ -1,10 +1,11 @@
-"""The generated pages are what the code says now, and nothing in them is missing or dead."""
+"""The generated pages match the code, and the links, files and options that pages name exist."""
 
 from __future__ import annotations
 
 import ast
 import json
 import re
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -58,7 +59,7 @@ def test_classes_are_those_of_the_code(code: str) -> None:
             assert str(keyword.value.value) in class_names
 
 
-def test_fixed_versions_are_told_for_every_class() -> None:
+def test_fixed_versions_are_given_for_every_class() -> None:
     for module in (getattr(detect, code) for code in detect.BY_CODE):
         class_names = {finding_class.name for finding_class in CLASSES[module.CODE]}
         if isinstance(module.FIXED_IN, str):
@@ -73,16 +74,14 @@ def test_fixed_versions_are_told_for_every_class() -> None:
 
 @pytest.mark.parametrize("file", TEXTS, ids=_name)
 def test_texts_count_in_words(file: Path) -> None:
-    """`1 batch`, `2 batches`: a template names both words, other texts use `counted`."""
+    """`1 batch`, `2 batches`: a template names both words, other texts use `format_count`."""
     for number, line in enumerate(file.read_text(encoding="utf-8").splitlines(), 1):
         match = re.search(r"\w\(s\)|\{\w*(?:count|records|bytes|turns)\} [a-z]+s\b", line)
         assert match is None, f"{file.name}:{number}: {match[0]}"
 
 
-def test_severities_and_certainties_are_the_contracts() -> None:
-    for finding_class in (
-        finding_class for classes in CLASSES.values() for finding_class in classes
-    ):
+def test_severities_and_certainties_are_those_of_the_schema() -> None:
+    for finding_class in chain.from_iterable(CLASSES.values()):
         assert set(finding_class.severity.split(", or ")) <= set(gold.SEVERITIES)
         assert finding_class.certainty in gold.CERTAINTIES
 
@@ -107,7 +106,7 @@ def test_a_docstring_without_a_part_is_refused() -> None:
 
 
 @pytest.mark.parametrize("name", ["sql.md", "tables.md", "notebooks.md"])
-def test_pages_about_tables_begin_with_how_they_are_asked(name: str) -> None:
+def test_pages_about_tables_begin_with_how_to_query_them(name: str) -> None:
     first = re.search(r"^```\w*\n(.*?)^```", (DOCS / name).read_text(encoding="utf-8"), re.M | re.S)
     assert first is not None
     assert ".venv/bin/python -m docs.ask " in first[1]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from docs import licences
 
 
-def test_the_page_is_that_of_the_packages_that_are_here() -> None:
+def test_the_page_matches_the_installed_packages() -> None:
     written = licences.PAGE.read_text(encoding="utf-8").splitlines()
     stale = [line for line in licences.render_page().splitlines() if line not in written]
     assert stale == [], "run: python -m docs.licences"
@@ -13,7 +13,7 @@ def test_the_page_is_that_of_the_packages_that_are_here() -> None:
     assert len([line for line in written if line[:1] == "|"]) - 2 == len(pins)
 
 
-def test_what_an_audit_needs_is_told_apart() -> None:
+def test_runtime_and_development_packages_are_marked() -> None:
     lines = licences.PAGE.read_text(encoding="utf-8").splitlines()
     cells = [[cell.strip() for cell in line.split("|")] for line in lines if line[:1] == "|"]
     use = {name: use for _, name, _, use, *_ in cells}

@@ -70,7 +70,7 @@ class Row:
         return struct.unpack(">i", self.record()[1][2:6])[0] if self.is_marker else -1
 
     def record(self) -> tuple[bytes, bytes]:
-        """Return key and value of the only record of an uncompressed batch (b"" when null)."""
+        """Returns key and value of the only record of an uncompressed batch (b"" when null)."""
         at = _read_varint(self.data, 61)[1] + 1
         at = _read_varint(self.data, _read_varint(self.data, at)[1])[1]
         size, at = _read_varint(self.data, at)
@@ -79,29 +79,29 @@ class Row:
         return key, self.data[at : at + max(size, 0)]
 
     def set(self, **fields: int) -> Row:
-        """Return the batch with header fields changed, CRC right."""
+        """Returns the batch with header fields changed, CRC right."""
         out = bytearray(self.data)
         for name, value in fields.items():
             struct.pack_into(FIELDS[name][1], out, FIELDS[name][0], value)
         return Row(builders.with_crc(out))
 
     def at(self, time_ms: int) -> Row:
-        """Return the batch moved in time."""
+        """Returns the batch moved in time."""
         return self.set(base_ms=self.base_ms + time_ms - self.time_ms, time_ms=time_ms)
 
     def with_record(self, key, value):
-        """Return the batch with another record in place of its only one."""
+        """Returns the batch with another record in place of its only one."""
         header = ("base_offset", "producer_id", "epoch", "sequence", "attributes")
         batch = self.make_next([builders.Rec(key, value)])
         return batch.set(**{name: getattr(self, name) for name in header})
 
     def with_outcome(self, outcome, coordinator_epoch=None):
-        """Return the marker with another outcome, and optionally from another coordinator."""
+        """Returns the marker with another outcome, and optionally from another coordinator."""
         value = struct.pack(">hi", 0, coordinator_epoch or self.coordinator_epoch)
         return self.with_record(struct.pack(">hh", 0, outcome), value)
 
     def make_next(self, records=1, after_ms=0, **fields):
-        """Return a new batch that the same leader appended later. By default it has no producer id."""
+        """Returns a new batch that the same leader appended later. By default it has no producer id."""
         data = builders.batch(0, records, timestamp_ms=self.time_ms + after_ms)
         return Row(data).set(**{"leader_epoch": self.leader_epoch} | fields)
 
@@ -115,7 +115,7 @@ class Row:
 
 
 def split(data):
-    """Return the whole batches of a segment."""
+    """Returns the whole batches of a segment."""
     rows, position = [], 0
     while position + builders.HEADER_BYTES <= len(data):
         size = struct.unpack_from(">i", data, position + 8)[0] + 12
@@ -162,7 +162,7 @@ class Log(list):
         file.write_bytes(log_layout.offset_checkpoint(read_checkpoint(file) | {self.name: offset}))
 
     def save(self):
-        """Write one segment with consecutive offsets, and sidecars and checkpoints that agree with it."""
+        """Writes one segment with consecutive offsets, and sidecars and checkpoints that agree with it."""
         first = end = int(self.segments[0].stem)
         epoch_starts = {}
         for index, row in enumerate(self):
@@ -195,7 +195,7 @@ class CopiedLogs:
         return self.brokers[broker] / f"{topic}-{partition}"
 
     def names(self, broker=0):
-        """Return the partitions that hold a batch, except for `__cluster_metadata`."""
+        """Returns the partitions that hold a batch, except for `__cluster_metadata`."""
         files = self.brokers[broker].glob("*-*[0-9]/*.log")
         folders = sorted({file.parent.name for file in files if file.stat().st_size})
         names = [folder.rsplit("-", 1) for folder in folders]
@@ -205,5 +205,5 @@ class CopiedLogs:
         return Log(self.folder(topic, partition, broker), topic, partition)
 
     def read_user_logs(self):
-        """Return the logs of the user topics that no consumer group reads."""
+        """Returns the logs of the user topics that no consumer group reads."""
         return [self.rows(*name) for name in self.names() if not name[0].startswith(("__", "ctp"))]

@@ -3,16 +3,9 @@
 import shutil
 from dataclasses import replace
 
-from tests.builders import (
-    DEAD,
-    EMPTY,
-    ONGOING,
-)
+from tests.builders import DEAD, EMPTY, ONGOING
 from tests.planting.expected import expect
-from tests.planting.transactions import (
-    PREPARE,
-    Coordinator,
-)
+from tests.planting.transactions import PREPARE, Coordinator
 
 
 def _expect(state, label, *allowed):

@@ -4,10 +4,7 @@ import shutil
 from dataclasses import replace
 
 from tests import log_layout
-from tests.builders import (
-    EMPTY,
-    ONGOING,
-)
+from tests.builders import EMPTY, ONGOING
 from tests.planting.copied import read_snapshot
 from tests.planting.expected import Planted
 from tests.planting.transactions import (

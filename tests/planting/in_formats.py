@@ -5,9 +5,7 @@ import struct
 from tests import builders
 from tests.planting.expected import expect
 from tests.planting.in_offsets import find_commits
-from tests.planting.transactions import (
-    Coordinator,
-)
+from tests.planting.transactions import Coordinator
 
 PROVEN = {"severity": "info", "certainty": "proven"}
 

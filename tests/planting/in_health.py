@@ -12,11 +12,7 @@ from tests.builders import (
     PREPARE_COMMIT,
 )
 from tests.planting.expected import expect
-from tests.planting.transactions import (
-    Coordinator,
-    hash_partition,
-    list_user_txns,
-)
+from tests.planting.transactions import Coordinator, hash_partition, list_user_txns
 
 SUCCESSOR = 99_500
 

@@ -1,10 +1,6 @@
 """Plants wrong markers, and writes outside of transactions."""
 
-from tests.builders import (
-    ABORT,
-    COMMIT,
-    ONGOING,
-)
+from tests.builders import ABORT, COMMIT, ONGOING
 from tests.planting.transactions import (
     LATE_MS,
     Coordinator,

@@ -6,16 +6,9 @@ from itertools import pairwise
 
 from pipeline.settings.config import Config
 from tests import builders
-from tests.builders import (
-    COMMIT,
-    Rec,
-)
+from tests.builders import COMMIT, Rec
 from tests.planting.expected import expect
-from tests.planting.transactions import (
-    hash_partition,
-    keep_coordinators_running,
-    list_txns,
-)
+from tests.planting.transactions import hash_partition, keep_coordinators_running, list_txns
 
 OFFSETS = "__consumer_offsets"
 REGRESSED = "committed_offset/regressed"

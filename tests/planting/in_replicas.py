@@ -1,9 +1,7 @@
 """Plants differences between the replicas of a partition (`replica_divergence`)."""
 
 from tests import builders
-from tests.builders import (
-    Rec,
-)
+from tests.builders import Rec
 from tests.planting.in_files import flip_bits, overwrite_middle_batch
 
 

@@ -3,13 +3,9 @@
 import struct
 
 from tests import log_layout
-from tests.builders import (
-    COMMIT,
-)
+from tests.builders import COMMIT
 from tests.planting.copied import read_snapshot
-from tests.planting.transactions import (
-    list_txns,
-)
+from tests.planting.transactions import list_txns
 
 _ABORTED = struct.Struct(">hqqqq")
 

@@ -5,13 +5,10 @@ some copies lack a coordinator partition, a broker or a segment, or hold an old 
 merged one. Grace and clock skew are scaled to recordings that last seconds.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import random
 import shutil
-from pathlib import Path
 
 import pytest
 
@@ -34,28 +31,28 @@ OPEN_MS = {"14a": 60_000}
 
 
 @pytest.fixture(autouse=True)
-def _durations(monkeypatch: pytest.MonkeyPatch) -> None:
+def _durations(monkeypatch):
     monkeypatch.setattr(cuts, "find_time_range", _duration)
 
 
 @functools.cache
-def _duration(source: Path) -> tuple[int, int]:
+def _duration(source):
     return _measured(source)
 
 
 _measured = cuts.find_time_range
 
 
-def make_config(number: str) -> Config:
-    """Tolerances of 150 ms and 20 ms in place of 30 s and 1 s."""
+def make_config(number):
+    """Returns tolerances of 150 ms and 20 ms in place of 30 s and 1 s."""
     return Config(
         marker_grace_ms=GRACE_MS.get(number, 150), clock_skew_ms=20,
         transaction_max_timeout_ms=OPEN_MS.get(number, 20_000), late_buffer_ms=5_000,
     )  # fmt: skip
 
 
-def choose_cut(source: Path, rng: random.Random) -> cuts.Options:
-    """What is cut, and what is left out."""
+def choose_cut(source, rng):
+    """Chooses what is cut and what is left out."""
     coordinator = sorted({path.name for path in source.glob("broker-*/__transaction_state-*")})
     brokers = sorted(path.name for path in source.glob("broker-*"))
     kind = rng.choice(KINDS)
@@ -73,7 +70,7 @@ def choose_cut(source: Path, rng: random.Random) -> cuts.Options:
 
 
 @pytest.mark.parametrize("seed", range(CUTS))
-def test_a_cut_copy_causes_no_alarm(seed: int, tmp_path: Path) -> None:
+def test_a_cut_copy_causes_no_alarm(seed, tmp_path):
     rng = random.Random(seed)
     number = rng.choice(CLEAN)
     source = recording(number) / "logs"
@@ -97,7 +94,7 @@ LATE_CUTS = [(number, seed) for number, seeds in LATE.items() for seed in seeds]
 
 
 @pytest.mark.parametrize(("number", "seed"), LATE_CUTS)
-def test_a_late_cut_keeps_what_it_must_show(number: str, seed: int, tmp_path: Path) -> None:
+def test_a_late_cut_keeps_what_it_must_show(number, seed, tmp_path):
     folder = recording(number)
     first, last = cuts.find_time_range(folder / "logs")
     spread = 0.01 * seed
@@ -117,7 +114,7 @@ def test_a_late_cut_keeps_what_it_must_show(number: str, seed: int, tmp_path: Pa
 
 
 @pytest.mark.parametrize("number", ["14a", "23", "26a"])
-def test_a_broker_that_was_not_copied_causes_no_alarm(number: str, tmp_path: Path) -> None:
+def test_a_broker_that_was_not_copied_causes_no_alarm(number, tmp_path):
     """All others were stopped cleanly, at instants of their own."""
     folder = recording(number)
     for name in sorted(broker_dir.name for broker_dir in (folder / "logs").glob("broker-*")):
@@ -131,8 +128,8 @@ def test_a_broker_that_was_not_copied_causes_no_alarm(number: str, tmp_path: Pat
         assert allowed or loud == [], name
 
 
-def _segments(source: Path, *, last: bool) -> list[Path]:
-    """Segments of partitions that have more than one: each one's last, or all the others."""
+def _list_segments(source, *, last):
+    """Returns the last segment, or all the others, of each partition that has several."""
     segments = []
     for folder in sorted(source.glob("broker-*/*-*")):
         logs = sorted(folder.glob("*.log"))
@@ -141,7 +138,7 @@ def _segments(source: Path, *, last: bool) -> list[Path]:
     return segments
 
 
-def _find_alarms_without(segment: Path, source: Path, target: Path) -> list[str]:
+def _find_alarms_without(segment, source, target):
     shutil.copytree(source, target)
     for file in (target / segment.parent.relative_to(source)).glob(f"{segment.stem}.*"):
         file.unlink()
@@ -161,12 +158,10 @@ def _find_alarms_without(segment: Path, source: Path, target: Path) -> list[str]
         *((number, True) for number in ("01", "02", "10c", "40b")),
     ],
 )
-def test_a_segment_that_was_not_copied_causes_no_alarm(
-    number: str, last: bool, tmp_path: Path
-) -> None:
+def test_a_segment_that_was_not_copied_causes_no_alarm(number, last, tmp_path):
     """All brokers were stopped cleanly; checkpoints say where each log ends. That it is missing may be reported."""
     source = recording(number) / "logs"
-    segments = _segments(source, last=last)
+    segments = _list_segments(source, last=last)
     chosen = random.Random(0).sample(segments, min(10, len(segments)))
     alarms = [
         finding
@@ -177,7 +172,7 @@ def test_a_segment_that_was_not_copied_causes_no_alarm(
 
 
 @pytest.mark.parametrize("number", ["20a", "20b"])
-def test_a_partition_copied_before_its_marker_is_not_stuck(number: str, tmp_path: Path) -> None:
+def test_a_partition_copied_before_its_marker_is_not_stuck(number, tmp_path):
     """A transaction waits for one dead partition; its other one had the marker at once, but was copied before."""
     logs = CopiedLogs(recording(number) / "logs", tmp_path / "copy")
     for stopped in logs.path.glob("broker-*/.kafka_cleanshutdown"):

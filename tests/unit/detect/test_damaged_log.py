@@ -1,9 +1,14 @@
-"""Snapshots, indexes and leader epoch files that fit their log, and ones that do not."""
+"""Snapshots, indexes and leader epoch files that do not fit their log, and segments that are missing."""
 
+import pyarrow as pa
 import pytest
 
+from pipeline.coverage.gaps import find_segment_gaps
+from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect import damaged_log, visibility
+from pipeline.detect.common import snapshot_check
 from pipeline.detect.common.broker_files import LogPlace
+from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.replay.index_check import IndexProblem
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from tests import builders, harness, log_layout
@@ -71,6 +76,14 @@ def test_a_snapshot_is_compared_with_the_batches_that_are_left(kept, judged, tmp
         assert not replica.is_complete
 
 
+def test_only_transactions_that_were_open_at_a_snapshot_of_their_replica_are_joined():
+    ended = [(replica_id, first, first + 2) for replica_id in (1, 2) for first in range(0, 30, 3)]
+    columns = ("replica_id", "first_offset", "marker_offset")
+    rows = pa.Table.from_pylist([dict(zip(columns, row)) for row in [*ended, (2, 30, None)]])
+    kept = snapshot_check._keep_open_at_snapshots({1: [10, 12], 2: [5, 31]}, rows)
+    assert kept["first_offset"].to_pylist() == [9, 3, 30]
+
+
 @pytest.mark.parametrize(
     ("outcome", "entries", "cleaner_offset", "expected"),
     [
@@ -123,3 +136,62 @@ def test_leader_epochs_are_compared_with_their_checkpoint(place, in_log, is_wron
 def test_a_wrong_index_is_major_only_where_it_has_to_agree(place, severity):
     findings = damaged_log.check_indexes(place, "t-0/0.log", [IndexProblem("index", 1, 30, 7, 0)])
     assert [finding.severity for finding in findings] == [severity]
+
+
+REPLICA = ReplicaFacts(
+    replica_id=1, copy=0, topic="orders", partition=0, topic_id=None, broker_id=1, log_dir="/logs",
+    is_replayed=True, is_one_instant=True, history_start_offset=0, log_start_offset=None,
+    local_log_start_offset=None, cleaner_offset=None, high_watermark=None, log_end_offset=40,
+    max_leader_epoch=0, first_broker_ms=None, read_until_ms=None, frontier_ms=None, is_complete=False, is_damaged=False,
+)  # fmt: skip
+STOPPED = LogDir("/logs", is_clean_shutdown=True)
+
+
+def make_segment(number, base, first, last, **fields):
+    return {
+        "segment_id": number, "replica_id": 1, "base_offset": base, "first_offset": first,
+        "last_offset": last, "is_superseded": False, "max_leader_epoch": 0,
+        "hole_end_offset": None, "shortened_end_offset": None, **fields,
+    }  # fmt: skip
+
+
+FIRST, LAST = make_segment(1, 0, 0, 9), make_segment(3, 20, 20, 39)
+CASES = {
+    "lost": ([FIRST, LAST], {}, [(9, 20, False)]),
+    "none lost": ([FIRST, make_segment(2, 10, 10, 19), LAST], {}, []),
+    "the first ones removed by retention": ([LAST], {}, []),
+    "copied from a running broker": ([FIRST, LAST], {"log_dir": LogDir("/logs")}, [(9, 20, True)]),
+    "below the log start": ([FIRST, LAST], {"log_start_offset": 20}, []),
+    "partly below the log start": ([FIRST, LAST], {"log_start_offset": 15}, [(9, 20, False)]),
+    "the cleaner was there": (
+        [FIRST, LAST],
+        {"log_dir": LogDir("/logs", is_clean_shutdown=True, cleaner_offsets={("orders", 5): 3})}, [],
+    ),
+    "the cleaner was elsewhere": (
+        [FIRST, LAST],
+        {"log_dir": LogDir("/logs", is_clean_shutdown=True, cleaner_offsets={("other", 0): 3})},
+        [(9, 20, False)],
+    ),
+    "a hole inside a segment": ([make_segment(1, 0, 0, 9, hole_end_offset=5), LAST], {}, []),
+    "a shortened batch": ([FIRST, make_segment(3, 20, 20, 39, shortened_end_offset=30)], {}, []),
+    "an internal topic": ([FIRST, LAST], {"topic": "__consumer_offsets"}, []),
+    "damage at its edge": ([FIRST, LAST], {"unreadable": [{"segment_id": 1}]}, []),
+    "the first batch of a segment was removed": ([FIRST, make_segment(3, 10, 20, 39)], {}, []),
+    "old message sets": ([make_segment(1, 0, 0, 9, max_leader_epoch=None), LAST], {}, []),
+    "a superseded segment bridges nothing": (
+        [FIRST, make_segment(2, 5, 5, 9, is_superseded=True), LAST], {}, [(9, 20, False)],
+    ),
+    "an empty segment": ([FIRST, make_segment(2, 10, None, -1), LAST], {}, [(9, 20, False)]),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_only_a_segment_that_was_lost_is_a_gap(name):
+    segments, overrides, wanted = CASES[name]
+    facts = dict(overrides)
+    log_dir, unreadable = facts.pop("log_dir", STOPPED), facts.pop("unreadable", [])
+    plan = Plan((), "cluster", (log_dir,), (), (), (), ())
+    gaps = find_segment_gaps(plan, [REPLICA._replace(**facts)], segments, unreadable)
+    assert [
+        (gap.last_offset, gap.segment["base_offset"], gap.is_running_copy) for gap in gaps
+    ] == wanted

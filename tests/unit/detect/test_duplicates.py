@@ -1,8 +1,4 @@
-"""A batch that overlaps earlier ones: which of its offsets are duplicates, which are new, and what nobody can tell."""
-
-from __future__ import annotations
-
-from pathlib import Path
+"""A batch that overlaps earlier ones: which of its offsets are duplicates, which are new, and which are unknown."""
 
 import pytest
 
@@ -24,7 +20,7 @@ LOGS = {
 """First sequence and records of each batch of a producer; `cut` ones begin at offset 100."""
 
 
-def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(tmp_path: Path) -> None:
+def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(tmp_path):
     log = LogDir(tmp_path / "in", 1)
     for topic, batches in LOGS.items():
         start = offset = 100 if topic.startswith("cut") else 0
@@ -66,7 +62,7 @@ def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(tmp_path: 
     )
 
 
-def test_records_that_were_aborted_once_are_read_once(tmp_path: Path) -> None:
+def test_records_that_were_aborted_once_are_read_once(tmp_path):
     histories = {
         "both": ((0, 3, COMMIT), (1, 3, COMMIT)),
         "both-whole": ((0, 3, COMMIT), (0, 3, COMMIT)),

@@ -244,7 +244,7 @@ def test_applications(name, application):
     assert str(identify_application(name)) == application
 
 
-def test_a_pattern_goes_first():
+def test_a_configured_pattern_takes_precedence():
     assert identify_application("eu.pay.17", r"\w+\.(?P<application>\w+)\.\d+").name == "pay"
     assert identify_application("pay-7", r"\w+\.(?P<application>\w+)\.\d+").name == "pay"
 

@@ -1,9 +1,5 @@
 """A finding of an earlier run is resolved only where this run shows its end."""
 
-from __future__ import annotations
-
-from typing import Any
-
 import pytest
 
 from pipeline import lifecycle
@@ -13,7 +9,7 @@ from tests.unit.detect.handmade import make_facts
 JUDGED = {"hanging_transaction": None, "duplicate_batch": None}
 
 
-def make_finding(name: str, code: str = "hanging_transaction", **fields: Any) -> dict[str, Any]:
+def make_finding(name, code="hanging_transaction", **fields):
     plain = {
         "finding_id": name, "code": code, "class": "orphan_producer", "severity": "critical",
         "certainty": "proven", "topic": "t", "partition": 0, "producer_id": 7, "first_offset": 5,
@@ -22,9 +18,7 @@ def make_finding(name: str, code: str = "hanging_transaction", **fields: Any) ->
     return plain | fields
 
 
-def list_statuses(
-    previous: list[dict[str, Any]], attempts: dict[str, str | None]
-) -> dict[str, str]:
+def list_statuses(previous, attempts):
     transaction = {"topic": "t", "producer_id": 7, "first_offset": 5}
     facts = make_facts(
         partition_txn=[
@@ -38,7 +32,7 @@ def list_statuses(
     return {finding["finding_id"]: finding["status"] for finding in findings}
 
 
-def test_only_a_transaction_that_has_its_marker_now_is_resolved() -> None:
+def test_only_a_transaction_that_has_its_marker_now_is_resolved():
     previous = [
         make_finding("closed"),
         make_finding("still open, in flight", partition=1),
@@ -53,12 +47,12 @@ def test_only_a_transaction_that_has_its_marker_now_is_resolved() -> None:
     }
 
 
-def test_nothing_is_resolved_by_a_detector_that_was_not_attempted() -> None:
+def test_nothing_is_resolved_by_a_detector_that_was_not_attempted():
     attempts = {"hanging_transaction": "not attempted: needs .log files"}
     assert list_statuses([make_finding("closed")], attempts) == {"closed": "not_seen"}
 
 
-def test_what_is_found_again_is_open() -> None:
+def test_what_is_found_again_is_open():
     findings = assign_statuses(
         [make_finding("again"), make_finding("fresh")], [make_finding("again")], pytest.fail
     )

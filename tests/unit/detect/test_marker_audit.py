@@ -1,13 +1,17 @@
-"""Markers that are missing, that were sent again, or that no coordinator ordered."""
+"""Markers that are missing, were sent again, end another transaction, or follow a downgrade."""
 
 import pytest
 
+from pipeline.replay.markers.torn import LATE_COPY, SKIPPED
 from pipeline.replay.markers.txn_judgement import LOST_COMMIT
 from tests import harness
 from tests.builders import ABORT, COMMIT, COMPLETE_COMMIT, EMPTY, ONGOING, PREPARE_COMMIT
 from tests.unit.detect.small import (
+    COMPLETE,
     HERE,
     OTHER,
+    PREPARE,
+    TAGS,
     Small,
     find_alarms,
     list_faults,
@@ -145,3 +149,134 @@ def test_a_second_marker_of_one_epoch_under_version_2(kind, at, has_data, expect
     assert list_faults(tmp_path) == expected
     resent = list_findings(tmp_path, "marker_audit", "class", "first_offset")
     assert resent == ([("duplicate", 2)] if kind == COMMIT else [])
+
+
+NEXT = {"next": 450, "later": 3_000}
+"""When the second transaction begins: within the clock skew of the first one's end, and beyond it."""
+
+
+class History(Small):
+    """One producer's transactions of 400 ms each, under one transaction.version."""
+
+    def __init__(self, version):
+        super().__init__()
+        self.version = version
+        self.epoch = 0
+        self.state(-90_000, EMPTY, version=int(version > 0))
+        self.state(-90_000, EMPTY, OTHER)
+        self.end(-60_000, COMMIT)
+
+    def begin(self, at):
+        """Adds the partition and writes to it."""
+        self.state(at, ONGOING, epoch=self.epoch, **TAGS[self.version])
+        self.write(at + 2, epoch=self.epoch)
+
+    def end(self, at, kind, *, late=None, has_rest=True, has_marker=True):
+        """Appends a transaction. `late` is the outcome of the previous one's marker, which arrives in its middle."""
+        self.begin(at)
+        if late is not None:
+            self.mark(at + 200, kind=late, epoch=self.epoch)
+            if has_rest:
+                self.write(at + 210, epoch=self.epoch)
+        self.epoch += int(self.version == 2)
+        self.state(at + 400, PREPARE[kind], epoch=self.epoch, **TAGS[self.version])
+        if has_marker:
+            self.mark(at + 405, kind=kind, epoch=self.epoch)
+        self.state(at + 410, COMPLETE[kind], epoch=self.epoch, **TAGS[self.version])
+
+    def list_torn(self, root):
+        """Returns the alignment and the reason of each marker that is torn or unexpected."""
+        self.commit_regularly(60_000, 120_000, OTHER).write_to(root)
+        replayed = harness.read(root)
+        runs = [run for run in replayed.runs if run["alignment"] in ("torn", "unexpected")]
+        return [(run["alignment"], run["reason"]) for run in runs]
+
+
+@pytest.mark.parametrize("version", [0, 2])
+@pytest.mark.parametrize("begins", NEXT)
+@pytest.mark.parametrize("has_rest", [True, False])
+@pytest.mark.parametrize(
+    ("late", "kind"), [(COMMIT, ABORT), (ABORT, COMMIT), (COMMIT, COMMIT), (ABORT, ABORT)]
+)
+def test_a_resent_marker_in_the_next_transaction(late, kind, has_rest, begins, version, tmp_path):
+    """KAFKA-19446: what it ends stays committed, or hidden, whatever the transaction's own marker says."""
+    history = History(version)
+    history.end(0, late)
+    history.end(NEXT[begins], kind, late=late, has_rest=has_rest)
+    history.end(30_000, COMMIT)
+    assert history.list_torn(tmp_path) == ([("torn", LATE_COPY)] if late != kind else [])
+
+
+@pytest.mark.parametrize("version", [0, 2])
+@pytest.mark.parametrize("kind", [COMMIT, ABORT])
+def test_a_marker_of_a_new_coordinator_where_nothing_is_open(kind, version, tmp_path):
+    """After a failover markers are sent again: the next transaction waits for them, and is ended by none."""
+    history = History(version)
+    history.end(0, kind)
+    history.mark(900, kind=kind, epoch=history.epoch, coordinator_epoch=1)
+    history.end(3_000, 1 - kind)
+    assert history.list_torn(tmp_path) == []
+
+
+@pytest.mark.parametrize("kind", [COMMIT, ABORT])
+def test_a_resent_marker_in_a_transaction_that_is_still_open(kind, tmp_path):
+    history = History(2)
+    history.end(0, kind)
+    history.begin(3_000)
+    history.mark(3_200, kind=kind, epoch=history.epoch)
+    assert history.list_torn(tmp_path) == [("unexpected", LATE_COPY)]
+
+
+@pytest.mark.parametrize("version", [0, 2])
+@pytest.mark.parametrize("kind", [COMMIT, ABORT])
+@pytest.mark.parametrize("own", [COMMIT, ABORT])
+@pytest.mark.parametrize("is_first", [True, False], ids=["first in the partition", "later"])
+def test_the_next_marker_ends_a_transaction_whose_marker_was_skipped(
+    own, kind, version, is_first, tmp_path
+):
+    """KAFKA-20734: the coordinator skipped the marker, and another transaction of the producer ended meanwhile."""
+    history = History(version)
+    if is_first and version == 2:
+        history.data.clear()
+    history.end(0, own, has_marker=False)
+    history.transaction(5_000, OTHER)
+    history.end(20_000, kind)
+    assert history.list_torn(tmp_path) == ([("torn", SKIPPED)] if own != kind else [])
+
+
+def test_an_aborted_transaction_may_have_written_nothing(tmp_path):
+    """Before version 2 only the time shows to which transaction a record belongs."""
+    history = History(0)
+    history.end(0, ABORT, has_marker=False)
+    history.end(20_000, COMMIT)
+    assert history.list_torn(tmp_path) == []
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_transactions_keep_their_epoch_after_a_downgrade(is_lost, tmp_path):
+    """Version 2 ends a transaction with the epoch that the next one has; without it nothing is bumped."""
+    logs = start(1)
+    for number in range(10):
+        epoch, version = min(number, 5), 2 if number < 5 else 0
+        has_marker = not (is_lost and number == 9)
+        logs.transaction(5_000 * number, epoch=epoch, version=version, has_marker=has_marker)
+    if is_lost:
+        logs.transaction(100_000, 2)
+    reported = logs.audit(tmp_path)
+    assert ("marker_audit/missing" in reported) if is_lost else reported == set()
+
+
+@pytest.mark.parametrize("outcome", [COMMIT, ABORT])
+@pytest.mark.parametrize("is_torn", [False, True])
+def test_a_client_goes_on_as_under_version_2(outcome, is_torn, tmp_path):
+    """The version is lowered to 0 during the fourth transaction. A client only notices when it reconnects."""
+    logs = start(1)
+    for number in range(10):
+        at, end = 5_000 * number, number + 1
+        logs.state(at, ONGOING, epoch=number, **(TAGS[2] if number <= 3 else {}))
+        logs.write(at + 2, epoch=number)
+        logs.state(at + 10, PREPARE[outcome], epoch=end, **(TAGS[2] if number < 3 else {}))
+        kind = outcome ^ (is_torn and number == 7)
+        logs.mark(at + 15, kind=kind, epoch=end)
+        logs.state(at + 20, COMPLETE[outcome], epoch=end, **(TAGS[2] if number < 3 else {}))
+    assert logs.audit(tmp_path) == ({"marker_audit/wrong_outcome"} if is_torn else set())

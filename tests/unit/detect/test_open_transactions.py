@@ -1,11 +1,19 @@
-"""Findings about open transactions give the deadline, and say how a Flink job saves its records."""
+"""Findings about open transactions: their deadline, what waits for them, and how to end them safely."""
 
+from dataclasses import replace
+
+import pyarrow as pa
 import pytest
 
+from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.open_transactions import add_deadlines
+from pipeline.findings import run_detector
 from pipeline.replay.markers.txn_judgement import LAST_EPOCH
-from schemas.codes import TWO_PHASE_TIMEOUT_MS
-from tests import builders, harness
+from pipeline.report.advice import extract_commands
+from pipeline.settings.config import Config
+from schemas import silver
+from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
+from tests import builders, harness, stored_output
 from tests.unit.detect.handmade import make_facts
 from tests.unit.detect.small import HOUR_MS, Small
 
@@ -35,8 +43,7 @@ def test_an_open_transaction_has_a_deadline(prefix, is_flink, tmp_path):
 def test_a_job_is_restored_before_its_coordinator_is_restarted(tmp_path):
     logs = _begin("sink-0", timeout_ms=60_000)
     logs.state(5, builders.EMPTY, 7)
-    for at in range(10_000, HOUR_MS, 20_000):
-        logs.transaction(at, 7)
+    logs.commit_regularly(10_000, HOUR_MS, 7, every_ms=20_000)
     finding = _audit(logs, tmp_path)["past_deadline"]
     assert "Its deadline was 2026-11-18 11:07:40Z" in finding["explanation"]
     assert finding["advice"].index(RESTORE) < finding["advice"].index("Restart")
@@ -72,3 +79,185 @@ def test_a_timeout_names_application_records_and_place(tmp_path):
     assert "application sink (Flink)" in finding["title"]
     assert "1 record hidden for good (orders-0, offsets 0 to 0)" in finding["title"]
     assert finding["explanation"].endswith("they are lost.")
+
+
+def _find_pin(transaction=(), config=None, **log):
+    """Returns the finding about a transaction that is open from offset 10 of a log that ends at 30."""
+    replica = (
+        make_facts().replicas[0]._replace(log_end_offset=30, is_one_instant=False)._replace(**log)
+    )
+    row = stored_output.row(silver.PARTITION_TXN, replica_id=replica.replica_id, topic="t")
+    row |= {"is_open": True, "judgement": "open", "first_offset": 10} | dict(transaction)
+    (finding,) = lso_pinned.find(
+        replace(make_facts(config, partition_txn=[row]), replicas=[replica])
+    )
+    return finding
+
+
+@pytest.mark.parametrize(("log_start", "lso"), [(0, 10), (10, 10), (25, 25)])
+def test_delete_records_moves_the_last_stable_offset_but_not_the_finding(log_start, lso):
+    finding = _find_pin(log_start_offset=log_start, cleaner_offset=4)
+    assert finding.title == f"read_committed consumers of t-0 wait at offset {lso}"
+    assert f"holds the last stable offset at {lso}, the log ends at 30" in finding.explanation
+    assert f"cannot pass {lso}." in finding.explanation
+    assert ("began at 10, the log starts at 25" in finding.explanation) == (lso == 25)
+    assert finding.first_offset == 10
+    title = _find_pin({"topic": OFFSETS_TOPIC}, log_start_offset=log_start).title
+    assert title.endswith(f"holds the last stable offset of {OFFSETS_TOPIC}-0 at {lso}")
+
+
+@pytest.mark.parametrize(
+    ("read_until_ms", "copy_started_ms", "has_age"),
+    [
+        (100_000, None, False),
+        (100_000, 3_700_000, True),
+        (3_700_000, 100_000, True),
+        (None, None, False),
+    ],
+)
+def test_the_age_reaches_to_the_newest_record_or_the_start_of_the_copy(
+    read_until_ms, copy_started_ms, has_age
+):
+    config = Config(copy_started_ms=copy_started_ms)
+    text = _find_pin({"after_ms": 100_000}, config, read_until_ms=read_until_ms).explanation
+    assert ("open for at least" in text) == ("open for at least 60 min." in text) == has_age
+
+
+def test_tiered_storage_waits_too():
+    text = _find_pin(local_log_start_offset=5).explanation
+    assert "Tiered storage copies no segment that reaches offset 10:" in text
+    assert "Tiered" not in _find_pin().explanation
+
+
+def test_a_hanging_offset_commit_blocks_compaction():
+    """The case that strimzi-debugging published: `__consumer_offsets-27`, June 2022."""
+    offset = 913095344
+    commit = {"topic": OFFSETS_TOPIC, "partition": 27, "first_offset": offset}
+    orphan = commit | {"judgement": "orphan_producer"}
+    hang = _find_pin(orphan, log_end_offset=933607637, cleaner_offset=offset)
+    assert (hang.severity, hang.certainty, hang.first_offset) == ("critical", "proven", offset)
+    assert f"the cleaner reached offset {offset}" in hang.explanation
+    legal = _find_pin(commit, log_end_offset=933607637)
+    assert legal.severity == "info"
+    assert "Compaction" not in legal.explanation
+
+
+@pytest.mark.parametrize(
+    ("lso", "records", "size_bytes"),
+    [(0, 9, 300), (3, 6, 300), (5, 4, 210), (9, 2, 50), (10, 1, 50), (11, None, None)],
+)
+def test_records_and_bytes_that_wait(lso, records, size_bytes):
+    """Five records, two that the cleaner left of three, a marker, and two records in a later segment."""
+    batches = {
+        "replica_id": [1, 1, 1, 1],
+        "base_offset": [0, 5, 8, 9],
+        "last_offset": [4, 7, 8, 10],
+        "records_count": [5, 2, 1, 2],
+        "is_control": [False, False, True, False],
+        "position": [0, 90, 180, 0],
+        "segment_id": [0, 0, 0, 9],
+    }
+    facts = replace(
+        make_facts(),
+        list_readers=harness.Tables(batch=pa.table(batches)).divide,
+        replicas=[make_facts().replicas[0]._replace(replica_id=1, topic="t")],
+        segments=[
+            {"replica_id": 1, "segment_id": base, "base_offset": base}
+            | {"size_bytes": size, "readable_bytes": size}
+            for base, size in ((0, 250), (9, 50))
+        ],
+    )
+    waiting = lso_pinned._measure_waiting(facts, {1: lso})
+    assert [by_replica.get(1) for by_replica in waiting] == [records, size_bytes]
+
+
+TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
+DESCRIBE = f"{TOOL} describe --transactional-id payments-1"
+ABORT = f"{TOOL} abort --topic orders --partition 0 --start-offset 5"
+OLD_ABORT = f"{TOOL} abort --topic orders --partition 0 --producer-id 7 --producer-epoch 1 --coordinator-epoch"
+LOG_NAMES_IT = "if the broker refuses coordinator epoch 0, its log names the current one"
+
+
+def make_transaction(**values):
+    owner = {"producer_id": 7, "max_epoch": 1, "transactional_id": "payments-1"}
+    plain = {"topic": "orders", "first_offset": 5, "judgement": "orphan_producer"}
+    return stored_output.row(silver.PARTITION_TXN, **owner | plain | values)
+
+
+def advise(kafka_version=None, commits=(), **values):
+    """Returns the finding about a hanging transaction. Brokers from 3.0 on can find it by its offset."""
+    rows = {"partition_txn": [make_transaction(**values)], "committed_offset": commits}
+    facts = make_facts(Config(kafka_version=kafka_version), **rows)
+    (finding,) = run_detector(hanging_transaction.DETECTOR, facts)
+    return finding
+
+
+@pytest.mark.parametrize("judgement", ["not_in_transaction", "epoch_mismatch", "orphan_producer"])
+def test_old_brokers_get_another_check_than_describe(judgement):
+    new, old = advise("3.0.0", judgement=judgement), advise(judgement=judgement)
+    first = [] if judgement == "orphan_producer" else [DESCRIBE]
+    assert extract_commands(new) == [*first, ABORT]
+    assert extract_commands(old) == [*first, ABORT, f"{OLD_ABORT} 0"]
+    check = "cannot describe it: there stop the producer of payments-1 first"
+    assert check not in new["advice"]
+    assert (check in old["advice"]) == bool(first)
+    assert (LOG_NAMES_IT in new["advice"], LOG_NAMES_IT in old["advice"]) == (False, True)
+
+
+def test_old_brokers_get_the_epoch_of_the_last_marker():
+    """They refuse a lower one."""
+    finding = advise(coordinator_epoch_before=6)
+    assert extract_commands(finding) == [ABORT, f"{OLD_ABORT} 6"]
+    assert LOG_NAMES_IT not in finding["advice"]
+
+
+@pytest.mark.parametrize(("epoch", "printed"), [(6, 6), (-1, 0)])
+def test_a_transaction_without_batches_is_ended_on_old_brokers_too(epoch, printed):
+    entry = make_transaction() | {"producer_epoch": 1, "coordinator_epoch": epoch}
+    entry |= {
+        "current_txn_first_offset": 5,
+        "end_offset": 9,
+        "is_judged": True,
+        "finds_offset": False,
+    }
+    finding = {
+        "transactional_id": None,
+        "group_id": None,
+        **hanging_transaction._describe_snapshot_only(entry).columns,
+    }
+    assert extract_commands(finding) == [ABORT, f"{OLD_ABORT} {printed}"]
+    assert (LOG_NAMES_IT in finding["advice"]) == (epoch < 0)
+
+
+def make_commit(group_id, partition, committed, before):
+    return stored_output.row(
+        silver.COMMITTED_OFFSET, offsets_partition=3, record_offset=partition, group_id=group_id,
+        topic="orders", partition=partition, committed_offset=committed, producer_id=7,
+        outcome="pending", previous_committed_offset=before,
+    )  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("commits", "words"),
+    [
+        (
+            [make_commit("app", 0, 200, 190), make_commit("app", 1, 50, None)],
+            "consumer group app goes on from its last commit and reads again what follows, "
+            "orders-0 from 190 instead of 200, orders-1 as auto.offset.reset says. ",
+        ),
+        (
+            [make_commit("app", number, 9, 8) for number in range(5)],
+            "orders-2 from 8 instead of 9 and 2 more. ",
+        ),
+        (
+            [make_commit("kafka-x.sh --bootstrap-server <host:port> -x", 0, 9, 8)],
+            "the consumer group goes on from its last commit and reads again what follows. ",
+        ),
+        ([], "the consumer group goes on from its last commit and reads again what follows. "),
+    ],
+)
+def test_an_abort_of_offset_commits_names_group_and_offsets(commits, words):
+    finding = advise("3.0.0", commits, topic=OFFSETS_TOPIC, partition=3)
+    assert words in finding["advice"]
+    assert "sent again" not in finding["advice"]
+    assert len(extract_commands(finding)) == 1

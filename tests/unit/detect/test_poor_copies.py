@@ -1,18 +1,13 @@
 """Copies that lack a piece or were made over an older copy. The audit names the piece and raises no alarm."""
 
-from __future__ import annotations
-
 import shutil
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from pipeline import coverage_report
-from pipeline.coverage.missing_pieces import find_missing_pieces
 from pipeline.publish import explain_unmet_requirements
 from pipeline.report.completeness import find_gaps
-from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
 from tests.recordings import recording
@@ -21,8 +16,8 @@ from tests.unit.detect.small import HOUR_MS, STATE_TOPIC, TOPIC, find_alarms, st
 FIRST, SECOND = log_layout.segment_name(0), log_layout.segment_name(12)
 
 
-def _copy(root: Path, *, is_clean: bool) -> Path:
-    """Twelve transactions, the data in two segments with their indexes."""
+def _copy(root, *, is_clean):
+    """Writes twelve transactions. Their data is in two segments, each with its indexes."""
     logs = start(1).commit_regularly(0, 12 * 60_000, every_ms=60_000)
     log = log_layout.LogDir(root)
     log.segment(TOPIC, 0, logs.data[:12])
@@ -35,96 +30,78 @@ def _copy(root: Path, *, is_clean: bool) -> Path:
     return log.finish(clean=is_clean)
 
 
-def _lose_log(topic: str, name: str) -> Callable[[Path], None]:
-    return lambda folder: (folder / f"{topic}-0" / name).unlink()
+def _remove(pattern):
+    return lambda folder: [file.unlink() for file in folder.glob(pattern)]
 
 
-def _lose_segment(folder: Path) -> None:
-    for file in (folder / f"{TOPIC}-0").glob(f"{Path(SECOND).stem}.*"):
-        file.unlink()
-
-
-def _empty_log(folder: Path) -> None:
-    """The disk was full."""
+def _empty_log(folder):
+    """Does what a full disk does to a copy."""
     (folder / f"{TOPIC}-0" / SECOND).write_bytes(b"")
 
 
-ENDS = f"{TOPIC}-0 ends at 12, below its high watermark 24: "
-CASES: dict[str, tuple[Callable[[Path], None], str | None, str | None]] = {
-    # What is left out, what a copy of a running broker lacks for sure, and one of a stopped broker.
+def _list_missing(root):
+    return harness.read(root).missing_pieces
+
+
+ENDS = f"{TOPIC}-0 ends at 12, below its"
+ONLY_INDEX = f"{FIRST} is missing, only the index is in the copy"
+CASES = {
     "newest log": (
-        _lose_log(TOPIC, SECOND), f"{ENDS}{SECOND} is missing", f"{ENDS}{SECOND} is missing",
+        _remove(f"{TOPIC}-0/{SECOND}"),
+        f"{ENDS} high watermark 24: {SECOND} is missing",
     ),
-    "first log": (
-        _lose_log(TOPIC, FIRST), None, f"{TOPIC}-0: {FIRST} is missing, only the index is in the copy",
-    ),
-    "only log": (
-        _lose_log("payments", FIRST),
-        f"payments-0: {FIRST} is missing, only the index is in the copy, its high watermark is 5",
-        f"payments-0: {FIRST} is missing, only the index is in the copy, its high watermark is 5",
-    ),
+    "first log": (_remove(f"{TOPIC}-0/{FIRST}"), f"{TOPIC}-0: {ONLY_INDEX}"),
+    "only log": (_remove("payments-0/*.log"), f"payments-0: {ONLY_INDEX}, its high watermark is 5"),
     "coordinator's log": (
-        _lose_log(STATE_TOPIC, FIRST),
-        f"{STATE_TOPIC}-0: {FIRST} is missing, only the index is in the copy, its high watermark is 37",
-        f"{STATE_TOPIC}-0: {FIRST} is missing, only the index is in the copy, its high watermark is 37",
+        _remove(f"{STATE_TOPIC}-0/*.log"),
+        f"{STATE_TOPIC}-0: {ONLY_INDEX}, its high watermark is 37",
     ),
     "newest segment": (
-        _lose_segment,
-        f"{TOPIC}-0 ends at 12, below its recovery point 24: the end of {FIRST} is missing, or a segment behind it",
-        f"{ENDS}the end of {FIRST} is missing, or a segment behind it",
+        _remove(f"{TOPIC}-0/*12.*"),
+        f"{ENDS} {{checkpoint}} 24: the end of {FIRST} is missing, or a segment behind it",
     ),
     "content of the newest log": (
         _empty_log,
-        f"{TOPIC}-0 ends at 12, below its recovery point 24: the end of {SECOND} is missing, or a segment behind it",
-        f"{ENDS}the end of {SECOND} is missing, or a segment behind it",
+        f"{ENDS} {{checkpoint}} 24: the end of {SECOND} is missing, or a segment behind it",
     ),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize("is_clean", [False, True], ids=["running", "stopped"])
 @pytest.mark.parametrize("name", CASES)
-def test_what_a_copy_lacks_is_named_and_proves_nothing(
-    name: str, is_clean: bool, tmp_path: Path
-) -> None:
-    leave_out, of_running, of_stopped = CASES[name]
-    folder = _copy(tmp_path, is_clean=is_clean)
-    leave_out(folder)
-    wanted = of_stopped if is_clean else of_running
-    config = Config(copy_started_ms=None if is_clean else NOW_MS + 5 * HOUR_MS)
-    read = harness.read(tmp_path, config)
-    certain = [
-        piece.what for piece in find_missing_pieces(read.plan, read.segments) if piece.is_certain
-    ]
-    assert certain == ([] if wanted is None else [wanted])
-    assert not find_alarms(tmp_path, copy_started_ms=config.copy_started_ms)
-    copy_gaps = find_gaps(str(tmp_path))
-    assert isinstance(copy_gaps, list)
-    descriptions = {gap.what for gap in copy_gaps if gap.is_certain}
+def test_what_a_copy_lacks_is_named_and_proves_nothing(name, is_clean, tmp_path):
+    leave_out, words = CASES[name]
+    leave_out(_copy(tmp_path, is_clean=is_clean))
+    expected = [words.format(checkpoint="high watermark" if is_clean else "recovery point")]
+    if name == "first log" and not is_clean:
+        expected = []  # Retention may have removed it during the copy.
+    certain = [piece.what for piece in _list_missing(tmp_path) if piece.is_certain]
+    assert certain == expected
+    assert not find_alarms(tmp_path, copy_started_ms=None if is_clean else NOW_MS + 5 * HOUR_MS)
+    descriptions = {gap.what for gap in find_gaps(str(tmp_path)) if gap.is_certain}
     assert descriptions >= set(certain), "doctor says the same"
     assert all("no partition of" in description for description in descriptions - set(certain))
 
 
 @pytest.mark.parametrize("is_clean", [False, True], ids=["running", "stopped"])
-def test_a_whole_copy_lacks_nothing(is_clean: bool, tmp_path: Path) -> None:
+def test_a_whole_copy_lacks_nothing(is_clean, tmp_path):
     _copy(tmp_path, is_clean=is_clean)
-    read = harness.read(tmp_path)
-    assert find_missing_pieces(read.plan, read.segments) == []
+    assert _list_missing(tmp_path) == []
     assert find_gaps(str(tmp_path)) == []
 
 
-def test_a_checkpoint_that_was_copied_after_the_data_is_ahead(tmp_path: Path) -> None:
+def test_a_checkpoint_that_was_copied_after_the_data_is_ahead(tmp_path):
     folder = _copy(tmp_path, is_clean=False)
     marks = {(TOPIC, 0): 30, (STATE_TOPIC, 0): 40, ("payments", 0): 5}
     (folder / "replication-offset-checkpoint").write_bytes(log_layout.offset_checkpoint(marks))
-    read = harness.read(tmp_path)
-    pieces = find_missing_pieces(read.plan, read.segments)
+    pieces = _list_missing(tmp_path)
     assert [(piece.topic, piece.is_certain) for piece in pieces] == [
         (STATE_TOPIC, False),
         (TOPIC, False),
     ]
 
 
-def test_the_file_of_an_earlier_clean_stop_says_nothing(tmp_path: Path) -> None:
+def test_the_file_of_an_earlier_clean_stop_says_nothing(tmp_path):
     """A running broker was copied over the copy of a stop; its newest marker had yet to come."""
     folder = _copy(tmp_path, is_clean=True)
     log = folder / f"{TOPIC}-0" / SECOND
@@ -133,7 +110,7 @@ def test_the_file_of_an_earlier_clean_stop_says_nothing(tmp_path: Path) -> None:
     assert not find_alarms(_move_checkpoints(tmp_path, 12))
 
 
-def _move_checkpoints(root: Path, offset: int) -> Path:
+def _move_checkpoints(root, offset):
     """Sets the data partition's recovery point and high watermark."""
     for name in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint"):
         (file,) = root.rglob(name)
@@ -144,18 +121,18 @@ def _move_checkpoints(root: Path, offset: int) -> Path:
 
 
 @pytest.mark.parametrize("base", [20, 100], ids=["in-the-log", "behind-it"])
-def test_segments_of_a_deleted_topic_are_no_part_of_the_new_one(base: int, tmp_path: Path) -> None:
+def test_segments_of_a_deleted_topic_are_no_part_of_the_new_one(base, tmp_path):
     folder = _copy(tmp_path, is_clean=True)
     old = [builders.batch(base + at, producer_id=7, base_sequence=at) for at in range(10)]
     (folder / f"{TOPIC}-0" / log_layout.segment_name(base)).write_bytes(b"".join(old))
-    read = harness.read(tmp_path)
-    (place,) = read.list_replayed(TOPIC)
+    audit = harness.read(tmp_path)
+    (place,) = audit.list_replayed(TOPIC)
     assert (place.log_end_offset, place.is_one_instant, place.is_complete) == (24, True, True)
-    assert find_missing_pieces(read.plan, read.segments) == []
+    assert audit.missing_pieces == []
     assert not find_alarms(tmp_path)
 
 
-def test_an_old_folder_of_one_broker_is_a_copy_of_its_own(tmp_path: Path) -> None:
+def test_an_old_folder_of_one_broker_is_a_copy_of_its_own(tmp_path):
     """Beside it lie two brokers of one moment."""
     logs = start(1).commit_regularly(0, 600_000)
     logs.write_to(tmp_path / "new")
@@ -164,8 +141,8 @@ def test_an_old_folder_of_one_broker_is_a_copy_of_its_own(tmp_path: Path) -> Non
         shutil.move(tmp_path / old, tmp_path / f"{number}")
     shutil.rmtree(tmp_path / "new")
     shutil.rmtree(tmp_path / "older")
-    read = harness.read(tmp_path)
-    assert {Path(log_dir.path).name: log_dir.copy for log_dir in read.plan.log_dirs} == {
+    audit = harness.read(tmp_path)
+    assert {Path(log_dir.path).name: log_dir.copy for log_dir in audit.plan.log_dirs} == {
         "0": 0,
         "1": 0,
         "2": 1,
@@ -174,7 +151,7 @@ def test_an_old_folder_of_one_broker_is_a_copy_of_its_own(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize(("epoch", "is_clean"), [(6, True), (5, False)], ids=["one-stop", "two"])
-def test_disks_of_one_broker_stopped_together(epoch: int, is_clean: bool, tmp_path: Path) -> None:
+def test_disks_of_one_broker_stopped_together(epoch, is_clean, tmp_path):
     """Every start gives a broker another epoch: a disk of an earlier stop is of an earlier copy."""
     for disk, topic in (("a", TOPIC), ("b", "payments")):
         log = log_layout.LogDir(tmp_path / disk)
@@ -182,19 +159,16 @@ def test_disks_of_one_broker_stopped_together(epoch: int, is_clean: bool, tmp_pa
         folder = log.finish()
         (folder / "meta.properties").write_bytes(log_layout.meta_properties(1, disk=disk))
     (folder / ".kafka_cleanshutdown").write_text(f'{{"version":0,"brokerEpoch":{epoch}}}')
-    read = harness.read(tmp_path)
-    assert {log_dir.is_clean_shutdown for log_dir in read.plan.log_dirs} == {is_clean}
+    audit = harness.read(tmp_path)
+    assert {log_dir.is_clean_shutdown for log_dir in audit.plan.log_dirs} == {is_clean}
 
 
-def test_a_disk_that_was_full_damages_no_log(tmp_path: Path) -> None:
-    """The copy of one segment ends in a batch, and of all files behind it nothing is left."""
+def test_a_disk_that_was_full_damages_no_log(tmp_path):
+    """The copy of one segment ends in a batch, and all later files are empty."""
     folder = _copy(tmp_path, is_clean=True) / f"{TOPIC}-0"
     (folder / FIRST).write_bytes((folder / FIRST).read_bytes()[:-10])
     (folder / SECOND).write_bytes(b"")
-    read = harness.read(tmp_path)
-    (piece,) = (
-        piece for piece in find_missing_pieces(read.plan, read.segments) if piece.is_certain
-    )
+    (piece,) = (piece for piece in _list_missing(tmp_path) if piece.is_certain)
     assert piece.what.startswith(f"{TOPIC}-0 ends at ")
     assert not find_alarms(tmp_path)
 
@@ -202,14 +176,10 @@ def test_a_disk_that_was_full_damages_no_log(tmp_path: Path) -> None:
 def test_a_deleted_topic_that_only_old_recovery_points_name_is_not_missing(tmp_path):
     folder = _copy(tmp_path, is_clean=False)
     shutil.rmtree(folder / "payments-0")
-    before = harness.read(tmp_path)
-    assert [piece.topic for piece in find_missing_pieces(before.plan, before.segments)] == [
-        "payments"
-    ]
+    assert [piece.topic for piece in _list_missing(tmp_path)] == ["payments"]
     watermarks = f"0\n2\n{TOPIC} 0 24\n{STATE_TOPIC} 0 37\n"
     (folder / "replication-offset-checkpoint").write_text(watermarks)
-    after = harness.read(tmp_path)
-    assert find_missing_pieces(after.plan, after.segments) == []
+    assert _list_missing(tmp_path) == []
 
 
 @pytest.mark.parametrize("is_cut", [False, True])

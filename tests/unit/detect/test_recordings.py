@@ -1,9 +1,5 @@
 """Every recording, audited without Spark: exactly what it is expected to hold."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
 
 from tests import harness
@@ -14,6 +10,6 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
-def test_a_recording_holds_what_it_is_expected_to_hold(folder: Path) -> None:
+def test_a_recording_holds_what_it_is_expected_to_hold(folder):
     expect = read_expectation(folder)
     assert find_mismatches(harness.find(folder / expect.get("input", "logs")), expect) == []

@@ -4,11 +4,8 @@ The proof is one record more: a value of version 1 in `__transaction_state`, whi
 offset commit of version 4, which is proof of the one broker that led the partition then.
 """
 
-from __future__ import annotations
-
 import shutil
 import struct
-from pathlib import Path
 
 import pytest
 
@@ -39,8 +36,8 @@ def _find_planted(planted, logs, version=None):
     return [finding for finding in findings if matches(finding, planted.must)]
 
 
-def _prove_cluster(folder: Path, target: Path, *, is_before: bool = True) -> Path:
-    """A copy with a value of version 1 in front of the coordinator's log, or behind it."""
+def _prove_cluster(folder, target, *, is_before=True):
+    """Makes a copy with a value of version 1 at the start or the end of the coordinator's log."""
     coordinator = Coordinator(CopiedLogs(folder, target))
     partition = next(number for number, rows in coordinator.rows.items() if rows)
     rows = coordinator.rows[partition]
@@ -55,15 +52,13 @@ def _prove_cluster(folder: Path, target: Path, *, is_before: bool = True) -> Pat
 
 
 COMMIT_4 = Rec(builders.offset_key("proof", "t", 0), builders.offset_value(0, version=4))
-"""Of Kafka 4.1 or later."""
+"""Only Kafka 4.1 or later writes it."""
 PREVIEW = Rec(builders.group_key("proof", 3), struct.pack(">hi", 0, 1) + builders.tags({}))
 """ConsumerGroupMetadata: of the newer coordinator, which 3.7 to 3.9 had as a preview."""
 
 
-def _prove_leader(
-    folder: Path, target: Path, *, is_same: bool = True, record: Rec = COMMIT_4
-) -> Path:
-    """A copy in which the leader of each offsets partition, or the leader after it, writes a record that proves it."""
+def _prove_leader(folder, target, *, is_same=True, record=COMMIT_4):
+    """Makes a copy in which the last leader of each offsets partition, or a later one, writes the record."""
     logs = CopiedLogs(folder, target)
     for topic, partition in logs.names():
         if topic == "__consumer_offsets":
@@ -77,9 +72,7 @@ def _prove_leader(
     return target
 
 
-def _set_levels(
-    folder: Path, target: Path, levels: dict[int, int], *, is_cut: bool = False
-) -> Path:
+def _set_levels(folder, target, levels, *, is_cut=False):
     """Makes a copy whose controllers set metadata.version to these levels, by time in ms.
 
     Their directories were formatted for another level. A cut log has the first level only in a snapshot.
@@ -104,15 +97,15 @@ def _set_levels(
 
 
 @pytest.mark.parametrize("is_cut", [False, True])
-@pytest.mark.parametrize("upgraded", ["before", "behind", "never", "taken_back"])
+@pytest.mark.parametrize("upgraded", ["before", "after", "never", "taken_back"])
 @pytest.mark.parametrize("name", RACES[:2])
-def test_a_race_around_an_upgrade(name: str, upgraded: str, is_cut: bool, tmp_path: Path) -> None:
+def test_a_race_around_an_upgrade(name, upgraded, is_cut, tmp_path):
     """Levels that the controllers set tell from when to when the brokers were new."""
     planted = _plant(name, tmp_path / "logs")
     first, last = _read_times(tmp_path / "logs")
     levels = {
         "before": {first - HOUR: 21, first - MINUTE: 25},
-        "behind": {first - HOUR: 21, last + MINUTE: 25},
+        "after": {first - HOUR: 21, last + MINUTE: 25},
         "never": {first - HOUR: 21},
         "taken_back": {first - HOUR: 25, first - MINUTE: 21},
     }[upgraded]
@@ -120,7 +113,7 @@ def test_a_race_around_an_upgrade(name: str, upgraded: str, is_cut: bool, tmp_pa
     assert bool(_find_planted(planted, logs)) == (upgraded != "before")
 
 
-def test_what_came_before_the_first_snapshot_is_not_judged(tmp_path: Path) -> None:
+def test_what_came_before_the_first_snapshot_is_not_judged(tmp_path):
     """The brokers are new by now; the log no longer shows since when."""
     planted = _plant(RACES[0], tmp_path / "logs")
     levels = {_read_times(tmp_path / "logs")[1] + MINUTE: 25}
@@ -130,8 +123,8 @@ def test_what_came_before_the_first_snapshot_is_not_judged(tmp_path: Path) -> No
     assert versions.unknown_until_ms > max(levels) - MINUTE
 
 
-def _read_times(logs: Path) -> tuple[int, int]:
-    """First and last time that a broker stamped."""
+def _read_times(logs):
+    """Returns the first and the last time that a broker wrote."""
     facts = harness.read(logs).replicas
     first = min(replica.first_broker_ms for replica in facts if replica.first_broker_ms is not None)
     return first, max(
@@ -139,9 +132,9 @@ def _read_times(logs: Path) -> tuple[int, int]:
     )
 
 
-@pytest.mark.parametrize("proof", ["none", "before", "behind"])
+@pytest.mark.parametrize("proof", ["none", "before", "after"])
 @pytest.mark.parametrize("name", RACES)
-def test_a_race_of_old_brokers(name: str, proof: str, tmp_path: Path) -> None:
+def test_a_race_of_old_brokers(name, proof, tmp_path):
     planted = _plant(name, tmp_path / "logs")
     logs = tmp_path / "logs"
     if proof != "none":
@@ -151,18 +144,16 @@ def test_a_race_of_old_brokers(name: str, proof: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("is_same", [True, False])
 @pytest.mark.parametrize("name", RACES)
-def test_a_leader_that_proves_the_fix_frees_what_it_wrote(
-    name: str, is_same: bool, tmp_path: Path
-) -> None:
+def test_a_leader_that_proves_the_fix_has_no_races(name, is_same, tmp_path):
     """Its neighbours and those who led before it may still be old: clusters are upgraded a broker at a time."""
     planted = _plant(name, tmp_path / "logs")
     logs = _prove_leader(tmp_path / "logs", tmp_path / "proven", is_same=is_same)
-    # The window of `healed` stood under the leader before.
+    # The window of `healed` was written by the previous leader.
     assert bool(_find_planted(planted, logs)) == (not is_same or name == "healed")
 
 
 @pytest.mark.parametrize(("name", "is_free"), [("bypass", True), ("early_answer", False)])
-def test_a_preview_of_the_newer_group_coordinator(name: str, is_free: bool, tmp_path: Path) -> None:
+def test_a_preview_of_the_newer_group_coordinator(name, is_free, tmp_path):
     """It never had the race of the older one, and answered too early until 4.0 (KAFKA-17877)."""
     planted = _plant(name, tmp_path / "logs")
     logs = _prove_leader(tmp_path / "logs", tmp_path / "proven", record=PREVIEW)
@@ -173,13 +164,13 @@ FAR_MS = 1_890_000_000_000
 """Later than all recordings."""
 
 
-def _find_races(logs: dict[str, Path], root: Path, **settings: str) -> set[str]:
+def _find_races(logs, root, **settings):
     tree = copy_side_by_side(logs, root / "in")
     findings = harness.find(tree, Config(**settings))
-    return {str(finding["class"]) for finding in findings if finding["code"] == "offset_race"}
+    return {finding["class"] for finding in findings if finding["code"] == "offset_race"}
 
 
-def test_races_of_old_brokers_and_of_new_ones(tmp_path: Path) -> None:
+def test_races_of_old_brokers_and_of_new_ones(tmp_path):
     logs, twins, wanted = {}, {}, set()
     for name in RACES:
         planted = _plant(name, tmp_path / name)
@@ -198,7 +189,7 @@ def test_races_of_old_brokers_and_of_new_ones(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("version", [None, "4.0.0", "3.9.0"])
-def test_races_of_a_time_with_an_unknown_version(version: str | None, tmp_path: Path) -> None:
+def test_races_of_a_time_with_an_unknown_version(version, tmp_path):
     """They are not reported, and the run says so: it never looks like a clean one."""
     _plant("bypass", tmp_path / "logs")
     logs = _set_levels(tmp_path / "logs", tmp_path / "in", {FAR_MS: 25}, is_cut=True)
@@ -216,35 +207,29 @@ def test_races_of_a_time_with_an_unknown_version(version: str | None, tmp_path: 
     ("version", "label"),
     [(None, "double_epoch_bump"), ("4.0.0", "double_epoch_bump"), ("4.0.1", "epoch_rule")],
 )
-def test_a_double_bump(version: str | None, label: str, tmp_path: Path) -> None:
+def test_a_double_bump(version, label, tmp_path):
     planted = _plant("double_epoch_bump", tmp_path / "in")
     bumps = _find_planted(planted, tmp_path / "in", version)
     assert {finding["class"] for finding in bumps} == {label}
-    assert all(
-        ("KAFKA-19367" in str(finding["advice"])) == (version != "4.0.1") for finding in bumps
-    )
+    assert all(("KAFKA-19367" in finding["advice"]) == (version != "4.0.1") for finding in bumps)
 
 
 @pytest.mark.parametrize("is_proven", [False, True])
-def test_advice_names_what_the_brokers_may_have(is_proven: bool, tmp_path: Path) -> None:
+def test_advice_names_what_the_brokers_may_have(is_proven, tmp_path):
     planted = _plant("prepare_stuck", tmp_path / "in")
     logs = _prove_cluster(tmp_path / "in", tmp_path / "proven") if is_proven else tmp_path / "in"
-    advice = [str(finding["advice"]) for finding in _find_planted(planted, logs)]
+    advice = [finding["advice"] for finding in _find_planted(planted, logs)]
     assert advice
     assert all(("KAFKA-17877" in text) != is_proven for text in advice)
     assert not any("KAFKA-16352" in text for text in advice), "metadata.version proves 3.8"
 
 
 @pytest.mark.parametrize("version", [None, "3.0.0"])
-def test_advice_names_the_command_that_the_brokers_know(
-    version: str | None, tmp_path: Path
-) -> None:
+def test_advice_names_the_command_that_the_brokers_know(version, tmp_path):
     planted = _plant("orphan_producer", tmp_path / "in")
     for folder in (tmp_path / "in").rglob("__cluster_metadata-0"):
         shutil.rmtree(folder)
-    advice = [
-        str(finding["advice"]) for finding in _find_planted(planted, tmp_path / "in", version)
-    ]
+    advice = [finding["advice"] for finding in _find_planted(planted, tmp_path / "in", version)]
     assert advice
     assert all("--start-offset" in text for text in advice)
     assert all(("--coordinator-epoch" in text) == (version is None) for text in advice)
