@@ -72,7 +72,7 @@ def _print_page(page: str) -> None:
         first, *items = paragraph.split("\n* ")
         _print_wrapped(first)
         for item in items:
-            _print_wrapped(f"* {item}", 2)
+            _print_wrapped("* " + item.replace("\n  ", " "), 2)
         print()
 
 

@@ -15,7 +15,7 @@ from pipeline.detect.common.detector import Need
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import EXPORT, LOG, Skipped
 from pipeline.silver.facts import Facts
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.text import format_count
 from pipeline.wire.batch import is_damage
 from schemas import silver
@@ -89,8 +89,8 @@ def _describe_missing(facts: Facts, pieces: list[MissingPiece]) -> list[str]:
     """Names what is certainly missing. An absent offsets partition matters only if a transaction lists it."""
     optional = {piece for piece in pieces if (piece.kind, piece.topic) == (ABSENT, OFFSETS_TOPIC)}
     only = {"topic": {piece.topic for piece in optional}}
-    side = Side(silver.TRANSACTION_PARTITION, ["partition"], only=only)
-    listed = {row["partition"] for row in facts.summarise(side, ["partition"])}
+    query = Query(silver.TRANSACTION_PARTITION, ["partition"], only=only)
+    listed = {row["partition"] for row in facts.summarise(query, ["partition"])}
     return [
         piece.what
         for piece in pieces

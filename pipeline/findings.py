@@ -21,7 +21,7 @@ from pipeline.settings.sections import Selection
 from pipeline.silver import broker_versions
 from pipeline.silver.broker_versions import Proven
 from pipeline.silver.facts import Facts
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.text import sanitise
 from schemas import bronze, gold
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -138,7 +138,7 @@ def _locate_evidence(facts: Facts, rows: list[Finding]) -> Positions:
             if topic in (None, replica.topic)
             for offset in offsets.get(get_partition(replica), ())
         ]
-        batches = Side(
+        batches = Query(
             table,
             (*key, "position", "segment_id"),
             only={name: {row[name] for row in wanted} for name in key},

@@ -18,7 +18,7 @@ from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.report.examples import format_reference
 from pipeline.report.words import join_some, name_partition
 from pipeline.settings.patterns import fits
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.silver.run import Run
 from pipeline.storage import stored
 from pipeline.text import format_count, plural
@@ -73,13 +73,13 @@ def _describe_unowned(run: Run, patience_ms: int) -> Iterator[str]:
 def _describe_incomplete(run: Run, before_ms: int | None) -> Iterator[str]:
     """Names the absent partitions of transactions that were decided before a time, but never completed."""
     key, prepare_ms = ("topic", "partition"), field("prepare_ms")
-    side = Side(
+    query = Query(
         silver.TRANSACTION_PARTITION,
         (*key, "prepare_ms"),
         where=None if before_ms is None else prepare_ms.is_null() | (prepare_ms < before_ms),
         only={"state": PREPARE, "status": ["not_copied"]},
     )
-    for row in sorted(run.to_facts().summarise(side, key), key=name_partition):
+    for row in sorted(run.to_facts().summarise(query, key), key=name_partition):
         count = row["count"]
         yield (
             f"{name_partition(row)} is in no copy, and {format_count(count, 'transaction')} that "
@@ -114,7 +114,7 @@ def _describe_lost_brokers(run: Run, earlier: Sequence[dict[str, Any]]) -> Itera
             ]
             if missing:
                 yield (
-                    f"broker {broker} is not in the copy, as it was in run {before['run_id']}, and nobody else in it "
+                    f"broker {broker} is not in the copy, but it was in run {before['run_id']}, and no other broker "
                     f"has {join_some(missing)}"
                 )
 

@@ -43,7 +43,7 @@ from pipeline.detect.common.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.silver.facts import Facts, Row, select_details
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
@@ -210,7 +210,7 @@ def _read_tombstones_at_join(facts: Facts) -> list[Row]:
     """Reads the tombstones of offsets between an empty generation of a classic group and its next one."""
     table = silver.COMMITTED_OFFSET
     deletes_commit = field("previous_record_offset").is_valid() & field("append_ms").is_valid()
-    tombstones = Side(table, table.names, deletes_commit, {"outcome": ["deleted"]})
+    tombstones = Query(table, table.names, deletes_commit, {"outcome": ["deleted"]})
     group_ids = {row["group_id"] for row in facts.summarise(tombstones, ["group_id"])}
     if not group_ids:
         return []
@@ -250,7 +250,7 @@ def _find_mixed(facts: Facts) -> Iterator[Finding]:
     kinds = ("is_transactional", "previous_is_transactional")
     columns = (*_KEY, *kinds, "record_offset", "offsets_partition")
     is_turn = field(kinds[0]) != field(kinds[1])
-    turns = Side(silver.COMMITTED_OFFSET, columns, is_turn, {"outcome": ["materialised"]})
+    turns = Query(silver.COMMITTED_OFFSET, columns, is_turn, {"outcome": ["materialised"]})
     for row in facts.summarise(turns, _KEY, order=["record_offset"], first=["offsets_partition"]):
         yield describe(
             row,
@@ -289,7 +289,7 @@ def _find_beyond_end(facts: Facts) -> list[Finding]:
                 **pick(row, "topic", "partition", "group_id", first_offset="record_offset"),
             )
 
-    commits = Side(
+    commits = Query(
         silver.COMMITTED_OFFSET,
         (*_KEY, "committed_offset", "record_offset", "offsets_partition"),
         only={"outcome": ("materialised", "deleted", "no_group")},

@@ -29,7 +29,7 @@ from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.replay.known_defects import find_fixed_leaders, is_fixed
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.storage.grouping import Grouping
 from schemas import silver
 from schemas.codes import TXN_TOPIC
@@ -103,7 +103,7 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
 def _find_shared_producer_ids(facts: Facts) -> Iterator[Finding]:
     key, details = ("copy", "producer_id"), ("transactional_id", "coordinator_partition")
     holders = Grouping(key, min=details, max=["transactional_id"])
-    (producers,) = facts.group(Side(silver.OWNER, (*key, *details)), holders)
+    (producers,) = facts.group(Query(silver.OWNER, (*key, *details)), holders)
     is_shared = field("transactional_id_min") != field("transactional_id_max")
     for row in producers.filter(is_shared).to_pylist():
         yield describe(

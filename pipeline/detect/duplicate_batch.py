@@ -39,7 +39,7 @@ from pipeline.detect.common.finding import (
     pick_batch,
 )
 from pipeline.silver.facts import Facts, Row, find_last_before
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas import silver
 
@@ -61,11 +61,11 @@ _KEEP = (
 
 def find(facts: Facts) -> list[Finding]:
     """Returns one finding for each later batch. An aborted batch does not count: no consumer has to read it."""
-    events = Side(
+    events = Query(
         silver.SEQUENCE_EVENT, silver.SEQUENCE_EVENT.names, only={"kind": ("exact", "overlap")}
     )
     producers = facts.summarise(events._replace(where=field("is_transactional")), PRODUCER_KEY)
-    aborts = Side(
+    aborts = Query(
         silver.PARTITION_TXN,
         (*PRODUCER_KEY, "first_offset", "marker_offset", "marker_type"),
         field("first_offset").is_valid() & (field("marker_type") == CONTROL_ABORT),

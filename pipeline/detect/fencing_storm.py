@@ -30,7 +30,7 @@ from pipeline.detect.common.finding import Finding, cite_coordinator, pick
 from pipeline.replay.application import identify_application
 from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH
 from pipeline.silver.facts import Facts
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.silver.transaction_times import DAY_MS
 from pipeline.storage.grouping import Grouping, sort_rows, split_rows
 from pipeline.text import format_count, format_span
@@ -73,7 +73,7 @@ _EPOCHS_FOR_A_RATE = 100
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each transactional id and class."""
     fences, producers = facts.group(
-        Side(silver.COORDINATOR_STEP, _COLUMNS, only={"cause": _CAUSES}),
+        Query(silver.COORDINATOR_STEP, _COLUMNS, only={"cause": _CAUSES}),
         Grouping(_ID, _IS_FENCE),
         Grouping(
             (*_ID, "producer_id"),
@@ -93,8 +93,8 @@ def _read_steps(
     facts: Facts, where: pc.Expression, **only: Collection[Any]
 ) -> Iterator[tuple[Any, pa.Table]]:
     """Yields the steps of a few suspects by copy and id, in the order of time."""
-    side = Side(silver.COORDINATOR_STEP, _COLUMNS, where, {"cause": _CAUSES, **only})
-    return split_rows(sort_rows(facts.read_table(side), *_ID, "append_ms", "offset"), *_ID)
+    query = Query(silver.COORDINATOR_STEP, _COLUMNS, where, {"cause": _CAUSES, **only})
+    return split_rows(sort_rows(facts.read_table(query), *_ID, "append_ms", "offset"), *_ID)
 
 
 def _find_storms(facts: Facts, fence_counts: pa.Table) -> Iterator[Finding]:

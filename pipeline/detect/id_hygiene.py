@@ -29,7 +29,7 @@ from pipeline.detect.common.finding import Finding, cite, cite_coordinator, pick
 from pipeline.replay.application import Application, identify_application
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
 from pipeline.storage.grouping import Grouping, split_rows
 from pipeline.text import format_count, format_span
@@ -72,7 +72,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     columns = (*_ID, "txn_timeout_ms", "coordinator_partition", "first_step_offset")
     longest_first = ("-txn_timeout_ms", "coordinator_partition", "first_step_offset")
     ids, ids_above_max = facts.group(
-        Side(silver.TRANSACTION, columns),
+        Query(silver.TRANSACTION, columns),
         Grouping(_ID),
         Grouping(_ID, is_above_max, order=longest_first),
     )
@@ -152,7 +152,7 @@ def _find_expired(facts: Facts) -> Iterator[Finding]:
     offsets = {
         cause: keep_if(field("cause") == cause, field("offset")) for cause in ("expiry", "init")
     }
-    steps = Side(silver.COORDINATOR_STEP, (*key, "cause", "offset"), only={"cause": list(offsets)})
+    steps = Query(silver.COORDINATOR_STEP, (*key, "cause", "offset"), only={"cause": list(offsets)})
     (ids,) = facts.group(steps, Grouping(key, computed=offsets, min=["expiry"], max=["init"]))
     for _, returned in split_rows(ids.filter(field("init_max") > field("expiry_min")), "copy"):
         (row,) = returned[:1].to_pylist()
@@ -179,7 +179,7 @@ def _find_expired(facts: Facts) -> Iterator[Finding]:
 
 def _find_interleaved(facts: Facts) -> Iterator[Finding]:
     """Reports each id whose older producer id still wrote to a partition after the newer one had begun."""
-    (ids,) = facts.group(Side(silver.OWNER, _ID), Grouping(_ID))
+    (ids,) = facts.group(Query(silver.OWNER, _ID), Grouping(_ID))
     names = ids.filter(field("count") > 1)["transactional_id"].to_pylist()
     get_owner = itemgetter(*_ID, "producer_id")
     ranks = {
@@ -189,7 +189,7 @@ def _find_interleaved(facts: Facts) -> Iterator[Finding]:
     place = (*_ID, "topic", "partition")
     key, offsets = (*place, "producer_id"), ("first_offset", "last_offset")
     has_data = field("first_offset").is_valid()
-    writes = Side(silver.PARTITION_TXN, key + offsets, has_data, {"transactional_id": names})
+    writes = Query(silver.PARTITION_TXN, key + offsets, has_data, {"transactional_id": names})
     extents = facts.summarise(writes, key, min=["first_offset"], max=["last_offset"])
     overlaps = {}
     owned = (row for row in extents if get_owner(row) in ranks)

@@ -28,7 +28,7 @@ from pipeline.detect.common.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.storage.grouping import Grouping
 from pipeline.text import format_count, format_span, plural
 from schemas import bronze
@@ -97,8 +97,8 @@ def _measure_waiting(
     def add_lso(rows: pa.Table) -> pa.Table:
         return rows.append_column("lso", offsets.take(pc.index_in(rows["replica_id"], replica_ids)))
 
-    def select(table: Table, columns: Sequence[str], wanted: Collection[int]) -> Side:
-        return Side(table, ("replica_id", *columns), only={"replica_id": wanted}, prepare=add_lso)
+    def select(table: Table, columns: Sequence[str], wanted: Collection[int]) -> Query:
+        return Query(table, ("replica_id", *columns), only={"replica_id": wanted}, prepare=add_lso)
 
     (batches,) = facts.group(select(bronze.BATCH, _BATCH, stable_offsets), _BATCHES_BEHIND)
     offset_logs = [key for key in stable_offsets if facts.replica_by_id[key].topic == OFFSETS_TOPIC]

@@ -48,7 +48,7 @@ from pipeline.detect.common.finding import (
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.replay.markers.torn import LATE_COPY, SKIPPED
 from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.text import format_count
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
@@ -137,7 +137,7 @@ def find(facts: Facts) -> Iterator[Finding]:
         if label in _TITLES:
             yield _describe_marker(row, label)
     key, figures = ("alignment", "copy", "topic", "partition"), ("marker_offset", "marker_ms")
-    unjudged = Side(silver.PARTITION_TXN, key + figures, only={"alignment": list(_UNJUDGED)})
+    unjudged = Query(silver.PARTITION_TXN, key + figures, only={"alignment": list(_UNJUDGED)})
     yield from map(_describe_unjudged, facts.summarise(unjudged, key, min=figures, max=figures))
 
 
@@ -255,8 +255,8 @@ def _describe_unjudged(row: Row) -> Finding:
 
 def _describe_untimed(facts: Facts) -> Iterator[str]:
     """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
-    side = Side(silver.PARTITION_TXN, ["topic"], only={"alignment": ["other_clock"]})
-    for row in facts.summarise(side, ["topic"]):
+    query = Query(silver.PARTITION_TXN, ["topic"], only={"alignment": ["other_clock"]})
+    for row in facts.summarise(query, ["topic"]):
         yield (
             f"{format_count(row['count'], 'marker')} of {row['topic']} not judged: "
             "the brokers' clocks differ by more than clock_skew_ms"

@@ -48,7 +48,7 @@ from pipeline.replay.known_defects import DEFECTS, find_fixed_leaders, is_fixed
 from pipeline.replay.version_bounds import parse_version
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, Row, group_rows, select_details, to_arrays
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
@@ -91,7 +91,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     """Yields the windows of each group and producer, and each record or marker that shows more than a window."""
     table, keep_exposed = silver.COMMITTED_OFFSET, _make_version_filter(facts, _RACE, _COMMIT)
     is_window = (field("race_ms") >= 0) & (field("race_ms") < facts.config.race_window_ms)
-    in_window = Side(table, table.names, is_window, {"is_transactional": [True]}, keep_exposed)
+    in_window = Query(table, table.names, is_window, {"is_transactional": [True]}, keep_exposed)
 
     def count_by_gap(piece: pa.Table) -> pa.Table:
         return keep_exposed(piece).group_by([*_WINDOW, "race_ms"]).aggregate(_FIGURES)
@@ -209,7 +209,7 @@ def _describe_early(row: Row) -> Finding:
     )
 
 
-def _read_rewinds(facts: Facts, in_window: Side) -> list[Row]:
+def _read_rewinds(facts: Facts, in_window: Query) -> list[Row]:
     """Reads the transactional commits that went back after a commit in a window. Reset tools use no transaction."""
     is_lower = field("committed_offset") < field("previous_committed_offset")
     is_rewind = is_lower & field("is_transactional") & field("previous_is_transactional")
@@ -285,7 +285,7 @@ def _explain_unjudged(facts: Facts) -> str | None:
     for copy, brokers in broker_versions.find_known(facts).items():
         if brokers.unknown_until_ms > NEVER:
             is_unjudged = is_near & (field("append_ms") < brokers.unknown_until_ms)
-            commits = Side(silver.COMMITTED_OFFSET, columns, is_unjudged, {"copy": [copy]})
+            commits = Query(silver.COMMITTED_OFFSET, columns, is_unjudged, {"copy": [copy]})
             count += sum(row["count"] for row in facts.summarise(commits, ["copy"]))
     if not count:
         return None

@@ -28,7 +28,7 @@ from pyarrow.compute import field
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite, describe, fill, format_offsets, pick
 from pipeline.silver.facts import Facts, Row, group_rows, to_arrays
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -68,7 +68,7 @@ _ADVICE = {
 """The advice of the classes that show no loss."""
 _PLACE = ("copy", "topic", "partition", "broker_id")
 _IDENTITY = ("producer_id", "producer_epoch", "base_sequence", "crc")
-_DIFFERING = Side(
+_DIFFERING = Query(
     silver.REPLICA_COMPARISON, silver.REPLICA_COMPARISON.names, field("result") != "same"
 )
 _IS_DATA = (field("result") != "same") & (field("is_control").is_null() | ~field("is_control"))
@@ -121,7 +121,7 @@ def _find_committed(facts: Facts) -> set[int]:
         "alignment": {"aligned", "resent"},
     }
     key = ("replica_id", "producer_id", "transaction_epoch")
-    empty = Side(
+    empty = Query(
         silver.PARTITION_TXN, (*key, "first_offset"), field("first_offset").is_null(), only
     )
     sessions = group_rows(facts.summarise(empty, key), *key)
@@ -174,7 +174,7 @@ def _read_lost_batches(facts: Facts, pair_of: dict[int, Row]) -> pa.Table:
         return wanted.join(_add_identity(piece), key, ["replica_id", *key[1:]], "left semi")
 
     only = {"replica_id": {row["replayed_id"] for row in pair_of.values()}, "is_control": {False}}
-    batches = Side(bronze.BATCH, ("replica_id", *_IDENTITY), only=only, prepare=keep_resent)
+    batches = Query(bronze.BATCH, ("replica_id", *_IDENTITY), only=only, prepare=keep_resent)
     resent = facts.read_table(batches)
     return differing.join(resent, key, join_type="left anti") if resent else differing
 
@@ -244,7 +244,7 @@ def _read_lineages(facts: Facts, replica_ids: set[int]) -> dict[int, Lineage]:
     columns = ("base_offset", "partition_leader_epoch", "max_timestamp_ms")
     extremes: dict[int, list[set[int]]] = defaultdict(lambda: [set() for _ in columns])
     for table in (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT):
-        batches = Side(table, ("replica_id", *columns), only={"replica_id": replica_ids})
+        batches = Query(table, ("replica_id", *columns), only={"replica_id": replica_ids})
         for row in facts.summarise(batches, ["replica_id"], min=columns, max=columns):
             for name, values in zip(columns, extremes[row["replica_id"]]):
                 values |= {row[f"{name}_min"], row[f"{name}_max"]} - {None}

@@ -36,7 +36,7 @@ from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.settings.sections import Health
 from pipeline.silver import transaction_times
 from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.silver.transaction_times import HAS_DEADLINE, is_one_clock, keep_if
 from pipeline.storage.grouping import Grouping, compute_percentiles, select_rows, split_rows
 from pipeline.text import format_count, format_span, plural
@@ -98,7 +98,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     columns = (*_KEPT, *transaction_times.TIME_COLUMNS, "state")
     details = (*_DETAILS, "txn_timeout_ms", "is_open")
     examples, histograms, timed_out = facts.group(
-        Side(silver.TRANSACTION, columns, prepare=select_slow),
+        Query(silver.TRANSACTION, columns, prepare=select_slow),
         Grouping(key, order=("-took_ms", "first_step_offset"), first=details),
         Grouping((*key, "took_ms", "txn_timeout_ms")),
         Grouping(["producer_id"], field("label") == "timed_out"),
@@ -106,7 +106,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     if not examples:
         return
     only = {"transactional_id": examples["transactional_id"].to_pylist()}
-    counts = facts.summarise(Side(silver.TRANSACTION, _ID, only=only), _ID)
+    counts = facts.summarise(Query(silver.TRANSACTION, _ID, only=only), _ID)
     totals = {itemgetter(*_ID)(row): row["count"] for row in counts}
     hidden = group_rows(_count_hidden_records(facts, timed_out["producer_id"].to_pylist()), *_ID)
     for row, (_, histogram) in zip(examples.to_pylist(), split_rows(histograms, *key), strict=True):
@@ -192,7 +192,7 @@ def _correct_times(
 def _count_hidden_records(facts: Facts, producer_ids: list[int]) -> list[Row]:
     """Returns what the timed-out transactions of each id wrote to each partition, most records first."""
     log = ("copy", "coordinator_partition")
-    timeouts = Side(
+    timeouts = Query(
         silver.TRANSACTION,
         (*_ID_IN_LOG, "first_step_offset"),
         only={"producer_id": producer_ids, "cause": ["timeout"]},
@@ -200,7 +200,7 @@ def _count_hidden_records(facts: Facts, producer_ids: list[int]) -> list[Row]:
     )
     data = ("topic", "partition", "first_offset", "last_offset", "record_count")
     has_records = (field("record_count") > 0) & ~field("topic").isin(INTERNAL_TOPICS)
-    aborts = Side(
+    aborts = Query(
         silver.PARTITION_TXN,
         (*log, "transaction_offset", *data),
         has_records

@@ -24,7 +24,7 @@ from pipeline.replay.version_bounds import Evidence, format_version
 from pipeline.replay.version_times import ClusterVersions
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from schemas import silver
 
 CODE = "version_inferred"
@@ -47,7 +47,7 @@ _ADVICE = {
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each class and copy."""
     columns = ("copy", "transaction_version")
-    counts = facts.summarise(Side(silver.TRANSACTION, columns), columns)
+    counts = facts.summarise(Query(silver.TRANSACTION, columns), columns)
     yield from map(_describe_transactions, group_rows(counts, "copy").values())
     yield from describe_versions(
         broker_versions.find_formats(facts), broker_versions.find_known(facts)

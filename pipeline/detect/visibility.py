@@ -38,7 +38,7 @@ from pipeline.detect.common.broker_files import (
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite, describe, pick
 from pipeline.silver.facts import Facts, Row, select_details
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 from schemas import bronze, silver
 
@@ -91,7 +91,7 @@ def find(facts: Facts) -> list[Finding]:
             replicas[replica_id] = place, [(base, base in indexes) for base in sorted(logs)]
     entries = select_details(bronze.SIDECAR, _ENTRY, replicas, entry_kind="aborted_txn")
     is_abort = field("marker_type") == CONTROL_ABORT
-    aborts = Side(silver.PARTITION_TXN, PRODUCER_KEY + _TRANSACTION, is_abort, entries.only)
+    aborts = Query(silver.PARTITION_TXN, PRODUCER_KEY + _TRANSACTION, is_abort, entries.only)
     compare = partial(facts.join, partial(_judge_producer, replicas), PRODUCER_KEY, entries)
     findings = compare(aborts)
     # Most transactions commit. They are read only to see whether a wrong entry hides one of them.

@@ -23,7 +23,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
-from pipeline import workers
 from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.inputs.inventory import Plan
@@ -31,7 +30,7 @@ from pipeline.replay.columns import NONE, Longs
 from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
-from pipeline.silver.joins import ShareReader, Side, join_sides
+from pipeline.silver.joins import Query, ShareReader, join_sides
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.grouping import Grouping, group_table
@@ -79,58 +78,61 @@ class Facts:
         where: pc.Expression | None = None,
         **only: Collection[Any],
     ) -> Iterator[Row]:
-        """Yields the matching rows in no particular order. The arguments are the fields of a `Side`."""
-        for piece in self._read_pieces(Side(table, columns or table.names, where, only)):
+        """Yields the matching rows in no particular order. The arguments are the fields of a `Query`."""
+        for piece in self._read_pieces(Query(table, columns or table.names, where, only)):
             yield from piece.to_pylist()
 
-    def read_table(self, side: Side, limit: int = sys.maxsize) -> pa.Table:
+    def read_table(self, query: Query, limit: int = sys.maxsize) -> pa.Table:
         """Returns the prepared rows as one Arrow table. If nothing matches, the table has no columns.
 
         Reading stops as soon as there are more rows than the limit.
         """
         pieces, row_count = [], 0
-        for piece in self._read_pieces(side):
+        for piece in self._read_pieces(query):
             pieces.append(piece)
             row_count += len(piece)
             if row_count > limit:
                 break
         return pa.concat_tables(pieces or [pa.table({})])
 
-    def summarise(self, side: Side, key: Sequence[str], **figures: Any) -> list[Row]:
+    def summarise(self, query: Query, key: Sequence[str], **figures: Any) -> list[Row]:
         """Returns a row for each value of the key, in order, with its `count` and the figures of a `Grouping`."""
-        (groups,) = self.group(side, Grouping(key, **figures))
+        (groups,) = self.group(query, Grouping(key, **figures))
         return list(groups.to_pylist())
 
-    def group(self, side: Side, *groupings: Grouping) -> list[pa.Table]:
+    def group(self, query: Query, *groupings: Grouping) -> list[pa.Table]:
         """Computes several groupings in one pass, and returns an Arrow table for each."""
-
-        def aggregate(function: Callable[..., Result], *_: Any, **search: Any) -> Iterator[Result]:
-            readers = self._divide(side._replace(**search))
-            return workers.run_tasks(lambda read: function(read()), readers)
-
+        list_readers = partial(self.list_readers, where=query.where)
         return group_table(
-            aggregate, side.table, side.columns, *groupings, prepare=side.prepare, **side.only
+            list_readers,
+            query.table,
+            query.columns,
+            *groupings,
+            prepare=query.prepare,
+            **query.only,
         )
 
     def join(
-        self, function: Callable[..., Iterable[Result]], key: Sequence[str], *sides: Side
+        self, function: Callable[..., Iterable[Result]], key: Sequence[str], *queries: Query
     ) -> list[Result]:
         """Calls a function once for each value of the key, and returns all that it yields.
 
-        The function gets a list of rows for each side, in no particular order; some lists may be empty. Key columns
+        The function gets a list of rows for each query, in no particular order; some lists may be empty. Key columns
         must not be null.
         """
-        return join_sides(function, key, [(side, self._divide(side)) for side in sides])
+        return join_sides(function, key, [(query, self._divide(query)) for query in queries])
 
-    def _divide(self, side: Side) -> Sequence[ShareReader]:
-        if not all(side.only.values()):
+    def _divide(self, query: Query) -> Sequence[ShareReader]:
+        if not all(query.only.values()):
             return []
-        return self.list_readers(side.table, columns=side.columns, only=side.only, where=side.where)
+        return self.list_readers(
+            query.table, columns=query.columns, only=query.only, where=query.where
+        )
 
-    def _read_pieces(self, side: Side) -> Iterator[pa.Table]:
-        prepare = side.prepare
-        readers = [partial(lambda read: map(prepare, read()), read) for read in self._divide(side)]
-        return stored.read_shares(readers, is_filtered=bool(side.only) or side.where is not None)
+    def _read_pieces(self, query: Query) -> Iterator[pa.Table]:
+        prepare = query.prepare
+        readers = [partial(lambda read: map(prepare, read()), read) for read in self._divide(query)]
+        return stored.read_shares(readers, is_filtered=bool(query.only) or query.where is not None)
 
     @cached_property
     def unusual_transactions(self) -> list[Row]:
@@ -180,7 +182,7 @@ def select_details(
     replica_ids: Collection[int],
     is_wanted: Callable[[Row], bool] = lambda row: True,
     **text: str,
-) -> Side:
+) -> Query:
     """Selects rows of a bronze table that is stored as JSON. Keywords name columns and the texts that they hold."""
     schema = pa.schema([build_arrow_schema(table).field(name) for name in columns])
 
@@ -194,7 +196,7 @@ def select_details(
 
     # Parsing is slow, so rows without the first text are dropped before it.
     where = pc.match_substring(field("detail"), next(map(json.dumps, text.values()), ""))
-    return Side(table, ("replica_id", "detail"), where, {"replica_id": replica_ids}, parse)
+    return Query(table, ("replica_id", "detail"), where, {"replica_id": replica_ids}, parse)
 
 
 def to_arrays(rows: pa.Table) -> dict[str, Longs]:

@@ -30,7 +30,7 @@ _PYTHON_ROWS = 4096
 """How many rows are converted to Python objects at a time."""
 
 
-class Side(NamedTuple):
+class Query(NamedTuple):
     """Some rows and columns of a bronze or silver table.
 
     Attributes:
@@ -49,7 +49,7 @@ class Side(NamedTuple):
 def join_sides(
     function: Callable[..., Iterable[Result]],
     key: Sequence[str],
-    sides: Sequence[tuple[Side, Sequence[ShareReader]]],
+    sides: Sequence[tuple[Query, Sequence[ShareReader]]],
 ) -> list[Result]:
     """Carries out `Facts.join` for sides with the readers of their shares."""
     shares = [

@@ -26,7 +26,7 @@ from pipeline.storage.grouping import (
     Grouping,
     Prepare,
     compute_percentiles,
-    group_table,
+    make_grouper,
     sort_rows,
     split_rows,
 )
@@ -97,7 +97,7 @@ def write_in_background(run: Run) -> Iterator[None]:
 
 def compute_metrics(output: str, run_id: str, pattern: str | None) -> Iterator[Metric]:
     """Yields all figures of a run. The pattern is the setting `health.application_pattern`."""
-    group = partial(group_table, partial(stored.aggregate, output=output, run_id=run_id))
+    group = make_grouper(output, run_id)
     (applications,) = group(
         silver.TRANSACTION,
         ["transactional_id"],

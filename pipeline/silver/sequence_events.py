@@ -20,7 +20,7 @@ from pyspark.sql import functions as F
 from pipeline.silver import history
 from pipeline.silver.arrow_shuffle import drop_overlaps
 from pipeline.silver.facts import Facts, Row
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.silver.run import Run, clear_table
 from pipeline.storage import stored, tables
 from pipeline.storage.arrow import parse_ddl
@@ -37,7 +37,7 @@ _INPUT = (*history.REPLICA_COLUMNS, *history.BATCH_COLUMNS)
 _REPLICA_DDL = (
     "replica_id bigint, copy int, topic string, partition int, history_start_offset bigint"
 )
-_IRREGULAR = Side(silver.PARTITION_TXN, ("copy", *_PRODUCER, _LAST), field(_LAST).is_valid())
+_IRREGULAR = Query(silver.PARTITION_TXN, ("copy", *_PRODUCER, _LAST), field(_LAST).is_valid())
 
 
 def write_events(run: Run) -> None:
@@ -65,7 +65,7 @@ def read_batches(facts: Facts, limit: int) -> list[Row] | None:
 
     columns = ("segment_id", "replica_id", *history.BATCH_COLUMNS)
     only = {name: producers[name].unique().to_pylist() for name in _PRODUCER}
-    batches = facts.read_table(Side(bronze.BATCH, columns, only=only, prepare=select), limit)
+    batches = facts.read_table(Query(bronze.BATCH, columns, only=only, prepare=select), limit)
     return None if len(batches) > limit else list(batches.to_pylist())
 
 

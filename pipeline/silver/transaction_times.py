@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
 from itertools import pairwise
 
 import numpy as np
@@ -23,7 +22,7 @@ from pipeline import workers
 from pipeline.replay.columns import Longs, group_row_numbers
 from pipeline.storage import stored
 from pipeline.storage.arrow_arrays import to_longs
-from pipeline.storage.grouping import Grouping, Prepare, group_table, select_rows
+from pipeline.storage.grouping import Grouping, Prepare, make_grouper, select_rows
 from pipeline.workers import Result
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC
@@ -151,8 +150,7 @@ def _pack_spans(rows: pa.Table) -> bytes:
 
 def _choose_cuts(output: str, run_id: str, window_count: int) -> list[int]:
     """Returns the times that divide the transactions into windows of about equal size."""
-    (minutes,) = group_table(
-        partial(stored.aggregate, output=output, run_id=run_id),
+    (minutes,) = make_grouper(output, run_id)(
         silver.TRANSACTION,
         ("start_ms", "ongoing_ms"),
         Grouping(["minute"], BEGIN_MS.is_valid(), {"minute": round_down(BEGIN_MS, MINUTE_MS)}),

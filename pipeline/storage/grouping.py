@@ -14,7 +14,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow import acero
 
+from pipeline import workers
 from pipeline.replay.columns import Longs
+from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from schemas.table import Table
 
@@ -47,7 +49,7 @@ class Grouping(NamedTuple):
 
 
 def group_table(
-    aggregator: Callable[..., Iterator[Any]],
+    list_readers: Callable[..., Sequence[Callable[[], Iterable[pa.Table]]]],
     table: Table,
     columns: Sequence[str],
     *groupings: Grouping,
@@ -57,7 +59,7 @@ def group_table(
     """Computes several groupings in one pass over a table. Each result is sorted by its keys.
 
     Args:
-        aggregator: `stored.aggregate` with its output and run filled in.
+        list_readers: `stored.list_share_readers` with its output and run filled in.
         table: The table to read.
         columns: The columns to read.
         *groupings: The questions.
@@ -67,14 +69,20 @@ def group_table(
     columns = list(dict.fromkeys(columns))
     results = []
     if groupings and all(only.values()):
-        group_share = partial(_group_share, groupings, prepare)
-        results = _merge_all(groupings, aggregator(group_share, table, columns=columns, only=only))
+        readers = list_readers(table, columns=columns, only=only)
+        shares = workers.run_tasks(lambda read: _group_share(groupings, prepare, read()), readers)
+        results = _merge_all(groupings, shares)
     if not results:
         no_rows = pa.Table.from_batches([], build_arrow_schema(table)).select(columns)
         return _group_share(groupings, prepare, [no_rows])
     return [
         sort_rows(rows, *grouping.keys) for grouping, rows in zip(groupings, results, strict=True)
     ]
+
+
+def make_grouper(output: str, run_id: str) -> Callable[..., list[pa.Table]]:
+    """Returns `group_table` for the stored tables of one run."""
+    return partial(group_table, partial(stored.list_share_readers, output=output, run_id=run_id))
 
 
 def select_rows(

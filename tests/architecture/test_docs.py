@@ -98,6 +98,11 @@ def test_the_recordings_name_known_classes() -> None:
                     assert name in class_names or entry["code"] not in CLASSES
 
 
+def test_explain_joins_the_lines_of_a_list_item(capsys: pytest.CaptureFixture[str]) -> None:
+    explain.run("zombie_write")
+    assert not re.search(r"\S  +\S", capsys.readouterr().out)
+
+
 def test_a_docstring_without_a_part_is_refused() -> None:
     text = explain.PAGES["manual_abort"]
     assert generate.render_detector_page("manual_abort", text).startswith("# manual_abort\n")

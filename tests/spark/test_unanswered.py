@@ -45,7 +45,7 @@ def test_a_missing_broker_is_asked_for_where_nobody_else_has_its_partitions(
     assert verdict is Verdict.UNKNOWN
     assert reasons == [
         "s-topic-1 is in no copy, and 2 transactions that list it were decided and never completed",
-        f"broker 3 is not in the copy, as it was in run {second.run_id}, and nobody else in it has s-topic-1",
+        f"broker 3 is not in the copy, but it was in run {second.run_id}, and no other broker has s-topic-1",
     ]
 
 
@@ -64,9 +64,7 @@ def test_a_run_over_some_topics_does_not_tell_what_brokers_had(
     whole = run_audit(spark, tmp_path / "in", out)
     assert run_audit(spark, tmp_path / "in", out, **some).verdict is Verdict.PASSED
     shutil.rmtree(tmp_path / "in" / "2")
-    lost = (
-        f"broker 2 is not in the copy, as it was in run {whole.run_id}, and nobody else in it has"
-    )
+    lost = f"broker 2 is not in the copy, but it was in run {whole.run_id}, and no other broker has"
     assert _judge(spark, tmp_path / "in", out) == (Verdict.UNKNOWN, [f"{lost} a-1, b-2"])
     part = run_audit(spark, tmp_path / "in", out, **some)
     assert part.summary["could_not_judge"] == [f"{lost} a-1"]

@@ -19,15 +19,15 @@ def test_groups_are_merged_across_pieces_and_shares(monkeypatch):
         ]
     )
 
-    def aggregate(function, *_, **__):
-        for starts in (range(0, 60, 5), (), range(60, 100, 5)):
-            yield function(rows.slice(start, 5) for start in starts)
+    def list_readers(*_, **__):
+        shares = (range(0, 60, 5), (), range(60, 100, 5))
+        return [[rows.slice(start, 5) for start in starts].copy for starts in shares]
 
     question = grouping.Grouping(
         ["copy"], sum=["offset"], min=["offset"], order=["-offset"], first=["state"]
     )
     (result,) = grouping.group_table(
-        aggregate, silver.COORDINATOR_STEP, rows.column_names, question
+        list_readers, silver.COORDINATOR_STEP, rows.column_names, question
     )
     assert result.to_pylist() == [
         {"copy": 0, "count": 50, "offset_sum": 2450, "offset_min": 0, "offset": 98, "state": 98},

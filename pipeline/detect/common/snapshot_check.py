@@ -14,7 +14,7 @@ from pyarrow.compute import field
 from pipeline.detect.common.broker_files import PRODUCER_KEY, LogPlace
 from pipeline.replay.columns import NONE, Longs, group_row_numbers
 from pipeline.silver.facts import Facts, Row, find_last_before, select_details, to_arrays
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT, MAX_SEQUENCE, NO_SEQUENCE
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze, silver
@@ -42,14 +42,14 @@ def find_wrong_entries(facts: Facts, places: Mapping[int, LogPlace]) -> list[Row
         partial(_check_producer, {replica_id: places[replica_id] for replica_id in ends}),
         PRODUCER_KEY,
         select_details(bronze.SIDECAR, _ENTRY, ends, entry_kind="producer_snapshot"),
-        Side(
+        Query(
             bronze.BATCH,
             (*PRODUCER_KEY, *_BATCH, *_MARKER),
             (field("producer_id") >= 0) & (~field("is_control") | is_marker),
             {"replica_id": ends},
             partial(_keep_last_batches, ends),
         ),
-        Side(
+        Query(
             silver.PARTITION_TXN,
             (*PRODUCER_KEY, *_TRANSACTION),
             field("first_offset").is_valid() & field("is_transactional"),

@@ -12,7 +12,7 @@ from pipeline.coverage.missing_pieces import find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts, is_left
 from pipeline.inputs.inventory import LOG
 from pipeline.settings.patterns import fits, suggest
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.silver.run import Run
 from schemas import silver
 
@@ -157,7 +157,9 @@ def _list_partitions(run: Run) -> dict[str, set[int]]:
     topics = {topic for topic, _ in named}.intersection(run.config.gate.records.topics)
     columns = ("topic", "partition")
     only = {"status": {"not_copied"}, "topic": topics}
-    rows = run.to_facts().summarise(Side(silver.TRANSACTION_PARTITION, columns, only=only), columns)
+    rows = run.to_facts().summarise(
+        Query(silver.TRANSACTION_PARTITION, columns, only=only), columns
+    )
     named.update((row["topic"], row["partition"]) for row in rows)
     partitions = defaultdict(set)
     for topic, number in named:
@@ -168,8 +170,8 @@ def _list_partitions(run: Run) -> dict[str, set[int]]:
 def _read_last_stable_offsets(run: Run) -> dict[int, int]:
     """Returns for each replica id the first offset of its oldest open transaction."""
     columns = ("replica_id", "first_offset", "is_open")
-    side = Side(
+    query = Query(
         silver.PARTITION_TXN, columns, pc.field("is_open") & pc.field("first_offset").is_valid()
     )
-    rows = run.to_facts().summarise(side, ["replica_id"], min=["first_offset"])
+    rows = run.to_facts().summarise(query, ["replica_id"], min=["first_offset"])
     return {row["replica_id"]: row["first_offset_min"] for row in rows}

@@ -12,9 +12,9 @@ import pyarrow.compute as pc
 
 from pipeline.replay.application import Application, find_connect_groups, identify_application
 from pipeline.report.words import Row
-from pipeline.silver.joins import ShareReader, Side, join_sides
+from pipeline.silver.joins import Query, ShareReader, join_sides
 from pipeline.storage import stored
-from pipeline.storage.grouping import Grouping, group_table
+from pipeline.storage.grouping import Grouping, make_grouper
 from pipeline.workers import Result
 from schemas import bronze, gold, silver
 from schemas.table import Table
@@ -51,8 +51,7 @@ class CopyTables:
         self, output: str, summary: Row, findings: Sequence[Row], replicas: Sequence[Row]
     ) -> None:
         self._run = output, summary["run_id"]
-        aggregator = partial(stored.aggregate, output=output, run_id=summary["run_id"])
-        self._group = partial(group_table, aggregator)
+        self._group = make_grouper(*self._run)
         self._application_pattern = summary.get("application_pattern")
         self._copy = replicas[0]["copy"]
         self.findings = [row for row in findings if row["status"] not in ("resolved", "not_seen")]
@@ -100,15 +99,17 @@ class CopyTables:
         return self._group(table, columns, grouping, copy=[self._copy], **only)[0]
 
     def join(
-        self, function: Callable[..., Iterable[Result]], key: Sequence[str], *sides: Side
+        self, function: Callable[..., Iterable[Result]], key: Sequence[str], *queries: Query
     ) -> list[Result]:
         """Works like `Facts.join`, for this copy's rows of silver tables."""
 
-        def list_readers(side: Side) -> Sequence[ShareReader]:
-            only = {**side.only, "copy": [self._copy]}
-            return stored.list_share_readers(side.table, *self._run, side.columns, only, side.where)
+        def list_readers(query: Query) -> Sequence[ShareReader]:
+            only = {**query.only, "copy": [self._copy]}
+            return stored.list_share_readers(
+                query.table, *self._run, query.columns, only, query.where
+            )
 
-        return join_sides(function, key, [(side, list_readers(side)) for side in sides])
+        return join_sides(function, key, [(query, list_readers(query)) for query in queries])
 
     def count_values(self, table: Table, column: str, **only: Collection[Any]) -> Counter[Any]:
         """Counts the matching rows of a silver table by their value in a column."""

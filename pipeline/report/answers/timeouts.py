@@ -14,7 +14,7 @@ from pipeline.replay.application import FLINK, Application
 from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables
 from pipeline.report.answers.transactions import describe_timeout_effect, name_offsets
 from pipeline.report.words import Line, Row, join_some, name_partition
-from pipeline.silver.joins import Side
+from pipeline.silver.joins import Query
 from pipeline.storage.grouping import Grouping
 from pipeline.text import format_count
 from schemas import silver
@@ -92,13 +92,13 @@ def _join_timeouts(copy: CopyTables, is_selected: IsSelected) -> list[_Totals]:
         return []
     masked_offset = pc.bit_wise_and(pc.field("transaction_offset"), _FILTER_MASK)
     may_match = masked_offset.isin(offsets["first_step_offset"].combine_chunks())
-    timeouts = Side(
+    timeouts = Query(
         silver.TRANSACTION,
         (*_WRITER, "first_step_offset", "prepare_ms"),
         only={"cause": ["timeout"]},
         prepare=partial(_add_group, "first_step_offset"),
     )
-    aborts = Side(
+    aborts = Query(
         silver.PARTITION_TXN,
         (*_WRITER, *_PLACE, "transaction_offset", "record_count", "marker_ms"),
         where=may_match & ~pc.field("topic").isin(INTERNAL_TOPICS),

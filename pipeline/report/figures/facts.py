@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import cached_property, partial
+from functools import cached_property
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -11,7 +11,7 @@ from markupsafe import Markup
 from pyarrow.compute import field
 
 from pipeline.storage import stored
-from pipeline.storage.grouping import Grouping, group_table
+from pipeline.storage.grouping import Grouping, make_grouper
 from schemas import silver
 
 Array = np.ndarray[Any, Any]
@@ -32,7 +32,7 @@ class ReportTables:
 
     def __init__(self, output: str, run_id: str) -> None:
         self.output, self.run_id = output, run_id
-        self.group = partial(group_table, partial(stored.aggregate, output=output, run_id=run_id))
+        self.group = make_grouper(output, run_id)
         self.replicas = stored.read_rows(silver.REPLICA, output, run_id).to_pylist()
 
     @cached_property

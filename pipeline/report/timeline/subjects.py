@@ -22,7 +22,7 @@ from pipeline.report.examples import get_offset_topic
 from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
 from pipeline.report.words import Row
 from pipeline.storage import stored
-from pipeline.storage.grouping import Grouping, group_table
+from pipeline.storage.grouping import Grouping, make_grouper
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
 from schemas.table import Table
@@ -123,7 +123,7 @@ class TimelineRows:
 
     def __init__(self, output: str, run_id: str, findings: Sequence[Row]) -> None:
         self._run = output, run_id
-        self._group = partial(group_table, partial(stored.aggregate, output=output, run_id=run_id))
+        self._group = make_grouper(output, run_id)
         columns = ("replica_id", "topic", "partition", "broker_id", "is_replayed")
         replicas = stored.read_rows(silver.REPLICA, *self._run, columns).to_pylist()
         self.replicas = {row["replica_id"]: row for row in replicas}

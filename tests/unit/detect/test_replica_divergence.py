@@ -165,4 +165,4 @@ def test_only_unequal_replicas_are_compared_by_row(sequences, results, tmp_path)
         log.segment("orders", 0, batches)
         log.finish()
     rows = harness.read(tmp_path).read_rows(silver.REPLICA_COMPARISON)
-    assert [row["result"] for row in rows] == results
+    assert {row["base_offset"]: row["result"] for row in rows} == dict(enumerate(results))
