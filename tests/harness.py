@@ -133,7 +133,7 @@ class Tables(dict):
 
 
 def _rows_of(table):
-    return property(lambda audit: list(audit.read_rows(table)))
+    return property(lambda audit: audit.read_in_order(table))
 
 
 class Audit(Facts):
@@ -153,9 +153,14 @@ class Audit(Facts):
             findings.detect(self, coverage_report.find_unmet_needs(self)), [], None
         )
 
+    def read_in_order(self, table, columns=()):
+        """Returns all rows in the order in which they were written. `Tables.divide` reverses the shares."""
+        readers = reversed(self.list_readers(table, columns=columns or table.names))
+        return [row for read in readers for piece in read() for row in piece.to_pylist()]
+
     def read_details(self, table, column, value):
         """Returns the rows with a certain text in one column, of a table that is stored as JSON."""
-        details = [json.loads(row["detail"]) for row in self.read_rows(table, ["detail"])]
+        details = [json.loads(row["detail"]) for row in self.read_in_order(table, ["detail"])]
         return [row for row in details if row[column] == value]
 
     def list_replayed(self, topic):

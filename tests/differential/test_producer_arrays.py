@@ -89,7 +89,7 @@ def test_after_retention_the_query_gets_one_batch_of_each_healthy_producer(tmp_p
     audit = harness.read(tmp_path)
     assert len(sequence_events.read_batches(audit, limit=3)) == 3
     assert sequence_events.read_batches(audit, limit=2) is None
-    steps = [(row["kind"], row["offset"]) for row in audit.read_rows(silver.SEQUENCE_EVENT)]
+    steps = [(row["kind"], row["offset"]) for row in audit.read_in_order(silver.SEQUENCE_EVENT)]
     assert steps == [("first", 30), ("first", 31), ("first", 32)]
 
 
