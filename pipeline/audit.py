@@ -93,7 +93,7 @@ def _run(spark: SparkSession, config: Config, progress: Progress) -> AuditResult
     earlier_runs = [row for row in comparable if row["run_id"] != run_id]
     current_run = build.prepare_run(spark, plan, ingested, config, run_id, expired, earlier_runs)
     if config.stage == "ingest":
-        bronze.write_segments(spark, ingested, config.output, run_id)
+        bronze.write_segments(ingested, config.output, run_id)
         return _conclude_partial_run(current_run, redaction_facts, laps, started)
     build.build(current_run, begin_stage)
     if config.stage == "replay":

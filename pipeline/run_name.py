@@ -20,18 +20,16 @@ def run_name(plan: Plan, config: Config) -> str:
     """Returns a name like `20261126T235428Z-31038f20`, or `run-31038f20` if no log ends with a broker's time."""
     digest = hashlib.sha256((plan.fingerprint() + config.fingerprint()).encode()).hexdigest()[:8]
     as_of_ms = config.as_of_ms if config.as_of_ms is not None else find_newest_ms(plan.files)
+    if as_of_ms is None:
+        return f"run-{digest}"
     try:
-        moment = datetime.fromtimestamp((as_of_ms or -1) / 1000, UTC)
+        return f"{datetime.fromtimestamp(as_of_ms / 1000, UTC):%Y%m%dT%H%M%SZ}-{digest}"
     except (OverflowError, ValueError, OSError):
         return f"run-{digest}"
-    return f"{moment:%Y%m%dT%H%M%SZ}-{digest}" if as_of_ms is not None else f"run-{digest}"
 
 
 def find_newest_ms(files: Iterable[SourceFile]) -> int | None:
     """Returns the newest broker time at the end of the replicas' last segments, in ms."""
-    last: dict[int, SourceFile] = {}
-    for file in files:
-        newest = last.get(file.replica_id)
-        if file.kind == "log" and (newest is None or file.base_offset >= newest.base_offset):
-            last[file.replica_id] = file
+    logs = sorted((file for file in files if file.kind == "log"), key=lambda file: file.base_offset)
+    last = {file.replica_id: file for file in logs}
     return read_newest_ms((segment.topic, segment.path) for segment in last.values())

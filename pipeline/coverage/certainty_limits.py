@@ -20,8 +20,8 @@ from pipeline.wire.batch import is_not_judged
 from pipeline.wire.dump_text.reader import EDITED, ELIDED, NO_LOG, OTHER_TOOL
 from schemas.gold import CERTAINTIES
 
-TEXT_REASONS = (EDITED, ELIDED, OTHER_TOOL, "bad_record", "no_offsets", "no_headers", NO_LOG)
-"""Reasons of `Plan.unread` that say something about lines of a text or rows of an export."""
+TEXT_REASONS = (EDITED, ELIDED, OTHER_TOOL, "bad_record", "no_offsets", NO_LOG)
+"""With these reasons, the detail in `Plan.unread` completes the sentence "The file holds ..."."""
 NAMED = 5
 """So many unjudged files are named for each reason."""
 

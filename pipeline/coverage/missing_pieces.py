@@ -119,7 +119,7 @@ def _find_missing_end(replica: Replica, log_dir: LogDir, log: list[Row]) -> Iter
     later = _describe_later_records(replica, log_dir, end, is_whole=is_whole)
     if later or lacks_records:
         below = f", below its {later}" if later else ""
-        cause = f"the end of {log[-1]['base_offset']:020d}.log is missing, or a segment behind it"
+        cause = f"the end of {log[-1]['base_offset']:020d}.log or a later segment is missing"
         if lost:
             cause = f"{_describe_files(lost)} missing"
         kind = AHEAD if is_whole and not later.startswith("snapshot") else END

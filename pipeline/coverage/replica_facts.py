@@ -98,6 +98,7 @@ def _build_facts(
     log_start, cleaner = log_dir.log_starts.get(key, 0), log_dir.cleaner_offsets.get(key, 0)
     # A log whose records were all removed is one empty segment, named after the offset at which it continues.
     start = _find_history_start(filled) if filled else log[-1]["base_offset"]
+    history_start = start if replica.topic == TXN_TOPIC else max(start, log_start, cleaner)
     return ReplicaFacts(
         replica_id=replica.replica_id,
         copy=replica.copy,
@@ -108,9 +109,7 @@ def _build_facts(
         log_dir=log_dir.path,
         is_replayed=False,
         is_one_instant=False,
-        history_start_offset=start
-        if replica.topic == TXN_TOPIC
-        else max(start, log_start, cleaner),
+        history_start_offset=history_start,
         log_start_offset=log_dir.log_starts.get(key),
         local_log_start_offset=local_start,
         cleaner_offset=log_dir.cleaner_offsets.get(key),

@@ -100,7 +100,7 @@ def _decode(
 
 
 def write_segments(
-    spark: SparkSession, ingested: Ingested, output: str, run_id: str, expired: Sequence[str] = ()
+    ingested: Ingested, output: str, run_id: str, expired: Sequence[str] = ()
 ) -> None:
     """Writes the commit record of the ingest."""
     names = bronze.SEGMENT.names

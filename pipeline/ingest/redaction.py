@@ -17,7 +17,8 @@ import pyarrow.compute as pc
 
 from pipeline.coverage import read_ranges
 from pipeline.errors import AuditError, ConfigError, UsageError
-from pipeline.inputs.inventory import LogDir, Offsets, Plan
+from pipeline.ingest.entry import Row
+from pipeline.inputs.inventory import LOG, LogDir, Offsets, Plan
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings import secret
 from pipeline.settings.config import Config
@@ -25,7 +26,6 @@ from pipeline.settings.patterns import fits, split
 from pipeline.storage import store
 from schemas.codes import TXN_TOPIC
 
-Row = dict[str, Any]
 NOTE = "bronze/_names"
 """This file below the output root says how names are written in it."""
 AS_THEY_ARE, PSEUDONYMS = "as they are", "as pseudonyms (redact: true)"
@@ -72,18 +72,18 @@ def redact_settings(config: Config, names: Pseudonyms, plan: Plan) -> Config:
     """Returns the settings that apply once names are pseudonyms.
 
     Raises:
-        UsageError: `--topics` fits a topic whose name is a pseudonym.
+        UsageError: `--topics` matches a topic whose name is a pseudonym.
     """
     glob = config.selection.topics
     for topic in sorted({replica.topic for replica in plan.replicas}):
         if glob is not None and fits(topic, glob) and names.topic(topic) != topic:
             raise UsageError(
-                "redact: true writes pseudonyms of topics that Kafka Streams named after an application, and "
-                "--topics fits one of them: leave out one of the two"
+                "--topics matches a topic that Kafka Streams named after an application, and redact: true replaces "
+                "such names with pseudonyms. Leave out --topics or redact."
             )
-    hidden = redact_policy(config, names)
+    redacted = redact_policy(config, names)
     health = config.health.model_copy(update={"application_pattern": None})
-    return hidden.model_copy(update={"health": health})
+    return redacted.model_copy(update={"health": health})
 
 
 def redact_policy(config: Config, names: Pseudonyms) -> Config:
@@ -94,8 +94,11 @@ def redact_policy(config: Config, names: Pseudonyms) -> Config:
     """
 
     def redact_ids(model: Any, group_field: str) -> Any:
-        hiders = {"transactional_id": names.transactional_id, group_field: names.name}
-        ids = {field: _redact_exact_names(getattr(model, field), hiders[field]) for field in hiders}
+        redactors = {"transactional_id": names.transactional_id, group_field: names.name}
+        ids = {
+            field: _redact_exact_names(getattr(model, field), redactors[field])
+            for field in redactors
+        }
         return model.model_copy(update=ids)
 
     suppressions = tuple(
@@ -115,7 +118,7 @@ def redact_policy_for_rejudge(config: Config, summary: dict[str, Any]) -> Config
     """Returns the policy for judging a stored run again, with pseudonyms if that run was redacted.
 
     Raises:
-        ConfigError: Selection or suppressions name ids, and the key of the run is not at hand.
+        ConfigError: Selection or suppressions name ids, and the key differs from that of the run.
     """
     stored_redaction = summary.get("redaction")
     if stored_redaction is None:
@@ -124,13 +127,13 @@ def redact_policy_for_rejudge(config: Config, summary: dict[str, Any]) -> Config
     names = Pseudonyms(
         key or secret.generate_key(), config.health.application_pattern, stored_redaction[COUNTS]
     )
-    hidden = redact_policy(config, names)
-    if hidden != config and names.key_name() != stored_redaction[KEY_NAME]:
+    redacted = redact_policy(config, names)
+    if redacted != config and names.key_name() != stored_redaction[KEY_NAME]:
         raise ConfigError(
             f"the run's ids are pseudonyms under another key: give {secret.VARIABLE} or redact_key_file as in that "
             "run, or pseudonyms in place of ids"
         )
-    return hidden
+    return redacted
 
 
 def claim(output: str, redaction: Redaction | None) -> None:
@@ -168,8 +171,8 @@ def _redact_exact_names(patterns: str | None, name: Callable[[str], str]) -> str
     named = [part for part in split(patterns) if not _PSEUDONYM.fullmatch(part)]
     if any(_PATTERN.search(part) for part in named):
         raise ConfigError(
-            "redact: true knows transactional ids and groups by pseudonyms: give one id, or a pseudonym of an earlier "
-            "run with the same key, and no pattern"
+            "with redact: true, no pattern can match a transactional id or a group, because they become pseudonyms. "
+            "Give exact ids, or pseudonyms from an earlier run with the same key."
         )
     return ",".join(name(part) if part in named else part for part in split(patterns))
 
@@ -185,7 +188,8 @@ def redact_plan(plan: Plan, names: Pseudonyms) -> Plan:
                 replica,
                 replica_id=names.number(replica.replica_id),
                 topic=names.topic(replica.topic),
-                name=names.partition_path(replica.name),
+                # The name of a text or an export is hidden even if it looks like that of a partition.
+                name=(names.partition_path if replica.source == LOG else names.path)(replica.name),
                 log_dir_path=names.path(replica.log_dir_path),
             )
             for replica in plan.replicas

@@ -15,24 +15,23 @@ from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.input_scanner import InputScanner
 from pipeline.inputs.inventory import ListedFile, LogDir
 from pipeline.inputs.log_ends import read_last_offset
-from pipeline.inputs.metadata import LEADER_EPOCHS
 from pipeline.wire.limits import MIB
 
 PartitionsByDir = Mapping[str, set[tuple[str, int]]]
 
 
 def skip_stale_partitions(
-    scanner: InputScanner, log_dirs: Mapping[str, LogDir], topic_ids: Mapping[str, str | None]
+    scanner: InputScanner,
+    log_dirs: Mapping[str, LogDir],
+    topic_ids: Mapping[str, str | None],
+    leader_epochs: Mapping[str, list[tuple[int, int]] | None],
 ) -> None:
     """Skips each partition that another disk of its broker holds with a later leader epoch or log end."""
     brokers = _find_multi_disk_brokers(scanner, log_dirs)
     duplicates = find_duplicates(scanner.partitions.values(), log_dirs, topic_ids)
     groups = [group for group in duplicates if log_dirs[group[0].log_dir].broker_id in brokers]
     folders = [folder for group in groups for folder in group]
-    epochs = {
-        path: max(entries)[0] if entries else -1
-        for path, entries in scanner.read_each(folders, LEADER_EPOCHS).items()
-    }
+    epochs = {path: max(entries)[0] if entries else -1 for path, entries in leader_epochs.items()}
     logs = {folder.path: log for folder in folders if (log := folder.find_newest_log())}
     ends = dict(zip(logs, map_files(_read_log_end, logs.values(), _estimate_log_cost)))
     why = "that another log directory of its broker holds in a later state"

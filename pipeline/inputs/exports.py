@@ -138,5 +138,5 @@ def _collect_partitions(scan: Callable[[], Iterator[pa.Table]]) -> set[tuple[str
         return error
     except (pa.ArrowException, TypeError, ValueError):
         return WireError(
-            "a file is damaged, or its columns differ from those of Spark's Kafka source"
+            "a damaged file, or columns that differ from those of Spark's Kafka source"
         )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import stat
+from collections.abc import Sequence
 
 from pipeline.errors import UsageError
 from pipeline.inputs.inventory import Plan
@@ -12,7 +13,7 @@ from pipeline.text import format_count, redact, sanitise
 
 WANTED = (
     "copied log directories, an archive of them, or what kafka-dump-log.sh --deep-iteration --files "
-    "prints of their .log files"
+    "prints for their .log files"
 )
 _SHOWN = 3
 """So many files are named in the sentence about an input without a log."""
@@ -29,8 +30,7 @@ def check(input_path: str) -> None:
     try:
         mode = os.stat(path).st_mode
         if stat.S_ISDIR(mode):
-            with os.scandir(path):
-                """It can be listed."""
+            os.scandir(path).close()
         elif stat.S_ISREG(mode):
             open(path, "rb").close()
     except (FileNotFoundError, ValueError):
@@ -54,6 +54,11 @@ def _describe_other_files(plan: Plan, file: str) -> str:
     names = [skipped.name for skipped in plan.skipped]
     if len(names) == 1:
         return f": {'it' if names[0] == file else names[0]} is {plan.skipped[0].detail}"
-    more = f" and {len(names) - _SHOWN:,} more" if len(names) > _SHOWN else ""
-    shown = f"{', '.join(names[:_SHOWN])}{more}"
+    shown = join_first(names, _SHOWN)
     return f": {format_count(len(names), 'file')} of other kinds, {shown}" if names else ""
+
+
+def join_first(items: Sequence[object], count: int) -> str:
+    """Lists the first items and counts the others."""
+    more = f" and {len(items) - count:,} more" if len(items) > count else ""
+    return ", ".join(map(str, items[:count])) + more

@@ -108,8 +108,8 @@ class InputScanner:
         """Leaves a folder unjudged, so that the run cannot pass."""
         del self.partitions[partition.path]
         size = sum(file.size for file in partition.files.values())
-        detail = f"{why}: take it out, or give it alone"
-        self.unread.append(Skipped(partition.name, "io", detail, size))
+        detail = f"{why}: move it out of the copy, or audit it separately"
+        self.unread.append(Skipped(add_label(partition.label, partition.name), "io", detail, size))
 
     def skip_partitions(self, partitions: Iterable[ListedPartition], why: str, reason: str) -> None:
         """Lists the files of partitions that the audit does not need."""

@@ -49,12 +49,12 @@ def build_plan(inputs: Sequence[str], *, cluster_id: str | None = None) -> Plan:
         if partition.log_dir not in log_dirs:
             name = add_label(partition.label, partition.log_dir_name)
             log_dirs[partition.log_dir] = LogDir(partition.log_dir, name=name)
-    disk_moves.skip_stale_partitions(scanner, log_dirs, topic_ids)
+    epochs = scanner.read_each(partitions, metadata.LEADER_EPOCHS)
+    disk_moves.skip_stale_partitions(scanner, log_dirs, topic_ids, epochs)
     for path, copy in copies.assign_numbers(partitions, log_dirs, topic_ids).items():
         log_dirs[path] = replace(log_dirs[path], copy=copy)
     _refuse_backups(scanner, log_dirs, topic_ids)
     cluster_id = _choose_cluster_id(log_dirs.values(), cluster_id)
-    epochs = scanner.read_each(partitions, metadata.LEADER_EPOCHS)
     replicas, files, sizes = [], [], [0] * len(inputs)
     for path, partition in scanner.partitions.items():
         log_dir = log_dirs[partition.log_dir]
@@ -119,7 +119,7 @@ def _keep_only_logs(scanner: InputScanner, inputs: Sequence[str]) -> None:
             raise UsageError(
                 f"input {shown_input} is a dump text or an export, another holds log directories: audit one at a time"
             )
-    why = "beside log directories, which are more complete: give it alone to audit it"
+    why = "beside log directories, which are more complete: to audit it, pass it as the only input"
     scanner.skip_partitions(others, why, "foreign")
     scanner.skip_texts(why)
 
@@ -172,7 +172,7 @@ def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
         is_stopped = CLEAN_SHUTDOWN in files
         if is_stopped and RECOVERY_POINTS not in files and HIGH_WATERMARKS not in files:
             is_stopped = False
-            why = f"without {RECOVERY_POINTS} nothing shows that the logs are whole: copy that file too"
+            why = f"without {RECOVERY_POINTS} it is unknown whether the logs are complete: copy that file too"
             scanner.unread.append(Skipped(files[CLEAN_SHUTDOWN].name, "io", why))
         properties = contents.get(metadata.META_PROPERTIES, {})
         broker = properties.get("node.id", properties.get("broker.id", ""))

@@ -17,9 +17,6 @@ from pipeline.storage.store import is_remote as is_remote
 from pipeline.text import redact, sanitise
 
 MAX_FILES = 1_000_000
-_SECRET = re.compile(r"(?i)access.?key|denied|forbidden|credential|signature|token")
-
-
 RemoteFile = tuple[str, str, str, int]
 """The folder below the root, the name in it, the place for `pipeline.storage.files`, and the size in bytes."""
 
@@ -33,8 +30,7 @@ def list_files(url: str) -> list[RemoteFile]:
     """Lists all files below an address, sorted by path.
 
     Raises:
-        UsageError: An address that cannot be used: unknown scheme, no such bucket or folder, no
-            credentials, too many files. The message holds no secret.
+        UsageError: The address cannot be listed, is empty, or holds too many files. The message holds no secret.
     """
     address = sanitise(redact(url))
     scheme = url.split("://", 1)[0]
@@ -42,8 +38,8 @@ def list_files(url: str) -> list[RemoteFile]:
         system, root = open_file_system(url)
     except (ArrowException, OSError, ValueError):
         raise UsageError(
-            f"input {address}: {sanitise(scheme)}:// cannot be read here; known are s3:// and what "
-            "pyarrow.fs reads (gs://, abfs://, hdfs://), each with its own settings"
+            f"input {address}: {sanitise(scheme)}:// cannot be read here; use s3:// or another "
+            "scheme of pyarrow.fs (gs://, abfs://, hdfs://), and only options of that scheme"
         ) from None
     try:
         entries = system.get_file_info(fs.FileSelector(root, recursive=True, allow_not_found=True))
@@ -55,7 +51,7 @@ def list_files(url: str) -> list[RemoteFile]:
     if not files:
         raise UsageError(f"input {address}: there is no such bucket or folder, or nothing is in it")
     if len(files) > MAX_FILES:
-        raise UsageError(f"input {address}: more than {MAX_FILES} files; name a folder below it")
+        raise UsageError(f"input {address}: more than {MAX_FILES:,} files; name a folder below it")
     return sorted(_describe_file(url, root, entry) for entry in files)
 
 
@@ -68,10 +64,10 @@ def _describe_file(url: str, root: str, info: fs.FileInfo) -> RemoteFile:
 
 def _explain_error(message: str) -> str:
     """Returns advice for an error of the storage. The error's own text is not shown, because it may hold secrets."""
-    if "NO_SUCH_BUCKET" in message or "NoSuchBucket" in message or "404" in message:
+    if re.search("NO_SUCH_BUCKET|NoSuchBucket|404", message):
         return "there is no such bucket or folder"
-    if _SECRET.search(message):
+    if re.search("(?i)access.?key|denied|forbidden|credential|signature|token", message):
         return "access was refused: check credentials (AWS_ACCESS_KEY_ID, AWS_PROFILE) and rights"
-    if "network" in message.lower() or "connect" in message.lower() or "resolve" in message.lower():
+    if re.search("(?i)network|connect|resolve", message):
         return "the storage does not answer: check endpoint_override, region and network"
     return "the storage refused the request"

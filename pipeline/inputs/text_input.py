@@ -6,12 +6,12 @@ import gzip
 import os
 import zlib
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from io import BufferedIOBase
 from typing import NamedTuple
 
-from pipeline.inputs.input_check import WANTED
+from pipeline.inputs.input_check import WANTED, join_first
 from pipeline.storage.files import TEXT, encode_place
 from pipeline.text import format_count, sanitise
 from pipeline.wire.dump_text.encoding import detect_encoding, measure_stored_size, to_utf8
@@ -41,11 +41,9 @@ _BROKEN = "bad_record"
 _FLAWS = {
     ELIDED: "marking places where text was cut out",
     EDITED: "with values that no broker writes",
-    _BROKEN: "not whole, or against their neighbours",
+    _BROKEN: "with missing or contradictory values",
 }
-_WRAPPED = (
-    "lines that look wrapped, as terminals and mails do: paste them unwrapped, or attach the file"
-)
+_WRAPPED = "lines that seem to be wrapped by a terminal or a mail program: paste them unwrapped, or attach the file"
 _ADVICE = f"to have it judged, give {WANTED}"
 _DECODERS = {TXN_TOPIC: "--transaction-log-decoder", OFFSETS_TOPIC: "--offsets-decoder"}
 
@@ -165,7 +163,7 @@ def _read_line_starts(text: bytes) -> Iterator[str]:
 
 def _describe_flaws(text: bytes, flawed_lines: dict[str, list[int]]) -> Iterator[Doubt]:
     for reason, numbers in flawed_lines.items():
-        where = f"(line {_join_first(numbers, _SHOWN_LINES)})"
+        where = f"(line {join_first(numbers, _SHOWN_LINES)})"
         if reason == _BROKEN and _is_wrapped(text, set(numbers)):
             yield reason, f"{_WRAPPED} {where}"
         elif reason in _FLAWS:
@@ -180,7 +178,7 @@ def _is_wrapped(text: bytes, broken_lines: set[int]) -> bool:
 
 def _describe_console_output(topic: str, count: int) -> Doubt:
     lines = f"{format_count(count, 'line')} of a console consumer, without offsets"
-    advice = f"give what kafka-dump-log.sh {_DECODERS[topic]} --files prints of {topic} instead"
+    advice = f"give what kafka-dump-log.sh {_DECODERS[topic]} --files prints for {topic} instead"
     return "no_offsets", f"{lines}: {advice}"
 
 
@@ -193,16 +191,11 @@ def _describe_other_tool(text: bytes, line_numbers: list[int], has_dump: bool) -
     elif output.idle:
         content = f"; it lists {format_count(output.idle, 'producer')}, none in a transaction"
     if has_dump:
-        lines = _join_first(line_numbers, _SHOWN_LINES)
+        lines = join_first(line_numbers, _SHOWN_LINES)
         return OTHER_TOOL, f"output of {tools}, not judged (line {lines}){content}"
     return OTHER_TOOL, f"the output of {tools}, not of kafka-dump-log.sh{content}; {_ADVICE}"
 
 
 def _format_transactions(transactions: list[str]) -> str:
     count = format_count(len(transactions), "open transaction")
-    return f"it names {count}: {_join_first(transactions, _SHOWN_TRANSACTIONS)}"
-
-
-def _join_first(items: Sequence[object], count: int) -> str:
-    more = f" and {len(items) - count:,} more" if len(items) > count else ""
-    return ", ".join(map(str, items[:count])) + more
+    return f"it names {count}: {join_first(transactions, _SHOWN_TRANSACTIONS)}"

@@ -97,9 +97,7 @@ def build(run: Run, begin_stage: Callable[[str], None]) -> None:
     with ThreadPoolExecutor(3) as pool:
         background = [
             pool.submit(_write, run, silver.COMMITTED_OFFSET),
-            pool.submit(
-                bronze.write_segments, run.spark, run.ingested, run.output, run.run_id, run.expired
-            ),
+            pool.submit(bronze.write_segments, run.ingested, run.output, run.run_id, run.expired),
             pool.submit(write_replicas, run),
             pool.submit(_write, run, silver.REPLICA_COMPARISON),
         ]

@@ -47,10 +47,10 @@ _SHORTENED = (
 )
 _REENCODED = f"converted from Latin-1 to UTF-8; {_BINARY}"
 _REPLACED = f"saved as UTF-8 text, which loses all other bytes; {_BINARY}"
-_STRIPPED = f"copied with 7 bits a byte; {_BINARY}"
+_STRIPPED = f"copied with only 7 bits of each byte; {_BINARY}"
 _BASE64 = "base64 text; decode it (base64 -d)"
 _HEX = "text of hexadecimal digits; turn it into bytes (xxd -r -p)"
-_DUMP = "what kafka-dump-log.sh printed; give it a name that ends in .txt"
+_DUMP = "the output of kafka-dump-log.sh; give it a name that ends in .txt"
 _TEXT = "text, not a log; copy the broker's own file"
 _ZEROS = "nothing but zeros, as a copy of a sparse file can be; copy it again"
 _RENAMED = re.compile(r"(?i)(?:.*[^0-9])?(?P<offset>[0-9]{20})[^0-9.]*\.?(?P<added>log.*|.*\.log)")
@@ -60,7 +60,7 @@ _SUFFIXES = (
     (".icloud", "a placeholder of iCloud; download the file first"),
     (".dvc", "a pointer of DVC; run dvc pull"),
     ((".gpg", ".enc", ".age", ".asc"), "encrypted; decrypt it"),
-    ((".part", ".partial", ".filepart", ".crdownload", ".download"), "not copied to its end; copy it again"),
+    ((".part", ".partial", ".filepart", ".crdownload", ".download"), "only partly copied; copy it again"),
 )  # fmt: skip
 _TRIED_BYTES = 16 << 20
 """The most bytes that are checksummed in the search for a lost CR."""
@@ -115,13 +115,16 @@ def find_cause_in_text(data: bytes) -> str | None:
     """Returns the alteration that explains an unreadable text file of the broker, such as a checkpoint."""
     if b"\r" in data and b"\n" not in data:
         return _CONVERTED[1][2]
+    return _recognise_beginning(data)
+
+
+def _recognise_beginning(data: bytes) -> str | None:
     return next((cause for pattern, cause in _BEGINNINGS if re.match(pattern, data)), None)
 
 
 def _find_cause_in_head(head: bytes) -> str | None:
-    for pattern, cause in _BEGINNINGS:
-        if re.match(pattern, head):
-            return cause
+    if cause := _recognise_beginning(head):
+        return cause
     if _CONTROL.search(head) is None:
         return _classify_text(head) if head.strip() else None
     return _REPLACED if "\ufffd".encode() in head and _is_utf8(head) else None

@@ -55,7 +55,7 @@ def decompress(codec: int, data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -
 
 
 def _make_excess_error(limit: int) -> WireError:
-    message = describe_excess("a batch that unpacks to more bytes than are read", limit)
+    message = describe_excess("a batch that unpacks to too many bytes", limit)
     return WireError(message, "too_large")
 
 

@@ -45,7 +45,7 @@ def _retreat(register: int, zeros: int) -> int:
 
 _TABLE = _build_byte_table()
 # The step over the zeros is linear, so each of a register's four bytes has its own table.
-_BEHIND_ZEROS = [
+_AFTER_ZEROS = [
     _advance(np.arange(256, dtype=np.uint32) << np.uint32(8 * place), CRC_COVERS_FROM - 4)
     for place in range(4)
 ]
@@ -69,7 +69,7 @@ class Verifier:
         octets = expected.astype("<u4").view(np.uint8).reshape(-1, 4)
         lead = np.full(len(expected), _BEFORE_LEAD)
         for place in range(4):
-            lead ^= _BEHIND_ZEROS[place][octets[:, place]]
+            lead ^= _AFTER_ZEROS[place][octets[:, place]]
         patches["lead"] = lead
         scatter(scratch, positions[1:], patches)
         covered = scratch[int(positions[0]) + CRC_COVERS_FROM :]

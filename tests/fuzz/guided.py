@@ -19,11 +19,11 @@ ROOT = Path(__file__).resolve().parents[2]
 ONE = "--one"
 PATH = os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH"))))
 LIMITS = ("-timeout=20", "-rss_limit_mb=1024", "-max_len=4096", "-print_final_stats=1")
-"""Seconds for one input, and memory of the whole process: a decoder that leaks reaches it."""
-KEPT_BY_ATHERIS = ("segment", "batch in a segment")
-RUNS_OF_A_PROCESS = 30_000
-"""Of the two decoders that compare arrays of numpy: atheris 3.0.0 never frees what an instrumented comparison gives,
-some 16 to 22 KiB a run there. Their next process goes on from the inputs that the last one kept."""
+"""The time limit applies to one input. The memory limit applies to the process, so it detects leaks."""
+LEAKING_UNDER_ATHERIS = ("segment", "batch in a segment")
+RUNS_PER_PROCESS = 30_000
+"""atheris 3.0.0 never frees the result of an instrumented comparison. In the two decoders that compare NumPy arrays,
+that costs 16 to 22 KiB for each run. So a new process takes over after this many runs, with the same corpus."""
 
 
 def fuzz(name: str, runs: int, limit_s: int, corpus: Path) -> None:
@@ -62,15 +62,15 @@ def fuzz_in_processes(name: str, runs: int) -> tuple[int, str]:
     Returns:
         The exit code of the last one, and a line of figures.
     """
-    kept = os.environ.get("AUDIT_CORPUS")
+    corpus_root = os.environ.get("AUDIT_CORPUS")
     longest_s = int(os.environ.get("AUDIT_FUZZ_SECONDS", "0"))
     started, done, peak_mib, code, output = time.monotonic(), 0, 0, 0, ""
     left_s = longest_s
     with tempfile.TemporaryDirectory() as folder:
-        corpus = Path(kept or folder, name.replace(" ", "-"))
+        corpus = Path(corpus_root or folder, name.replace(" ", "-"))
         corpus.mkdir(parents=True, exist_ok=True)
         while code == 0 and done < runs and (left_s > 0 or not longest_s):
-            count = min(runs - done, RUNS_OF_A_PROCESS if name in KEPT_BY_ATHERIS else runs)
+            count = min(runs - done, RUNS_PER_PROCESS if name in LEAKING_UNDER_ATHERIS else runs)
             arguments = [ONE, name, str(count), str(left_s), str(corpus)]
             process = subprocess.run(
                 [sys.executable, "-m", "tests.fuzz.guided", *arguments], cwd=folder,

@@ -31,17 +31,17 @@ class Result(NamedTuple):
 
     count: int
     refused: int
-    foreign: collections.Counter[str]
+    unexpected: collections.Counter[str]
     slowest_seconds: float
     seconds: float
 
 
 def run(count: int, seed: int) -> Result:
-    """Feed `count` mutated inputs to the targets in turn."""
+    """Gives `count` mutated inputs to the targets in turn."""
     rng = random.Random(seed)
     targets = make_targets()
     refused, slowest = 0, 0.0
-    foreign: collections.Counter[str] = collections.Counter()
+    unexpected: collections.Counter[str] = collections.Counter()
     started = time.perf_counter()
     for number in range(count):
         target = targets[number % len(targets)]
@@ -53,13 +53,13 @@ def run(count: int, seed: int) -> Result:
             refused += 1
         except Exception as error:
             text = f"{target.name}: {type(error).__name__}: {error} <- {data.hex()[:3000]}"
-            foreign[text] += 1
+            unexpected[text] += 1
         slowest = max(slowest, time.process_time() - before)
-    return Result(count, refused, foreign, slowest, time.perf_counter() - started)
+    return Result(count, refused, unexpected, slowest, time.perf_counter() - started)
 
 
 def mutate_seed(target: Target, rng: random.Random) -> bytes:
-    """Change one seed a few times; put the checksum right in two cases of three."""
+    """Changes one seed a few times, and corrects its checksum in two of three cases."""
     data = bytearray(rng.choice(target.seeds))
     for _ in range(rng.choice((1, 1, 1, 2, 3, 8))):
         kinds: tuple[Mutate, ...] = (flip, overwrite, put_number, cut, insert, duplicate)
@@ -117,15 +117,14 @@ def put(data: bytearray, at: int, size: int, value: int) -> None:
 
 def read_environment(default_count: int) -> tuple[int, int]:
     """Returns the count and the seed of this run."""
-    environment = os.environ
-    count = int(environment.get("AUDIT_FUZZ_COUNT", str(default_count)))
-    return count, int(environment.get("AUDIT_FUZZ_SEED", "20261128"))
+    count = int(os.environ.get("AUDIT_FUZZ_COUNT", str(default_count)))
+    return count, int(os.environ.get("AUDIT_FUZZ_SEED", "20261128"))
 
 
 def describe(result: Result, seed: int) -> str:
     return (
         f"seed {seed}: {result.count} mutated inputs in {result.seconds:.1f} s, "
-        f"{result.refused} refused, {result.foreign.total()} foreign exceptions, "
+        f"{result.refused} refused, {result.unexpected.total()} unexpected exceptions, "
         f"slowest {result.slowest_seconds:.3f} s"
     )
 
@@ -134,9 +133,9 @@ def main() -> int:
     count, seed = read_environment(1_000_000)
     result = run(count, seed)
     print(describe(result, seed))
-    for text, times in result.foreign.most_common(20):
+    for text, times in result.unexpected.most_common(20):
         print(times, text)
-    return 1 if result.foreign or result.slowest_seconds > SLOW_SECONDS else 0
+    return 1 if result.unexpected or result.slowest_seconds > SLOW_SECONDS else 0
 
 
 if __name__ == "__main__":

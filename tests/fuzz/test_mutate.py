@@ -1,4 +1,4 @@
-"""A short run of the mutation loop, and proof that it would notice."""
+"""Runs the mutation loop, and checks that it would notice a crash."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def test_mutated_inputs() -> None:
     count, seed = 20_000, mutate.read_environment(0)[1]
     result = mutate.run(count, seed)
     print(mutate.describe(result, seed))
-    assert not result.foreign, next(iter(result.foreign))
+    assert not result.unexpected, next(iter(result.unexpected))
     assert result.slowest_seconds < mutate.SLOW_SECONDS
     assert 0 < result.refused < count
 
@@ -52,7 +52,7 @@ def test_a_million_mutated_inputs() -> None:
 
 @pytest.mark.parametrize("target", make_targets(), ids=lambda target: target.name)
 def test_a_decoder_reads_its_seeds(target: Target) -> None:
-    """Mutations of what is refused at once would reach nothing."""
+    """Mutations of a seed that is refused at once would reach little code."""
     assert target.seeds
     for seed in target.seeds:
         target.run(seed)
@@ -90,4 +90,4 @@ def test_a_crashing_decoder_turns_the_loop_red(monkeypatch: pytest.MonkeyPatch) 
         return data[100]
 
     monkeypatch.setattr(producer_snapshot, "read", crash)
-    assert mutate.run(5_000, 1).foreign
+    assert mutate.run(5_000, 1).unexpected

@@ -52,4 +52,4 @@ def test_what_holds_no_log_is_one_sentence(
     screen = " ".join(capsys.readouterr().out.split())
     assert screen.startswith(f"UNKNOWN: {reason}")
     assert screen.endswith("give copied log directories, an archive of them, or what "
-                           "kafka-dump-log.sh --deep-iteration --files prints of their .log files")  # fmt: skip
+                           "kafka-dump-log.sh --deep-iteration --files prints for their .log files")  # fmt: skip

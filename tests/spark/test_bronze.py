@@ -18,7 +18,7 @@ pytestmark = pytest.mark.spark
 
 def ingest(spark, root, output, run_id):
     ingested = ingesting.ingest(spark, plan_inputs(root), str(output), run_id)
-    ingesting.write_segments(spark, ingested, str(output), run_id)
+    ingesting.write_segments(ingested, str(output), run_id)
     return ingested
 
 

@@ -1,6 +1,6 @@
 """Parses the batch and record lines of a dump, and finds contradictions between them.
 
-Source: `DefaultRecordBatch`; the fields that `DumpLogSegments` prints of it by version.
+Source: `DefaultRecordBatch`; each version of `DumpLogSegments` prints different fields of it.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def parse_batch(fields: dict[str, str]) -> Batch:
     _check_valid(fields)
     if "iscontrol" in fields:
         control = _parse_flag(fields, "iscontrol")
-    else:  # 0.11 and 1.x do not print it; only a marker has an epoch and no sequence
+    else:  # Kafka 0.11 and 1.x do not print it. Only a marker has a producer but no sequence.
         control = producer_id >= 0 and transactional and sequence == -1
     count = parse_number(fields.get("count"))
     last_sequence = -1 if sequence == -1 else increment_sequence(sequence, max(last - base, 0))

@@ -68,8 +68,8 @@ class SectionEnding:
 
 def _check_complete(line: DumpLine, record: TextRecord, batch: Batch) -> None:
     if _HEADERS not in line.text or line.rest.startswith(_HEADERS):
-        raise WireError("a record that is incomplete")
+        raise WireError("an incomplete record")
     is_marker = batch.is_control or (batch.is_transactional and batch.base_sequence == -1)
     kind, coordinator_epoch = record.control or (None, None)
     if is_marker and (kind is None or (kind in _TXN_MARKERS and coordinator_epoch is None)):
-        raise WireError("a marker that is incomplete")
+        raise WireError("an incomplete marker")

@@ -49,7 +49,7 @@ def parse_snapshot(line: DumpLine) -> SnapshotEntry:
         or not _OPTIONAL.fullmatch(first)
         or ("firstSequence:" in line.text and parse_number(get("timestamp")) is None)
     ):
-        raise WireError("a producer that is incomplete")
+        raise WireError("an incomplete producer")
 
     return SnapshotEntry(
         producer_id,
@@ -68,5 +68,5 @@ def parse_aborted(line: DumpLine) -> AbortedTxn:
     names = ("version", "producerid", "firstoffset", "lastoffset", "laststableoffset")
     values = [parse_number(line.fields.get(name)) for name in names]
     if None in values:
-        raise WireError("an aborted transaction that is incomplete")
+        raise WireError("an incomplete aborted transaction")
     return AbortedTxn._make(values)

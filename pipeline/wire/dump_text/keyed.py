@@ -102,7 +102,7 @@ def parse_txn_entry(rest: str) -> Entry:
         return TxnEntry(match["id"])
     value = _TXN_VALUE.fullmatch(match["value"])
     if value is None:
-        raise WireError("a transaction state that is incomplete")
+        raise WireError("an incomplete transaction state")
     return _parse_state(match["id"], value.groupdict())
 
 
@@ -113,7 +113,7 @@ def parse_console_txn(text: str) -> TxnEntry:
     match = _CONSOLE_TXN.fullmatch(text)
     listed = match and re.search(r"(?:topicPartitions|partitions)=\w*[(\[](.*?)[)\]]", match[4])
     if not match or not listed:
-        raise WireError("a transaction state that is incomplete")
+        raise WireError("an incomplete transaction state")
     fields = dict(re.findall(r"(\w+)=(-?\d+|\w+)", match[4]))
     fields |= {"producerId": match[2], "producerEpoch": match[3], "partitions": listed[1]}
     return _parse_state(match["id"], fields)
@@ -145,7 +145,7 @@ def parse_console_offset(text: str) -> OffsetCommit:
     """Parses a line of the console consumer's offsets formatter (0.9 to 3.8)."""
     match = _CONSOLE_OFFSET.fullmatch(text)
     if match is None:
-        raise WireError("an offset commit that is incomplete")
+        raise WireError("an incomplete offset commit")
     pattern = r"(?:\[OffsetMetadata\[|OffsetAndMetadata\(offset=)(-?\d+)[,\]].*"
     commit = _parse_commit(match["group"], match["topic"], match["number"], match["value"], pattern)
     times: dict[str, str] = dict(re.findall(r"(CommitTime|ExpirationTime) (-?\d+)", match["value"]))
@@ -170,7 +170,7 @@ def _parse_state(transactional_id: str, fields: dict[str, str]) -> TxnEntry:
     names = [name.strip() for name in fields["partitions"].split(",")]
     parts = [name.rpartition("-") for name in names if name]
     if not all(topic and number.isdecimal() for topic, _, number in parts):
-        raise WireError("a partition list that is incomplete")
+        raise WireError("an incomplete partition list")
     return TxnEntry(
         transactional_id,
         value_version=0,
@@ -191,7 +191,7 @@ def _parse_commit(
         return OffsetCommit(group, topic, int(number))
     match = re.fullmatch(pattern, value, re.DOTALL)
     if match is None:
-        raise WireError("an offset commit that is incomplete")
+        raise WireError("an incomplete offset commit")
     return OffsetCommit(group, topic, int(number), 0, int(match[1]))
 
 

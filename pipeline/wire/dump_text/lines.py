@@ -2,7 +2,7 @@
 
 Source: `DumpLogSegments` of Kafka 0.8 to 4.3, `ConsoleConsumer` with the formatters of
 `TransactionLog` and `GroupMetadataManager`. Tickets and notes number the lines, indent or quote
-them, cut them and write text between them; a line counts only where its fields are whole.
+them, cut them and write text between them; a line counts only if its fields are complete.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ CHATTER, ELISION, TOOL, BROKEN, OTHER = "chatter", "elision", "tool", "broken", 
 IS_DATA = frozenset(
     {BATCH, RECORD, BARE, SNAPSHOT, ABORTED, CONSOLE_TXN, CONSOLE_OFFSETS, CONSOLE_JSON}
 )
-"""Kinds of lines that become rows."""
+"""The kinds of lines that become rows."""
 
 MAX_LINE_BYTES = 4 << 20
 """A longer line is cut at this size, because its remainder can only be payload."""
@@ -30,8 +30,8 @@ _LOGGED = (
     r"(?:\[?(?:\d{4}-\d\d-\d\d[T ]|[A-Z][a-z]{2} [ \d]\d )\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?\]?[ \t]+"
     r"(?:std(?:out|err) [FP] |[\w.-]+ [\w./-]+\[\d+\]: )?)?"  # containerd, journald
 )
-# A byte order mark, signs of a quotation or a comment, what a collector of logs puts in front, and
-# line numbers, of an editor and of grep; `|` at the beginning belongs to the tool. Matches the beginning of every line.
+# This matches the beginning of every line: a byte order mark, signs of a quotation or comment, the prefix of a log
+# collector, and line numbers from an editor or grep. A leading `|` belongs to the tool.
 _DECORATION = re.compile(
     rf"\ufeff?[ \t]*{_QUOTED}{_LOGGED}[ \t]*(?:\d{{1,7}}(?:[:.)][ \t]*|[ \t]+)){{0,2}}{_QUOTED}"
 )
@@ -77,16 +77,13 @@ _HEADINGS = (
     ("kafka-transactions.sh describe", ("CoordinatorId", "TransactionalId", "ProducerId")),
     ("kafka-transactions.sh list", ("TransactionalId", "Coordinator", "ProducerId")),
 )
-"""Tool -> the first columns of its table of transactions."""
-_HEAD_END = re.compile(
-    r" (?:headerKeys: \[|key: |payload: |endTxnMarker: |controlType: |LeaderChange: "
-    r"|SnapshotHeader |SnapshotFooter |KRaftVersion |KRaftVoters )"
+"""Each tool, with the first columns of its table of transactions."""
+_CONTENT = (
+    r" (?:key:|payload:|endTxnMarker:|controlType:|LeaderChange:"
+    r"|SnapshotHeader|SnapshotFooter|KRaftVersion|KRaftVoters) "
 )
-_HEADERS_END = re.compile(
-    r" headerKeys: \[.*?\](?= key: | payload: | endTxnMarker: | controlType: | LeaderChange: "
-    r"| SnapshotHeader | SnapshotFooter | KRaftVersion | KRaftVoters |\}?[ \t\r]*$)",
-    re.DOTALL,
-)
+_HEAD_END = re.compile(rf" headerKeys: \[|{_CONTENT}")
+_HEADERS_END = re.compile(rf" headerKeys: \[.*?\](?={_CONTENT}|\}}?[ \t\r]*$)", re.DOTALL)
 _NUMBER = re.compile(r"(?:OptionalLong\[|Some\()?(-?\d{1,20})[\])}]?")
 _FIELD = re.compile(r"(\w+): ?(OptionalLong\[-?\d+\]|Some\(-?\d+\)|\S+)")
 
@@ -96,9 +93,9 @@ class DumpLine(NamedTuple):
 
     Attributes:
         kind: One of the kinds above.
-        text: Without decoration.
-        fields: Name in lower case -> value, of the part in front of headers, key and payload.
-        rest: Headers removed: ` key: ... payload: ...` or a marker; empty where there is none.
+        text: The line without its decoration.
+        fields: The values before headers, key and payload, by their names in lower case.
+        rest: What follows the headers: ` key: ... payload: ...`, a marker, or nothing.
         origin: The file that `grep -H` named in front of it.
     """
 
@@ -170,9 +167,8 @@ def _classify_without_fields(trimmed: str, bare: str) -> DumpLine:
     ):
         if pattern.match(trimmed):
             return DumpLine(kind, trimmed, {}, "")
-    if len(trimmed) >= _MIN_BEGINNING and any(
-        beginning.startswith(trimmed) for beginning in _BEGINNINGS
-    ):
+    is_beginning = any(beginning.startswith(trimmed) for beginning in _BEGINNINGS)
+    if is_beginning and len(trimmed) >= _MIN_BEGINNING:
         return DumpLine(BROKEN, trimmed, {}, "")
     if detect_tool(trimmed) is not None:
         return DumpLine(TOOL, trimmed, {}, "")
@@ -219,7 +215,7 @@ def get_number(fields: dict[str, str], name: str, default: int = -1) -> int:
 def compute_rest_size(line: DumpLine) -> int | None:
     """Returns the size in bytes that `line.rest` must have according to the printed sizes, if it can be known."""
     key, value = (parse_number(line.fields.get(name)) for name in ("keysize", "valuesize"))
-    if value is None:  # message formats 0 and 1 name the key only where there is one
+    if value is None:  # In message formats 0 and 1, the key size is printed only if there is a key.
         key, value = key or -1, parse_number(line.fields.get("payloadsize"))
     if key is None or value is None:
         return None

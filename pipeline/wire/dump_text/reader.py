@@ -63,6 +63,7 @@ NO_LOG = "no_log"
 """A producer snapshot names open transactions, but the text lacks the partition's log."""
 MAX_NOT_READ = 10_000
 """The most unread lines that a section lists for one reason. The last row stands for all further ones."""
+_DECODED_TOPICS = (TXN_TOPIC, OFFSETS_TOPIC)
 _PARSERS: dict[str | None, Callable[[str], Entry]] = {
     TXN_TOPIC: keyed.parse_txn_entry,
     OFFSETS_TOPIC: keyed.parse_group_entry,
@@ -164,7 +165,7 @@ class _SectionReader:
         if None not in (line.origin, self._origin) and line.origin != self._origin:
             return True
         if line.kind == lines.OFFSET_INDEX and self._is_bare:
-            return False  # the beginning of a record
+            return False  # The beginning of a cut record looks like an entry of an index.
         return (
             self._section.path is None
             and None not in (kind, self._section.kind)
@@ -176,10 +177,7 @@ class _SectionReader:
         line_count, size, expected_size = 1, 0, None
         try:
             if line.kind in (lines.RECORD, lines.BARE):
-                if (self._section.topic or detect_topic(line.rest)) not in (
-                    TXN_TOPIC,
-                    OFFSETS_TOPIC,
-                ):
+                if (self._section.topic or detect_topic(line.rest)) not in _DECODED_TOPICS:
                     expected_size = lines.compute_rest_size(line)
                 line_count, size = _measure_record(line, expected_size, rows, at)
             self._take(line, place)
@@ -193,6 +191,7 @@ class _SectionReader:
         return line_count
 
     def _take(self, line: DumpLine, place: NotRead) -> None:
+        is_cut_record = line.kind == lines.OFFSET_INDEX and self._section.kind == "log"
         if line.kind == lines.BATCH:
             self._flush()
             self._batch_place = place
@@ -210,17 +209,16 @@ class _SectionReader:
             self._section.aborted.append(parse_aborted(line))
         elif line.kind in CONSOLE:
             self._add_console_line(line)
-        elif line.kind == lines.BROKEN or (line.kind, self._section.kind) == (
-            lines.OFFSET_INDEX,
-            "log",
-        ):
-            raise WireError("a line of a dump that is incomplete")
+        elif line.kind == lines.BROKEN or is_cut_record:
+            raise WireError("an incomplete line of a dump")
         elif line.kind == lines.ELISION:
-            self._count = None  # its records may be among those lines
+            self._count = None  # The records of the batch may be among the lines that were cut out.
             self._flush()
             self._note(place, ELIDED, "lines were cut out")
         elif line.kind == lines.TOOL:
-            self._note(place, OTHER_TOOL, "what another tool printed of batches and transactions")
+            self._note(
+                place, OTHER_TOOL, "the output of another tool about batches or transactions"
+            )
         elif line.kind == lines.OTHER:
             self._note(place, NOT_UNDERSTOOD, "not a line of kafka-dump-log")
 
@@ -228,13 +226,8 @@ class _SectionReader:
         """Takes a record that is printed with its batch's fields. Records with the same position share a batch."""
         record = parse_record(line)
         batch = parse_bare_batch(line.fields, record)
-        before = self._current
-        if (
-            before is not None
-            and self._is_bare
-            and batch.magic == 2
-            and batch.position == before.position
-        ):
+        before = self._current if self._is_bare else None
+        if before is not None and batch.magic == 2 and batch.position == before.position:
             self._current = join_batches(before, batch)
         else:
             self._flush()
@@ -244,7 +237,7 @@ class _SectionReader:
     def _check_end(self, line: DumpLine, size: int, expected_size: int | None) -> None:
         """Drops the last record if its line is incomplete."""
         record, _ = self._records[-1]
-        assert self._current is not None  # each record has its batch
+        assert self._current is not None  # Every record has a batch.
         try:
             self._ending.add(line, record, self._current, size, expected_size)
         except WireError:
@@ -278,10 +271,10 @@ class _SectionReader:
     def _decode(self, index: int, offset: int, record: TextRecord, place: NotRead) -> None:
         topic = self._section.topic = self._section.topic or detect_topic(record.rest)
         has_content = record.rest.startswith((" key: ", " payload: "))
-        if topic not in (TXN_TOPIC, OFFSETS_TOPIC) or not has_content:
+        if topic not in _DECODED_TOPICS or not has_content:
             return
         if topic == TXN_TOPIC and keyed.UNKNOWN_TYPE.match(record.rest):
-            return  # Brokers pass over such a record too (KIP-915).
+            return  # Brokers skip such a record too (KIP-915).
         try:
             entry = keyed.parse_checked(_PARSERS[topic], record.rest.rstrip("\r"))
         except WireError as error:
@@ -289,7 +282,7 @@ class _SectionReader:
             return
         self._section.entries.append((index, offset, entry))
         if has_wrong_key_size(entry, record.key_size):
-            self._note(place, EDITED, "the key has another size than printed")
+            self._note(place, EDITED, "the size of the key differs from the printed size")
 
     def _add_console_line(self, line: DumpLine) -> None:
         """Takes a console consumer's record, which has no offset, time or batch."""

@@ -25,7 +25,7 @@ _WITHOUT_TXNS = (
     ("kafka-topics.sh", r"Topic: ?\S+\s+(?:TopicId: ?\S+\s+)?PartitionCount: ?\d"),
     ("kafka-log-dirs.sh", r"Querying brokers for log directories information"),
 )
-"""Tools that print nothing about transactions, and how a line of their output beginning."""
+"""Tools that print nothing about transactions, and how a line of their output begins."""
 _LOGGED = re.compile(r"\[?\d{4}-\d\d-\d\d[ T][\d:.,]+\S* +\[?(?:DEBUG|INFO|WARN|ERROR|FATAL)\b")
 
 _LOGGED_PARTITION = re.compile(
@@ -36,13 +36,13 @@ FOLDERS_NAMED = 3
 
 
 class ToolOutput(NamedTuple):
-    """What the texts of other tools say.
+    """The content of other tools' output.
 
     Attributes:
-        tools: Their names, in order of appearance.
-        open_txns: Where a transaction is called open: producer, first offset or state, and line. No
-            names of topics or ids, which may have to stay private.
-        idle: Producers that `describe-producers` lists without an open transaction.
+        tools: Their names, in the order in which they appear.
+        open_txns: The producer, the first offset or the state, and the line of each open transaction. Topics and ids
+            are left out, because they may have to stay private.
+        idle: The number of producers that `describe-producers` lists without an open transaction.
     """
 
     tools: list[str]
@@ -66,7 +66,7 @@ def describe_non_dump(lines: Iterable[str]) -> str | None:
     if not is_logged:
         return None
     hint = f" (copy {', '.join(list(folders)[:FOLDERS_NAMED])}, which it names)" if folders else ""
-    return f"what a program logged, not a Kafka log{hint}"
+    return f"the text log of a program, not a Kafka log{hint}"
 
 
 def parse_tool_output(lines: Iterable[str]) -> ToolOutput:
@@ -89,7 +89,7 @@ def parse_tool_output(lines: Iterable[str]) -> ToolOutput:
         elif columns:
             row = dict(zip(columns, raw.split()[prefix_words:], strict=False))
             if not row.get("ProducerId", "").isdecimal():
-                columns = []  # the table is over
+                columns = []  # The table ends here.
                 continue
             description = _describe_open_txn(row)
             idle += description is None and _START_OFFSETS[0] in row

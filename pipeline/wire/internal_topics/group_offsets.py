@@ -1,8 +1,8 @@
 """Decodes the records of `__consumer_offsets`.
 
 Source: `OffsetCommitKey.json`, `OffsetCommitValue.json`, `GroupMetadataKey.json`,
-`GroupMetadataValue.json` and the records of the newer group types (KIP-848, 932, 1071). Record
-types that are not known are counted, never an error: brokers skip them too.
+`GroupMetadataValue.json` and the records of the newer group types (KIP-848, 932, 1071). An
+unknown record type is counted and is not an error, because brokers skip it too.
 """
 
 from __future__ import annotations
@@ -53,13 +53,10 @@ class GroupRecord(NamedTuple):
     """A record about a group or one of its members.
 
     Attributes:
-        record_type: 2 classic group, 3 to 23 of the newer group types.
-        member_id: of record types that have one in their key, else None.
+        record_type: 2 for a classic group, 3 to 23 for the newer group types.
         value_version: None for a tombstone.
-        generation_or_epoch: generation of a classic group; group, assignment, member or topology
-            epoch of the newer records that start with one; else None.
-        member_count: of a classic group, else None.
-        protocol_type: of a classic group, else None.
+        generation_or_epoch: The generation of a classic group, or the epoch with which a newer record begins.
+        member_count: Only a classic group has it, and `protocol_type`.
     """
 
     record_type: int
@@ -84,7 +81,7 @@ def decode(key: bytes | None, value: bytes | None) -> Entry:
     """Decodes one record.
 
     Raises:
-        WireError: unknown version of a known type, or bytes that the format does not allow.
+        WireError: A known type has an unknown version, or the bytes do not follow the format.
     """
     if key is None or len(key) < _TYPE.size:
         raise WireError("group record without a key")

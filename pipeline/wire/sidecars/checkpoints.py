@@ -23,7 +23,7 @@ def read_offset_checkpoint(data: bytes) -> dict[tuple[str, int], int]:
     offsets = {}
     for topic, partition, offset in _parse_rows(data, 3):
         if _TOPIC.fullmatch(topic) is None:
-            raise WireError("an entry has no valid topic name")
+            raise WireError("an entry without a valid topic name")
         offsets[topic, _parse_integer(partition)] = _parse_integer(offset)
     return offsets
 
@@ -42,7 +42,7 @@ def read_partition_metadata(data: bytes) -> str:
         raise WireError("partition.metadata of an unknown version", "bad_version")
     topic_id = fields.get("topic_id", "")
     if re.fullmatch(r"[A-Za-z0-9_-]{22}", topic_id) is None:
-        raise WireError("partition.metadata without a topic id")
+        raise WireError("no topic id")
     return topic_id
 
 
@@ -59,18 +59,18 @@ def read_clean_shutdown(data: bytes) -> int | None:
     try:
         fields = json.loads(content)
     except (ValueError, RecursionError):
-        raise WireError("the file is not JSON") from None
+        raise WireError("text that is not JSON") from None
     if not isinstance(fields, dict):
-        raise WireError("the file is not a JSON object")
+        raise WireError("JSON that is not an object")
     version, broker_epoch = fields.get("version"), fields.get("brokerEpoch")
     if type(version) is not int or type(broker_epoch) not in (int, type(None)):
-        raise WireError("the file has no valid version and broker epoch")
+        raise WireError("no valid version and broker epoch")
     return broker_epoch
 
 
 def _parse_integer(field: str) -> int:
     if _INTEGER.fullmatch(field) is None or not -(2**63) <= int(field) < 2**63:
-        raise WireError("a field is not a 64-bit integer")
+        raise WireError("a field that is not a 64-bit integer")
     return int(field)
 
 
@@ -96,8 +96,8 @@ def _parse_rows(data: bytes, width: int) -> list[list[str]]:
     announced = _parse_integer(lines[1])
     rows = [line.split(" ") for line in lines[2:]]
     if len(rows) != announced:
-        raise WireError(f"{announced} entries announced, {len(rows)} lines")
+        raise WireError(f"a count of {announced} entries, but lines for {len(rows)}")
     for row in rows:
         if len(row) != width:
-            raise WireError(f"an entry has {len(row)} fields instead of {width}")
+            raise WireError(f"an entry of {len(row)} fields instead of {width}")
     return rows

@@ -58,11 +58,11 @@ CASES = {
     ),
     "newest segment": (
         _remove(f"{TOPIC}-0/*12.*"),
-        f"{ENDS} {{checkpoint}} 24: the end of {FIRST} is missing, or a segment behind it",
+        f"{ENDS} {{checkpoint}} 24: the end of {FIRST} or a later segment is missing",
     ),
     "content of the newest log": (
         _empty_log,
-        f"{ENDS} {{checkpoint}} 24: the end of {SECOND} is missing, or a segment behind it",
+        f"{ENDS} {{checkpoint}} 24: the end of {SECOND} or a later segment is missing",
     ),
 }
 

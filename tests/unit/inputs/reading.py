@@ -2,6 +2,7 @@
 
 import json
 from collections import defaultdict
+from pathlib import Path
 
 from pipeline.ingest.entry import SCHEMA
 from pipeline.ingest.read_file import read_task
@@ -9,6 +10,7 @@ from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from tests.log_layout import segment_name
 
+DUMPS = Path(__file__).parents[2] / "dumps"
 LOG = segment_name(0)
 
 

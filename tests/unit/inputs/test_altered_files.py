@@ -73,9 +73,7 @@ def test_zeros_in_place_of_an_older_segment(logs):
     log = max(logs.rglob("*.log"), key=lambda log: log.stat().st_size)
     zeros = bytes(log.stat().st_size)
     log.write_bytes(zeros)
-    assert set(list_reasons(read_input(logs))) == {"zero_tail"}, (
-        "a broker may have made room in its active segment"
-    )
+    assert set(list_reasons(read_input(logs))) == {"zero_tail"}, "it may be preallocated"
     log.with_name(f"{10**6:020d}.log").write_bytes(b"")
     (cause,) = read_causes(logs).values()
     assert cause.startswith("nothing but zeros")
@@ -90,7 +88,7 @@ def test_zeros_in_place_of_an_older_segment(logs):
         (f"{LOG}.gz", "gunzip"),
         (f".{LOG}.icloud", "iCloud"),
         (f"{LOG}.dvc", "dvc pull"),
-        (f"{LOG}.filepart", "not copied to its end"),
+        (f"{LOG}.filepart", "only partly copied"),
     ],
 )
 def test_a_renamed_segment_is_reported_unless_the_original_is_there(tmp_path, name, advice):

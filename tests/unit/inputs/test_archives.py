@@ -112,7 +112,7 @@ def test_hostile_members_are_reported_and_not_opened(tmp_path, kind):
 
 @pytest.mark.parametrize("form", [tarfile.GNU_FORMAT, tarfile.PAX_FORMAT])
 def test_a_segment_stored_as_a_sparse_member_is_unread(tmp_path, form):
-    """As `tar -S` stores segments whose end is preallocated."""
+    """`tar -S` stores a preallocated segment in this way."""
     info = tarfile.TarInfo(f"copy/t-0/{LOG}")
     data = b"x" * 4096
     if form == tarfile.GNU_FORMAT:
@@ -135,7 +135,7 @@ def test_a_segment_stored_as_a_sparse_member_is_unread(tmp_path, form):
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_archive_without_a_file_is_unread(tmp_path, kind):
-    """Packing that failed leaves one; beside other files nobody would miss what it should hold."""
+    """A failed packing leaves such an archive. Beside other files, its missing content would go unnoticed."""
     (tmp_path / "source" / "t-0").mkdir(parents=True)
     packed = pack(tmp_path / f"copy{kind}", tmp_path / "source")
     (file,) = plan_inputs(packed).unread

@@ -31,7 +31,7 @@ from tests.unit.inputs.reading import (
 
 
 def exported(logs, topic):
-    """Rows as Spark's Kafka source gives them: no markers, no headers."""
+    """Returns the rows that Spark's Kafka source would give. They have no markers and no batch headers."""
     rows = []
     for path in sorted(logs.rglob("*.log")):
         place = parse_name(path.parent.name)
@@ -60,7 +60,7 @@ SCHEMA = pa.schema(
 )  # fmt: skip
 
 
-def write(folder, rows, parts=2):
+def write_export(folder, rows, parts=2):
     folder.mkdir(parents=True)
     for number in range(parts):
         table = pa.Table.from_pylist(rows[number::parts], schema=SCHEMA)
@@ -70,7 +70,7 @@ def write(folder, rows, parts=2):
 @pytest.mark.parametrize("name", ["01", "02", "06", "10a", "19", "13a", "05c", "20a", "15a", "16a"])
 def test_an_export_gives_the_states_of_its_logs_and_no_further_finding(tmp_path, name):
     logs = recording(name) / "logs" / "broker-1"
-    write(tmp_path / "export", exported(logs, TXN_TOPIC) + exported(logs, OFFSETS_TOPIC))
+    write_export(tmp_path / "export", exported(logs, TXN_TOPIC) + exported(logs, OFFSETS_TOPIC))
     export, original = harness.read(tmp_path), harness.read(logs)
     get_state = itemgetter("transactional_id", "offset", "state", "producer_id", "producer_epoch")
     assert set(map(get_state, export.steps)) == set(map(get_state, original.steps)) != set()
@@ -84,15 +84,18 @@ def test_an_export_gives_the_states_of_its_logs_and_no_further_finding(tmp_path,
         assert key in expected or (row["severity"] == "info" and key in anonymous)
 
 
-def test_a_duplicate_record_counts_once(tmp_path):
-    rows = exported(recording("06") / "logs" / "broker-1", TXN_TOPIC)
-    write(tmp_path / "export", rows + rows)
+@pytest.fixture
+def rows():
+    return exported(recording("06") / "logs" / "broker-1", TXN_TOPIC)
+
+
+def test_a_duplicate_record_counts_once(tmp_path, rows):
+    write_export(tmp_path / "export", rows + rows)
     assert len(harness.read(tmp_path).states) == len(rows)
 
 
 @pytest.mark.parametrize("partition_by", [None, ["topic", "partition"]])
-def test_delta_gives_its_newest_version(tmp_path, partition_by):
-    rows = exported(recording("06") / "logs" / "broker-1", TXN_TOPIC)
+def test_delta_gives_its_newest_version(tmp_path, partition_by, rows):
     write_deltalake(
         tmp_path / "table", pa.Table.from_pylist(rows, SCHEMA), partition_by=partition_by
     )
@@ -114,18 +117,8 @@ def test_other_parquet_is_foreign(tmp_path):
     assert not plan.replicas
 
 
-def test_wrong_values_are_rows_and_no_exception(tmp_path):
-    rows = exported(recording("06") / "logs" / "broker-1", TXN_TOPIC)[:3]
-    rows[1] = {**rows[1], "value": b"\x00"}
-    rows[2] = {**rows[2], "key": None}
-    write(tmp_path / "export", rows, parts=1)
-    audit = harness.read(tmp_path)
-    assert [row["reason"] for row in audit.unreadable] == ["bad_record", "bad_record"]
-
-
 @pytest.mark.parametrize("is_base64", [True, False])
-def test_text_columns_must_be_base64(is_base64, tmp_path):
-    rows = exported(recording("06") / "logs" / "broker-1", TXN_TOPIC)
+def test_text_columns_must_be_base64(is_base64, tmp_path, rows):
     for row in rows:
         for name in ("key", "value"):
             raw = row[name]
@@ -147,22 +140,22 @@ def test_text_columns_must_be_base64(is_base64, tmp_path):
 
 @pytest.mark.parametrize(
     ("key", "value"),
-    [(txn_key("a"), b"\0\2"), (b"\0\1\0\0", b""), (txn_key("a"), b"\0")],
-    ids=["newer version", "unknown type", "broken"],
+    [(txn_key("a"), b"\0\2"), (b"\0\1\0\0", b""), (txn_key("a"), b"\0"), (None, txn_value())],
+    ids=["newer version", "unknown type", "broken", "no key"],
 )
 def test_an_undecodable_record_means_the_same_as_in_a_log(tmp_path, key, value):
     before, after = (txn_entry(offset, "a", txn_value()) for offset in (0, 2))
     data = before + builders.batch(1, [Rec(key, value)]) + after
     logs = write_files(tmp_path / "logs", {f"{TXN_TOPIC}-0/{LOG}": data})
-    write(tmp_path / "export", exported(logs, TXN_TOPIC))
+    write_export(tmp_path / "export", exported(logs, TXN_TOPIC))
     export, original = read_input(tmp_path / "export"), read_input(logs)
     assert list_reasons(export) == list_reasons(original) != []
     assert export["scan"][0]["hole_end_offset"] == original["scan"][0]["hole_end_offset"]
 
 
-def test_a_partition_over_the_limit_is_not_judged(tmp_path, monkeypatch):
+def test_a_partition_over_the_limit_is_not_judged(tmp_path, monkeypatch, rows):
     monkeypatch.setattr(read_export, "MAX_ROWS", 3)
-    write(tmp_path / "export", exported(recording("06") / "logs" / "broker-1", TXN_TOPIC))
+    write_export(tmp_path / "export", rows)
     assert set(list_reasons(read_input(tmp_path))) == {"too_large"}
 
 
@@ -172,8 +165,8 @@ def test_tasks_list_the_partitions_of_a_large_export(spark, tmp_path, monkeypatc
     logs = recording("02") / "logs" / "broker-1"
     rows = exported(logs, TXN_TOPIC) + exported(logs, OFFSETS_TOPIC)
     write_deltalake(tmp_path / "delta", pa.Table.from_pylist(rows, SCHEMA))
-    write(tmp_path / "parquet", rows)
-    write(tmp_path / "broken", rows)
+    write_export(tmp_path / "parquet", rows)
+    write_export(tmp_path / "broken", rows)
     (tmp_path / "broken/part-1.parquet").write_bytes(b"PAR1")
     expected = plan_inputs(tmp_path)
     assert len(expected.replicas) == 2 * len(set(map(itemgetter("topic", "partition"), rows)))

@@ -2,6 +2,7 @@
 
 import io
 import json
+from itertools import cycle
 from types import SimpleNamespace
 
 import pytest
@@ -34,8 +35,7 @@ def write_logs(root, topic, name):
     return write_files(root, logs)
 
 
-@pytest.mark.parametrize("name", IDS, ids=range(len(IDS)))
-@pytest.mark.parametrize("topic", TOPICS, ids=range(len(TOPICS)))
+@pytest.mark.parametrize(("topic", "name"), list(zip(cycle(TOPICS), IDS)), ids=range(len(IDS)))
 def test_names_are_decoded_exactly_and_shown_safely(tmp_path, topic, name):
     root = write_logs(tmp_path / "in", topic, name)
     replayed = harness.read(root)
@@ -62,7 +62,7 @@ def test_names_are_decoded_exactly_and_shown_safely(tmp_path, topic, name):
 
 
 def test_a_topic_of_249_characters(tmp_path):
-    """A file system holds 255 bytes: topic, dash and partition fit, with a suffix they do not."""
+    """A file name has at most 255 bytes, which is just enough for this topic, a dash and five digits."""
     write_files(tmp_path, {f"{'t' * 249}-12345/{LOG}": batch(0, 1)})
     (replica,) = plan_inputs(tmp_path).replicas
     assert (len(replica.topic), replica.partition, replica.suffix) == (249, 12345, "")

@@ -1,4 +1,4 @@
-"""What a larger or newer broker writes is not judged: no damage, and no verdict of "passed" either."""
+"""Data that is too large or too new is not judged. It is not damage, but the run does not pass either."""
 
 import struct
 
@@ -7,12 +7,12 @@ import pytest
 from pipeline.coverage.certainty_limits import describe_unread
 from pipeline.detect.damaged_log import list_damage
 from pipeline.storage.files import read_bounded
-from pipeline.wire import scan
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.internal_topics import group_offsets
 from pipeline.wire.limits import DEFAULT_LIMITS
 from tests import builders, harness, log_layout
 from tests.builders import Rec
+from tests.segments import scan_bytes
 from tests.unit.inputs.reading import LOG, write_files
 
 STATE, OFFSETS = "__transaction_state-0", "__consumer_offsets-0"
@@ -68,15 +68,15 @@ def test_what_a_newer_broker_wrote_is_named_and_no_damage(name, tmp_path):
     assert what in message
 
 
-def test_history_is_complete_only_behind_a_record_that_is_not_judged(tmp_path):
+def test_history_is_complete_only_after_a_record_that_is_not_judged(tmp_path):
     """It may be the end of any transaction."""
     write_files(tmp_path / STATE, {LOG: NEWER["transaction record of a newer version"][2]})
     (facts,) = harness.read(tmp_path).replicas
     assert (facts.history_start_offset, facts.is_complete) == (2, False)
 
 
-def test_a_record_type_that_brokers_pass_over_is_passed_over(tmp_path):
-    """Left by an aborted upgrade (KIP-915)."""
+def test_a_record_type_that_brokers_skip_is_skipped(tmp_path):
+    """An aborted upgrade leaves such records (KIP-915)."""
     write_files(tmp_path / STATE, {LOG: surround_record(struct.pack(">hh", 1, 0), b"\0\0")})
     audit = harness.read(tmp_path)
     assert list(list_damage(audit)) == []
@@ -84,15 +84,13 @@ def test_a_record_type_that_brokers_pass_over_is_passed_over(tmp_path):
     assert (audit.replicas[0].history_start_offset, audit.replicas[0].is_complete) == (0, True)
 
 
-def _scan(data, limits):
-    return list(scan.scan(lambda at, length: data[at : at + length], len(data), limits=limits))
-
-
 def test_a_limit_is_named_with_the_size():
     data = builders.batch(0, [Rec(None, bytes(5_000))]) + builders.batch(1, 1)
-    damage, chunk = _scan(data, DEFAULT_LIMITS._replace(max_batch_bytes=4_000, chunk_bytes=1_000))
+    damage, chunk = scan_bytes(
+        data, limits=DEFAULT_LIMITS._replace(max_batch_bytes=4_000, chunk_bytes=1_000)
+    )
     assert isinstance(chunk, Chunk)
-    assert getattr(damage, "detail", None) == "a batch of 5,070 bytes, the limit is 4,000"
+    assert damage.detail == "a batch of 5,070 bytes, the limit is 4,000"
 
 
 def test_a_large_group_is_below_the_limits():
@@ -104,12 +102,11 @@ def test_a_large_group_is_below_the_limits():
         + struct.pack(">ihhqi", 7, -1, -1, 0, members)
     )
     entry = group_offsets.decode(builders.group_key("g"), value + member * members)
-    assert isinstance(entry, group_offsets.GroupRecord)
     assert entry.member_count == members
 
 
 def test_a_large_batch_is_below_the_limits():
-    (chunk,) = _scan(builders.batch(0, [Rec(None, bytes(70 << 20))]), DEFAULT_LIMITS)
+    (chunk,) = scan_bytes(builders.batch(0, [Rec(None, bytes(70 << 20))]))
     assert isinstance(chunk, Chunk)
 
 

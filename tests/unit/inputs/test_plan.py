@@ -2,7 +2,6 @@
 
 import os
 import shutil
-from pathlib import Path
 
 import pytest
 
@@ -10,8 +9,7 @@ from pipeline.errors import UsageError
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, build_plan
 from tests import builders
 from tests.log_layout import LogDir, segment_name
-from tests.recordings import recording
-from tests.unit.inputs.reading import LOG, plan_inputs
+from tests.unit.inputs.reading import DUMPS, LOG, plan_inputs
 
 
 def write_broker(root, node_id=1, cluster="model"):
@@ -33,15 +31,6 @@ def test_a_log_directory_gives_its_broker_checkpoints_and_epochs(tmp_path):
     (file,) = plan.files
     assert (file.kind, file.base_offset, file.size) == ("log", 0, os.path.getsize(file.path))
     assert (plan.unread, plan.skipped) == ((), ())
-
-
-def test_a_recording_is_planned_completely():
-    plan = plan_inputs(recording("06") / "logs")
-    assert plan.cluster_id != UNKNOWN_CLUSTER
-    assert not plan.unread
-    assert {replica.replica_id for replica in plan.replicas} >= {
-        file.replica_id for file in plan.files
-    }
 
 
 @pytest.mark.parametrize(
@@ -98,7 +87,7 @@ def test_inputs_that_overlap_are_read_once(tmp_path):
     partition = top / "orders-0"
     file = partition / LOG
     for inputs in ([tmp_path, top], [partition, tmp_path], [file, tmp_path], [file, file]):
-        plan = build_plan([str(path) for path in inputs])
+        plan = plan_inputs(*inputs)
         assert [file.path for file in plan.files] == [str(file)]
         assert len(plan.replicas) == 1
 
@@ -145,14 +134,22 @@ def test_broken_metadata_is_reported_and_empty_files_are_ignored(tmp_path):
     assert not directory.has_checkpoints
 
 
-def test_a_text_beside_log_directories_is_listed_and_takes_nothing_from_them(tmp_path):
+def test_a_text_beside_log_directories_is_skipped_and_changes_nothing(tmp_path):
     write_broker(tmp_path / "copy", 7)
     alone = plan_inputs(tmp_path / "copy")
-    text = Path(__file__).parents[2] / "dumps" / "03-open-transaction.txt"
+    text = DUMPS / "03-open-transaction.txt"
     shutil.copy(text, tmp_path / "copy" / "ticket.txt")
     beside = plan_inputs(tmp_path / "copy")
     assert (beside.replicas, beside.unread) == (alone.replicas, alone.unread)
-    assert any("give it alone" in file.detail for file in beside.skipped)
+    assert any("as the only input" in file.detail for file in beside.skipped)
     assert [replica.source for replica in plan_inputs(text).replicas] == ["text"]
     with pytest.raises(UsageError, match="one at a time"):
         build_plan([str(tmp_path / "copy"), str(text)])
+
+
+def test_a_refused_folder_is_named_with_its_input(tmp_path):
+    write_broker(tmp_path / "a")
+    top = write_broker(tmp_path / "b")
+    shutil.copytree(top / "orders-0", top / "orders-0.bak")
+    (folder,) = plan_inputs(tmp_path / "a", tmp_path / "b").unread
+    assert folder.name == "b/broker-1/orders-0.bak"

@@ -5,6 +5,7 @@ from collections import Counter
 
 import pytest
 
+from pipeline.coverage.certainty_limits import max_certainty_by_copy
 from pipeline.errors import AuditError, ConfigError, UsageError
 from pipeline.ingest import redaction
 from pipeline.ingest.read_file import read_task
@@ -17,6 +18,7 @@ from tests import harness
 from tests.plant import PLANTS, plant
 from tests.recordings import recording
 from tests.score import is_alarm
+from tests.unit.inputs.reading import DUMPS, plan_inputs, write_files
 
 NAMES = Pseudonyms(b"a key of the tests, long enough", None, (4,))
 SAME = ("code", "class", "severity", "topic", "partition", "producer_id", "first_offset")
@@ -87,7 +89,7 @@ def test_one_id_is_selected_and_a_pattern_refused():
         redaction.redact_policy(Config(selection=Selection(group="billing-*")), NAMES)
 
 
-def test_runs_of_another_key_are_not_compared_with():
+def test_runs_with_another_key_are_not_comparable():
     hidden = Redaction(NAMES, is_given=True)
     plain = {"summary": "{}"}
     same = {"summary": json.dumps({"redaction": hidden.summarise()})}
@@ -104,3 +106,10 @@ def test_names_and_pseudonyms_never_share_an_output(tmp_path, order):
     redaction.claim(str(tmp_path), first)
     with pytest.raises(UsageError, match="use another --output"):
         redaction.claim(str(tmp_path), second)
+
+
+def test_a_text_that_is_named_like_a_partition_is_hidden_and_still_limits_certainty(tmp_path):
+    write_files(tmp_path, {"host-7": (DUMPS / "13-numbered-and-edited.txt").read_bytes()})
+    plan = redaction.redact_plan(plan_inputs(tmp_path), NAMES)
+    assert "host-7" not in {replica.name for replica in plan.replicas}
+    assert max_certainty_by_copy(plan) == {0: "suspicion"}

@@ -40,7 +40,7 @@ def test_logs_without_a_time_have_no_moment():
     assert run_name(plan, Config(as_of_ms=2**62)).startswith("run-")
 
 
-def test_a_file_that_went_away_is_left_to_the_ingest():
+def test_a_removed_file_is_left_to_the_ingest():
     plan = plan_inputs(recording("06") / "logs")
     missing_files = [replace(file, path="/nowhere/00000000000000000000.log") for file in plan.files]
     assert find_newest_ms(missing_files) is None

@@ -1,15 +1,12 @@
 """A person's words beside a dump are ignored. The output of another tool prevents a clean verdict."""
 
-from pathlib import Path
-
 import pytest
 
 from pipeline.coverage.certainty_limits import TEXT_REASONS
 from pipeline.inputs.text_input import read_sections
 from pipeline.wire.dump_text.tools import ToolOutput, parse_tool_output
-from tests.unit.inputs.reading import plan_inputs
+from tests.unit.inputs.reading import DUMPS, plan_inputs
 
-DUMPS = Path(__file__).parents[2] / "dumps"
 PROSE = "Hi, our consumers hang since Monday.\n$ kafka-transactions.sh --bootstrap-server b:9092 find-hanging\n"
 TABLE = (
     "Topic\tPartition\tProducerId\tProducerEpoch\tCoordinatorEpoch\tStartOffset\tLastTimestamp\n"
@@ -26,12 +23,13 @@ TABLE = (
     ],
 )
 @pytest.mark.parametrize("is_before", [True, False])
-def test_a_clean_dump_beside(beside, reasons, is_before, tmp_path):
+def test_only_the_output_of_another_tool_beside_a_dump_raises_a_doubt(
+    beside, reasons, is_before, tmp_path
+):
     dump = (DUMPS / "08-txnstate-abort-data.txt").read_text(encoding="utf-8")
     ticket = tmp_path / "ticket.txt"
     ticket.write_text(f"{beside}\n{dump}" if is_before else f"{dump}\n{beside}", encoding="utf-8")
     contents = read_sections(str(ticket), ticket.stat().st_size)
-    assert contents is not None
     assert [dump.partition for dump in contents.dumps] == ["transaction-topic-0"]
     assert [reason for reason, _ in contents.doubts] == reasons
     assert set(reasons) <= set(TEXT_REASONS)
@@ -60,7 +58,7 @@ def test_output_of_another_tool_alone(number, phrase):
     assert GIVE in file.detail
 
 
-def test_a_snapshot_alone(tmp_path):
+def test_an_open_transaction_in_a_snapshot_needs_its_log(tmp_path):
     snapshot = (DUMPS / "22-snapshot-kafka2.txt").read_text(encoding="utf-8")
     ticket = tmp_path / "ticket.txt"
     ticket.write_text(snapshot, encoding="utf-8")
@@ -115,10 +113,10 @@ def test_tables_of_transactions(text, tool, open_txns, idle, prefix):
         ("Dumping /data/t-0/00000000000000000000.log\nLog starting offset: 0\n",
          "a dump without any batch"),
         ("[2026-11-27 23:53:22,403] INFO [TransactionCoordinator id=1] Started\n",
-         "what a program logged, not a Kafka log"),
+         "the text log of a program, not a Kafka log"),
         ("[2026-11-27 23:53:22,403] ERROR Error processing append on partition orders-0 (kafka.Log)\n"
          "for producer 0 in partition orders-0, then in partition app-store-changelog-1\n",
-         "what a program logged, not a Kafka log (copy orders-0, which it names)"),
+         "the text log of a program, not a Kafka log (copy orders-0, which it names)"),
         ("Our group cannot read the topic since Monday.\n", "not a file of a log"),
         ("\x00\x01\x02", "not a file of a log"),
         ("", "not a file of a log"),
@@ -130,7 +128,7 @@ def test_a_text_without_a_dump(text, what, tmp_path):
     assert file.detail == what
 
 
-def test_a_console_line_that_is_not_whole(tmp_path):
+def test_an_incomplete_console_line_is_reported(tmp_path):
     (tmp_path / "ticket.txt").write_text("a::TransactionMetadata(transactionalId=\n", "utf-8")
     (file,) = plan_inputs(tmp_path).unread
-    assert file.detail == "1 line not whole, or against their neighbours (line 1)"
+    assert file.detail == "1 line with missing or contradictory values (line 1)"

@@ -1,17 +1,15 @@
-"""A dump says the same however it was saved, quoted or logged; and a text around it changes nothing."""
+"""A dump gives the same rows however it was saved, quoted or logged, and whatever text surrounds it."""
 
 import codecs
 import gzip
 import json
 import re
-from pathlib import Path
 
 import pytest
 
 from pipeline.ingest.tasks import list_tasks
-from tests.unit.inputs.reading import plan_inputs, read_tasks, write_files
+from tests.unit.inputs.reading import DUMPS, plan_inputs, read_tasks, write_files
 
-DUMPS = Path(__file__).parents[2] / "dumps"
 STAMP = "2026-11-27T23:53:22.403112233Z "
 
 
@@ -36,7 +34,7 @@ CHANGES = {
     "journald": with_prefix("Nov 27 23:53:22 broker-1 kafka[812]: "),
     "UTF-16 without a mark": lambda text: text.encode("utf-16-le"),
     "no-break spaces": lambda text: text.replace(" ", "\xa0").encode(),
-    "no-break spaces behind names": lambda text: text.replace(": ", ":\xa0").encode(),
+    "no-break spaces after names": lambda text: text.replace(": ", ":\xa0").encode(),
     "tabs": lambda text: text.replace(" ", "\t").encode(),
     "two spaces": lambda text: text.replace(" ", "  ").encode(),
     "spreadsheet": lambda text: re.sub(
@@ -70,7 +68,7 @@ def read_ticket(folder, data, name="ticket.txt"):
 
 
 @pytest.mark.parametrize("ticket", sorted(path.stem for path in DUMPS.glob("*.txt")))
-def test_the_same_rows(ticket, tmp_path):
+def test_every_way_of_pasting_gives_the_same_rows(ticket, tmp_path):
     text = (DUMPS / f"{ticket}.txt").read_text(encoding="utf-8")
     plain = read_ticket(tmp_path / "plain", text.encode())
     for name, change in CHANGES.items():

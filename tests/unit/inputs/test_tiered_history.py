@@ -28,28 +28,21 @@ def list_remote_history(root, starts):
 @pytest.mark.parametrize(
     ("starts", "expected"),
     [
-        ([(0, 0)], [REMOTE]),
-        ([(2, 2)], [REMOTE]),
-        ([(None, 4)], []),
-        ([(4, 4)], []),
-        ([(2, 4)], []),
-        ([(2, 3)], []),
-        ([(2, 3), (0, 0)], [REMOTE, "orders-1 before offset 4"]),
+        pytest.param([(0, 0)], [REMOTE], id="remote from offset 0"),
+        pytest.param([(2, 2)], [REMOTE], id="remote after the log start moved"),
+        pytest.param([(None, 4)], [], id="removed by retention"),
+        pytest.param([(4, 4)], [], id="removed by DeleteRecords"),
+        pytest.param([(2, 4)], [], id="removed after the checkpoint was copied"),
+        pytest.param([(2, 3)], [], id="removed while the partition was copied"),
+        pytest.param([(2, 3), (0, 0)], [REMOTE, "orders-1 before offset 4"], id="tiered topic"),
     ],
-    ids=[
-        "elsewhere from 0 on", "elsewhere behind a start that moved", "taken by retention",
-        "taken by DeleteRecords", "taken since the checkpoint was copied",
-        "taken while the partition was copied", "of a topic with a partition that proves it",
-    ],
-)  # fmt: skip
-def test_history_is_elsewhere_only_where_the_log_starts_in_front_of_its_segments(
-    starts, expected, tmp_path
-):
+)
+def test_history_is_remote_only_if_the_log_starts_before_its_segments(starts, expected, tmp_path):
     assert list_remote_history(tmp_path, starts) == expected
 
 
-def test_a_recorded_broker_tells_where_its_own_segments_begin():
-    """Beside the tiered topic stands one of which retention took everything."""
+def test_the_local_log_starts_of_a_recorded_broker_are_reported():
+    """The recording also has a topic that retention has emptied."""
     audit = harness.read(recording("53a") / "logs")
     assert summarise_remote_history(audit.replicas) == {
         "remote_partitions": 3,
@@ -62,7 +55,7 @@ def test_a_recorded_broker_tells_where_its_own_segments_begin():
     assert line.startswith("not_replayed: a file that tiered storage keeps for itself (39 files): ")
 
 
-def test_leftovers_of_brokers_are_known_and_those_of_people_are_not(tmp_path):
+def test_only_the_brokers_own_auxiliary_files_are_recognised(tmp_path):
     folder = log_layout.LogDir(tmp_path).partition("orders", 0)
     names = {
         "remote_log_snapshot": "keeps", "remote_log_snapshot.tmp": "keeps",
@@ -77,7 +70,7 @@ def test_leftovers_of_brokers_are_known_and_those_of_people_are_not(tmp_path):
     assert [name for name, word in names.items() if word not in reasons[name]] == []
 
 
-def test_what_hangs_is_found_without_its_segments(tmp_path):
+def test_a_hanging_transaction_is_found_without_its_segments(tmp_path):
     """The snapshots list two open transactions whose segments the copy lacks. Only one of them hangs."""
     shutil.copytree(recording("53a") / "logs", tmp_path / "logs")
     for partition in (0, 2):

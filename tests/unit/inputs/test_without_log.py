@@ -1,7 +1,6 @@
-"""Inputs without anything to judge: one sentence that names them and what to give, never a table of zeros."""
+"""An input without a log gives one sentence that says what it holds and what to pass instead."""
 
 import os
-from pathlib import Path
 
 import pytest
 
@@ -9,7 +8,7 @@ from jobs import doctor
 from pipeline.errors import UsageError
 from pipeline.inputs import input_check
 from pipeline.report.completeness import UnknownCompleteness, find_gaps
-from tests.unit.inputs.reading import plan_inputs, write_files
+from tests.unit.inputs.reading import DUMPS, plan_inputs, write_files
 
 GIVE = f"; give {input_check.WANTED}"
 
@@ -29,7 +28,7 @@ def test_other_files_are_named(tmp_path, file_count, name, content):
     assert message == f"no Kafka log in {tmp_path / name}{content}{GIVE}"
 
 
-def test_files_beside_a_log(tmp_path):
+def test_sidecars_without_their_log_point_to_an_ignore_rule(tmp_path):
     write_files(tmp_path / "orders-0", {f"{0:020d}.snapshot": b"", f"{0:020d}.timeindex": b""})
     message = input_check.describe_missing_logs(plan_inputs(tmp_path))
     assert message.startswith(f"no .log file in {tmp_path}, only other files of log directories")
@@ -61,6 +60,6 @@ def test_the_doctor_says_the_same(tmp_path, capsys):
     empty = tmp_path / "empty"
     empty.mkdir()
     assert find_gaps(str(empty)) == UnknownCompleteness(f"no Kafka log in {empty}{GIVE}")
-    klog = Path(__file__).parents[2] / "dumps" / "24-real-hanging-894436.txt"
+    klog = DUMPS / "24-real-hanging-894436.txt"
     assert doctor.run([str(klog)], str(tmp_path / "out")) in (2, 3), "never clean"
     assert f"{klog.name} holds the output of klog, not of" in capsys.readouterr().out

@@ -20,7 +20,7 @@ TEXT = b"value " * 100
 
 
 def build_bomb(codec: int, size: int) -> bytes:
-    """A batch of one block of zeros behind its header; the checksum is right."""
+    """Returns a batch with a valid checksum whose records are one compressed block of zeros."""
     zeros = bytes(size)
     if codec == builders.SNAPPY:
         packed = pa.compress(zeros, codec="snappy", asbytes=True)
@@ -32,21 +32,16 @@ def build_bomb(codec: int, size: int) -> bytes:
     return builders.with_crc(bytes(head) + packed)
 
 
+def frame_snappy(size: int, block: bytes) -> bytes:
+    return b"\x82SNAPPY\0" + struct.pack(">iii", 1, 1, size) + block
+
+
 FORGED = {
     "snappy raw length": (builders.SNAPPY, b"\xff\xff\xff\xff\x0f" + b"\0" * 20),
     "snappy raw length within the limit": (builders.SNAPPY, b"\x80\x80\x80\x18" + b"\0" * 20),
-    "snappy block size": (
-        builders.SNAPPY,
-        b"\x82SNAPPY\0" + struct.pack(">iii", 1, 1, 2**31 - 1) + b"\0" * 20,
-    ),
-    "snappy negative block size": (
-        builders.SNAPPY,
-        b"\x82SNAPPY\0" + struct.pack(">iii", 1, 1, -5) + b"\0" * 20,
-    ),
-    "snappy block announces much": (
-        builders.SNAPPY,
-        b"\x82SNAPPY\0" + struct.pack(">iii", 1, 1, 9) + b"\xff\xff\xff\xff\x0f" + b"\0" * 4,
-    ),
+    "snappy block size": (builders.SNAPPY, frame_snappy(2**31 - 1, bytes(20))),
+    "snappy negative block size": (builders.SNAPPY, frame_snappy(-5, bytes(20))),
+    "snappy block length": (builders.SNAPPY, frame_snappy(9, b"\xff\xff\xff\xff\x0f" + bytes(4))),
     "zstd window": (builders.ZSTD, bytes.fromhex("28b52ffd00f8") + b"\0" * 20),
     "zstd content size": (builders.ZSTD, bytes.fromhex("28b52ffde0") + b"\xff" * 8 + b"\1\0\0"),
     "lz4 content size": (builders.LZ4, bytes.fromhex("04224d186c70") + b"\xff" * 8 + b"\0" * 8),
@@ -100,7 +95,7 @@ def test_a_stream_of_another_codec(codec: int, written: int) -> None:
 
 @pytest.mark.parametrize("codec", [builders.GZIP, builders.LZ4, builders.ZSTD])
 def test_broken_streams_leave_no_memory_behind(codec: int) -> None:
-    """`read` of an Arrow stream loses its buffer of 64 KiB with each error: 1,000 of them 62 MiB."""
+    """`read` of an Arrow stream leaks 64 KiB with each error, which would be 62 MiB here."""
     whole = builders.compress(codec, b"value " * 100)
     before = measure_resident_mib()
     for _ in range(1000):

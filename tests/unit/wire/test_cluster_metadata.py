@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pipeline.wire.errors import WireError
+from pipeline.wire.examine import read_from
 from pipeline.wire.internal_topics.cluster_metadata import (
     FeatureLevel,
     SnapshotLevels,
@@ -27,19 +28,19 @@ def read_levels(data: bytes) -> list[tuple[int, FeatureLevel]]:
 
 
 @pytest.mark.parametrize("codec", [builders.NONE, builders.LZ4])
-def test_levels_stand_among_other_records(codec: int) -> None:
+def test_levels_are_found_among_other_records(codec: int) -> None:
     data = builders.batch(0, [NOISE])
     data += builders.batch(1, [NOISE, LEVEL, NOISE], codec=codec) + builders.batch(4, [NOISE])
     assert read_levels(data) == [(2, FeatureLevel("metadata.version", 25))]
 
 
 def test_a_record_that_only_looks_like_a_level() -> None:
-    """The bytes of its frame may stand anywhere in others."""
-    assert read_levels(builders.batch(0, [Rec(None, b"\x01\x02\x00" + (LEVEL.value or b""))])) == []
+    """The bytes of the frame may also occur inside other records."""
+    assert read_levels(builders.batch(0, [Rec(None, b"\x01\x02\x00" + LEVEL.value)])) == []
     assert decode(None, None) is None
-    for size in range(3, len(LEVEL.value or b"")):
+    for size in range(3, len(LEVEL.value)):
         with pytest.raises(WireError):
-            decode(None, (LEVEL.value or b"")[:size])
+            decode(None, LEVEL.value[:size])
 
 
 @pytest.mark.parametrize(
@@ -47,10 +48,10 @@ def test_a_record_that_only_looks_like_a_level() -> None:
 )
 def test_a_snapshot_begins_with_the_levels(contained_ms: int, timestamp_ms: int | None) -> None:
     data = builders.metadata_snapshot({"metadata.version": 21, "group.version": 1}, contained_ms)
-    snapshot = read_snapshot_levels(lambda at, size: data[at : at + size], len(data))
+    snapshot = read_snapshot_levels(read_from(data), len(data))
     levels = [FeatureLevel("metadata.version", 21), FeatureLevel("group.version", 1)]
     assert snapshot == SnapshotLevels(timestamp_ms, levels)
-    assert read_snapshot_levels(lambda at, size: b"", 0) == SnapshotLevels(None, [])
+    assert read_snapshot_levels(read_from(b""), 0) == SnapshotLevels(None, [])
 
 
 @pytest.mark.parametrize(
@@ -61,5 +62,5 @@ def test_real_controllers(name: str, level: int) -> None:
     levels = dict(level for _, level in read_levels(log.read_bytes()))
     assert levels["metadata.version"] == level
     boot = (log.parents[1] / "bootstrap.checkpoint").read_bytes()
-    snapshot = read_snapshot_levels(lambda at, size: boot[at : at + size], len(boot))
+    snapshot = read_snapshot_levels(read_from(boot), len(boot))
     assert dict(snapshot.levels) == levels

@@ -38,12 +38,12 @@ def test_headers_change_the_hash() -> None:
     assert len(set(hash_batch(batch(plain, tagged)))) == 2
 
 
-def test_hashes_of_two_runs_do_not_compare() -> None:
+def test_hashes_of_two_runs_differ() -> None:
     data = batch(Rec(b"k", b"v"))
     assert hash_batch(data) != hash_batch(data, OTHER)
 
 
-def test_no_hash_holds_what_was_written() -> None:
+def test_a_hash_does_not_contain_the_record() -> None:
     data = batch(Rec(b"secret-key", b"secret-value"))
     assert b"secret" not in b"".join(hash_batch(data))
 

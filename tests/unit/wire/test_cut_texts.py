@@ -6,12 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.ingest.read_file import read_task
-from pipeline.ingest.tasks import list_tasks
-from pipeline.inputs.plan import build_plan
 from pipeline.wire.dump_text.reader import NOT_UNDERSTOOD, parse
-
-DUMPS = Path(__file__).parents[2] / "dumps"
+from tests.unit.inputs.reading import DUMPS, plan_inputs, read_input
 
 
 def read_dump(name: str) -> bytes:
@@ -69,20 +65,13 @@ def test_a_cut_ticket(tmp_path: Path, end: int) -> None:
     text = read_dump("01-commit")
     rows = text[: len(text) - end].split(b"\n")
     (tmp_path / "ticket.txt").write_bytes(b"\n".join(b"> " + row for row in rows))
-    planned = build_plan([str(tmp_path / "ticket.txt")])
-    details = [file.detail for file in planned.unread]
-    assert details == (["1 line not whole, or against their neighbours (line 10)"] if end else [])
-    read = [
-        row
-        for task in list_tasks(planned)
-        for batch in read_task(task)
-        for row in batch.to_pylist()
-    ]
-    assert [row["kind"] for row in read].count("unreadable") == len(details)
+    details = [file.detail for file in plan_inputs(tmp_path).unread]
+    assert details == (["1 line with missing or contradictory values (line 10)"] if end else [])
+    assert len(read_input(tmp_path)["unreadable"]) == len(details)
 
 
 def test_a_terminal_that_drops_bytes_is_no_cut() -> None:
-    """Zeros in front of what serializers write are not copied: all payloads are short, not the last."""
+    """A terminal drops the zeros that serializers write first. Then all payloads are short, not only the last."""
     text = read_dump("05-open-after-abort")
     short = text.replace(b" valueSize: 9 ", b" valueSize: 14 ")
     assert not list_doubts(short)
@@ -105,13 +94,11 @@ def test_wrapped_lines_are_reported_as_wrapped(tmp_path: Path, width: int, prefi
     rows = read_dump("07-three-txns-pid-change").decode().split("\n")
     folded = [row[at : at + width] for row in rows for at in range(0, len(row), width)]
     (tmp_path / "ticket.txt").write_text("\n".join(prefix + row for row in folded), "utf-8")
-    (unread,) = build_plan([str(tmp_path / "ticket.txt")]).unread
-    assert unread.detail.startswith(
-        "lines that look wrapped, as terminals and mails do: paste them"
-    )
+    (unread,) = plan_inputs(tmp_path).unread
+    assert unread.detail.startswith("lines that seem to be wrapped")
     cut = "\n".join(
         [*(prefix + row for row in rows[:-1]), prefix + rows[-1][:60], "What is wrong?"]
     )
     (tmp_path / "ticket.txt").write_text(cut, "utf-8")
-    (unread,) = build_plan([str(tmp_path / "ticket.txt")]).unread
-    assert unread.detail.startswith("1 line not whole"), "cut, not wrapped"
+    (unread,) = plan_inputs(tmp_path).unread
+    assert unread.detail.startswith("1 line with missing"), "cut, not wrapped"

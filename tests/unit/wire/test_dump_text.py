@@ -16,9 +16,8 @@ from pipeline.wire.dump_text import reader
 from pipeline.wire.dump_text.keyed import parse_group_entry
 from pipeline.wire.dump_text.reader import Section, is_dump, parse
 from pipeline.wire.errors import WireError
-from pipeline.wire.internal_topics.group_offsets import OffsetCommit
+from tests.unit.inputs.reading import DUMPS
 
-DUMPS = Path(__file__).parents[2] / "dumps"
 # name, batches, records of internal topics, producers of snapshots, lines that gave no row
 TICKETS = [
     ("01-commit", 2, 0, 0, {'not_understood': 2}),
@@ -83,18 +82,16 @@ def test_every_ticket_is_named_here() -> None:
     assert {path.stem for path in DUMPS.glob("*.txt")} == {ticket[0] for ticket in TICKETS}
 
 
-def test_edited_values_are_reported() -> None:
-    details = {
-        row.detail
-        for section in read_sections("13-numbered-and-edited")
-        for row in section.not_read
-    }
-    assert "a record that is newer than its batch" in details
-    assert "the key has another size than printed" in details
-    details = {
-        row.detail for section in read_sections("49-mixed-case-edited") for row in section.not_read
-    }
-    assert "2 records between offsets 933607637 and 933607637" in details
+@pytest.mark.parametrize(
+    ("name", "detail"),
+    [
+        ("13-numbered-and-edited", "a record that is newer than its batch"),
+        ("13-numbered-and-edited", "the size of the key differs from the printed size"),
+        ("49-mixed-case-edited", "2 records between offsets 933607637 and 933607637"),
+    ],
+)
+def test_edited_values_are_reported(name: str, detail: str) -> None:
+    assert detail in {row.detail for section in read_sections(name) for row in section.not_read}
 
 
 BATCH = (
@@ -136,25 +133,24 @@ INSIDE = BATCH.format(base=7, position=50, size=20).replace("producerId: 1", "pr
     ],
 )
 def test_a_payload_that_looks_like_a_dump_is_payload(payload: str) -> None:
-    (only,) = parse(build_dump(payload).encode())
-    assert [batch.base_offset for batch in only.batches] == [0, 1]
-    assert {batch.producer_id for batch in only.batches} == {1}
-    assert not only.not_read
+    (section,) = parse(build_dump(payload).encode())
+    assert [batch.base_offset for batch in section.batches] == [0, 1]
+    assert {batch.producer_id for batch in section.batches} == {1}
+    assert not section.not_read
 
 
-def test_a_payload_with_a_wrong_size_is_told_apart_by_positions() -> None:
-    (only,) = parse(build_dump(f"\ufffd\n{INSIDE}\nz", size=30).encode())
-    assert {batch.producer_id for batch in only.batches} == {1}
-    assert {row.reason for row in only.not_read} == {"bad_record", "edited", "not_understood"}
+def test_a_payload_with_a_wrong_size_is_recognised_by_positions() -> None:
+    (section,) = parse(build_dump(f"\ufffd\n{INSIDE}\nz", size=30).encode())
+    assert {batch.producer_id for batch in section.batches} == {1}
+    assert {row.reason for row in section.not_read} == {"bad_record", "edited", "not_understood"}
 
 
-@pytest.mark.parametrize("number", range(0, 2000, 7))
-def test_cut_anywhere_never_raises(number: int) -> None:
+def test_a_text_that_is_cut_anywhere_never_raises() -> None:
     text = (DUMPS / "17-rpw-txnstate.txt").read_bytes()
-    for section in parse(text[number:]):
-        assert section.end <= len(text)
-    for section in parse(text[:-number] if number else text):
-        assert all(row.detail for row in section.not_read)
+    for count in range(0, 2000, 7):
+        assert all(section.end <= len(text) for section in parse(text[count:]))
+        for section in parse(text[: len(text) - count]):
+            assert all(row.detail for row in section.not_read)
 
 
 def test_prompts_and_several_dumps_in_one_text() -> None:
@@ -209,9 +205,7 @@ def test_both_notations_of_a_commit_allow_an_empty_group(
     line: str, expected: tuple[str, str, int, int]
 ) -> None:
     entry = parse_group_entry(line)
-    assert isinstance(entry, OffsetCommit)
-    actual = (entry.group_id, entry.topic, entry.partition, entry.offset)
-    assert actual == expected
+    assert (entry.group_id, entry.topic, entry.partition, entry.offset) == expected
 
 
 @pytest.mark.parametrize("key", ["offset_commit::group=g,partition=-0", "offset::g::0"])

@@ -30,6 +30,8 @@ def test_golden_batches() -> None:
     assert item == record.Record(0, 1742739702864, None, b"tset a si siht")
     assert record.read_control_marker(GOLDEN_COMMIT) == (1, 0)
     assert builders.marker(1, producer_id=1, timestamp_ms=1742739703234) == GOLDEN_COMMIT
+    checksums = [batch.crc for batch in read_segment(GOLDEN_DATA + GOLDEN_COMMIT)]
+    assert checksums == [0x2D3BD580, 2557578104]
 
 
 def test_null_and_empty_are_different() -> None:
@@ -140,19 +142,10 @@ def test_unknown_codec() -> None:
     assert caught.value.reason == "bad_version"
 
 
-def test_forged_record_count() -> None:
+@pytest.mark.parametrize("count", [1_000_000, 2**31 - 1])
+def test_forged_record_count(count: int) -> None:
     data = builders.batch(0, 1, last_offset_delta=2**31 - 1)
-    forged = builders.with_crc(data[:57] + struct.pack(">i", 2**31 - 1) + data[61:])
+    forged = builders.with_crc(data[:57] + struct.pack(">i", count) + data[61:])
     with pytest.raises(WireError) as caught:
         record.decode_records(forged)
     assert caught.value.reason == "bad_record"
-    forged = builders.with_crc(data[:57] + struct.pack(">i", 1_000_000) + data[61:])
-    with pytest.raises(WireError):
-        record.decode_records(forged)
-
-
-def test_golden_checksums() -> None:
-    assert [batch.crc for batch in read_segment(GOLDEN_DATA + GOLDEN_COMMIT)] == [
-        0x2D3BD580,
-        2557578104,
-    ]

@@ -97,6 +97,7 @@ def test_bad_clean_shutdown(data: bytes) -> None:
 def test_every_checkpoint_of_the_recordings_is_read(folder: Path) -> None:
     plan = plan_inputs(folder / "logs")
     assert not plan.unread
+    assert {file.replica_id for file in plan.files} <= {log.replica_id for log in plan.replicas}
     for directory in plan.log_dirs:
         assert (directory.broker_id is not None) == Path(directory.path, "meta.properties").exists()
 
@@ -141,8 +142,8 @@ def test_file_names() -> None:
         assert log_dir.parse_file(name) is None
 
 
-def list_swap_states() -> list[list[str]]:
-    """Names in a directory before, between and after each rename while segments 0 and 10 become one."""
+def list_swap_states() -> list[dict[str, str]]:
+    """Returns which file each name stands for, before and after each rename that merges segments 0 and 10."""
     kinds = ("log", "index", "timeindex", "txnindex")
     names = {f"{base:020d}.{kind}": f"{base:020d}.{kind}" for base in (0, 10, 20) for kind in kinds}
     names |= {f"new {kind}": f"{0:020d}.{kind}.cleaned" for kind in kinds}
@@ -159,16 +160,15 @@ def list_swap_states() -> list[list[str]]:
             rename(f"{base:020d}.{kind}", f"{base:020d}.{kind}.deleted")
     for kind in kinds:
         rename(f"new {kind}", f"{0:020d}.{kind}")
-    return [[f"{name}|{file}" for file, name in state.items()] for state in states]
+    return [{name: file for file, name in state.items()} for state in states]
 
 
 def test_a_swap_that_was_interrupted_loses_nothing() -> None:
     for state in list_swap_states():
-        file_of = dict(line.split("|") for line in state)
-        current = log_dir.complete_swaps(file_of)
+        current = log_dir.complete_swaps(state)
         assert {file.suffix for file in current.values()} == {""}
         assert len(set(current.values())) == len(current), "one file of each kind and offset"
-        used = {file_of[name] for name in current}
+        used = {state[name] for name in current}
         logs = {file for file in used if file.endswith("log")}
         old, new = {f"{0:020d}.log", f"{10:020d}.log"}, {"new log"}
         assert old <= logs or new <= logs, state
@@ -177,7 +177,7 @@ def test_a_swap_that_was_interrupted_loses_nothing() -> None:
         assert old <= logs or "new txnindex" in used
 
 
-def test_a_split_that_was_not_written_whole_is_dropped() -> None:
+def test_a_split_that_was_not_finished_is_dropped() -> None:
     names = [f"{0:020d}.log", f"{0:020d}.log.cleaned", f"{5:020d}.log.swap", f"{9:020d}.log"]
     assert sorted(log_dir.complete_swaps(names)) == [names[0], names[3]]
 
