@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from pipeline.coverage.earlier_copies import CopyEnds, find_earlier_copies
-from pipeline.coverage.replica_facts import ReplicaFacts, is_left
+from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
 from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import (
@@ -159,7 +159,7 @@ def _cover_logs(
             continue
         log_dir, stamps = log_dirs[replica.log_dir], stamps_by_broker.get(replica.broker_id, ())
         broker_until_ms = stamps[-1] if stamps else NEVER
-        is_final = log_dir.is_clean_shutdown and not is_left(
+        is_final = log_dir.is_clean_shutdown and not is_unlisted(
             log_dir, replica.topic, replica.partition
         )
         if replica.is_one_instant:

@@ -122,7 +122,7 @@ def _build_facts(
         is_complete=start == 0 and not log_start,
         is_damaged=False,
         is_end_missing=END in missing,
-        may_end_early=END in missing or AHEAD in missing or is_left(log_dir, *key),
+        may_end_early=END in missing or AHEAD in missing or is_unlisted(log_dir, *key),
         last_timestamp_ms=filled[-1].get("last_timestamp_ms") if filled else None,
         lacks_segment=bool(replica.lost_segments) or _lacks_segment(log, log_start, cleaner),
     )
@@ -158,7 +158,7 @@ def _lacks_segment(log: list[Row], log_start: int, cleaner_offset: int) -> bool:
     )
 
 
-def is_left(log_dir: LogDir, topic: str, partition: int) -> bool:
+def is_unlisted(log_dir: LogDir, topic: str, partition: int) -> bool:
     """Returns whether the checkpoint omits a partition, which the broker no longer holds or received later.
 
     A copy in several passes that removes nothing keeps what was deleted, or moved to other brokers, between them.

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import pyarrow.compute as pc
 
 from pipeline.coverage.missing_pieces import find_missing_pieces
-from pipeline.coverage.replica_facts import ReplicaFacts, is_left
+from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
 from pipeline.inputs.inventory import LOG
 from pipeline.settings.patterns import fits, suggest
 from pipeline.silver.joins import Query
@@ -98,7 +98,7 @@ class _Copy:
             )
         for replica in replicas:
             log_dir = self.log_dirs[replica.log_dir]
-            if log_dir.is_clean_shutdown and is_left(log_dir, topic, replica.partition):
+            if log_dir.is_clean_shutdown and is_unlisted(log_dir, topic, replica.partition):
                 return (
                     f"{topic}-{replica.partition} is in the copy, but its broker no longer held it"
                 )
