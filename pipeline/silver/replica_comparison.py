@@ -24,6 +24,7 @@ from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_longs
 from schemas import bronze, silver
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.table import Table
 
 Pair = tuple[ReplicaFacts, ReplicaFacts]
@@ -149,7 +150,11 @@ def _compare_block(block: pa.Table, replayed: ReplicaFacts, other: ReplicaFacts)
         *(pc.equal(batches[name], reference[name]) for name in ("crc", "partition_leader_epoch"))
     )
     is_same = is_equal.fill_null(False).to_numpy()
-    is_different = reference["crc"].is_valid().to_numpy() & ~is_equal.fill_null(True).to_numpy()
+    is_comparable = reference["crc"].is_valid().to_numpy()
+    if other.topic in (TXN_TOPIC, OFFSETS_TOPIC):
+        # Their records have no CRC in bronze. Another leader epoch below the high watermark is proof without it.
+        is_comparable |= offsets < (other.high_watermark or 0)
+    is_different = is_comparable & ~is_equal.fill_null(True).to_numpy()
     is_reported = is_different | (offsets >= replayed.log_end_offset)
     is_reported &= offsets >= max(replayed.history_start_offset, other.history_start_offset)
     is_reported[np.flatnonzero(is_same)[:1]] = True
