@@ -69,6 +69,7 @@ SINGLE = {
     "without a time": (marker(None), TXN, -1),
     "version 2, at any time": (marker(90_000, producer_epoch=3), TXN | VERSION_2, 0),
     "version 2, the data's epoch, outside": (marker(90_000, producer_epoch=2), TXN | VERSION_2, -1),
+    "version 2, without a time": (marker(None, producer_epoch=3), TXN | VERSION_2, 0),
     "version 2, not prepared": (marker(50, producer_epoch=3), txn(None, None) | VERSION_2, -1),
     "an epoch that no transaction has": (marker(50, producer_epoch=7), TXN, 0),
     "that epoch, and the other outcome": (marker(50, ABORT, producer_epoch=7), TXN, -1),
@@ -278,6 +279,22 @@ def test_a_repeat_may_be_the_only_marker_of_the_next_transaction():
     markers = make_markers((10, 410, 1_140, 2_315, 2_325))
     assert match(markers, make_txns((*SPARSE, 3_000))) == [0, 1, 2, 3, AMBIGUOUS]
     assert match(markers, make_txns(SPARSE)) == [0, 1, 2, 3, 3]
+
+
+@pytest.mark.parametrize(("outcome", "row"), [(COMMIT, 4), (ABORT, 3)])
+def test_beyond_the_skew_a_repeat_moves_only_to_a_free_transaction_of_its_outcome(outcome, row):
+    markers = make_markers((10, 410, 1_140, 2_315, 2_325))
+    txns = [*make_txns(SPARSE), txn(9_000, 9_020, outcome), txn(20_000, 20_020)]
+    assert match(markers, txns) == [0, 1, 2, 3, row]
+    assert match([*markers, marker(9_010, outcome)], txns) == [0, 1, 2, 3, 3, 4]
+
+
+@pytest.mark.parametrize(("ms", "is_untimed"), [(1_050, False), (1_051, True)])
+def test_a_time_is_useless_if_a_later_marker_has_a_much_earlier_one(ms, is_untimed):
+    assert align([marker(ms, producer_id=2), marker(50)], [TXN]).is_untimed.tolist() == [
+        is_untimed,
+        False,
+    ]
 
 
 def test_a_marker_of_the_other_outcome_may_belong_to_a_transaction_without_one():

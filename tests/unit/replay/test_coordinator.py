@@ -91,7 +91,7 @@ PAIRS = [
         [INIT, BEGIN, *ABORT, row(TOMBSTONE)],
     ),
     Pair(
-        "no Empty behind a tombstone", 0,
+        "no Empty after a tombstone", 0,
         [INIT, row(TOMBSTONE), BEGIN], "illegal_transition",
         [INIT, row(TOMBSTONE), row(EMPTY, 0, **NEW_ID)],
     ),
@@ -193,6 +193,27 @@ def test_a_violation_is_found_at_its_record_and_not_in_its_twin(pair: Pair) -> N
     assert list_violations(history) == [(last, pair.rule)]
     assert history.steps[last].explanation
     assert list_violations(replay(pair.twin, pair.version)) == []
+
+
+AT_LAST_EPOCH = [row(EMPTY, HIGH), row(ONGOING, HIGH), row(PREPARE_COMMIT, LAST)]
+
+
+@pytest.mark.parametrize(
+    ("version", "rows", "rule"),
+    [
+        (0, [INIT, BEGIN, row(PREPARE_COMMIT, partitions="a+b")], "partition_set_shrank"),
+        (0, [INIT, BEGIN, row(PREPARE_ABORT, 2)], None),
+        (2, [INIT, BEGIN, row(PREPARE_ABORT, 2, **NEW_ID)], "epoch_rule"),
+        (0, [INIT, BEGIN, row(ONGOING, **NEW_ID)], "epoch_rule"),
+        (0, [INIT, BEGIN, row(PREPARE_COMMIT), row(COMPLETE_COMMIT, **NEW_ID)], "epoch_rule"),
+        (0, AT_LAST_EPOCH, None),
+        (2, [*AT_LAST_EPOCH, row(COMPLETE_COMMIT, 0)], "epoch_rule"),
+        (2, [*AT_LAST_EPOCH, row(COMPLETE_COMMIT, 1, **NEW_ID)], "epoch_rule"),
+        (0, [INIT, row(PREPARE_COMMIT, wait_ms=2_000)], "illegal_transition"),
+    ],
+)
+def test_the_limits_of_the_rules(version: int, rows: list[Row], rule: str | None) -> None:
+    assert list_violations(replay(rows, version)) == ([(len(rows) - 1, rule)] if rule else [])
 
 
 SHRUNK = [INIT, row(ONGOING, 0, partitions="a+b"), row(ONGOING, 0, partitions="a")]
@@ -349,7 +370,7 @@ def test_an_id_outlives_a_tombstone_whose_append_failed(name: str) -> None:
 
 
 @pytest.mark.parametrize("later", [row(ONGOING, 0, **NEW_ID, **LATE), row(ONGOING)])
-def test_behind_a_tombstone_an_id_begins_anew(later: Row) -> None:
+def test_after_a_tombstone_an_id_begins_anew(later: Row) -> None:
     """The tombstone cannot have failed if another producer id follows, or if the same one follows at once."""
     assert list_violations(replay([INIT, row(TOMBSTONE), later])) == [(2, "illegal_transition")]
 
@@ -371,6 +392,27 @@ def test_the_last_prepare_is_the_outcome() -> None:
     assert (
         twice.prepare_ms == replay(FAILED["Prepare* written twice"][:3]).transactions[0].prepare_ms
     )
+
+
+def test_a_decision_whose_append_failed_is_taken_back() -> None:
+    (transaction,) = replay(TAKEN_BACK["a decision, and the transaction goes on"]).transactions
+    assert (transaction.state, transaction.outcome, transaction.prepare_ms) == (ONGOING, None, None)
+
+
+def test_a_new_instance_makes_a_fence_only_of_the_version_2_abort_just_before_it() -> None:
+    aborted = [INIT, BEGIN, row(PREPARE_ABORT, 1), row(COMPLETE_ABORT, 1)]
+    for version, rows in (
+        (0, [INIT, BEGIN, *ABORT, row(EMPTY, 1)]),
+        (2, [*aborted, row(ONGOING, 1)]),
+        (2, [*aborted, row(TOMBSTONE), row(EMPTY, **NEW_ID)]),
+    ):
+        assert replay(rows, version).transactions[0].cause == "client_abort"
+
+
+def test_a_bumped_commit_raises_the_version_of_its_transaction() -> None:
+    history = replay([INIT, BEGIN, row(PREPARE_COMMIT, 1)], version=1)
+    assert list_violations(history) == []
+    assert history.transactions[0].transaction_version == 2
 
 
 def test_a_partition_whose_append_failed_is_not_in_the_transaction() -> None:

@@ -108,11 +108,6 @@ def test_an_older_client_on_a_version_2_cluster() -> None:
     assert history.transactions[0].transaction_version == 1
 
 
-def test_a_commit_with_a_bump_is_version_2_whatever_the_tag() -> None:
-    rows = [INIT, BEGIN, row(PREPARE_COMMIT, 1, client_transaction_version=None)]
-    assert replay(rows, 2).transactions[0].transaction_version == 2
-
-
 @pytest.mark.parametrize(("wait_ms", "cause"), [(100, "fence"), (40_000, "client_abort")])
 def test_a_version_2_abort_before_a_new_instance_was_its_fence(wait_ms: int, cause: str) -> None:
     rows = [

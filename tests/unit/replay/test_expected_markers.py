@@ -30,17 +30,23 @@ JUDGE = MarkerJudge(COMPLETE, PARTITION, COORDINATOR, Tolerances(), NOW - 60_000
 SHORT = with_partition(read_until_ms=NOW)
 YOUNG = {"history_from_ms": NOW - 1_000}
 ENDED = {"expected": COMPLETE._replace(complete_offset=12, complete_leader_epoch=0)}
+VERSION_2 = {"expected": COMPLETE._replace(transaction_version=2)}
 SET_BACK = with_coordinator(alive={0: make_activity(LATE)._replace(is_put_back=True)})
 AFTER_COMPLETE = COMPLETE.complete_ms + PATIENCE_MS
 COMPLETE_CASES = {
     "missing": {
         "plain": {},
         "aborted": {"expected": COMPLETE._replace(state=COMPLETE_ABORT, outcome=ABORT)},
+        "a clock was set back before all brokers stopped": ENDED | SET_BACK | STOPPED,
+        "a clock was set back before its broker stopped": ENDED
+        | SET_BACK
+        | with_partition(stamps=(LATE,)),
         "files of one instant": STOPPED,
         "partition read just far enough": with_partition(read_until_ms=AFTER_COMPLETE),
         "a later decision has its marker": ENDED | SHORT | {"newest_marked": Decision(13, NOW)},
         "copied long after": SHORT | with_tolerances(copy_started_ms=AFTER_COMPLETE),
         "an older marker shows that the partition existed": {"history_from_ms": NOW - 1_001},
+        "data of its epoch show it under version 2": YOUNG | VERSION_2 | {"has_epoch_data": True},
         "an earlier transaction shows it": YOUNG | {"kept_ms": NOW - 1},
     },
     "in_flight": {
@@ -57,6 +63,8 @@ COMPLETE_CASES = {
             "history_from_ms": ALWAYS,
             "has_open_data": True,
         },
+        "version 2 without data": YOUNG | VERSION_2,
+        "data of its epoch may be another transaction's": YOUNG | {"has_epoch_data": True},
         "its start has no time": {"expected": COMPLETE._replace(added_ms=None, prepare_ms=None)},
     },
     "not_copied": {"plain": {"partition": NOT_COPIED}},
@@ -80,6 +88,7 @@ PREPARED_CASES = {
     "prepare_stuck": {
         "KAFKA-16352, KAFKA-9777": {"has_open_data": True},
         "waited just long enough": with_activity(AFTER_PREPARE + TICK_MS + 1),
+        "open data show that the partition existed": YOUNG | {"has_open_data": True},
         "aborting": {"expected": PREPARED._replace(state=PREPARE_ABORT, outcome=ABORT)},
         "it lists no other partition": SHORT | {"expected": PREPARED._replace(partition_count=1)},
         "partition read just far enough": with_partition(read_until_ms=AFTER_PREPARE),
@@ -94,9 +103,15 @@ PREPARED_CASES = {
         "copied too early for the next coordinator": with_failover(LATE, NOW + 90_000)
         | with_partition(read_until_ms=NOW + 90_000 + PATIENCE_MS - 1),
         "the cluster was stopped for an hour": with_failover(NOW + 3_600_000),
+        "the next coordinator has just begun": with_failover(NOW + 95_000, NOW + 90_000),
+        "only an earlier coordinator has late times": with_coordinator(
+            alive={0: make_activity(LATE), 1: make_activity(NOW + 50)}
+        )
+        | {"expected": PREPARED._replace(prepare_leader_epoch=1)},
         "the coordinator has no times": with_coordinator(alive={}),
     },
     "ambiguous": {"plain": {"expected": PREPARED._replace(is_doubtful=True)}},
+    "context": {"nothing shows that the partition existed": YOUNG},
     "ongoing": {"not prepared yet": {"expected": ONGOING}},
 }
 
@@ -134,6 +149,10 @@ UNMATCHED_CASES = {
     "context": {
         "below the partition's history": {"is_below_history": True},
         "before the coordinator's history": with_coordinator(frontier_ms=NOW - 999),
+        "cleaned, and it ends no data": CLEANED | {"has_data": False},
+        "cleaned, and only a later transaction is left": CLEANED
+        | with_transaction(ONGOING, added_ms=NOW + 1)
+        | {"before_ms": None},
         "its Prepare* may have been cleaned": CLEANED | {"before_ms": NOW - 4_000},
     },
     "unexpected": {
@@ -144,6 +163,9 @@ UNMATCHED_CASES = {
         "an earlier transaction lies in that history": CLEANED | SECOND | {"before_ms": None},
         "long before the decision": with_transaction(SURROUNDING),
         "a punctual marker may have been cut away": TOO_LATE | {"whole_from_ms": NOW + 50 - 1_000},
+        "without data": {"has_data": False},
+        "after an abort": TOO_LATE | with_transaction(COMPLETE, outcome=ABORT),
+        "before the transaction": TOO_LATE | with_time(NOW - 5_000),
         "a second marker": SECOND,
         "perhaps a second marker": TOO_LATE | with_transaction(COMPLETE, is_doubtful=True),
         "another epoch": TOO_LATE | {"producer_epoch": 1},
@@ -164,6 +186,7 @@ UNMATCHED_CASES = {
         "inside an ongoing transaction": ABORT_INSIDE | with_transaction(ONGOING),
         "perhaps before it was added": ABORT_INSIDE | {"coordinator_time": (NOW - 501, NOW - 500)},
         "before it was added": ABORT_INSIDE | with_time(NOW - 501),
+        "after a commit without a marker": TOO_LATE | {"type": ABORT},
         "after the decision": ABORT_INSIDE | with_time(NOW + 2_000),
         "it ended no records": ABORT_INSIDE | {"has_data": False},
         "another epoch": ABORT_INSIDE | {"producer_epoch": 5},

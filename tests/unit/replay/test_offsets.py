@@ -112,6 +112,11 @@ RACES = {
     "the marker of another producer": ([OTHER_COMMITS, TXN], None, False),
     "requested before a resent marker only": ([*RESENT, txn_at(60, 10)], 10, False),
     "requested before both markers": ([*RESENT, txn_at(60, -1)], 10, True),
+    "resent by another leader": (
+        [COMMITS._replace(leader_epoch=1), COMMITS, txn_at(6, -1)],
+        6,
+        False,
+    ),
     "the next transaction": ([COMMITS, txn_at(2), COMMITS._replace(ms=9), txn_at(12, 8)], 3, True),
 }
 

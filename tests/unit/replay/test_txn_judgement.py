@@ -2,7 +2,8 @@
 
 import pytest
 
-from pipeline.replay.coverage import ALWAYS, NO_COORDINATOR, Tolerances
+from pipeline.replay.coverage import ALWAYS, NO_COORDINATOR, EarlierEnd, Tolerances
+from pipeline.replay.markers import txn_judgement
 from pipeline.replay.markers.txn_judgement import ClosingMarker, OwnerState, PartitionTransaction
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 from tests import builders
@@ -47,6 +48,10 @@ def with_owner(**fields):
     return {"owner": OPEN_TXN.owner._replace(**fields)}
 
 
+def with_earlier_copy(end_offset, copied_ms):
+    return with_partition(read_until_ms=NOW, earlier=EarlierEnd(end_offset, copied_ms))
+
+
 def with_marker(transaction=None, alignment="aligned", ms=NOW, clock_error_ms=1_000):
     coordinator_time = (ms - clock_error_ms, ms + clock_error_ms)
     return {"marker": ClosingMarker(alignment, ms, coordinator_time, transaction)}
@@ -58,6 +63,7 @@ OVERDUE = NOW + 1_200_001
 DEADLINE = ENOUGH + 120_000 + TICK_MS
 """The timeout and the abort scan take 60 s each."""
 UNOWNED = {"owner": None}
+SECOND_EPOCH = {"min_epoch": 1, "max_epoch": 1}
 UNDATED = {"after_ms": None}
 NOT_COPIED = {"coordinator": NO_COORDINATOR}
 ONE_INSTANT = STOPPED | with_coordinator(ALWAYS)
@@ -65,6 +71,7 @@ QUIET = with_partition(read_until_ms=NOW, broker_until_ms=ENOUGH)
 SHORT_PARTITION = with_partition(read_until_ms=ENOUGH - 1, broker_until_ms=LATE)
 SHORT_LOG = with_coordinator(NOW + 9)
 CLEANED = with_coordinator(frontier_ms=NOW)
+LACKS_SEGMENT = with_coordinator(frontier_ms=NOW, lacks_segment=True)
 FENCED = with_owner(producer_epoch=1)
 ENDED_V2 = with_owner(producer_epoch=1, transaction_version=2)
 EXPIRED = with_owner(is_current=False, state=None, producer_epoch=None)
@@ -83,6 +90,12 @@ WITHOUT_OWNER = {
         "nothing follows, but its broker goes on": QUIET,
         "the partition was read beyond what was cleaned": CLEANED,
         "copied long after": with_coordinator(NOW) | with_tolerances(copy_started_ms=ENOUGH),
+        "an earlier copy held it": with_earlier_copy(11, NOW),
+        "at the very end of a quiet partition": UNDATED | with_partition(quiet_since_ms=NOW),
+        "cleaned before it began": QUIET | with_coordinator(frontier_ms=NOW - 1_600),
+        "a much older segment is missing": with_coordinator(
+            frontier_ms=NOW - 1_600, lacks_segment=True
+        ),
         "at the start of history": with_partition(history_start_offset=10),
     },
     "in_flight": {
@@ -90,12 +103,18 @@ WITHOUT_OWNER = {
         "partition not read far enough": with_partition(read_until_ms=ENOUGH - 1),
         "at the very end": UNDATED,
         "at the very end, only the partition is of one instant": UNDATED | STOPPED,
+        "only the coordinators are of one instant": UNDATED | with_coordinator(ALWAYS),
+        "an earlier copy ended before it": with_earlier_copy(10, NOW),
+        "the earlier copy is too recent": with_earlier_copy(11, LATE),
+        "the partition became quiet just now": UNDATED | with_partition(quiet_since_ms=LATE),
         "its broker does not go on": with_partition(read_until_ms=NOW, broker_until_ms=ENOUGH - 1),
         "copied at once": with_coordinator(NOW) | with_tolerances(copy_started_ms=NOW + 1),
     },
     "owner_not_copied": {
         "young": NOT_COPIED | {"last_ms": NOW + 5_000},
         "just not overdue": NOT_COPIED | {"last_ms": OVERDUE - 1},
+        "one coordinator is missing": with_coordinator(is_read=False),
+        "a segment is missing": LACKS_SEGMENT,
         "coordinators cleaned just now": with_coordinator(frontier_ms=LATE),
     },
     "owner_not_copied_late": {
@@ -110,6 +129,12 @@ WITH_OWNER = {
         "plain": {},
         "not in the ongoing transaction": with_owner(state=builders.ONGOING),
         "the id never became Ongoing (KAFKA-8803)": with_owner(state=builders.EMPTY) | ONE_INSTANT,
+        "after a marker, not in the next transaction": with_owner(state=builders.ONGOING)
+        | {"max_epoch_before": 0},
+        "after a marker of an earlier epoch": with_owner(producer_epoch=1)
+        | SECOND_EPOCH
+        | {"max_epoch_before": 0},
+        "no marker precedes it": {"before_ms": None},
         "cleaned before it began": with_coordinator(frontier_ms=NOW - 1_600),
         "after its transaction of version 2": ENDED_V2,
         "after its transaction of version 2, undated": ENDED_V2 | UNDATED,
@@ -121,6 +146,7 @@ WITH_OWNER = {
     "not_in_transaction": {
         "the partition was read beyond what was cleaned": CLEANED | with_owner(append_ms=LATE),
         "cleaned, but the owner's last record is old": CLEANED,
+        "the owner wrote after a missing segment": LACKS_SEGMENT | with_owner(append_ms=NOW),
         "marker missing": MISSING,
         "marker missing, owner expired": MISSING | EXPIRED,
         "version 2": UNDATED | with_transaction(COMPLETE, status="missing", transaction_version=2),
@@ -131,6 +157,10 @@ WITH_OWNER = {
     "epoch_mismatch zombie=after_fence": {
         "plain": FENCED,
         "version 2, bumped twice": with_owner(producer_epoch=2, transaction_version=2),
+        "version 2, bumped by InitProducerId": with_owner(
+            producer_epoch=1, transaction_version=2, state=builders.EMPTY
+        ),
+        "another producer id at a lower epoch": with_owner(is_current=False) | SECOND_EPOCH,
         "another producer id": with_owner(is_current=False, state=builders.EMPTY),
         "a short log that is complete from offset 0": FENCED | SHORT_LOG,
         "listed by another epoch": FENCED | with_transaction(ONGOING, producer_epoch=1),
@@ -139,7 +169,7 @@ WITH_OWNER = {
     "in_flight": {
         "coordinator not read far enough": SHORT_LOG,
         "cleaned since": CLEANED | with_owner(append_ms=None) | SHORT_PARTITION,
-        "the coordinator's log is older than the data": {"min_epoch": 1, "max_epoch": 1},
+        "the coordinator's log is older than the data": SECOND_EPOCH,
         "after its transaction of version 0, undated": UNDATED,
         "fenced, short cleaned log": FENCED | with_coordinator(NOW + 9, frontier_ms=NOW - 1_600),
         "expired, short log": EXPIRED | SHORT_LOG,
@@ -152,7 +182,10 @@ WITH_OWNER = {
         "in a transaction whose marker was cut": MARKER_CUT | QUIET | {"before_ms": NOW + 1_100},
         "ambiguous, and a marker may still come": AMBIGUOUS | with_partition(read_until_ms=ENOUGH),
     },
-    "owner_not_copied": {"young": NOT_COPIED | {"last_ms": NOW}},
+    "owner_not_copied": {
+        "young": NOT_COPIED | {"last_ms": NOW},
+        "a segment is missing": LACKS_SEGMENT,
+    },
     "owner_not_copied_late": {"short log": SHORT_LOG | {"last_ms": OVERDUE}},
     "prepare_stuck": {"KAFKA-16352": with_transaction(PREPARED, status="prepare_stuck")},
     "open": {
@@ -184,6 +217,8 @@ CLOSED = {
     "zombie=after_fence": {
         "two epochs": TWO_EPOCHS,
         "the first epoch has its marker": TWO_EPOCHS | with_transaction(COMPLETE, status="present"),
+        "only the second epoch lost a marker": TWO_EPOCHS
+        | with_transaction(NEXT_EPOCH, status="missing"),
         "closed by a later epoch": with_marker(NEXT_EPOCH),
     },
     "outside=partition_not_added": {
@@ -212,6 +247,8 @@ CLOSED = {
         "aborted by hand, owner unknown": MANUAL | UNOWNED,
         "between two transactions, clocks unknown": UNEXPECTED | BETWEEN,
         "committed inside a transaction": UNEXPECTED | LISTED,
+        "its marker is ambiguous": with_marker(alignment="ambiguous") | {"first_append_ms": NOW},
+        "its marker has no time": {"marker": MANUAL["marker"]._replace(ms=None)},
         "a slow clock": with_marker(COMPLETE, ms=NOW - 2_900) | {"first_append_ms": NOW - 3_000},
         "appended within the clock skew": AT_COMPLETION | {"first_append_ms": NOW - 1_000},
     },
@@ -233,3 +270,29 @@ def test_open_records_of_a_producer_without_an_owner(facts, expected):
 @pytest.mark.parametrize(("facts", "expected"), list_cases(WITH_OWNER) + list_cases(CLOSED))
 def test_records_of_a_producer_with_an_owner(facts, expected):
     assert judge(facts) == expected
+
+
+LAST_EPOCH = {"min_epoch": 32767, "max_epoch": 32767} | with_transaction(
+    ONGOING, producer_epoch=32767
+)
+
+
+@pytest.mark.parametrize(
+    ("facts", "reason"),
+    [
+        (MISSING, txn_judgement.LOST_COMMIT),
+        (MISSING | UNOWNED, txn_judgement.LOST_COMMIT),
+        (
+            MISSING | with_owner(is_current=False),
+            txn_judgement.LOST_COMMIT + txn_judgement.SUCCEEDED,
+        ),
+        (
+            with_transaction(COMPLETE, status="missing", outcome=builders.ABORT),
+            txn_judgement.LOST_ABORT,
+        ),
+        (AMBIGUOUS, "owner in CompleteCommit, epoch 0" + txn_judgement.MAYBE_COMMITTED),
+        (LAST_EPOCH, txn_judgement.LAST_EPOCH),
+    ],
+)
+def test_the_reasons_that_decide_the_advice(facts, reason):
+    assert OPEN_TXN._replace(**facts).judge().reason == reason
