@@ -1,7 +1,7 @@
 """Pseudonyms of transactional ids, groups, members and folders: the same for the same name and key.
 
-HMAC-SHA256 under a secret key, so that nobody without the key can try likely names. What rules ask of an id stays:
-its application is recognised as before, and it belongs to the same partition of `__transaction_state`.
+They use HMAC-SHA256 with a secret key, so that nobody without the key can try likely names. An id keeps what the rules
+need: its application is recognised as before, and it belongs to the same partition of `__transaction_state`.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from functools import lru_cache
 from itertools import pairwise, product
 
 from pipeline.replay.application import locate_application
+from pipeline.replay.coordinator.transaction_state import LIST_SEPARATOR, PARTITION_SEPARATOR
 from pipeline.wire.log_dir import parse_file, parse_name, partition_for
 
 _SHAPES = re.compile(
@@ -43,7 +44,7 @@ class Pseudonyms:
     Args:
         key: The secret.
         pattern: `health.application_pattern` of the settings.
-        counts: Numbers of partitions of `__transaction_state` that ids are held against.
+        counts: The partition counts of `__transaction_state` under which an id has to keep its partition.
     """
 
     def __init__(
@@ -56,15 +57,15 @@ class Pseudonyms:
         self.name = lru_cache(maxsize=1 << 16)(self._hide_name)
 
     def __reduce__(self) -> tuple[type[Pseudonyms], tuple[object, ...]]:
-        """Travels to the tasks without its caches."""
+        """Leaves the caches out when the object is sent to a task."""
         return Pseudonyms, (self._key, self._pattern, self.counts)
 
     def key_name(self) -> str:
-        """Return a name that distinguishes keys without revealing them."""
+        """Returns a name that distinguishes keys without revealing them."""
         return self._digest("the key itself", 8)
 
     def number(self, original: int) -> int:
-        """Signed 64-bit number in place of a hash that likely names could be tried against."""
+        """Returns a signed 64-bit number in place of a hash that likely names could be tried against."""
         return int.from_bytes(bytes.fromhex(self._digest(str(original), 16)), "big", signed=True)
 
     def _digest(self, text: str, digits: int) -> str:
@@ -72,19 +73,19 @@ class Pseudonyms:
         return hmac.digest(self._key, data, "sha256").hex()[:digits]
 
     def _hide_name(self, text: str) -> str:
-        """A group, a member or an application."""
+        """Hides the name of a group, a member or an application."""
         return f"id{self._digest(text, 16)}" if text else ""
 
     def _hide_transactional_id(self, text: str) -> str:
-        """A transactional id: application and the form of what follows it can be recognised."""
+        """Hides an id, but keeps the form by which its application is recognised."""
         if not text:
             return ""
         application_span = locate_application(text, self._pattern)
         if application_span is None:
             return self._keep_partition(text, self.name(text), _LETTERS)
-        start, end, is_own = application_span
+        start, end, is_configured = application_span
         name = self.name(text[start:end])
-        if is_own:
+        if is_configured:
             return self._keep_partition(text, f"{name}-{self._hide_number(text)}", _DIGITS)
         if end == len(text):
             return self._keep_partition(text, text[:start] + name, _LETTERS)
@@ -109,25 +110,26 @@ class Pseudonyms:
 
     def _keep_partition(self, text: str, pseudonym: str, alphabet: str) -> str:
         """Adds an ending that leaves the id in its partition of `__transaction_state`."""
-        homes = [partition_for(text, count) for count in self.counts]
+        partitions = [partition_for(text, count) for count in self.counts]
         for ending in _generate_endings(alphabet):
             candidate = pseudonym + ending
-            if [partition_for(candidate, count) for count in self.counts] == homes:
+            if [partition_for(candidate, count) for count in self.counts] == partitions:
                 return candidate
         return pseudonym + alphabet[0] * _ENDING
 
     def topic(self, text: str) -> str:
-        """Topics keep their names, but for those that Kafka Streams named after a group."""
+        """Topics keep their names, except for those that Kafka Streams named after a group."""
         match = _STREAMS_TOPIC.fullmatch(text)
         return f"{self.name(match['name'])}-{match['what']}" if match else text
 
     def partitions(self, text: str) -> str:
-        """A list `topic NUL partition`, joined by 0x01, as `bronze.txn_state` has it."""
-        pairs = [entry.partition("\x00") for entry in text.split("\x01")] if text else []
-        return "\x01".join(sorted(f"{self.topic(topic)}\x00{number}" for topic, _, number in pairs))
+        """Hides the topics in a value of `bronze.txn_state.partitions`."""
+        entries = (entry.partition(PARTITION_SEPARATOR) for entry in text.split(LIST_SEPARATOR))
+        names = (self.topic(topic) + separator + number for topic, separator, number in entries)
+        return LIST_SEPARATOR.join(sorted(names))
 
     def path(self, text: str) -> str:
-        """A path of a file or folder below the input: Kafka's own names stay, others may name hosts."""
+        """Hides a path below the input, because it may name hosts. Kafka's own names stay."""
         parts = re.split(r"([/!])", text)
         after = [*parts[2::2], ""]
         parts[::2] = [
@@ -137,11 +139,11 @@ class Pseudonyms:
         return "".join(parts)
 
     def partition_path(self, text: str) -> str:
-        """A path of a partition's directory below the input."""
+        """Hides the path of a partition's directory below the input."""
         return self.path(f"{text}/{_PARTITION_FILE}").removesuffix(f"/{_PARTITION_FILE}")
 
     def folder(self, text: str) -> str:
-        """The name of a partition's directory."""
+        """Hides the name of a partition's directory."""
         partition = parse_name(text)
         if partition is None:
             return self._hide_component(text)
@@ -159,7 +161,7 @@ def _is_in_partition(file: str) -> bool:
 
 def _generate_endings(alphabet: str) -> Iterator[str]:
     lengths = (_ENDING, _ENDING + 1, _ENDING + 2)
-    return ("".join(some) for length in lengths for some in product(alphabet, repeat=length))
+    return ("".join(ending) for length in lengths for ending in product(alphabet, repeat=length))
 
 
 def _ends_in_number(text: str, start: int) -> bool:

@@ -154,12 +154,12 @@ def _send_packs(run: Run, job: Job, pack_files: Function) -> DataFrame:
 def split_into_packs(routed: Routed) -> Iterator[tuple[int, Pack]]:
     """Yields the packs of routed rows, each with the number of its share."""
     share, place, offset, segment_id = np.broadcast_arrays(*routed[1:])
-    for numbers, rows in split_rows(routed.rows, share, place, segment_id):
+    for numbers, rows in split_by_arrays(routed.rows, share, place, segment_id):
         yield int(share[numbers[0]]), Pack(int(place[numbers[0]]), int(offset[numbers].min()), rows)
 
 
-def split_rows(rows: pa.Table, *keys: Longs) -> Iterator[tuple[Longs, pa.Table]]:
-    """Yields the row numbers and the rows of each distinct key."""
+def split_by_arrays(rows: pa.Table, *keys: Longs) -> Iterator[tuple[Longs, pa.Table]]:
+    """Yields the row numbers and the rows of each distinct key. The rows need not be sorted."""
     groups = group_row_numbers(*keys)
     if len(groups) > 1:
         rows = rows.take(np.concatenate(groups))

@@ -22,6 +22,7 @@ from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
 from pipeline.replay.coverage import CoordinatorLog
 from pipeline.silver import arrow_shuffle
+from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_longs
 from schemas.bronze import TXN_STATE
@@ -48,23 +49,21 @@ Logs = Mapping[int, CoordinatorLog]
 Replays = dict[tuple[int, str], IdReplay]
 
 
-def make_job(logs: Logs, keep_from: Mapping[int, int], share_count: int) -> arrow_shuffle.Job:
+def make_job(logs: Logs, keep_from: Mapping[int, int], share_count: int) -> Job:
     """Makes the job that routes the records by their transactional id and replays them."""
-    replica_ids = pa.array(list(logs), pa.int64())
     names = _ID_KEY + _RECORD_FIELDS
     columns = [BRONZE_NAMES.get(name, name) for name in names]
 
-    def route(rows: pa.Table) -> arrow_shuffle.Routed:
-        rows = rows.filter(pc.is_in(rows["replica_id"], replica_ids))
+    def route(rows: pa.Table) -> Routed:
         rows = arrow_shuffle.drop_overlaps(rows, keep_from).select(columns).rename_columns(names)
         share = arrow_shuffle.hash_to_shares(rows["transactional_id"], share_count)
-        return arrow_shuffle.Routed(rows, share, rows["offset"].to_numpy() // WINDOW_OFFSETS)
+        return Routed(rows, share, rows["offset"].to_numpy() // WINDOW_OFFSETS)
 
-    source = arrow_shuffle.Source(TXN_STATE, ("segment_id", *columns), route)
-    return arrow_shuffle.Job([source], [logs] * share_count, _replay_share)
+    source = Source(TXN_STATE, ("segment_id", *columns), route, {"replica_id": list(logs)})
+    return Job([source], [logs] * share_count, _replay_share)
 
 
-def _replay_share(logs: Logs, packs: Iterator[arrow_shuffle.Pack]) -> Iterator[pa.RecordBatch]:
+def _replay_share(logs: Logs, packs: Iterator[Pack]) -> Iterator[pa.RecordBatch]:
     replays: Replays = {}
     pieces: list[pa.Table] = []
     row_count = 0

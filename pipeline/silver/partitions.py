@@ -176,7 +176,8 @@ def _judge_share(
 def _split_by_partition(packs: Iterable[Pack]) -> Iterator[tuple[Key, pa.Table]]:
     expected = pa.concat_tables(pack.rows for pack in packs)
     keys, numbers = _number_partitions(expected)
-    return zip(keys, (rows for _, rows in arrow_shuffle.split_rows(expected, numbers)), strict=True)
+    groups = arrow_shuffle.split_by_arrays(expected, numbers)
+    return zip(keys, (rows for _, rows in groups), strict=True)
 
 
 def build_partition_txns(

@@ -6,21 +6,17 @@ CreateTime of user data or on an absence, the rules of this audit decide what ca
 
 from __future__ import annotations
 
-from pipeline.replay.coordinator.transaction_state import COMPLETE_ABORT, ONGOING, PREPARE_ABORT
+from pipeline.replay.coordinator.transaction_state import COMPLETE_ABORT, PREPARE_ABORT
 from tests import builders
+from tests.builders import ABORT, COMMIT
 from tests.producer_history import History
 from tests.segments import read_segment
-from tests.unit.replay.histories import EMPTY, row
-from tests.unit.replay.histories import replay as steps_of
-
-ABORT, COMMIT = builders.ABORT, builders.COMMIT
+from tests.unit.replay.histories import BEGIN, INIT, replay, row
 
 
-def _data(
-    offset: int, producer: int, epoch: int, sequence: int, count: int = 1, **more: int
-) -> bytes:
+def _data(offset: int, producer: int, epoch: int, sequence: int, count: int = 1) -> bytes:
     return builders.batch(offset, count, producer_id=producer, producer_epoch=epoch,
-                          base_sequence=sequence, transactional=True, **more)  # fmt: skip
+                          base_sequence=sequence, transactional=True)  # fmt: skip
 
 
 def _marker(offset: int, outcome: int, producer: int, epoch: int) -> bytes:
@@ -35,7 +31,7 @@ def _list_open(*parts: bytes) -> list[tuple[int, int]]:
     return list(_replay(*parts).open_offsets.items())
 
 
-def test_a_late_batch_behind_its_abort_marker_opens_a_transaction() -> None:
+def test_a_late_batch_after_its_abort_marker_opens_a_transaction() -> None:
     """Klog's production dump of 2021, KIP-890."""
     abort, late = _marker(2250125, ABORT, 894436, 4), _data(2250126, 894436, 4, 660)
     assert _list_open(_data(2250124, 894436, 4, 659), abort, late) == [(894436, 2250126)]
@@ -66,15 +62,9 @@ def test_a_replacement_under_another_id_fences_nobody() -> None:
 
 def test_a_timeout_has_to_raise_the_epoch() -> None:
     """KAFKA-6119: the fixed coordinator writes PrepareAbort with the next epoch."""
-    fixed = [
-        row(EMPTY),
-        row(ONGOING),
-        row(PREPARE_ABORT, 1, wait_ms=70_000),
-        row(COMPLETE_ABORT, 1),
-    ]
-    assert [(step.cause, step.violation) for step in steps_of(fixed).steps][-2:] == [
-        ("timeout", None), ("complete", None),
-    ]  # fmt: skip
+    history = replay([INIT, BEGIN, row(PREPARE_ABORT, 1, wait_ms=70_000), row(COMPLETE_ABORT, 1)])
+    steps = [(step.cause, step.violation) for step in history.steps]
+    assert steps[-2:] == [("timeout", None), ("complete", None)]
 
 
 def test_data_and_marker_in_different_segments() -> None:

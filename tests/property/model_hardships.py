@@ -25,7 +25,7 @@ def upgrade(model: Model, after_ms: int) -> Iterator[int]:
     model.version = 2
 
 
-def expiry(model: Model, count: int) -> Iterator[int]:
+def expire_ids(model: Model, count: int) -> Iterator[int]:
     """Idle ids get a tombstone; partitions forget idle producers."""
     for _ in range(count):
         yield model.rng.randint(2_000, 12_000)
@@ -41,7 +41,7 @@ def expiry(model: Model, count: int) -> Iterator[int]:
                     del producers[producer_id]
 
 
-def wrapping(model: Model, batches: int) -> Iterator[int]:
+def wrap_sequences(model: Model, batches: int) -> Iterator[int]:
     """An idempotent producer near the greatest sequence, whose earlier life is gone; it sends batches again."""
     rng = model.rng
     producer_id, name = model.allocate_id(), rng.choice(model.data_partitions)
@@ -59,7 +59,7 @@ def wrapping(model: Model, batches: int) -> Iterator[int]:
         yield rng.randint(1, 300)
 
 
-def operator(model: Model, count: int) -> Iterator[int]:
+def abort_by_hand(model: Model, count: int) -> Iterator[int]:
     """`kafka-transactions.sh abort` of something that had just ended: an ABORT marker of coordinator epoch 0."""
     for _ in range(count):
         yield model.rng.randint(3_000, 30_000)
@@ -75,7 +75,7 @@ def operator(model: Model, count: int) -> Iterator[int]:
             model.append(partition, "marker", producer_id, state.epoch, **marker)
 
 
-def deaths(model: Model, count: int) -> Iterator[int]:
+def kill_leaders(model: Model, count: int) -> Iterator[int]:
     """A leader dies for good; its last batches reached nobody else and their client sends them to the next leader."""
     for _ in range(count):
         yield model.rng.randint(5_000, 40_000)
@@ -93,7 +93,7 @@ def deaths(model: Model, count: int) -> Iterator[int]:
         partition.leader_epoch += 1
 
 
-def unclean(model: Model, count: int) -> Iterator[int]:
+def elect_uncleanly(model: Model, count: int) -> Iterator[int]:
     """A replica that lags becomes leader (unclean.leader.election.enable): the last data batches are gone for all.
 
     Their producers are refused (OUT_OF_ORDER_SEQUENCE_NUMBER), abort or raise their epoch and go on.
@@ -110,7 +110,7 @@ def lose_tail(model: Model, partition: Partition, batches: int) -> bool:
     """Make a replica leader that lacks the last batches; False where that would not be clean."""
     keep = len(partition.entries) - batches
     others = [replica for replica in partition.replicas if replica != partition.leader]
-    states = after_truncation(partition, keep) if keep > 0 else None
+    states = rebuild_producers(partition, keep) if keep > 0 else None
     if not others or partition.tails or states is None:
         return False
     del partition.entries[keep:]
@@ -121,7 +121,7 @@ def lose_tail(model: Model, partition: Partition, batches: int) -> bool:
     return True
 
 
-def after_truncation(partition: Partition, keep: int) -> dict[int, ProducerState] | None:
+def rebuild_producers(partition: Partition, keep: int) -> dict[int, ProducerState] | None:
     """Return what the broker knows of the producers of lost batches; None where the loss would be silent or hang.
 
     A lost marker leaves a transaction hanging, and a producer that nothing is left of is taken as new: both are
@@ -135,10 +135,12 @@ def after_truncation(partition: Partition, keep: int) -> dict[int, ProducerState
         kept = [entry for entry in partition.entries[:keep] if entry.producer_id == producer_id]
         if not kept or producer_id not in partition.producers:
             return None
-        runs = [entry for entry in kept if entry.kind == "data" and entry.epoch == kept[-1].epoch]
+        batches = [
+            entry for entry in kept if entry.kind == "data" and entry.epoch == kept[-1].epoch
+        ]
         states[producer_id] = ProducerState(
             kept[-1].epoch,
-            [(recent.sequence, recent.count) for recent in runs[-5:]],
+            [(recent.sequence, recent.count) for recent in batches[-5:]],
             partition.producers[producer_id].coordinator_epoch,
             is_open=kept[-1].kind == "data" and kept[-1].transactional,
         )
@@ -172,11 +174,11 @@ def hard_life(seed: int, *, moving: bool = False) -> Model:
     hardships = (
         (0.5, elections(model, rng.randint(1, 5))),
         (0.4, upgrade(model, rng.randint(1, LIFE_MS // 2))),
-        (0.4, expiry(model, rng.randint(1, 6))),
-        (0.4, wrapping(model, 25)),
-        (0.3, operator(model, rng.randint(1, 3))),
-        (0.4, deaths(model, rng.randint(1, 2))),
-        (0.4, unclean(model, rng.randint(1, 4))),
+        (0.4, expire_ids(model, rng.randint(1, 6))),
+        (0.4, wrap_sequences(model, 25)),
+        (0.3, abort_by_hand(model, rng.randint(1, 3))),
+        (0.4, kill_leaders(model, rng.randint(1, 2))),
+        (0.4, elect_uncleanly(model, rng.randint(1, 4))),
     )
     for chance, steps in hardships:
         if rng.random() < chance:

@@ -31,7 +31,7 @@ class Copy:
     is_clean: bool
 
 
-def places(model: Model) -> list[Place]:
+def list_places(model: Model) -> list[Place]:
     """Return every replica in a stable order."""
     return sorted(
         (broker, name) for name, part in model.partitions.items() for broker in part.replicas
@@ -39,31 +39,33 @@ def places(model: Model) -> list[Place]:
 
 
 def at_once(model: Model, when: int | None = None, *, is_clean: bool = True) -> Copy:
-    """Return a copy of one instant, the present when not given; not clean is a crash image."""
-    return Copy(dict.fromkeys(places(model), when or model.now), is_clean)
+    """Return a copy of one instant, by default the present. If it is not clean, it is a crash image."""
+    return Copy(dict.fromkeys(list_places(model), when or model.now), is_clean)
 
 
 def while_running(model: Model, rng: random.Random, spread_ms: int = 60_000) -> Copy:
     """Return a copy whose files were read at random moments up to `spread_ms` apart."""
     first = min((p.entries[0].true_ms for p in model.partitions.values() if p.entries), default=0)
     start = rng.randint(first, max(first, model.now - 1))
-    moments = {place: min(model.now, start + rng.randint(0, spread_ms)) for place in places(model)}
+    moments = {
+        place: min(model.now, start + rng.randint(0, spread_ms)) for place in list_places(model)
+    }
     return Copy(moments, is_clean=False)
 
 
-def entries(model: Model, copy: Copy, place: Place) -> list[tuple[int, Entry]]:
+def list_entries(model: Model, copy: Copy, place: Place) -> list[tuple[int, Entry]]:
     """Return (base offset, entry) of what a replica's copy holds."""
     part = model.partitions[place[1]]
-    out, offset, rows = [], part.base, part.entries
+    copied, offset, rows = [], part.base, part.entries
     if place[0] in part.tails:
         count, lost = part.tails[place[0]]
         rows = [*rows[:count], *lost]
     for entry in rows:
         if entry.true_ms > copy.moments[place]:
             break
-        out.append((offset, entry))
+        copied.append((offset, entry))
         offset += entry.count
-    return out
+    return copied
 
 
 def encode(offset: int, entry: Entry) -> bytes:
@@ -93,36 +95,38 @@ def encode(offset: int, entry: Entry) -> bytes:
     )  # fmt: skip
 
 
-def producer_state(
-    rows: list[tuple[int, Entry]],
-) -> tuple[list[tuple[int, ...]], list[tuple[int, ...]]]:
-    """Return snapshot entries at the end of `rows` and the `.txnindex` entries within."""
-    state: dict[int, list[int]] = {}
-    aborted: list[tuple[int, ...]] = []
+def producer_state(rows: list[tuple[int, Entry]]) -> tuple[list[tuple], list[tuple]]:
+    """Returns the snapshot entries at the end of `rows`, and the `.txnindex` entries within them."""
+    last_entries, last_data, coordinator_epochs, open_offsets, aborted = {}, {}, {}, {}, []
     for offset, entry in rows:
-        if entry.producer_id < 0 or entry.kind == "txn":
+        producer_id, delta = entry.producer_id, entry.count - 1
+        if producer_id < 0 or entry.kind == "txn":
             continue
-        producer = state.setdefault(
-            entry.producer_id, [entry.producer_id, entry.epoch, -1, -1, 0, -1, -1, -1]
-        )
-        if producer[1] != entry.epoch:
-            producer[1:5] = [entry.epoch, -1, -1, 0]
-        producer[5] = entry.time_ms
+        if last_entries.get(producer_id, entry).epoch != entry.epoch:
+            last_data.pop(producer_id, None)
+        last_entries[producer_id] = entry
         if entry.kind == "marker":
-            first, producer[6], producer[7] = producer[7], entry.coordinator_epoch, -1
-            if first >= 0 and entry.outcome == builders.ABORT:
-                still_open = [other[7] for other in state.values() if other[7] >= 0]
-                stable = min(still_open, default=offset + 1)
-                aborted.append((entry.producer_id, first, offset, stable))
+            coordinator_epochs[producer_id] = entry.coordinator_epoch
+            first_offset = open_offsets.pop(producer_id, None)
+            if first_offset is not None and entry.outcome == builders.ABORT:
+                stable_offset = min(open_offsets.values(), default=offset + 1)
+                aborted.append((producer_id, first_offset, offset, stable_offset))
             continue
-        producer[2:5] = [
-            increment_sequence(entry.sequence, entry.count - 1),
-            offset + entry.count - 1,
-            entry.count - 1,
-        ]
-        if entry.transactional and producer[7] < 0:
-            producer[7] = offset
-    return [tuple(producer) for producer in state.values()], aborted
+        last_data[producer_id] = increment_sequence(entry.sequence, delta), offset + delta, delta
+        if entry.transactional:
+            open_offsets.setdefault(producer_id, offset)
+    snapshot = [
+        (
+            producer_id,
+            entry.epoch,
+            *last_data.get(producer_id, (-1, -1, 0)),
+            entry.time_ms,
+            coordinator_epochs.get(producer_id, -1),
+            open_offsets.get(producer_id, -1),
+        )
+        for producer_id, entry in last_entries.items()
+    ]
+    return snapshot, aborted
 
 
 def write(model: Model, copy: Copy, root: Path, *, rng: random.Random) -> Path:
@@ -132,8 +136,8 @@ def write(model: Model, copy: Copy, root: Path, *, rng: random.Random) -> Path:
     clean gets torn tails and old checkpoints.
     """
     dirs = {number: log_layout.LogDir(root, number) for number in range(1, model.brokers + 1)}
-    for place in places(model):
-        rows = entries(model, copy, place)
+    for place in list_places(model):
+        rows = list_entries(model, copy, place)
         log_dir, (topic, partition) = dirs[place[0]], place[1]
         log_dir.partition(topic, partition)
         log_dir.log_ends.setdefault((topic, partition), 0)
@@ -154,16 +158,16 @@ def write(model: Model, copy: Copy, root: Path, *, rng: random.Random) -> Path:
             name: rng.randint(0, end) for name, end in log_dir.log_ends.items()
         }  # fmt: skip
         acknowledged = {
-            place[1]: _end(model, place)
-            for place in places(model)
+            place[1]: _find_shared_end(model, place)
+            for place in list_places(model)
             if dirs[place[0]] is log_dir and place[0] in model.partitions[place[1]].tails
         }
         log_dir.finish(clean=copy.is_clean, high_watermarks=old | acknowledged)
     return root
 
 
-def _end(model: Model, place: Place) -> int:
-    """Offset behind the last batch that a dead leader's followers had as well."""
+def _find_shared_end(model: Model, place: Place) -> int:
+    """Returns the offset after the last batch that a dead leader's followers had as well."""
     part = model.partitions[place[1]]
     return part.base + sum(entry.count for entry in part.entries[: part.tails[place[0]][0]])
 

@@ -1,6 +1,6 @@
 """Measures how much time certainly passed on a coordinator after an event, from the times of its own records.
 
-A clock can jump, as when NTP steps it or a virtual machine wakes up. So the longest_gap_ms gap between two records
+A clock can jump, as when NTP steps it or a virtual machine wakes up. So the longest gap between two records
 is never counted: a single jump then adds nothing, wherever it lies. A record that is followed by an earlier time is
 ignored, because the clock was ahead and has been put back.
 
@@ -18,7 +18,8 @@ from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
+
+from pipeline.replay.columns import Longs
 
 PULSE_MS = 1_000
 """One record is kept for each span of this length, so a wait may look shorter by this much."""
@@ -44,19 +45,19 @@ class CoordinatorActivity(NamedTuple):
     is_put_back: bool = False
 
 
-def measure_activity(times: NDArray[np.int64]) -> CoordinatorActivity:
+def measure_activity(times: Longs) -> CoordinatorActivity:
     """Summarises the record times of one leader epoch, which has at least one record."""
     kept = times[_find_lasting_records(times)]
     is_put_back = bool(times.max() - times[-1] > PULSE_MS)
     return CoordinatorActivity(int(times[-1]), tuple(kept.tolist()), is_put_back)
 
 
-def find_needed_records(times: NDArray[np.int64]) -> NDArray[np.int64]:
+def find_needed_records(times: Longs) -> Longs:
     """Returns the indices in a non-empty part of a log that `measure_activity` may need for the whole log."""
     return np.asarray(np.union1d(_find_lasting_records(times), times.argmax()))
 
 
-def _find_lasting_records(times: NDArray[np.int64]) -> NDArray[np.int64]:
+def _find_lasting_records(times: Longs) -> Longs:
     """Returns the last records that no earlier time follows, one for each `PULSE_MS`."""
     lasting = np.flatnonzero(times == np.minimum.accumulate(times[::-1])[::-1])
     seconds = times[lasting] // PULSE_MS
@@ -64,7 +65,7 @@ def _find_lasting_records(times: NDArray[np.int64]) -> NDArray[np.int64]:
     return np.asarray(lasting[is_newest][-PULSES:])
 
 
-def compute_known_until_ms(times: NDArray[np.int64], margin_ms: int) -> int | None:
+def compute_known_until_ms(times: Longs, margin_ms: int) -> int | None:
     """Returns the time that a file certainly reaches, for rules that wait `margin_ms` after an event, or None."""
     settled = compute_settled_ms(measure_activity(times), margin_ms) if len(times) else None
     return None if settled is None else settled + margin_ms
@@ -84,12 +85,12 @@ def compute_settled_ms(activity: CoordinatorActivity, patience_ms: int) -> int |
     """Returns the latest time after which more than `patience_ms` certainly passed, or None."""
     longest_gap_ms = 0
     for number in range(len(activity.pulse) - 1, -1, -1):
-        at = activity.pulse[number]
-        age_ms = activity.newest_ms - at
+        time_ms = activity.pulse[number]
+        age_ms = activity.newest_ms - time_ms
         if age_ms > patience_ms:
             shortfall_ms = max(patience_ms - age_ms + longest_gap_ms + 1, 0)
-            if number == 0 or at - shortfall_ms > activity.pulse[number - 1]:
-                return at - shortfall_ms
+            if number == 0 or time_ms - shortfall_ms > activity.pulse[number - 1]:
+                return time_ms - shortfall_ms
         if number:
-            longest_gap_ms = max(longest_gap_ms, at - activity.pulse[number - 1])
+            longest_gap_ms = max(longest_gap_ms, time_ms - activity.pulse[number - 1])
     return None

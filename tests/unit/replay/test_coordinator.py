@@ -207,6 +207,7 @@ AT_LAST_EPOCH = [row(EMPTY, HIGH), row(ONGOING, HIGH), row(PREPARE_COMMIT, LAST)
         (0, [INIT, BEGIN, row(ONGOING, **NEW_ID)], "epoch_rule"),
         (0, [INIT, BEGIN, row(PREPARE_COMMIT), row(COMPLETE_COMMIT, **NEW_ID)], "epoch_rule"),
         (0, AT_LAST_EPOCH, None),
+        (0, [INIT, row(ONGOING, partitions="a+b"), row(ONGOING, wait_ms=2_000)], None),
         (2, [*AT_LAST_EPOCH, row(COMPLETE_COMMIT, 0)], "epoch_rule"),
         (2, [*AT_LAST_EPOCH, row(COMPLETE_COMMIT, 1, **NEW_ID)], "epoch_rule"),
         (0, [INIT, row(PREPARE_COMMIT, wait_ms=2_000)], "illegal_transition"),

@@ -1,4 +1,4 @@
-"""Pseudonyms keep what rules ask of a name, and nothing else of it."""
+"""Pseudonyms keep only those properties of a name that the rules need."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ IDS = (
 
 @pytest.mark.parametrize("text", IDS)
 @pytest.mark.parametrize("counts", [(), (50,), (4, 50)])
-def test_rules_see_the_same(text: str, counts: tuple[int, ...]) -> None:
+def test_a_pseudonym_keeps_the_framework_and_the_partition(
+    text: str, counts: tuple[int, ...]
+) -> None:
     hidden = Pseudonyms(KEY, None, counts).transactional_id(text)
     before, after = identify_application(text), identify_application(hidden)
     assert before.framework == after.framework
@@ -68,7 +70,7 @@ def test_folders_may_name_hosts() -> None:
     assert names.path(".") == "."
 
 
-def test_topics_stay_but_for_those_named_after_a_group() -> None:
+def test_topics_stay_except_for_those_named_after_a_group() -> None:
     names = Pseudonyms(KEY)
     assert names.topic("orders") == "orders"
     assert names.topic("shop-store-changelog") == f"{names.name('shop-store')}-changelog"
@@ -80,7 +82,7 @@ def test_topics_stay_but_for_those_named_after_a_group() -> None:
     assert names.partitions("") == ""
 
 
-def test_ids_stay_at_home_in_several_sizes_of_the_coordinators_topic() -> None:
+def test_ids_keep_their_partition_for_several_sizes_of_the_coordinators_topic() -> None:
     names = Pseudonyms(KEY, counts=(50, 51, 60))
     for number in range(20):
         text = f"app-{number}"

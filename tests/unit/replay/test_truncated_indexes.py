@@ -1,4 +1,4 @@
-"""A truncated index keeps its old entries behind the new end until others are written over them."""
+"""A truncated index keeps its old entries after the new end until others are written over them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TAIL = 48
 
 
 def _log(epoch: int = 1) -> tuple[bytes, list[int]]:
-    """A log whose leader changed at offset 20, and where each batch begins."""
+    """Returns a log whose leader changed at offset 20, and where each batch begins."""
     batches = [
         builders.batch(
             offset,
@@ -40,7 +40,7 @@ def _problems(
     epoch: int = 1,
     wrong: int = -1,
 ) -> list[Any]:
-    """What the log contradicts, for `.index` and `.timeindex` alike.
+    """Returns what the log contradicts, for `.index` and `.timeindex` alike.
 
     Args:
         offsets: Entries that are as the broker would write them.
@@ -78,11 +78,11 @@ def _problems(
     [[(30, 11), (45, 11)], [(51, 11), (55, 13)]],
     ids=["offsets fall", "offsets go on rising"],
 )
-def test_old_entries_behind_the_new_end_are_normal(old: list[tuple[int, int]]) -> None:
+def test_old_entries_after_the_new_end_are_normal(old: list[tuple[int, int]]) -> None:
     assert _problems([5, 10, 25, 50], old) == []
 
 
-def test_a_wrong_entry_before_right_ones_is_none_of_them() -> None:
+def test_a_wrong_entry_before_right_ones_is_reported() -> None:
     assert _problems([5, 10, 25, 50], [(30, 11)], wrong=1) == [(kind, 1, 10) for kind in KINDS]
 
 

@@ -164,6 +164,8 @@ WITH_OWNER = {
         "another producer id": with_owner(is_current=False, state=builders.EMPTY),
         "a short log that is complete from offset 0": FENCED | SHORT_LOG,
         "listed by another epoch": FENCED | with_transaction(ONGOING, producer_epoch=1),
+        "two epochs above, its beginning cleaned": with_owner(producer_epoch=2)
+        | with_transaction(PREPARED, producer_epoch=2, added_ms=None),
         "prepared one epoch above": PREPARING | with_transaction(BUMPED),
     },
     "in_flight": {
