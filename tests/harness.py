@@ -77,12 +77,7 @@ class Tables(dict):
 
     def replace_storage(self):
         """Inside the block, the product reads these tables."""
-        return mock.patch.multiple(
-            stored,
-            read_pieces=self.read,
-            aggregate=self.aggregate,
-            list_share_readers=self.divide,
-        )
+        return mock.patch.object(stored, "list_share_readers", self.divide)
 
     def put(self, table, batches):
         rows = pa.Table.from_batches(batches, build_arrow_schema(table)).combine_chunks()
@@ -108,9 +103,6 @@ class Tables(dict):
             for rows in self.read(*arguments, **keywords)
             for share in (rows[len(rows) // 2 :], rows[:0], rows[: len(rows) // 2])
         ]
-
-    def aggregate(self, function, *arguments, **keywords):
-        return (function(read()) for read in self.divide(*arguments, **keywords))
 
     def parse(self, kind):
         rows = self[kind].select(["segment_id", "replica_id", "detail"]).to_pylist()

@@ -14,7 +14,9 @@ from tests.log_layout import LogDir
         pytest.param([0, 1], 2, [], id="lagging"),
     ],
 )
-def test_a_coordinator_record_that_a_new_leader_replaced(leader_epochs, high_watermark, expected, tmp_path):
+def test_a_coordinator_record_that_a_new_leader_replaced(
+    leader_epochs, high_watermark, expected, tmp_path
+):
     for broker_id, epochs in enumerate(([0, 1, 1], leader_epochs)):
         value = builders.txn_value(builders.EMPTY)
         batches = [
