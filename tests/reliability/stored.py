@@ -14,7 +14,7 @@ PHYSICAL = (
     bronze.ENTRY, bronze.SEGMENT, silver.REPLICA, silver.COORDINATOR, silver.PARTITION_HISTORY,
     silver.COMMITTED_OFFSET, gold.FINDING, gold.METRIC, gold.RUN,
 )  # fmt: skip
-_OUTPUT_OPTION = re.compile(rb"--output [^\s`<]+")
+_OUTPUT_OPTION = re.compile(rb"--output ('[^']*'|[^\s`<]+)")
 
 
 def read_tables(output: Path, run_id: str = RUN) -> dict[str, list[str]]:
