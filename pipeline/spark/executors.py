@@ -32,6 +32,7 @@ _OTHER_CREDENTIALS = (
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
     "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
 )
+_TRAFFIC_LOGGER = "org.apache.spark.network.util.NettyLogger"
 _USERS_VARIABLE = re.compile(r"spark\.(executorEnv|kubernetes\.executor\.secretKeyRef)\.AWS_")
 
 
@@ -86,6 +87,11 @@ def _list_missing_variables() -> list[str]:
 @contextmanager
 def _send_keys(spark: SparkSession, keys: dict[str, str]) -> Iterator[None]:
     """Sends keys with the tasks of the block. Then it stops Spark, because idle Python workers would keep them."""
+    if _logs_network_traffic(spark):
+        raise StorageError(
+            "executors need the driver's S3 keys, but at the level TRACE Spark would write them to its logs: "
+            f"set the logger {_TRAFFIC_LOGGER} to DEBUG, or give executors their own access (docs/cluster.md)"
+        )
     # At DEBUG, Py4J logs every value that is passed to the JVM.
     logger = logging.getLogger("py4j")
     level = logger.level
@@ -96,6 +102,15 @@ def _send_keys(spark: SparkSession, keys: dict[str, str]) -> Iterator[None]:
     finally:
         session.end(spark)
         logger.setLevel(level)
+
+
+def _logs_network_traffic(spark: SparkSession) -> bool:
+    """Whether the driver or an executor logs the bytes of tasks. Log4j prints a logger as `name:LEVEL in context`."""
+    manager = "org.apache.logging.log4j.LogManager"
+    on_driver = getattr(spark._jvm, manager).getLogger(_TRAFFIC_LOGGER).toString()
+    call = f"reflect('{manager}', 'getLogger', '{_TRAFFIC_LOGGER}')"
+    ((on_executor,),) = spark.range(1).selectExpr(call).collect()
+    return any(re.search(r":(TRACE|ALL)\b", logger) for logger in (on_driver, on_executor))
 
 
 def _probe_access(context: SparkContext, inputs: Sequence[str], output: str) -> str | None:

@@ -13,7 +13,7 @@ from subprocess import CompletedProcess
 import pytest
 from pyarrow import fs
 
-from pipeline.installation import ROOT, SAMPLE
+from pipeline.installation import CONF, ROOT, SAMPLE
 from pipeline.report.expectation import find_mismatches
 from pipeline.storage import store
 from tests.e2e.processes import QUICK_JVM, run_command, run_standalone_cluster, write_script
@@ -89,15 +89,24 @@ def test_input_and_output_in_shared_folders(audit: Audit, folder: Path) -> None:
     assert list(folder.glob("worker-0/app-*/*/audit-code.zip")), "no executor received the code"
 
 
+def configure_executor_log(folder: Path, level: str) -> tuple[str, ...]:
+    file = folder / "log4j2.properties"
+    file.write_text((CONF / file.name).read_text().replace("= warn", f"= {level}"))
+    return "--spark", "--conf", f"spark.executor.extraJavaOptions=-Dlog4j2.configurationFile={file}"
+
+
+def test_no_keys_are_sent_to_an_executor_that_logs_its_traffic(
+    audit: Audit, folder: Path, aws_variables: dict[str, str]
+) -> None:
+    options = configure_executor_log(folder, "trace")
+    process = audit("../logs", "s3://audits/traced", *options, **aws_variables)
+    assert process.returncode == 4
+    assert "at the level TRACE Spark would write them" in process.stderr
+
+
 def test_input_and_output_on_s3(audit: Audit, folder: Path, aws_variables: dict[str, str]) -> None:
     output = "s3://audits/output"
-    options = (
-        "--spark",
-        "-c",
-        "spark.log.level=TRACE",
-        "-c",
-        "spark.executor.syncLogLevel.enabled=true",
-    )
+    options = (*configure_executor_log(folder, "debug"), "--conf", "spark.log.level=DEBUG")
     process = audit("s3://audits/logs", output, *options, **aws_variables)
     assert_findings_of_sample(process, output)
     (folder / "printed").write_text(process.stdout + process.stderr)
@@ -105,7 +114,8 @@ def test_input_and_output_on_s3(audit: Audit, folder: Path, aws_variables: dict[
     for info in system.get_file_info(fs.FileSelector(path, recursive=True)):
         if info.is_file:
             store.write_bytes(str(folder / info.path), store.read_bytes(f"s3://{info.path}"))
-    assert "TRACE" in (folder / path / "runs" / "night" / "spark.log").read_text()
+    assert any(b" DEBUG " in log.read_bytes() for log in folder.glob("worker-0/app-*/*/stderr"))
+    assert " DEBUG " in (folder / path / "runs" / "night" / "spark.log").read_text()
     assert find_leaks(folder, [servers.KEY, servers.SECRET]) == []
 
 

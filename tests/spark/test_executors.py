@@ -30,6 +30,7 @@ def spark(monkeypatch, tmp_path):
 
     monkeypatch.setattr(executors, "_call_on_executor", call_on_executor)
     monkeypatch.setattr(executors, "_probe_access", probe_access)
+    monkeypatch.setattr(executors, "_logs_network_traffic", lambda spark: False)
     monkeypatch.setattr(session, "end", lambda spark: spark.stop())
     with mock.patch.dict(os.environ, DRIVER, clear=True):
         yield spark
