@@ -27,8 +27,9 @@ from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite, describe, fill, format_offsets, pick
-from pipeline.silver.facts import Facts, Row, group_rows, to_arrays
+from pipeline.silver.facts import Facts, Row, to_arrays
 from pipeline.silver.joins import Query
+from pipeline.storage.grouping import Grouping
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -110,22 +111,36 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 
 def _find_committed(facts: Facts) -> set[int]:
-    """Finds the replicas with data of a producer epoch for which the replayed replica has a COMMIT without data."""
-    key = ("replayed_id", "producer_id", "producer_epoch")
+    """Finds the replicas with data of a producer whose next marker in the replayed replica is a COMMIT without data.
+
+    Any other empty COMMIT proves nothing. It may be resent, or end another transaction of the same epoch.
+    """
     data = _DIFFERING._replace(where=_IS_DATA & field("is_transactional"))
-    writers = group_rows(facts.summarise(data, (*key, "replica_id")), *key)
-    only = {
-        "replica_id": {replica_id for replica_id, _, _ in writers},
-        "producer_id": {producer_id for _, producer_id, _ in writers},
-        "marker_type": {CONTROL_COMMIT},
-        "alignment": {"aligned", "resent"},
-    }
-    key = ("replica_id", "producer_id", "transaction_epoch")
-    empty = Query(
-        silver.PARTITION_TXN, (*key, "first_offset"), field("first_offset").is_null(), only
+    key = ("replayed_id", "replica_id", "producer_id", "producer_epoch")
+    (writers,) = facts.group(data, Grouping(key))
+    if not writers:
+        return set()
+    (starts,) = facts.group(_DIFFERING, Grouping(["replica_id"], min=["base_offset"]))
+    writers = writers.drop_columns("count").join(starts.drop_columns("count"), "replica_id")
+    producer = {"replayed_id": "replica_id", "producer_id": "producer_id"}
+
+    def add_writers(piece: pa.Table) -> pa.Table:
+        return writers.join(piece, list(producer), list(producer.values()), "inner")
+
+    details = ("marker_type", "alignment", "first_offset", "transaction_epoch")
+    only = {name: writers[source].unique().to_pylist() for source, name in producer.items()}
+    markers = Query(
+        silver.PARTITION_TXN, (*only, "marker_offset", *details), None, only, add_writers
     )
-    sessions = group_rows(facts.summarise(empty, key), *key)
-    return {row["replica_id"] for session in sessions for row in writers[session]}
+    is_later = field("marker_offset") >= field("base_offset_min")
+    is_later &= field("transaction_epoch") == field("producer_epoch")
+    is_later &= field("alignment") != "resent"
+    (next_markers,) = facts.group(
+        markers, Grouping(key, is_later, order=["marker_offset"], first=details)
+    )
+    is_empty_commit = (field("marker_type") == CONTROL_COMMIT) & field("first_offset").is_null()
+    proofs = next_markers.filter(is_empty_commit & (field("alignment") == "aligned"))
+    return set(proofs["replica_id"].to_pylist())
 
 
 def _explain_losses(facts: Facts, pairs: list[Row]) -> dict[int, str]:

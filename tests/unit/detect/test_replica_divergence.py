@@ -1,5 +1,7 @@
 """Replicas that differ because records were lost, because one was cleaned, or because the topic was recreated."""
 
+from dataclasses import replace
+
 import pytest
 
 from pipeline.detect import replica_divergence
@@ -9,6 +11,7 @@ from schemas import silver
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
 from tests.log_layout import LogDir
+from tests.unit.detect.handmade import make_facts
 from tests.unit.detect.small import TOPIC, list_faults, list_findings, start
 
 DAY_MS = 86_400_000
@@ -166,3 +169,41 @@ def test_only_unequal_replicas_are_compared_by_row(sequences, results, tmp_path)
         log.finish()
     rows = harness.read(tmp_path).read_rows(silver.REPLICA_COMPARISON)
     assert {row["base_offset"]: row["result"] for row in rows} == dict(enumerate(results))
+
+
+@pytest.mark.parametrize(
+    ("markers", "label"),
+    [
+        pytest.param([(2, None, "aligned")], "lost_tail", id="its COMMIT has no data"),
+        pytest.param([(2, None, "resent")], "uncommitted_tail", id="an earlier COMMIT was resent"),
+        pytest.param([(1, None, "aligned")], "uncommitted_tail", id="before the tail"),
+        pytest.param([(3, 2, "aligned"), (4, None, "aligned")], "uncommitted_tail", id="later"),
+    ],
+)
+def test_only_the_next_commit_shows_that_a_tail_was_acknowledged(markers, label, tmp_path):
+    """Before transaction.version 2, all transactions of a session have the same epoch."""
+    tail = builders.batch(2, producer_id=7, producer_epoch=0, base_sequence=0, transactional=True)
+    for broker_id, batches in {1: [tail], 2: []}.items():
+        log = LogDir(tmp_path, broker_id)
+        log.segment(TOPIC, 0, [builders.batch(0, 2), *batches])
+        log.finish(clean=False, high_watermarks={(TOPIC, 0): 2})
+    audit = harness.read(tmp_path)
+    old_id, new_id = (
+        replica.replica_id
+        for replica in sorted(audit.replicas, key=lambda replica: replica.broker_id)
+    )
+    session = {
+        "producer_id": 7,
+        "producer_epoch": 0,
+        "transaction_epoch": 0,
+        "is_transactional": True,
+    }
+    place = {"replica_id": old_id, "replayed_id": new_id, "base_offset": 2, "last_offset": 2}
+    commit = session | {"replica_id": new_id, "marker_type": builders.COMMIT}
+    columns = ("marker_offset", "first_offset", "alignment")
+    rows = make_facts(
+        replica_comparison=[session | place | {"result": "beyond_end"}],
+        partition_txn=[commit | dict(zip(columns, marker)) for marker in markers],
+    )
+    (finding,) = replica_divergence.find(replace(rows, replicas=audit.replicas))
+    assert finding.label == label
