@@ -87,7 +87,7 @@ def _check_timeouts(versions: pa.Table, limit_ms: int) -> tuple[State, str]:
     if longest_ms is None:
         return "unknown", "No transaction with a timeout was read."
     text = (
-        f"Longest {format_span(longest_ms)}, maximum {format_span(limit_ms)} "
+        f"Longest timeout {format_span(longest_ms)}, maximum {format_span(limit_ms)} "
         "(transaction_max_timeout_ms in the settings). "
         "A crashed producer may hold read_committed consumers for the longest of them."
     )

@@ -213,7 +213,7 @@ def test_health_distinguishes_good_from_unknown(tmp_path: Path) -> None:
     ("changed", "number", "words"),
     [
         ({"transaction_version": 0}, 0, "1 with version 0"),
-        ({"txn_timeout_ms": 10**7}, 1, "Longest 2.78 h"),
+        ({"txn_timeout_ms": 10**7}, 1, "Longest timeout 2.78 h"),
         ({"cause": "fence"}, 2, "was fenced 3 times"),
     ],
 )
