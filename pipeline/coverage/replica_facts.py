@@ -32,7 +32,7 @@ class ReplicaFacts(NamedTuple):
         is_end_missing: Other files of the log show that the copy lacks its end.
         may_end_early: The copy may lack the end of the log, or the log may be older than the others.
         last_timestamp_ms: The time of the last batch, whether a broker or a client set it.
-        lacks_segment: The copy lacks a segment before the newest one, and the cleaner does not explain that.
+        lacks_segment: A segment before the newest one is damaged, or missing although the cleaner did not remove it.
     """
 
     replica_id: int
@@ -154,6 +154,7 @@ def _lacks_segment(log: list[Row], log_start: int, cleaner_offset: int) -> bool:
     """The cleaner keeps the name of the first segment, and leaves holes only below its checkpoint."""
     return log[0]["base_offset"] > log_start or any(
         after["base_offset"] > max(get_end_offset(before), cleaner_offset, log_start)
+        or before["readable_bytes"] < before["size_bytes"]
         for before, after in pairwise(log)
     )
 

@@ -52,8 +52,8 @@ class CoordinatorCoverage(NamedTuple):
         alive: Coordinator epoch -> how long that coordinator provably lived.
         is_read: The newest replica of the partition, or of all partitions, was copied.
         settled_until_ms: Like `read_until_ms`, for rules that need grace and clock skew to pass.
-        lacks_segment: A segment before `frontier_ms` is not in the copy. The cleaner keeps the last record of each id,
-            but such a segment may have held it.
+        lacks_segment: A segment before `frontier_ms` is missing or damaged. The cleaner keeps the last record of each
+            id, but such a segment may have held it.
     """
 
     read_until_ms: int

@@ -179,7 +179,7 @@ class PartitionTransaction(NamedTuple):
         is_owner_recent = self.owner is not None and owner_ms >= self.coordinator.frontier_ms
         if self.coordinator.lacks_segment and not is_owner_recent and not self._is_history_known():
             # That segment may hold the newest record of the owner.
-            return self._judge_not_copied("a segment of __transaction_state is not in the copy")
+            return self._judge_not_copied("a segment of __transaction_state is missing or damaged")
         return (
             self._judge_unlisted(self.owner, doubtful_outcomes)
             if self.owner

@@ -235,3 +235,12 @@ def test_a_mistake_in_copying_a_healthy_broker_is_named(mistake, words, tmp_path
         row["title"] for row in audit.findings if row["severity"] in ("critical", "major")
     ] == []
     assert any(words in doubt for doubt in coverage_report.list_doubts(audit))
+
+
+@pytest.mark.parametrize("last_byte", [b"", b"x"], ids=["cut", "changed"])
+def test_a_transaction_whose_owner_is_unreadable_does_not_hang(last_byte, tmp_path):
+    broker = shutil.copytree(recording("10a") / "logs" / "broker-1", tmp_path / "broker-1")
+    file = broker / f"{STATE_TOPIC}-0" / FIRST  # The cleaner left only the record of `c-open-id`.
+    file.write_bytes(file.read_bytes()[:-1] + last_byte)
+    codes = {row["code"] for row in harness.find(tmp_path) if row["severity"] != "info"}
+    assert codes == {"damaged_log"}
