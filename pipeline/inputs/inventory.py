@@ -69,7 +69,7 @@ class Replica:
         suffix: Empty for the current directory. Those with `future`, `delete` or `stray` are never replayed.
         leader_epochs: The leader epochs and their start offsets, from `leader-epoch-checkpoint`.
         has_log: The directory holds a `.log` file.
-        lost_segments: The base offsets of `.index` and `.timeindex` files without a `.log`, ascending.
+        lost_segments: The base offsets of indexes whose `.log` is absent or has lost all its bytes, ascending.
         snapshot_offset: The offset in the name of the newest producer snapshot.
     """
 

@@ -211,6 +211,8 @@ def _build_replica(
     for segment in map(parse_file, folder.files):
         if segment is not None and (segment.kind == "log" or not segment.suffix):
             offsets[segment.kind].add(segment.base_offset)
+    lost = (offsets["index"] | offsets["timeindex"]) - offsets["log"]
+    lost |= {offset for offset in sorted(offsets["log"])[:-1] if _is_emptied(folder, offset)}
     return Replica(
         replica_id=compute_stable_id(*identity),
         copy=log_dir.copy,
@@ -225,9 +227,15 @@ def _build_replica(
         name=add_label(folder.label, folder.name),
         source=folder.source,
         has_log=bool(offsets["log"]),
-        lost_segments=tuple(sorted((offsets["index"] | offsets["timeindex"]) - offsets["log"])),
+        lost_segments=tuple(sorted(lost)),
         snapshot_offset=max(offsets["snapshot"], default=None),
     )
+
+
+def _is_emptied(folder: ListedPartition, base_offset: int) -> bool:
+    """Whether the copy lost all bytes of a closed segment. If the cleaner empties one, its time index is empty too."""
+    log, index = (folder.files.get(f"{base_offset:020d}.{kind}") for kind in ("log", "timeindex"))
+    return bool(log and index and index.size and not log.size)
 
 
 def _list_current_files(

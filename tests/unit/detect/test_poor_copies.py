@@ -244,3 +244,11 @@ def test_a_transaction_whose_owner_is_unreadable_does_not_hang(last_byte, tmp_pa
     file.write_bytes(file.read_bytes()[:-1] + last_byte)
     codes = {row["code"] for row in harness.find(tmp_path) if row["severity"] != "info"}
     assert codes == {"damaged_log"}
+
+
+def test_an_emptied_segment_counts_as_missing(tmp_path):
+    broker = shutil.copytree(recording("10a") / "logs" / "broker-1", tmp_path / "broker-1")
+    (broker / f"{STATE_TOPIC}-0" / FIRST).write_bytes(b"")
+    audit = harness.read(tmp_path)
+    assert {row["severity"] for row in audit.findings} == {"info"}
+    assert any(FIRST in doubt for doubt in coverage_report.list_doubts(audit))
