@@ -24,7 +24,7 @@ from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import build_timelines
 from pipeline.report.words import join_some
 from pipeline.settings.patterns import suggest
-from pipeline.storage import commits, store
+from pipeline.storage import commits, store, unfinished
 from pipeline.storage.stored import read_completed_runs
 from pipeline.text import format_count, sanitise
 
@@ -84,6 +84,8 @@ def run(question: str, output: str) -> int:
     runs = _list_runs(output)
     if not runs:
         _show_errors(question)
+        if unfinished.is_marked(output):
+            raise UsageError(f"no run in {sanitise(output)}: its first audit has not finished")
         advice = find_mentions(question).advise_copy()
         raise UsageError(
             f"no run in {sanitise(output)}: --output names the folder of an audit. {advice}"

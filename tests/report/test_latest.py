@@ -12,7 +12,7 @@ from prometheus_client.openmetrics import parser as strict_parser
 
 from jobs import cli
 from pipeline.report.open_metrics import format_metrics
-from pipeline.storage import store
+from pipeline.storage import store, unfinished
 from tests import s3_server, stored_output
 from tests.stored_output import START_MS, finding, summary
 
@@ -85,3 +85,9 @@ def test_an_unknown_age_is_not_zero(
     metrics = parse_metrics(format_metrics(stored_output.write(tmp_path, rows, run), run))
     assert metrics.get("oldest_open_transaction_seconds") == seconds
     assert (metrics["blocked_partitions"], metrics["copy_age_seconds"]) == (is_open, 1.5)
+
+
+def test_show_says_that_the_first_audit_has_not_finished(tmp_path, capsys):
+    unfinished.mark(str(tmp_path))
+    assert cli.run(["show", "--output", str(tmp_path)]) == 2
+    assert "has not finished" in " ".join(capsys.readouterr().err.split())
