@@ -9,9 +9,8 @@ import struct
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import nullcontext
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
 from pyspark.sql import SparkSession
@@ -66,10 +65,12 @@ def test_the_order_of_a_listing(monkeypatch: pytest.MonkeyPatch) -> None:
     folder, rng, listed, scandir = recording("14a") / "logs", random.Random(0), set(), os.scandir
     plan = build_plan([str(folder)])
 
-    def scan_shuffled(path: str) -> nullcontext[Iterator[os.DirEntry[str]]]:
+    def scan_shuffled(path):
         listed.add(path)
         entries = list(scandir(path))
-        return nullcontext(iter(rng.sample(entries, len(entries))))
+        listing = MagicMock()
+        listing.__enter__.return_value = iter(rng.sample(entries, len(entries)))
+        return listing
 
     monkeypatch.setattr(os, "scandir", scan_shuffled)
     for _ in range(20):
