@@ -83,7 +83,9 @@ def measure_audit(logs: Path, output: Path, master: str) -> dict[str, float]:
     if audit.returncode not in (0, 1, 3):
         raise RuntimeError(f"the audit ended with exit code {audit.returncode}")
     timing = json.loads(next(output.glob("runs/*/summary.json")).read_text())["timing"]
-    starts = [*sorted(timing["stages"].items(), key=lambda lap: lap[1]), ("", timing["elapsed_s"])]
+    # Writing findings takes no measurable time, so its place in this order would be a matter of chance.
+    stages = {name: at for name, at in timing["stages"].items() if not name.startswith("writing")}
+    starts = [*sorted(stages.items(), key=lambda lap: lap[1]), ("", timing["elapsed_s"])]
     return {
         **{f"s    {stage}": end - start for (stage, start), (_, end) in pairwise(starts)},
         "s    start, report and end": elapsed_s - timing["elapsed_s"],
