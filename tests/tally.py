@@ -14,13 +14,13 @@ class Tally:
 
     Attributes:
         planted: Faults planted.
-        found: Planted faults that were found.
+        detected: Planted faults that were found.
         true: Findings that a planted fault explains.
         false: Findings that none explains.
     """
 
     planted: Counter[str] = field(default_factory=Counter)
-    found: Counter[str] = field(default_factory=Counter)
+    detected: Counter[str] = field(default_factory=Counter)
     true: Counter[str] = field(default_factory=Counter)
     false: Counter[str] = field(default_factory=Counter)
 
@@ -34,7 +34,7 @@ class Tally:
         """Counts one history, and returns whether a finding matches `wanted`. Alarms outside `allowed` are false."""
         is_found = any(matches(finding, wanted) for finding in findings)
         self.planted[code] += 1
-        self.found[code] += is_found
+        self.detected[code] += is_found
         for finding in findings:
             if is_alarm(finding):
                 is_true = any(matches(finding, other) for other in allowed)
@@ -46,6 +46,6 @@ class Tally:
         lines = []
         for code in sorted(self.planted | self.true | self.false):
             reported = self.true[code] + self.false[code]
-            recall = f"{self.found[code]} of {self.planted[code]} faults found"
+            recall = f"{self.detected[code]} of {self.planted[code]} faults found"
             lines.append(f"{code:26} {recall:24} {self.true[code]} of {reported} findings true")
         return lines

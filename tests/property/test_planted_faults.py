@@ -46,4 +46,4 @@ def test_recall_and_precision_of_each_detector() -> None:
     print("\n".join(["", *TALLY.lines()]))
     assert not TALLY.false
     doubtful = 2 * sum(name in DOUBTFUL for name in FAULTS)
-    assert TALLY.planted.total() - TALLY.found.total() <= doubtful
+    assert TALLY.planted.total() - TALLY.detected.total() <= doubtful

@@ -97,7 +97,7 @@ def test_recall_and_precision_of_each_detector():
     """Counts the planted faults of the tests above."""
     print("\n".join(["", *TALLY.lines()]))
     assert not TALLY.false
-    assert TALLY.found == TALLY.planted
+    assert TALLY.detected == TALLY.planted
 
 
 @pytest.mark.parametrize("edit", in_gaps.CAUSES, ids=lambda edit: edit.__name__)
