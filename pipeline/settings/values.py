@@ -29,6 +29,7 @@ _UNITS_MS = {1: 1, 2: 1, 3: 1_000, 4: 60_000, 5: 3_600_000, 6: 86_400_000}
 """The unit for the last matching group of `_SPAN`."""
 _MAX_SPAN_MS = 10**15
 _MAX_WHOLE = 2**63 - 1
+_OTHER_BASES = ("0x", "0b")
 _VERSION = re.compile(
     r"(?:kafka_2\.1\d-|kafka )?v?(\d+(?:\.\d+){1,3})(?:\.x|-[a-z][\w.-]*| \(.*)?", re.IGNORECASE
 )
@@ -43,6 +44,8 @@ def parse_time(text: str) -> int:
         ValueError: It is not a time, or it has no time zone and would mean another moment on another machine.
     """
     words = " ".join(text.split())
+    if words == "0":  # It means the same in every unit.
+        return 0
     if words.isdecimal() and len(words) in _DIGITS_OF_UNITS:
         return int(words) * _DIGITS_OF_UNITS[len(words)] // 10**6
     moment = _read_moment(words)
@@ -82,7 +85,7 @@ def _read_moment(text: str) -> datetime | None:
 def _parse_whole(text: str) -> int:
     """Unlike pydantic, this refuses `1.000`, which means a thousand in many countries."""
     try:
-        number = int(text)
+        number = int(text, 0 if text.startswith(_OTHER_BASES) else 10)
     except ValueError:
         raise ValueError(f"a whole number is expected, such as 1000, not {text!r}") from None
     if abs(number) > _MAX_WHOLE:
@@ -91,6 +94,8 @@ def _parse_whole(text: str) -> int:
 
 
 def _parse_span(text: str) -> int:
+    if text.startswith(_OTHER_BASES):
+        text = str(_parse_whole(text))
     match = _SPAN.fullmatch(text.strip())
     if match is None:
         raise ValueError(

@@ -203,3 +203,8 @@ def test_the_fingerprint_covers_what_influences_results(changed, is_same):
 def test_the_bundled_file_holds_all_settings_but_those_of_one_run():
     missing = Config.model_fields.keys() - yaml.safe_load(BUNDLED.read_text()).keys()
     assert missing == {"inputs", "output", "run_id", "now_ms", "stage"}
+
+
+def test_time_zero_and_hexadecimal_numbers_are_accepted():
+    settings = Config(as_of_ms="0", keep_runs="0x10", marker_grace_ms="0x20")
+    assert (settings.as_of_ms, settings.keep_runs, settings.marker_grace_ms) == (0, 16, 32)
