@@ -95,6 +95,28 @@ READING: Options = (
     ),
 )
 
+CONNECTION: Options = (
+    click.option(
+        "--bootstrap-server",
+        "cluster__bootstrap_server",
+        metavar="HOST:PORT",
+        help="Brokers of a running cluster, separated by commas.",
+    ),
+    click.option(
+        "--command-config",
+        "cluster__command_config",
+        metavar="FILE",
+        help="The client.properties that Kafka's own tools take.",
+    ),
+    click.option(
+        "--map-address",
+        "cluster__map_address",
+        multiple=True,
+        metavar="ADVERTISED=REACHABLE",
+        help="Reach a broker at another address, as in kafka-1:9092=localhost:19092. Can be repeated.",
+    ),
+)
+
 SELECTION: Options = (
     _make_filter("--topics", "topics", "Audit only these user topics, separated by commas."),
     _make_filter("--transactional-id", "transactional_id", "Show and judge only these ids."),

@@ -1,0 +1,1 @@
+"""The one door to a running cluster. Nothing here changes the cluster."""

@@ -1,0 +1,470 @@
+"""Sends Kafka's read-only requests. This is the only module that imports kafka-python.
+
+The library encodes, decodes and computes the SASL exchanges. The sockets are plain blocking ones, because its own
+connection manager reports every failed login as a timeout, and logs passwords and payloads at DEBUG.
+FindCoordinator is never sent: it creates the internal topics.
+"""
+
+from __future__ import annotations
+
+import io
+import socket
+import struct
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Self, TypeVar
+
+from kafka import errors
+from kafka.protocol import admin, consumer, metadata
+
+from pipeline.cluster.connection import Address, Connection
+from pipeline.cluster.messages import (
+    EARLIEST,
+    EARLIEST_LOCAL,
+    ActiveProducer,
+    EpochOffset,
+    Fetched,
+    Metadata,
+    Partition,
+    Refusal,
+    TopicPartition,
+    Transaction,
+    Unreachable,
+    UnsupportedRequest,
+)
+from pipeline.version import VERSION
+
+_T = TypeVar("_T")
+Answers = dict[TopicPartition, _T | Refusal]
+
+_VERSIONS = {
+    metadata.MetadataRequest: (4, 12),  # Before 4, naming a topic can create it.
+    consumer.FetchRequest: (4, 13),
+    consumer.ListOffsetsRequest: (2, 8),
+    consumer.OffsetForLeaderEpochRequest: (2, 4),
+    admin.DescribeConfigsRequest: (1, 4),
+    admin.DescribeLogDirsRequest: (1, 4),
+    admin.DescribeProducersRequest: (0, 0),
+    admin.ListTransactionsRequest: (0, 0),
+    admin.DescribeTransactionsRequest: (0, 0),
+}
+"""Every request that is sent after ApiVersions, with its oldest and newest usable version."""
+_CONSUMER, _ANY_REPLICA = -1, -2
+_TOPIC_CONFIG, _BROKER_CONFIG = 2, 4
+_LARGEST_ANSWER_BYTES = 1 << 30
+_LARGEST_RESPONSE_HEADER_BYTES = 1024
+
+
+class Client:
+    """Connections to the brokers of one cluster, opened when first needed.
+
+    Threads may share a client if each talks to another broker. A request waits as long as the broker's last answer
+    demanded (quotas). An error code is returned as a `Refusal`, and nothing is retried.
+
+    Args:
+        brokers: `Metadata.brokers` of an earlier answer, which saves a task its bootstrap.
+
+    Raises:
+        Unreachable, LoginFailed, UnsupportedRequest: from every request.
+    """
+
+    def __init__(
+        self, connection: Connection, brokers: Mapping[int, Address] | None = None
+    ) -> None:
+        self.connection = connection
+        self._brokers = dict(brokers or {})
+        self._channels: dict[tuple[int | None, Address], _Channel] = {}
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        for channel in self._channels.values():
+            channel.close()
+
+    @property
+    def throttled_ms(self) -> int:
+        """How long the brokers' quotas have made this client wait."""
+        return sum(channel.throttled_ms for channel in self._channels.values())
+
+    def read_metadata(self, topics: Iterable[str] | None = None) -> Metadata:
+        """Returns the brokers and the partitions of some or all topics."""
+        request = metadata.MetadataRequest
+        named = None if topics is None else [request.MetadataRequestTopic(name=t) for t in topics]
+        answer = self._ask_any(
+            lambda channel: channel.ask(request, topics=named, allow_auto_topic_creation=False)
+        )
+        brokers = {broker.node_id: Address(broker.host, broker.port) for broker in answer.brokers}
+        self._brokers |= brokers
+        partitions = (
+            Partition(
+                topic=topic.name,
+                partition=row.partition_index,
+                topic_id=topic.topic_id if topic.topic_id and topic.topic_id.int else None,
+                leader=row.leader_id if row.leader_id in brokers else None,
+                leader_epoch=row.leader_epoch,
+                replicas=tuple(row.replica_nodes),
+                in_sync_replicas=tuple(row.isr_nodes),
+            )
+            for topic in answer.topics
+            for row in topic.partitions
+        )
+        return Metadata(
+            answer.cluster_id,
+            brokers,
+            dict(sorted((partition.key, partition) for partition in partitions)),
+            {topic.name: refusal for topic in answer.topics if (refusal := _read_error(topic))},
+        )
+
+    def read_features(self) -> dict[str, int]:
+        """Returns the present feature levels, such as `transaction.version`."""
+        return self._ask_any(lambda channel: channel.open().features)
+
+    def list_offsets(
+        self,
+        broker: int,
+        partitions: Iterable[Partition],
+        timestamp_ms: int,
+        *,
+        read_committed: bool = False,
+        any_replica: bool = False,
+    ) -> Answers[EpochOffset]:
+        """Returns the first offsets at or after a time, or at `EARLIEST`, `EARLIEST_LOCAL` or `LATEST`.
+
+        `LATEST` is the high watermark; with `read_committed` the last stable offset; with `any_replica`, which
+        followers answer too, the log end.
+        """
+        request, channel = consumer.ListOffsetsRequest, self._find_channel(broker)
+        if timestamp_ms == EARLIEST_LOCAL and channel.choose_version(request) < 8:
+            timestamp_ms = EARLIEST  # Such a broker has no tiered storage.
+        topic_type = request.ListOffsetsTopic
+        topics = _group_by_topic(
+            partitions,
+            lambda partition: topic_type.ListOffsetsPartition(
+                partition_index=partition.partition,
+                current_leader_epoch=partition.leader_epoch,
+                timestamp=timestamp_ms,
+            ),
+        )
+        answer = channel.ask(
+            request,
+            replica_id=_ANY_REPLICA if any_replica else _CONSUMER,
+            isolation_level=int(read_committed),
+            topics=[topic_type(name=name, partitions=rows) for name, rows in topics],
+        )
+        return _read_partitions(answer, lambda row: EpochOffset(row.offset, row.leader_epoch))
+
+    def fetch(
+        self,
+        broker: int,
+        offsets: Mapping[Partition, int],
+        *,
+        max_bytes: int = 1 << 20,
+        partition_max_bytes: int = 1 << 20,
+    ) -> Answers[Fetched]:
+        """Reads uncommitted batches of a leader or follower. Under a quota, the answer has no partitions."""
+        request, channel = consumer.FetchRequest, self._find_channel(broker)
+        topic_ids = {partition.topic: partition.topic_id for partition in offsets}
+        names = {topic_id: name for name, topic_id in topic_ids.items()}
+        topics = _group_by_topic(
+            offsets,
+            lambda partition: request.FetchTopic.FetchPartition(
+                partition=partition.partition,
+                current_leader_epoch=partition.leader_epoch,
+                fetch_offset=offsets[partition],
+                partition_max_bytes=partition_max_bytes,
+            ),
+        )
+        answer = channel.ask(
+            request,
+            # From 13 on, topics are named by id, so a re-created topic is refused.
+            version=min(channel.choose_version(request), 12 if None in names else 13),
+            max_wait_ms=0,
+            min_bytes=0,
+            max_bytes=max_bytes,
+            topics=[
+                request.FetchTopic(topic=name, topic_id=topic_ids[name], partitions=rows)
+                for name, rows in topics
+            ],
+        )
+        if refusal := _read_error(answer):
+            return {partition.key: refusal for partition in offsets}
+        return {
+            TopicPartition(topic.topic or names[topic.topic_id], row.partition_index): (
+                _read_error(row)
+                or Fetched(
+                    row.records or b"",
+                    row.log_start_offset,
+                    row.last_stable_offset,
+                    row.high_watermark,
+                )
+            )
+            for topic in answer.responses
+            for row in topic.partitions
+        }
+
+    def find_epoch_ends(
+        self, broker: int, leader_epochs: Mapping[Partition, int]
+    ) -> Answers[EpochOffset]:
+        """Returns the offset after the end of a leader epoch, or of the last one before it (OffsetForLeaderEpoch)."""
+        request = consumer.OffsetForLeaderEpochRequest
+        topic_type = request.OffsetForLeaderTopic
+        topics = _group_by_topic(
+            leader_epochs,
+            lambda partition: topic_type.OffsetForLeaderPartition(
+                partition=partition.partition,
+                current_leader_epoch=partition.leader_epoch,
+                leader_epoch=leader_epochs[partition],
+            ),
+        )
+        answer = self._find_channel(broker).ask(
+            request,
+            replica_id=_CONSUMER,
+            topics=[topic_type(topic=name, partitions=rows) for name, rows in topics],
+        )
+        return {
+            TopicPartition(topic.topic, row.partition): (
+                _read_error(row) or EpochOffset(row.end_offset, row.leader_epoch)
+            )
+            for topic in answer.topics
+            for row in topic.partitions
+        }
+
+    def describe_topic_configs(
+        self, topics: Sequence[str], keys: Sequence[str]
+    ) -> dict[str, dict[str, str] | Refusal]:
+        """Returns some settings of each topic."""
+        return self._ask_any(
+            lambda channel: _describe_configs(channel, _TOPIC_CONFIG, topics, keys)
+        )
+
+    def describe_broker_configs(self, broker: int, keys: Sequence[str]) -> dict[str, str] | Refusal:
+        """Returns some settings of a broker."""
+        name = str(broker)
+        return _describe_configs(self._find_channel(broker), _BROKER_CONFIG, [name], keys)[name]
+
+    def read_log_sizes(self, broker: int) -> dict[TopicPartition, int] | Refusal:
+        """Returns the bytes of each replica on a broker's disks. Before 3.2, a missing right gives none."""
+        answer = self._find_channel(broker).ask(admin.DescribeLogDirsRequest, topics=None)
+        return _read_error(answer) or {
+            TopicPartition(topic.name, row.partition_index): row.partition_size
+            for log_dir in answer.results
+            for topic in log_dir.topics
+            for row in topic.partitions
+            if not row.is_future_key
+        }
+
+    def describe_producers(
+        self, broker: int, partitions: Iterable[Partition]
+    ) -> Answers[list[ActiveProducer]]:
+        """Returns the producers with an open transaction. A follower answers too, without saying that it follows."""
+        answer = self._find_channel(broker).ask(
+            admin.DescribeProducersRequest,
+            topics=_group_by_topic(partitions, lambda partition: partition.partition),
+        )
+        return _read_partitions(
+            answer,
+            lambda row: [
+                ActiveProducer(
+                    producer.producer_id,
+                    producer.producer_epoch,
+                    producer.current_txn_start_offset,
+                    producer.last_timestamp,
+                    producer.coordinator_epoch,
+                )
+                for producer in row.active_producers
+                if producer.current_txn_start_offset >= 0
+            ],
+        )
+
+    def list_transactions(
+        self, broker: int, *, producer_ids: Iterable[int] = (), states: Iterable[str] = ()
+    ) -> list[str] | Refusal:
+        """Returns the transactional ids of a broker's coordinators. Ids without Describe are left out."""
+        answer = self._find_channel(broker).ask(
+            admin.ListTransactionsRequest,
+            state_filters=list(states),
+            producer_id_filters=list(producer_ids),
+        )
+        return _read_error(answer) or [row.transactional_id for row in answer.transaction_states]
+
+    def describe_transactions(
+        self, broker: int, transactional_ids: Iterable[str]
+    ) -> dict[str, Transaction | Refusal]:
+        """Returns the state of each id. Topics without Describe are left out of its partitions."""
+        answer = self._find_channel(broker).ask(
+            admin.DescribeTransactionsRequest, transactional_ids=list(transactional_ids)
+        )
+        return {
+            row.transactional_id: _read_error(row)
+            or Transaction(
+                transactional_id=row.transactional_id,
+                producer_id=row.producer_id,
+                producer_epoch=row.producer_epoch,
+                state=row.transaction_state,
+                start_ms=row.transaction_start_time_ms,
+                timeout_ms=row.transaction_timeout_ms,
+                partitions=tuple(
+                    TopicPartition(topic.topic, partition)
+                    for topic in row.topics
+                    for partition in topic.partitions
+                ),
+            )
+            for row in answer.transaction_states
+        }
+
+    def _find_channel(self, broker: int) -> _Channel:
+        if broker not in self._brokers:
+            self.read_metadata(())
+        if broker not in self._brokers:
+            raise Unreachable(f"broker {broker} is not among the cluster's live brokers")
+        return self._get_channel(broker, self._brokers[broker])
+
+    def _get_channel(self, broker: int | None, address: Address) -> _Channel:
+        if (broker, address) not in self._channels:
+            self._channels[broker, address] = _Channel(self.connection, broker, address)
+        return self._channels[broker, address]
+
+    def _ask_any(self, ask: Callable[[_Channel], _T]) -> _T:
+        """Asks the first broker that answers, beginning with those that are connected."""
+        channels = [self._get_channel(None, address) for address in self.connection.bootstrap]
+        channels += [self._get_channel(*broker) for broker in self._brokers.items()]
+        failures = []
+        for channel in sorted(channels, key=lambda channel: not channel.is_open):
+            try:
+                return ask(channel)
+            except Unreachable as failure:
+                failures.append(failure)
+        raise failures[0]
+
+
+class _Channel:
+    """One connection, with one request at a time."""
+
+    def __init__(self, connection: Connection, broker: int | None, address: Address) -> None:
+        self._connection, self._broker, self._address = connection, broker, address
+        self._socket: socket.socket | None = None
+        self._versions: dict[int, tuple[int, int]] = {}
+        self._correlation_id = 0
+        self._throttled_until = 0.0
+        self.throttled_ms = 0
+        self.features: dict[str, int] = {}
+
+    @property
+    def is_open(self) -> bool:
+        return self._socket is not None
+
+    def close(self) -> None:
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
+
+    def open(self) -> Self:
+        if self._socket is None:
+            try:
+                self._socket = socket.create_connection(
+                    self._connection.map_address(self._address), self._connection.connect_timeout_s
+                )
+                self._socket.settimeout(self._connection.request_timeout_s)
+                self._read_versions()
+            except OSError as error:
+                self.close()
+                raise Unreachable(f"cannot reach {self._address}: {error}") from None
+        return self
+
+    def choose_version(self, request_type: Any) -> int:
+        oldest, newest = _VERSIONS[request_type]
+        first, last = self.open()._versions.get(request_type.API_KEY, (0, -1))
+        if max(oldest, first) > min(newest, last):
+            name = request_type.name.removesuffix("Request")
+            raise UnsupportedRequest(f"{self._address} offers no usable version of {name}")
+        return min(newest, last)
+
+    def ask(self, request_type: Any, **fields: Any) -> Any:
+        if (wait_s := self._throttled_until - time.monotonic()) > 0:
+            time.sleep(wait_s)
+        fields.setdefault("version", self.choose_version(request_type))
+        try:
+            answer = self._exchange(request_type(**fields))
+        except OSError as error:
+            self.close()
+            raise Unreachable(f"lost the connection to {self._address}: {error}") from None
+        self.throttled_ms += answer.throttle_time_ms
+        self._throttled_until = time.monotonic() + answer.throttle_time_ms / 1000
+        return answer
+
+    def _read_versions(self) -> None:
+        answer = self._exchange(metadata.ApiVersionsRequest[3]("kafka-transaction-audit", VERSION))
+        if answer.error_code:
+            answer = self._exchange(metadata.ApiVersionsRequest[0]())
+        self._versions = {
+            row.api_key: (row.min_version, row.max_version) for row in answer.api_keys
+        }
+        self.features = {row.name: row.max_version_level for row in answer.finalized_features or ()}
+
+    def _exchange(self, request: Any) -> Any:
+        assert self._socket is not None
+        self._correlation_id = (self._correlation_id + 1) % 2**31
+        request.with_header(self._correlation_id, self._connection.client_id)
+        self._socket.sendall(request.encode(header=True, framed=True))
+        size = int.from_bytes(self._receive(4))
+        if size > _LARGEST_ANSWER_BYTES:
+            raise ConnectionError("its answer is not in Kafka's protocol")
+        frame = self._receive(size)
+        response_type = request.header.get_response_class()
+        header = io.BytesIO(frame[:_LARGEST_RESPONSE_HEADER_BYTES])
+        try:
+            if response_type.parse_header(header).correlation_id != self._correlation_id:
+                raise ConnectionError("it answered another request")
+            return response_type.decode(frame[header.tell() :])
+        except (ValueError, IndexError, struct.error):
+            raise ConnectionError("its answer is not in Kafka's protocol") from None
+
+    def _receive(self, size: int) -> memoryview:
+        assert self._socket is not None
+        buffer, filled = memoryview(bytearray(size)), 0
+        while filled < size:
+            received = self._socket.recv_into(buffer[filled:])
+            if not received:
+                raise ConnectionResetError("it closed the connection")
+            filled += received
+        return buffer
+
+
+def _read_error(row: Any) -> Refusal | None:
+    if not row.error_code:
+        return None
+    error = errors.for_code(row.error_code)
+    return Refusal(error.message or f"error {row.error_code}", error.retriable)
+
+
+def _group_by_topic(
+    partitions: Iterable[Partition], build_row: Callable[[Partition], _T]
+) -> list[tuple[str, list[_T]]]:
+    topics = defaultdict(list)
+    for partition in partitions:
+        topics[partition.topic].append(build_row(partition))
+    return list(topics.items())
+
+
+def _read_partitions(answer: Any, read_row: Callable[[Any], _T]) -> Answers[_T]:
+    return {
+        TopicPartition(topic.name, row.partition_index): _read_error(row) or read_row(row)
+        for topic in answer.topics
+        for row in topic.partitions
+    }
+
+
+def _describe_configs(
+    channel: _Channel, resource_type: int, names: Sequence[str], keys: Sequence[str]
+) -> dict[str, dict[str, str] | Refusal]:
+    resources = [(resource_type, name, list(keys)) for name in names]
+    return {
+        result.resource_name: _read_error(result)
+        or {row.name: row.value for row in result.configs if row.value is not None}
+        for result in channel.ask(admin.DescribeConfigsRequest, resources=resources).results
+    }

@@ -1,0 +1,109 @@
+"""What is asked of brokers and what they answer, as plain values that can be pickled."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+from uuid import UUID
+
+from pipeline.cluster.connection import Address
+from pipeline.errors import AuditError, UsageError
+
+LATEST = -1
+EARLIEST = -2
+EARLIEST_LOCAL = -4
+"""The special times of ListOffsets."""
+
+
+class Unreachable(AuditError):
+    """A broker cannot be reached, or its connection broke. Another attempt may succeed."""
+
+
+class LoginFailed(UsageError):
+    """TLS or SASL failed. Another attempt with the same settings will fail too."""
+
+
+class UnsupportedRequest(UsageError):
+    """A broker is too old for a request, or a service does not offer it."""
+
+
+class Refusal(NamedTuple):
+    """An error code in an answer, such as TOPIC_AUTHORIZATION_FAILED."""
+
+    name: str
+    is_retriable: bool
+
+    @property
+    def is_missing_right(self) -> bool:
+        return self.name.endswith("AUTHORIZATION_FAILED")
+
+
+class TopicPartition(NamedTuple):
+    topic: str
+    partition: int
+
+    def __str__(self) -> str:
+        return f"{self.topic}-{self.partition}"
+
+
+class Partition(NamedTuple):
+    """A partition as Metadata shows it. Requests carry its leader epoch, so a former leader refuses them."""
+
+    topic: str
+    partition: int
+    topic_id: UUID | None
+    leader: int | None
+    leader_epoch: int
+    replicas: tuple[int, ...]
+    in_sync_replicas: tuple[int, ...]
+
+    @property
+    def key(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.partition)
+
+
+class Metadata(NamedTuple):
+    """The live brokers and the partitions. Topics without Describe are left out unless they were named."""
+
+    cluster_id: str | None
+    brokers: Mapping[int, Address]
+    partitions: Mapping[TopicPartition, Partition]
+    refused_topics: Mapping[str, Refusal]
+
+
+class EpochOffset(NamedTuple):
+    """An offset with its leader epoch. Both are -1 if there is none."""
+
+    offset: int
+    leader_epoch: int
+
+
+class Fetched(NamedTuple):
+    """Bytes of a log. They may begin before the offset asked for, and end inside a batch."""
+
+    records: bytes
+    log_start_offset: int
+    last_stable_offset: int
+    high_watermark: int
+
+
+class ActiveProducer(NamedTuple):
+    """A producer with an open transaction in one partition (DescribeProducers)."""
+
+    producer_id: int
+    producer_epoch: int
+    first_offset: int
+    last_timestamp_ms: int
+    coordinator_epoch: int
+
+
+class Transaction(NamedTuple):
+    """The present state of a transactional id at its coordinator (DescribeTransactions)."""
+
+    transactional_id: str
+    producer_id: int
+    producer_epoch: int
+    state: str
+    start_ms: int
+    timeout_ms: int
+    partitions: tuple[TopicPartition, ...]
