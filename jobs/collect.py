@@ -1,0 +1,1203 @@
+#!/usr/bin/env python3
+"""Collects what the Kafka transaction audit needs from a broker's log directories, without user data.
+
+This file runs by itself on Python 3.8 or newer, so it imports only the standard library. It is the one writer of the
+copy format (docs/copy-format.md); `fetch` and the audit's reader import it. Its parts, in order: the format, what is
+kept of records, reading segments, what is kept of sidecars, outputs, the collection, the command line.
+"""
+
+from __future__ import annotations
+
+import argparse
+import errno
+import fcntl
+import io
+import json
+import mmap
+import os
+import re
+import shutil
+import stat
+import struct
+import sys
+import tarfile
+import time
+import traceback
+import zlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import NamedTuple, NoReturn
+
+# The format
+
+FORMAT, VERSION = "kafka-transaction-audit copy", 1
+MANIFEST = "copy.json"
+HEADERS_SUFFIX = ".headers"
+MAGIC = b"KTAH"
+BATCHES, DAMAGE = 0, 1
+MIB = 1 << 20
+MAX_BYTES = 512 * MIB
+"""The limit for one batch, block or sidecar, packed or unpacked."""
+
+_BLOCK_START = struct.Struct(">4sBII")  # magic, version, size and CRC-32 of the rest
+_BLOCK_FIELDS = struct.Struct(">BqqqIqIQ")
+_BLOCK_BYTES = 2 * MIB
+_HEADER = struct.Struct(">qiibIhiqqqhii")  # Kafka: `DefaultRecordBatch`
+_PREFIX = struct.Struct(">qi4xB")  # offset, length and magic of every message format
+_LOG_OVERHEAD, _MAGIC_AT, _CRC_FROM, _LEGACY_MIN_BYTES = 12, 16, 21, 26
+_CODEC, _APPEND_TIME, _TRANSACTIONAL, _CONTROL = 0x07, 0x08, 0x10, 0x20
+_MAX_OFFSET, _MAX_TIME_MS, _MAX_PRODUCER_ID = 1 << 53, 1 << 44, 1 << 44
+TXN_TOPIC = "__transaction_state"
+
+
+class Unreadable(Exception):
+    """Bytes do not follow their format. `reason` is one of `bronze.unreadable`; the text holds none of the bytes."""
+
+    def __init__(self, reason: str, detail: str) -> None:
+        super().__init__(reason, detail)
+        self.reason, self.detail = reason, detail
+
+
+class Block(NamedTuple):
+    """Stands for the bytes of a segment from `position` up to `end`.
+
+    Attributes:
+        last_position: Where its last batch begins. With `last_digest`, the CRC-32 of that batch's first 21 bytes, and
+            `inode`, the next collection recognises a segment that has only grown.
+        body: Compressed with zlib.
+    """
+
+    kind: int
+    position: int
+    end: int
+    last_offset: int
+    batch_count: int
+    last_position: int
+    last_digest: int
+    inode: int
+    body: bytes
+
+    def encode(self) -> bytes:
+        rest = _BLOCK_FIELDS.pack(*self[:-1]) + self.body
+        return _BLOCK_START.pack(MAGIC, VERSION, len(rest), zlib.crc32(rest)) + rest
+
+
+def read_blocks(read_at: Callable[[int, int], bytes], size: int) -> Iterator[Block]:
+    """Yields the blocks of a `.headers` file. Raises `Unreadable` at the first one that is damaged or too new."""
+    at = 0
+    while at < size:
+        start = read_at(at, _BLOCK_START.size).ljust(_BLOCK_START.size, b"\0")
+        magic, version, length, crc = _BLOCK_START.unpack(start)
+        if magic == MAGIC and version > VERSION:
+            raise Unreadable("bad_version", f"copy format {version}; upgrade the audit")
+        is_framed = magic == MAGIC and _BLOCK_FIELDS.size <= length <= MAX_BYTES
+        rest = read_at(at + len(start), length) if is_framed else b""
+        if not is_framed or len(rest) < length or zlib.crc32(rest) != crc:
+            raise Unreadable("crc", f"the block at byte {at} is cut or damaged")
+        yield Block._make((*_BLOCK_FIELDS.unpack_from(rest), rest[_BLOCK_FIELDS.size :]))
+        at += len(start) + length
+
+
+def format_manifest(
+    *,
+    method: str,
+    started_ms: int,
+    finished_ms: int | None,
+    is_live: bool,
+    problems: Sequence[tuple[str, str]] = (),
+    files: Mapping[str, int] | None = None,
+    **extra: object,
+) -> bytes:
+    """Returns the content of `copy.json`."""
+    fields = {
+        "format": FORMAT,
+        "version": VERSION,
+        "method": method,
+        "started_ms": started_ms,
+        "finished_ms": finished_ms,
+        "is_live": is_live,
+        "problems": problems,
+        "files": files or {},
+    }
+    return json.dumps({**fields, **extra}, indent=1).encode() + b"\n"
+
+
+def _compute_crc_of_byte(crc: int) -> int:
+    for _ in range(8):
+        crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    return crc
+
+
+_CRC_TABLE = [_compute_crc_of_byte(byte) for byte in range(256)]
+
+
+def compute_crc32c(data: bytes) -> int:
+    """Computes CRC-32C, which the standard library lacks.
+
+    x^209 + x^144 + x^54 + x^39 + x^14 + 1 is a multiple of its polynomial, and so are its repeated squares. Dividing by
+    them shortens long data with a few operations on large integers, and leaves the checksum as it is.
+    """
+    crc, bits = 0xFFFFFFFF, 8 * len(data)
+    if len(data) > 512:
+        number, crc = int.from_bytes(data, "little") ^ crc, 0
+        while bits > 8 * 209:
+            scale = 1 << ((bits - 1) // 209).bit_length() - 1
+            cut = min(bits - 209 * scale, 65 * scale)
+            front = folded = number & (1 << cut) - 1
+            for distance in (14, 25, 15, 90):
+                folded = folded << distance * scale ^ front
+            number, bits = number >> cut ^ folded << 65 * scale - cut, bits - cut
+        data = number.to_bytes(bits // 8, "little")
+    for byte in data:
+        crc = _CRC_TABLE[crc & 0xFF ^ byte] ^ crc >> 8
+    return crc ^ 0xFFFFFFFF
+
+
+# What is kept of records
+
+
+class _Cursor:
+    """Reads Kafka's primitive types. In a flexible version (KIP-482), sizes are varints."""
+
+    def __init__(self, data: bytes, at: int = 0, is_flexible: bool = False) -> None:
+        self.data, self.at, self.is_flexible = data, at, is_flexible
+
+    def has_more(self) -> bool:
+        return self.at < len(self.data)
+
+    def take(self, size: int) -> bytes:
+        if not 0 <= size <= len(self.data) - self.at:
+            raise Unreadable("bad_record", "a field is longer than its record")
+        self.at += size
+        return self.data[self.at - size : self.at]
+
+    def read_int(self, size: int) -> int:
+        return int.from_bytes(self.take(size), "big", signed=True)
+
+    def read_little_endian(self, size: int) -> int:
+        return int.from_bytes(self.take(size), "little")
+
+    def read_uvarint(self) -> int:
+        number = 0
+        for shift in range(0, 70, 7):
+            byte = self.take(1)[0]
+            number |= (byte & 0x7F) << shift
+            if byte < 0x80:
+                return number
+        raise Unreadable("bad_record", "a varint of more than ten bytes")
+
+    def read_size(self, width: int) -> int:
+        return self.read_uvarint() - 1 if self.is_flexible else self.read_int(width)
+
+    def read_field(self, width: int = 2) -> bytes:
+        """Returns a string, or with a width of 4 a byte array, together with its size."""
+        start = self.at
+        self.take(max(self.read_size(width), 0))
+        return self.data[start : self.at]
+
+    def blank_field(self, width: int = 2) -> bytes:
+        """Skips a string or byte array, and returns an empty one."""
+        self.read_field(width)
+        return b"\1" if self.is_flexible else bytes(width)
+
+    def read_varint_bytes(self) -> bytes | None:
+        zigzag = self.read_uvarint()
+        return None if zigzag & 1 else self.take(zigzag >> 1)
+
+
+def _encode_uvarint(number: int) -> bytes:
+    encoded = bytearray()
+    while number > 0x7F:
+        encoded.append(number & 0x7F | 0x80)
+        number >>= 7
+    return bytes([*encoded, number])
+
+
+def _encode_varint_bytes(data: bytes | None) -> bytes:
+    return b"\1" if data is None else _encode_uvarint(2 * len(data)) + data
+
+
+def _strip_control_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
+    """Keeps a marker's coordinator epoch and a snapshot header's time. Other control records may name hosts."""
+    return key[:4], value[: {b"\0\0": 6, b"\0\1": 6, b"\0\3": 11}.get(key[2:4], 0)]
+
+
+_EPOCH_FIRST = frozenset({3, 6, 8, 11, 12, 14, 17, 20, 22, 23})
+_REGULAR_EXPRESSION, _LAST_GROUP_RECORD = 16, 23
+
+
+def _strip_group_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
+    """Keeps what `wire.internal_topics.group_offsets` reads. Of a value that is not understood, that is its version."""
+    record_type, version = int.from_bytes(key[:2], "big"), int.from_bytes(value[:2], "big")
+    if record_type > _LAST_GROUP_RECORD:
+        return key[:2], b""
+    if record_type == _REGULAR_EXPRESSION:
+        key = key[:2] + _Cursor(key, 2).read_field() + bytes(2)
+    if record_type <= 2 and version <= 4:
+        strip = _strip_classic_group if record_type == 2 else _strip_offset_commit
+        with suppress(Unreadable):  # The audit reports the record, because only its version is left.
+            fields = strip(_Cursor(value, 2, version == 4), version)
+            return key, value[:2] + fields + bytes(version == 4)
+    return key, value[: 6 if version == 0 and record_type in _EPOCH_FIRST else 2]
+
+
+def _strip_offset_commit(value: _Cursor, version: int) -> bytes:
+    offset = value.take(12 if version >= 3 else 8)
+    return offset + value.blank_field() + value.take(16 if version == 1 else 8)
+
+
+def _strip_classic_group(value: _Cursor, version: int) -> bytes:
+    """Keeps the protocol type, the generation and the time, and an empty member for each member."""
+    kept = value.read_field() + value.take(4) + value.blank_field() + value.blank_field()
+    kept += value.take(8 if version >= 2 else 0)
+    count_at, count = value.at, value.read_size(4)
+    member = b"\1\1\1\1" + bytes(8) + b"\1\1\0" if version == 4 else bytes((18, 22, 22, 24)[version])
+    kept += value.data[count_at : value.at]
+    value.take(count * len(member))
+    return kept + member * count
+
+
+def _strip_metadata_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
+    """Keeps what `wire.internal_topics.cluster_metadata` reads. Other records hold passwords, ACLs and hosts."""
+    return b"", value if value.startswith(b"\x01\x0c\x00") else b""
+
+
+_RECORD_RULES: dict[str, Callable[[bytes, bytes], tuple[bytes, bytes]] | None] = {
+    TXN_TOPIC: None,  # It holds only ids, topic names and times.
+    "__consumer_offsets": _strip_group_record,
+    "__cluster_metadata": _strip_metadata_record,
+}
+
+
+def _strip_records(data: bytes, rule: Callable[[bytes, bytes], tuple[bytes, bytes]]) -> bytes:
+    """Applies a rule to each key and value, and drops the headers. Null stays null."""
+    records, kept = _Cursor(data), []
+    while records.has_more():
+        record = _Cursor(records.read_varint_bytes() or b"", 1)
+        record.read_uvarint()  # timestamp delta
+        record.read_uvarint()  # offset delta
+        start = record.data[: record.at]
+        key, value = record.read_varint_bytes(), record.read_varint_bytes()
+        new_key, new_value = rule(key or b"", value or b"")
+        fields = _encode_varint_bytes(key and new_key) + _encode_varint_bytes(value and new_value)
+        kept.append(_encode_varint_bytes(start + fields + b"\0"))
+    return b"".join(kept)
+
+
+def inflate(data: bytes) -> bytes:
+    """Unpacks zlib or gzip data of at most `MAX_BYTES`."""
+    stream = zlib.decompressobj(zlib.MAX_WBITS | 32)
+    with suppress(zlib.error):
+        unpacked = stream.decompress(data, MAX_BYTES)
+        if stream.eof:
+            return unpacked
+    raise Unreadable("codec", "broken gzip")
+
+
+def _decompress(codec: int, data: bytes) -> bytes:
+    """Unpacks records of internal topics, and old message sets, whose first offset is inside."""
+    if codec > 3:
+        raise Unreadable("bad_version", "records of an internal topic in zstd; copy its log whole")
+    return (inflate, _decompress_snappy, _decompress_lz4)[codec - 1](data) if codec else data
+
+
+def _repeat(unpacked: bytearray, distance: int, size: int) -> None:
+    if not 0 < distance <= len(unpacked) or len(unpacked) + size > MAX_BYTES:
+        raise Unreadable("codec", "broken snappy or lz4")
+    start = len(unpacked) - distance
+    unpacked += (unpacked[start : start + size] * (size // distance + 1))[:size]
+
+
+def _decompress_snappy(data: bytes) -> bytes:
+    is_framed = data.startswith(b"\x82SNAPPY\0")
+    frames, unpacked = _Cursor(data, 16 * is_framed), bytearray()
+    while frames.has_more():
+        block = _Cursor(frames.take(frames.read_int(4) if is_framed else len(data)))
+        block.read_uvarint()
+        while block.has_more():
+            size, kind = divmod(block.take(1)[0], 4)
+            if kind == 0:
+                size = size if size < 60 else block.read_little_endian(size - 59)
+                unpacked += block.take(size + 1)
+            elif kind == 1:
+                _repeat(unpacked, size >> 3 << 8 | block.take(1)[0], 4 + size % 8)
+            else:
+                _repeat(unpacked, block.read_little_endian(2 * kind - 2), size + 1)
+    return bytes(unpacked)
+
+
+def _decompress_lz4(data: bytes) -> bytes:
+    def extend(size: int) -> int:
+        more = 255 if size == 15 else 0
+        while more == 255:
+            more = block.take(1)[0]
+            size += more
+        return size
+
+    frame, unpacked = _Cursor(data, 4), bytearray()
+    flags = frame.take(1)[0]
+    frame.take(10 if flags & 0x08 else 2)
+    while size := frame.read_little_endian(4):
+        block = _Cursor(frame.take(size & 0x7FFFFFFF))
+        frame.take(4 if flags & 0x10 else 0)
+        if size >> 31:
+            unpacked += block.take(len(block.data))
+        while block.has_more():
+            literals, repeats = divmod(block.take(1)[0], 16)
+            unpacked += block.take(extend(literals))
+            if block.has_more():
+                _repeat(unpacked, block.read_little_endian(2), extend(repeats) + 4)
+    return bytes(unpacked)
+
+
+def _convert_legacy(entry: bytes) -> bytes:
+    """Returns a header for an entry of message format 0 or 1, whose own first 61 bytes would hold key and value."""
+    last_offset, length, crc, magic, attributes = struct.unpack_from(">qiIbB", entry)
+    message = _Cursor(entry, 18)
+    time_ms = message.read_int(8) if magic else -1
+    offsets = [last_offset]
+    if attributes & _CODEC:
+        message.read_field(4)
+        inner, offsets = _Cursor(_decompress(attributes & _CODEC, message.read_field(4)[4:])), []
+        while inner.has_more() or not offsets:
+            offsets.append(inner.read_int(8))
+            inner.read_field(4)
+    delta = offsets[-1] - offsets[0]
+    if not len(offsets) - 1 <= delta <= min(last_offset, 2**31 - 1):
+        raise Unreadable("bad_record", "offsets inside a compressed entry do not ascend")
+    attributes &= _CODEC | _APPEND_TIME * magic
+    start = (last_offset - delta, length, -1, magic, crc, attributes, delta)
+    return _HEADER.pack(*start, time_ms, time_ms, -1, -1, -1, len(offsets))
+
+
+class Stripper:
+    """Turns the batches of one segment into blocks. Nothing else decides which bytes of a batch are kept.
+
+    Attributes:
+        position: The bytes of the segment that were added.
+        last_offset: That of the last batch, or -1.
+    """
+
+    def __init__(
+        self,
+        topic: str,
+        *,
+        crc: Callable[[bytes], int] = compute_crc32c,
+        decompress: Callable[[int, bytes], bytes] = _decompress,
+        inode: int = 0,
+    ) -> None:
+        self.is_internal = topic in _RECORD_RULES
+        self.position, self.last_offset = 0, -1
+        self._rule = _RECORD_RULES.get(topic)
+        self._crc, self._decompress, self._inode = crc, decompress, inode
+        self._blocks: list[bytes] = []
+        self._batches: list[bytes] = []
+        self._start = self._last_position = self._pending_bytes = 0
+        self._last_batch = b""
+
+    def add_batches(self, data: bytes | memoryview, from_offset: int = 0) -> int:
+        """Adds the whole batches of a Fetch response that reach `from_offset`. Returns where the last one ends."""
+        at = 0
+        while at + _LEGACY_MIN_BYTES <= len(data):
+            offset, length, magic = _PREFIX.unpack_from(data, at)
+            size = _LOG_OVERHEAD + length
+            if not (_HEADER.size if magic == 2 else _LEGACY_MIN_BYTES) <= size <= len(data) - at:
+                break
+            header = _HEADER.unpack_from(data, at) if magic == 2 else None
+            last_offset = offset + (header[6] if header else 0)
+            if last_offset >= from_offset:
+                if header and _is_usual(header) and not self.needs_records(header[5]):
+                    self.add_header(bytes(data[at : at + _HEADER.size]), size, last_offset)
+                elif self.is_crc_valid(batch := bytes(data[at : at + size])):
+                    self.add_verified(batch)
+                else:
+                    self.add_damage(size, "crc", "checksum differs", last_offset + 1)
+                self.last_offset = last_offset
+            at += size
+        return at
+
+    def needs_records(self, attributes: int) -> bool:
+        return self.is_internal or bool(attributes & _CONTROL)
+
+    def is_crc_valid(self, batch: bytes) -> bool:
+        if batch[_MAGIC_AT] < 2:
+            return zlib.crc32(batch[_MAGIC_AT:]) == int.from_bytes(batch[12:_MAGIC_AT], "big")
+        return self._crc(batch[_CRC_FROM:]) == int.from_bytes(batch[17:_CRC_FROM], "big")
+
+    def add_header(self, head: bytes, size: int, last_offset: int) -> None:
+        """Adds a user's batch of message format 2 by its first 61 bytes."""
+        self._append(head, head, size, last_offset)
+
+    def add_verified(self, batch: bytes) -> None:
+        """Adds a whole batch whose checksum is right."""
+        try:
+            kept = self._strip(batch)
+        except Unreadable as error:
+            self.add_damage(len(batch), error.reason, error.detail, None)
+        else:
+            header = _HEADER.unpack_from(kept)
+            self._append(batch, kept, len(batch), header[0] + header[6])
+
+    def add_damage(self, size: int, reason: str, detail: str, next_offset: int | None) -> None:
+        """Notes bytes that are no batch. None of them is kept."""
+        self._flush()
+        body = zlib.compress(json.dumps([reason, detail, next_offset]).encode())
+        start, self.position = self.position, self.position + size
+        block = Block(DAMAGE, start, self.position, self.last_offset, 0, 0, 0, self._inode, body)
+        self._blocks.append(block.encode())
+
+    def take(self) -> bytes:
+        """Returns the blocks for everything that was added since the last call."""
+        self._flush()
+        blocks, self._blocks = self._blocks, []
+        return b"".join(blocks)
+
+    def _strip(self, batch: bytes) -> bytes:
+        offset, _, magic = _PREFIX.unpack_from(batch)
+        if not 0 <= offset < _MAX_OFFSET:  # No checksum covers it.
+            raise Unreadable("offset_regression", "an impossible base offset")
+        if magic < 2:
+            return _convert_legacy(batch)
+        if magic > 2:
+            raise Unreadable("bad_version", f"message format {magic}")
+        attributes, delta, *_, count = _HEADER.unpack_from(batch)[5:]
+        if attributes & _CODEC > 4:
+            raise Unreadable("bad_version", f"compression {attributes & _CODEC}")
+        if delta < 0 or not 0 <= count <= delta + 1:
+            raise Unreadable("bad_record", f"{count} records, last offset delta {delta}")
+        if not count or not self.needs_records(attributes):
+            return batch[: _HEADER.size]
+        records = self._decompress(attributes & _CODEC, batch[_HEADER.size :])
+        rule = _strip_control_record if attributes & _CONTROL else self._rule
+        return batch[: _HEADER.size] + (_strip_records(records, rule) if rule else records)
+
+    def _append(self, original: bytes, kept: bytes, size: int, last_offset: int) -> None:
+        if not self._batches:
+            self._start = self.position
+        self._batches.append(kept)
+        self._last_batch, self._last_position = original, self.position
+        self.position, self.last_offset = self.position + size, last_offset
+        self._pending_bytes += len(kept)
+        if self._pending_bytes >= _BLOCK_BYTES:
+            self._flush()
+
+    def _flush(self) -> None:
+        if not self._batches:
+            return
+        sizes = struct.pack(f">{len(self._batches)}I", *map(len, self._batches))
+        block = Block(
+            kind=BATCHES,
+            position=self._start,
+            end=self.position,
+            last_offset=self.last_offset,
+            batch_count=len(self._batches),
+            last_position=self._last_position,
+            last_digest=zlib.crc32(self._last_batch[:_CRC_FROM]),
+            inode=self._inode,
+            body=zlib.compress(sizes + b"".join(self._batches), 1),
+        )
+        self._blocks.append(block.encode())
+        self._batches, self._pending_bytes = [], 0
+
+
+def _is_usual(header: Sequence[int]) -> bool:
+    """Whether each field is in the range that clients and brokers write. Text or random bytes are not."""
+    offset, length, _, magic, _, attributes, delta, first_ms, max_ms, producer, *_, count = header
+    return (
+        magic == 2
+        and 0 <= offset < _MAX_OFFSET
+        and _HEADER.size <= length + _LOG_OVERHEAD <= MAX_BYTES
+        and 0 <= attributes < 0x80
+        and attributes & _CODEC <= 4
+        and 0 <= delta < 1 << 24
+        and 0 <= count <= delta + 1
+        and -1 <= first_ms < _MAX_TIME_MS
+        and -1 <= max_ms < _MAX_TIME_MS
+        and -1 <= producer < _MAX_PRODUCER_ID
+    )
+
+
+# Reading segments
+
+_RWF_DONTCACHE = 0x80
+_PAGE_BYTES = 4096
+_UNSUPPORTED = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
+_BATCH_START = re.compile(rb"\x02(?<=\x00.{15}\x02)(?=.{4}\x00[\x00-\x7f])", re.DOTALL)
+"""Matches the magic of a possible header."""
+
+
+class _Throttle:
+    """Counts the bytes that are read, and waits to keep their rate. A rate of 0 means no limit."""
+
+    def __init__(self, bytes_per_second: int) -> None:
+        self.read_bytes = 0
+        self._rate, self._due = bytes_per_second, time.monotonic()
+
+    def count(self, size: int) -> None:
+        self.read_bytes += size
+        if self._rate:
+            now = time.monotonic()
+            self._due = max(self._due, now - 0.1) + size / self._rate
+            time.sleep(max(self._due - now, 0))
+
+
+class _SourceFile:
+    """A file of the broker, up to the size that it had when it was opened.
+
+    It leaves the page cache as it is: with RWF_DONTCACHE, or else with O_DIRECT if the broker no longer writes the
+    file. POSIX_FADV_DONTNEED would also drop the pages that consumers need.
+    """
+
+    def __init__(self, path: Path, throttle: _Throttle, is_sealed: bool) -> None:
+        self._descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+        self.status = os.fstat(self._descriptor)
+        if not stat.S_ISREG(self.status.st_mode):
+            self.close()
+            raise OSError(errno.EINVAL, "not a regular file")
+        self.size = self.status.st_size
+        self._throttle, self._window, self._origin = throttle, b"", 0
+        self._modes = []  # the flags of the file and of the call
+        if sys.platform == "linux":
+            self._modes = [(0, _RWF_DONTCACHE), (os.O_DIRECT, 0)][: 1 + is_sealed]
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+
+    def get(self, position: int, length: int, ahead: int = MIB) -> bytes:
+        """Returns `length` bytes, or fewer at the end. A read from the disk takes at least `ahead` bytes."""
+        end = min(position + length, self.size)
+        if end <= position:
+            return b""
+        if position < self._origin or end > self._origin + len(self._window):
+            self._origin = position - position % _PAGE_BYTES
+            wanted = min(max(end, position + ahead), self.size) - self._origin
+            self._window = self._read(self._origin, wanted + -wanted % _PAGE_BYTES)
+            self._throttle.count(len(self._window))
+            if len(self._window) < wanted:
+                raise OSError(errno.EAGAIN, "it was truncated while it was read")
+        return self._window[position - self._origin : end - self._origin]
+
+    def _read(self, position: int, length: int) -> bytes:
+        while self._modes:
+            file_flags, call_flags = self._modes[0]
+            try:
+                fcntl.fcntl(self._descriptor, fcntl.F_SETFL, file_flags)
+                with mmap.mmap(-1, length, mmap.MAP_PRIVATE) as aligned:
+                    return aligned[: os.preadv(self._descriptor, [aligned], position, call_flags)]
+            except (OSError, NotImplementedError) as error:
+                if isinstance(error, OSError) and error.errno not in _UNSUPPORTED:
+                    raise
+                fcntl.fcntl(self._descriptor, fcntl.F_SETFL, 0)
+                del self._modes[0]
+        return os.pread(self._descriptor, length, position)
+
+
+class _SegmentWalker:
+    """Gives a stripper the batches and the damaged places of a segment.
+
+    Python is too slow to verify every checksum. A user's batch is taken unverified only if its header is usual,
+    continues its producer's sequence and leads to another usual header. So damage is not taken for a header.
+    """
+
+    def __init__(self, file: _SourceFile, stripper: Stripper) -> None:
+        self._file, self._stripper = file, stripper
+        self._producers: dict[int, tuple[int, int, int]] = {}
+        self._search_budget_bytes = 4 * file.size + MIB
+
+    def walk(self) -> None:
+        file, stripper = self._file, self._stripper
+        while stripper.position < file.size:
+            if not stripper.is_internal:
+                self._add_usual_headers()
+            try:
+                stripper.add_verified(self._read_verified(stripper.position))
+            except Unreadable as flaw:
+                self._skip(stripper.position, flaw)
+
+    def _add_usual_headers(self) -> None:
+        stripper = self._stripper
+        head, header = self._read_usual(stripper.position, _PAGE_BYTES)
+        while header and not stripper.needs_records(header[5]) and self._note_producer(header):
+            size, last_offset = _LOG_OVERHEAD + header[1], header[0] + header[6]
+            ahead = MIB if size < MIB // 16 else _HEADER.size
+            next_head, header = self._read_usual(stripper.position + size, ahead)
+            if not header or header[0] <= last_offset:
+                return
+            stripper.add_header(head, size, last_offset)
+            head = next_head
+
+    def _read_usual(self, position: int, ahead: int) -> tuple[bytes, Sequence[int]]:
+        head = self._file.get(position, _HEADER.size, ahead)
+        header = _HEADER.unpack(head) if len(head) == _HEADER.size else ()
+        return head, header if header and _is_usual(header) else ()
+
+    def _note_producer(self, header: Sequence[int]) -> bool:
+        """Returns whether a batch continues the sequence of its producer, or begins its next epoch."""
+        attributes, delta, _, _, producer_id, producer_epoch, sequence, count = header[5:]
+        kind = attributes & _TRANSACTIONAL
+        if producer_id == -1:
+            return (kind, producer_epoch, sequence) == (0, -1, -1)
+        expected = self._producers.get(producer_id)
+        self._producers[producer_id] = (kind, producer_epoch, sequence + delta + 1)
+        if expected is None or count != delta + 1:
+            return False
+        return (kind, producer_epoch, sequence) in (expected, (expected[0], expected[1] + 1, 0))
+
+    def _read_verified(self, position: int) -> bytes:
+        rest = self._file.size - position
+        if rest < _PREFIX.size:
+            raise Unreadable("torn_tail", f"{rest} bytes")
+        offset, length, magic = _PREFIX.unpack(self._file.get(position, _PREFIX.size))
+        size = _LOG_OVERHEAD + length
+        if size > rest and magic <= 2 and 0 <= offset < _MAX_OFFSET:
+            raise Unreadable("torn_tail", f"batch of {size} bytes, {rest} left")
+        if not (_HEADER.size if magic == 2 else _LEGACY_MIN_BYTES) <= size <= rest:
+            raise Unreadable("bad_length", "an impossible length")
+        if size > MAX_BYTES:
+            raise Unreadable("too_large", f"a batch of more than {MAX_BYTES:,} bytes")
+        batch = self._file.get(position, size)
+        is_valid = self._stripper.is_crc_valid(batch)
+        if magic > 2:
+            following = self._file.get(position + size + _MAGIC_AT, 1)
+            if not is_valid and magic < 0x80 and following in (b"", b"\0", bytes([magic])):
+                raise Unreadable("bad_version", f"message format {magic}")
+            raise Unreadable("bad_magic", "an unknown message format")
+        if not is_valid:
+            raise Unreadable("crc", "checksum differs")
+        return batch
+
+    def _skip(self, position: int, flaw: Unreadable) -> None:
+        """Notes the damage from a flaw up to the next valid batch."""
+        file, reason, detail = self._file, flaw.reason, flaw.detail
+        if self._is_zero_to_end(position):
+            self._stripper.add_damage(file.size - position, "zero_tail", "zeros to the end", None)
+            return
+        announced = position + _LOG_OVERHEAD + int.from_bytes(file.get(position + 8, 4), "big")
+        is_framed = reason not in ("torn_tail", "bad_length")
+        next_offset = self._read_valid_offset(announced) if is_framed else None
+        end = announced
+        if next_offset is None and not (is_framed and self._is_zero_to_end(announced)):
+            end = self._search(position + 1)
+            next_offset = self._read_valid_offset(end)
+            if next_offset is not None and reason in ("torn_tail", "too_large"):
+                reason, detail = "bad_length", "another batch begins inside this one"
+            elif next_offset is None and reason == "crc":
+                reason, detail = "bad_length", "no valid batch follows"
+        self._stripper.add_damage(end - position, reason, detail, next_offset)
+
+    def _is_zero_to_end(self, position: int) -> bool:
+        step = MIB // 16
+        pieces = (self._file.get(at, step) for at in range(position, self._file.size, step))
+        return all(piece == bytes(len(piece)) for piece in pieces)
+
+    def _read_valid_offset(self, position: int) -> int | None:
+        """Returns the offset of the batch at a position, if it is valid and could be the next one."""
+        try:
+            offset: int = _PREFIX.unpack_from(self._read_verified(position))[0]
+        except Unreadable:
+            return None
+        return offset if self._stripper.last_offset < offset < _MAX_OFFSET else None
+
+    def _search(self, start: int) -> int:
+        """Returns the position of the next valid batch, or the end of the file."""
+        step = MIB // 16
+        for at in range(start, self._file.size, step):
+            for match in _BATCH_START.finditer(self._file.get(at, step + _HEADER.size)):
+                position = at + match.start() - _MAGIC_AT
+                _, header = self._read_usual(position, MIB)
+                if header and header[1] <= min(self._search_budget_bytes, self._file.size):
+                    self._search_budget_bytes -= header[1]
+                    if self._read_valid_offset(position) is not None:
+                        return position
+        return self._file.size
+
+
+def _find_reusable_blocks(stored: bytes, file: _SourceFile) -> list[Block]:
+    """Returns the first blocks of an earlier collection, as far as the segment still begins with their batches."""
+    blocks = []
+    with suppress(Unreadable):  # The rest is collected again.
+        for block in read_blocks(lambda at, size: stored[at : at + size], len(stored)):
+            if block.kind != BATCHES or block.inode != file.status.st_ino or block.end > file.size:
+                break
+            if zlib.crc32(file.get(block.last_position, _CRC_FROM, 0)) != block.last_digest:
+                break
+            blocks.append(block)
+    return blocks
+
+
+# What is kept of sidecars. A damaged file may hold anything, so only what fits its format is copied.
+
+_OFFSET_LINE = rb"[0-9]{1,9}|[\w.-]{1,249} [0-9]{1,10} -?[0-9]{1,19}"
+_CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
+_LOG_DIR_LINES = {
+    "meta.properties": rb"(version|(cluster|node|broker|directory)\.id) *= *[\w.:+/\\=-]{1,64}",
+    "replication-offset-checkpoint": _OFFSET_LINE,
+    "recovery-point-offset-checkpoint": _OFFSET_LINE,
+    "log-start-offset-checkpoint": _OFFSET_LINE,
+    "cleaner-offset-checkpoint": _OFFSET_LINE,
+    _CLEAN_SHUTDOWN: rb'\{( ?"(version|brokerEpoch)": ?(-?[0-9]{1,19}|null),?)*\}',
+}
+_PARTITION_LINES = {
+    "partition.metadata": rb"version: [0-9]{1,9}|topic_id: [\w-]{22}",
+    "leader-epoch-checkpoint": rb"[0-9]{1,10}( -?[0-9]{1,19})?",
+}
+
+
+def _strip_text(data: bytes, line_pattern: bytes) -> bytes:
+    pattern = re.compile(b"(%s|)\r?" % line_pattern)
+    return b"\n".join(line if pattern.fullmatch(line) else b"#" for line in data.split(b"\n"))
+
+
+def _strip_index(file: _SourceFile, kind: str, log_bytes: int, offset_count: int) -> bytes:
+    """Keeps the entries that point into the log. One entry of zeros stands for the others and for unused space."""
+    entry = struct.Struct(">II" if kind == "index" else ">QI")
+    limits = (offset_count, log_bytes) if kind == "index" else (_MAX_TIME_MS, offset_count)
+    kept, step = bytearray(), 3 * _PAGE_BYTES
+    for at in range(0, file.size, step):
+        piece = file.get(at, step, min(at, MIB))
+        for first, second in entry.iter_unpack(piece[: len(piece) - len(piece) % entry.size]):
+            if not first and not second:
+                return bytes(kept) + bytes(entry.size)
+            if first < limits[0] and second < limits[1]:
+                kept += entry.pack(first, second)
+    return bytes(kept) + bytes(entry.size if len(kept) < file.size else 0)
+
+
+def _strip_producer_snapshot(data: bytes) -> bytes:
+    """Replaces a damaged snapshot with zeros that are unreadable for the same reason."""
+    if data[:2] == b"\0\1" and compute_crc32c(data[6:]) == int.from_bytes(data[2:6], "big"):
+        return data
+    count = data[6:10] if data[6:7] == b"\0" else b"\xff" * 4
+    return (data[:2] + bytes(4) + count + bytes(len(data)))[: len(data)]
+
+
+def _strip_txn_index(data: bytes) -> bytes:
+    """Keeps the entries up to the first impossible one, which becomes one of an unknown version."""
+    entry = struct.Struct(">hqqqq")
+    end = len(data) - len(data) % entry.size
+    for at in range(0, end, entry.size):
+        version, *numbers = entry.unpack_from(data, at)
+        if version or not all(-1 <= number < _MAX_OFFSET for number in numbers):
+            return data[:at] + entry.pack(-1, 0, 0, 0, 0)
+    return data[:end].ljust(len(data), b"\0")
+
+
+# Outputs
+
+
+class WrongUsage(Exception):
+    """The command cannot work as it was given."""
+
+
+class _Folder:
+    """An output folder. Each file appears whole or not at all, so a collection may be killed at any time."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._locks: list[int] = []
+
+    def claim(self, folder: str) -> None:
+        """Locks the copy of one log directory. Files are removed there, so it must be empty or a collected copy."""
+        path = self._root / folder
+        path.mkdir(parents=True, exist_ok=True)
+        self._locks.append(os.open(path, os.O_RDONLY))
+        try:
+            fcntl.flock(self._locks[-1], fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise OSError(errno.EBUSY, "another collection is writing it", str(path)) from None
+        except OSError as error:
+            if error.errno not in (errno.EBADF, errno.ENOLCK, *_UNSUPPORTED):
+                raise  # NFS cannot lock a folder.
+        is_collected = b'"method": "collect"' in (self.read(f"{folder}/{MANIFEST}") or b"")
+        if not is_collected and set(os.listdir(path)) - {MANIFEST + ".tmp"}:
+            raise WrongUsage(f"{str(path)!a} holds other files: use another --output")
+
+    def read(self, name: str) -> bytes | None:
+        try:
+            return (self._root / name).read_bytes()
+        except FileNotFoundError:
+            return None
+
+    def read_unchanged(self, name: str, source: os.stat_result) -> bytes | None:
+        """Returns an earlier copy of a file that was not written to since."""
+        path = self._root / name
+        is_unchanged = path.exists() and path.stat().st_mtime_ns == source.st_mtime_ns
+        return path.read_bytes() if is_unchanged else None
+
+    def write(self, name: str, data: bytes, modified_ns: int) -> None:
+        path, temporary = self._root / name, self._root / (name + ".tmp")
+        if self.read(name) != data:
+            path.parent.mkdir(exist_ok=True)
+            temporary.write_bytes(data)
+            temporary.replace(path)
+        os.utime(path, ns=(modified_ns, modified_ns))
+
+    def remove(self, name: str) -> None:
+        (self._root / name).unlink(missing_ok=True)
+
+    def keep_only(self, folder: str, files: Mapping[str, int]) -> None:
+        """Removes the copies of partitions and files that the broker no longer has."""
+        partitions = {name.partition("/")[0] for name in files}
+        for path in list((self._root / folder).iterdir()):
+            if _PARTITION.fullmatch(path.name) and path.name not in partitions:
+                shutil.rmtree(path)
+            elif _PARTITION.fullmatch(path.name):
+                for name in os.listdir(path):
+                    if f"{path.name}/{name}" not in files:
+                        (path / name).unlink()
+            elif path.name in _LOG_DIR_LINES and path.name not in files:
+                path.unlink()
+
+    def close(self) -> None:
+        for descriptor in self._locks:
+            os.close(descriptor)
+
+
+class _Archive:
+    """A tar archive on standard output. It knows no earlier collection."""
+
+    def __init__(self) -> None:
+        self._tar = tarfile.open(fileobj=sys.stdout.buffer, mode="w|")  # noqa: SIM115 - see `close`
+
+    def read(self, name: str) -> bytes | None:
+        return None
+
+    def read_unchanged(self, name: str, source: os.stat_result) -> bytes | None:
+        return None
+
+    def write(self, name: str, data: bytes, modified_ns: int) -> None:
+        member = tarfile.TarInfo(name)
+        member.size, member.mtime = len(data), modified_ns // 10**9
+        self._tar.addfile(member, io.BytesIO(data))
+
+    def close(self) -> None:
+        self._tar.close()
+        sys.stdout.buffer.flush()
+
+
+# The collection
+
+_PARTITION = re.compile(r"([\w.-]+)-[0-9]+(\.[0-9a-f]{32}-(future|delete|stray))?", re.ASCII)
+_SEGMENT_FILE = re.compile(
+    r"([0-9]{20})(?:-[0-9]{10})?\.(log|index|timeindex|snapshot|txnindex|checkpoint)(\.deleted|\.cleaned|\.swap)?"
+)
+_ATTEMPTS = 3
+
+
+class _Extent(NamedTuple):
+    """What was collected of a segment."""
+
+    size_bytes: int = 0
+    last_offset: int = -1
+    is_unchanged: bool = False
+
+
+class _Collection:
+    """The collection of one log directory into the folder `name` of an output."""
+
+    def __init__(
+        self, source: Path, name: str, output: _Folder | _Archive, throttle: _Throttle
+    ) -> None:
+        self.source, self.name = source, name
+        self.files: dict[str, int] = {}
+        self.problems: dict[str, str] = {}
+        self._output, self._throttle = output, throttle
+        self._started_ms, self._is_live = time.time_ns() // 10**6, _is_broker_running(source)
+        self._stop_file = self._identify_stop_file()
+        self._extents: dict[tuple[str, str | None], _Extent] = {}
+
+    def resume_for_coordinators(self) -> None:
+        """Takes over everything but `__transaction_state` from the finished collection in the output."""
+        earlier = json.loads(self._output.read(f"{self.name}/{MANIFEST}") or b"{}")
+        if not earlier.get("finished_ms"):
+            raise WrongUsage("--only-coordinators needs a finished collection in --output")
+        self._started_ms, self._is_live = earlier["started_ms"], earlier["is_live"]
+        self.files, self.problems = earlier["files"], dict(earlier["problems"])
+        self._forget(TXN_TOPIC + "-")
+        if self.files.pop(_CLEAN_SHUTDOWN, None) is None or (
+            self._stop_file and self._stop_file[1] > self._started_ms * 10**6
+        ):
+            self._stop_file = None
+
+    def begin(self) -> None:
+        self._write_manifest(None)
+        if isinstance(self._output, _Folder):
+            self._output.remove(f"{self.name}/{_CLEAN_SHUTDOWN}")
+
+    def add_checkpoints(self) -> None:
+        for name in _LOG_DIR_LINES:
+            if name != _CLEAN_SHUTDOWN:
+                self._add_file(name)
+
+    def add_partitions(self, *, of_coordinators: bool) -> None:
+        """Adds the partitions of `__transaction_state`, or the others, including those that appear meanwhile."""
+        done: set[str] = set()
+        for _ in range(_ATTEMPTS):
+            for folder in sorted(set(_list_partitions(self.source)) - done):
+                if (folder.rpartition("-")[0] == TXN_TOPIC) == of_coordinators:
+                    self._add_partition(folder)
+                done.add(folder)
+
+    def finish(self) -> None:
+        # The file says that all others are of one instant, which is not so if the broker ran meanwhile.
+        if self._stop_file and self._stop_file == self._identify_stop_file():
+            self._add_file(_CLEAN_SHUTDOWN)
+        if isinstance(self._output, _Folder):
+            self._output.keep_only(self.name, self.files)
+        self._write_manifest(time.time_ns() // 10**6)
+
+    def _identify_stop_file(self) -> tuple[int, int] | None:
+        try:
+            status = (self.source / _CLEAN_SHUTDOWN).stat()
+        except FileNotFoundError:
+            return None
+        return status.st_ino, status.st_mtime_ns
+
+    def _write_manifest(self, finished_ms: int | None) -> None:
+        manifest = format_manifest(
+            method="collect",
+            started_ms=self._started_ms,
+            finished_ms=finished_ms,
+            is_live=self._is_live,
+            problems=sorted(self.problems.items()),
+            files=self.files,
+        )
+        self._output.write(f"{self.name}/{MANIFEST}", manifest, time.time_ns())
+
+    def _forget(self, prefix: str) -> None:
+        for name in [name for name in (*self.files, *self.problems) if name.startswith(prefix)]:
+            self.files.pop(name, None)
+            self.problems.pop(name, None)
+
+    def _add_partition(self, folder: str) -> None:
+        """Adds a partition, and begins again if retention, the cleaner or a truncation removed a part meanwhile."""
+        for attempt in range(_ATTEMPTS):
+            if attempt:
+                self._forget(folder + "/")
+            try:
+                listed = sorted(os.listdir(self.source / folder))
+            except (FileNotFoundError, NotADirectoryError):
+                return  # Its topic was deleted, or it has moved.
+            except OSError as error:
+                self.problems[folder] = error.strerror or "cannot be read"
+                return
+            names = [name for name in listed if name in _PARTITION_LINES]
+            names += sorted(
+                filter(_SEGMENT_FILE.fullmatch, listed),
+                key=lambda name: (name[:20], ".log" not in name),
+            )
+            newest = max((name[:20] for name in names if name.endswith(".log")), default="")
+            self._extents = {}
+            results = [self._add_file(f"{folder}/{name}", name[:20] < newest) for name in names]
+            if all(results):
+                return
+
+    def _add_file(self, name: str, is_sealed: bool = False) -> bool:
+        """Adds one file. Returns False if the broker has removed or truncated it."""
+        match = _SEGMENT_FILE.fullmatch(name.rpartition("/")[2])
+        target = name + HEADERS_SUFFIX if match and match[2] in ("log", "checkpoint") else name
+        try:
+            with closing(_SourceFile(self.source / name, self._throttle, is_sealed)) as file:
+                data = self._strip_file(file, target, match)
+        except FileNotFoundError:
+            return False
+        except OSError as error:
+            self.problems[name] = error.strerror or "cannot be read"
+            return error.errno != errno.EAGAIN
+        self._output.write(f"{self.name}/{target}", data, file.status.st_mtime_ns)
+        self.files[target] = len(data)
+        return True
+
+    def _strip_file(self, file: _SourceFile, target: str, match: re.Match[str] | None) -> bytes:
+        folder, _, name = target.rpartition("/")
+        if file.size > MAX_BYTES and not name.endswith(HEADERS_SUFFIX):
+            raise OSError(errno.EFBIG, f"it has more than {MAX_BYTES:,} bytes")
+        if match is None:
+            patterns = _PARTITION_LINES if folder else _LOG_DIR_LINES
+            return _strip_text(file.get(0, file.size), patterns[name])
+        base, kind, suffix = match.groups()
+        if suffix in (".deleted", ".cleaned") or folder.endswith(("-delete", "-stray")):
+            return b""  # The audit needs only their names.
+        if name.endswith(HEADERS_SUFFIX):
+            data, extent = self._strip_segment(file, _PARTITION.sub(r"\1", folder), target)
+            if kind == "log":
+                self._extents[base, suffix] = extent
+            return data
+        log = self._extents.get((base, suffix), _Extent())
+        if log.is_unchanged:
+            stored = self._output.read_unchanged(f"{self.name}/{target}", file.status)
+            if stored is not None and len(stored) == file.size:
+                return stored
+        if kind in ("index", "timeindex"):
+            return _strip_index(file, kind, log.size_bytes, log.last_offset + 1 - int(base))
+        strip = _strip_producer_snapshot if kind == "snapshot" else _strip_txn_index
+        return strip(file.get(0, file.size))
+
+    def _strip_segment(self, file: _SourceFile, topic: str, target: str) -> tuple[bytes, _Extent]:
+        name = f"{self.name}/{target}"
+        blocks = _find_reusable_blocks(self._output.read(name) or b"", file)
+        is_complete = bool(blocks) and blocks[-1].end == file.size
+        if is_complete and self._output.read_unchanged(name, file.status) is None:
+            blocks, is_complete = [], False  # It was written to, but has not grown.
+        stripper = Stripper(topic, inode=file.status.st_ino)
+        if blocks:
+            stripper.position, stripper.last_offset = blocks[-1].end, blocks[-1].last_offset
+        _SegmentWalker(file, stripper).walk()
+        data = b"".join([*map(Block.encode, blocks), stripper.take()])
+        return data, _Extent(file.size, stripper.last_offset, is_complete)
+
+
+def _is_broker_running(log_dir: Path) -> bool:
+    """Whether a broker holds the directory's lock. If not, the files may be far older than their collection."""
+    try:
+        with open(log_dir / ".lock", "rb") as lock:
+            try:
+                os.lockf(lock.fileno(), os.F_TEST, 0)  # This only asks; it takes no lock.
+            except (BlockingIOError, PermissionError):
+                return True
+    except OSError:
+        return False
+    return False
+
+
+def _list_partitions(log_dir: Path) -> list[str]:
+    return list(filter(_PARTITION.fullmatch, os.listdir(log_dir)))
+
+
+def _find_log_dirs(path: Path, depth: int = 3) -> list[Path]:
+    """Returns a log directory itself, or those below a folder."""
+    names = os.listdir(path)
+    if MANIFEST in names:
+        raise WrongUsage(f"{str(path)!a} is already a collected or fetched copy")
+    if _LOG_DIR_LINES.keys() & names:
+        return [path]
+    children = [path / name for name in sorted(names) if name != "lost+found"]
+    folders = [child for child in children if child.is_dir()]
+    partitions = (folder for folder in folders if _PARTITION.fullmatch(folder.name))
+    if any(_SEGMENT_FILE.fullmatch(name) for folder in partitions for name in os.listdir(folder)):
+        return [path]
+    return [found for folder in folders if depth for found in _find_log_dirs(folder, depth - 1)]
+
+
+def _name_log_dirs(paths: Sequence[str], output: str) -> dict[str, Path]:
+    """Names each copy after its broker, and after its path if a broker has several, so brokers can share an output."""
+    by_broker: dict[str, list[Path]] = {}
+    target = Path(output).resolve()
+    for path in paths:
+        try:
+            log_dirs = _find_log_dirs(Path(path).resolve())
+        except OSError as error:
+            raise WrongUsage(f"{str(error.filename)!a} cannot be read: {error.strerror}") from None
+        if not log_dirs:
+            raise WrongUsage(f"{path!a} holds no log directory: name an entry of log.dirs")
+        for log_dir in log_dirs:
+            if output != "-" and log_dir in (target, *target.parents):
+                raise WrongUsage("--output lies in a log directory, whose broker would not start")
+            match = None
+            with suppress(OSError):  # The collection reports it.
+                properties = (log_dir / "meta.properties").read_bytes()
+                match = re.search(rb"(?m)^(?:node|broker)\.id=([0-9]{1,10})\s*$", properties)
+            name = f"broker-{int(match[1])}" if match else log_dir.name
+            by_broker.setdefault(name, []).append(log_dir)
+    return {
+        os.path.normpath(name / log_dir.relative_to(os.path.commonpath(log_dirs))): log_dir
+        for name, log_dirs in by_broker.items()
+        for log_dir in log_dirs
+    }
+
+
+def collect(paths: Sequence[str], target: str, rate: int, only_coordinators: bool) -> int:
+    """Collects checkpoints, then data, then coordinators, so that the copy holds the transaction of every batch."""
+    log_dirs, throttle = _name_log_dirs(paths, target), _Throttle(rate)
+    if target == "-" and sys.stdout.isatty():
+        raise WrongUsage("--output - writes a tar archive: redirect it, and use no terminal (-t)")
+    output = _Archive() if target == "-" else _Folder(Path(target))
+    with closing(output):
+        collections = [_Collection(path, name, output, throttle) for name, path in log_dirs.items()]
+        for collection in collections:
+            if isinstance(output, _Folder):
+                output.claim(collection.name)
+            if only_coordinators:
+                collection.resume_for_coordinators()
+        for collection in collections:
+            collection.begin()
+            if not only_coordinators:
+                collection.add_checkpoints()
+        for of_coordinators in (True,) if only_coordinators else (False, True):
+            for collection in collections:
+                collection.add_partitions(of_coordinators=of_coordinators)
+        for collection in collections:
+            collection.finish()
+    for collection in collections:
+        for name, why in collection.problems.items():
+            print(f"not collected: {str(collection.source / name)!a}: {why}", file=sys.stderr)
+    sizes = [size for collection in collections for size in collection.files.values()]
+    summary = f"Read {throttle.read_bytes:,} bytes. The copy has {sum(sizes):,} bytes in {len(sizes):,} files."
+    print(summary, file=sys.stderr)
+    return 3 if any(collection.problems for collection in collections) else 0
+
+
+# The command line
+
+
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        raise WrongUsage(ascii(message)[1:-1])
+
+
+def _parse_rate(text: str) -> int:
+    match = re.fullmatch(r"([0-9]+)([KMG]?)B?", text.upper())
+    if match is None:
+        raise argparse.ArgumentTypeError("give a number of bytes, such as 50000000 or 50M")
+    return int(match[1]) * {"": 1, "K": 10**3, "M": 10**6, "G": 10**9}[match[2]]
+
+
+def main(arguments: Sequence[str], program: str = "collect.py") -> int:
+    """Runs one command line and returns its exit code."""
+    parser = _Parser(
+        prog=program,
+        description="Copy batch headers, markers and sidecars from log directories, without user data.",
+        epilog="Exit codes: 0 collected, 2 wrong usage, 3 some files could not be read, 4 could not finish.",
+    )
+    parser.add_argument(
+        "log_dirs", nargs="+", metavar="LOG_DIR", help="all entries of log.dirs and metadata.log.dir"
+    )
+    parser.add_argument(
+        "--output",
+        required=True,
+        metavar="DIR",
+        help="a folder, to which later runs add only what is new; - writes a tar archive to standard output",
+    )
+    parser.add_argument(
+        "--max-bytes-per-second",
+        type=_parse_rate,
+        default="100M",
+        metavar="N",
+        help="read no faster than this; 0 means no limit (default: 100M)",
+    )
+    parser.add_argument(
+        "--only-coordinators",
+        action="store_true",
+        help=f"update {TXN_TOPIC} in a finished collection; run it after all brokers are collected",
+    )
+    try:
+        options = parser.parse_args(arguments)
+        if not options.output or "://" in options.output:
+            raise WrongUsage("--output takes a local folder, or - for standard output")
+        rate = options.max_bytes_per_second
+        return collect(options.log_dirs, options.output, rate, options.only_coordinators)
+    except SystemExit:  # argparse has printed the help.
+        return 0
+    except (WrongUsage, OSError) as error:
+        print(f"error: {error}", file=sys.stderr)
+        return 2 if isinstance(error, WrongUsage) else 4
+    except KeyboardInterrupt:
+        print("error: interrupted; run the same command again to continue", file=sys.stderr)
+    except Exception:  # Python would exit with 1, which means findings.
+        traceback.print_exc()
+    return 4
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

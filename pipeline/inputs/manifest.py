@@ -1,0 +1,70 @@
+"""Reads `copy.json`, in which `collect` and `fetch` say when and how completely they copied a log directory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Annotated, Any, Literal
+
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+
+from jobs.collect import MANIFEST, VERSION
+from pipeline.text import sanitise
+from pipeline.wire.errors import WireError
+
+_TimeMs = Annotated[int, Field(ge=0, lt=1 << 44)]
+
+
+class _Versioned(BaseModel):
+    model_config = ConfigDict(extra="allow", frozen=True)
+
+    format: Literal["kafka-transaction-audit copy"]
+    version: int
+
+
+class Manifest(_Versioned):
+    """The fields of docs/copy-format.md."""
+
+    method: Literal["collect", "fetch"]
+    started_ms: _TimeMs
+    finished_ms: _TimeMs | None
+    is_live: bool
+    problems: list[tuple[str, str]] = []
+    files: dict[str, int] = {}
+
+    @property
+    def extra(self) -> dict[str, Any]:
+        return self.model_extra or {}
+
+    def list_flaws(self, sizes: Mapping[str, int]) -> Iterator[tuple[str, str]]:
+        """Yields the name and the flaw of each file that is not as it should be, given the files that are there.
+
+        A partition that was removed from the copy as a whole is left to the checkpoints, as in any other copy.
+        """
+        if self.finished_ms is None:
+            yield MANIFEST, f"{self.method} has not finished; run it again"
+            return
+        yield from ((sanitise(name), sanitise(why)) for name, why in self.problems)
+        folders = {name.rpartition("/")[0] for name in sizes}
+        for name, size in self.files.items():
+            if name.rpartition("/")[0] in folders and sizes.get(name) != size:
+                found = f"{sizes[name]:,}" if name in sizes else "no such file"
+                yield sanitise(name), f"{self.method} wrote {size:,} bytes, the copy has {found}"
+
+
+def read_manifest(data: bytes) -> Manifest:
+    try:
+        if (version := _Versioned.model_validate_json(data).version) > VERSION:
+            raise WireError(f"it has copy format {version}; upgrade the audit", "bad_version")
+        return Manifest.model_validate_json(data)
+    except ValidationError:
+        raise WireError("it is not what collect or fetch wrote; copy it again", "io") from None
+
+
+def find_copy_started_ms(manifests: Iterable[Manifest | None]) -> int | None:
+    """Returns when copying began, if every log directory was copied from a running broker and says when."""
+    times = []
+    for manifest in manifests:
+        if manifest is None or not manifest.is_live or manifest.finished_ms is None:
+            return None
+        times.append(manifest.started_ms)
+    return min(times, default=None)
