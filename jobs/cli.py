@@ -136,6 +136,15 @@ def _run_doctor(inputs: tuple[str, ...], output: str) -> int:
     return doctor.run(inputs, output)
 
 
+@cli.command("collect", add_help_option=False, context_settings={"ignore_unknown_options": True})
+@click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
+def _collect(arguments: tuple[str, ...]) -> int:
+    """Copy a broker's log directories without user data."""
+    from jobs import collect
+
+    return collect.main(arguments, f"{PROGRAM} collect")
+
+
 @cli.command("set-up")
 def _set_up() -> None:
     """Make Spark start faster (optional after pip install).

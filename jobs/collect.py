@@ -236,7 +236,9 @@ def _strip_group_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
         key = key[:2] + _Cursor(key, 2).read_field() + bytes(2)
     if record_type <= 2 and version <= 4:
         strip = _strip_classic_group if record_type == 2 else _strip_offset_commit
-        with suppress(Unreadable):  # The audit reports the record, because only its version is left.
+        with suppress(
+            Unreadable
+        ):  # The audit reports the record, because only its version is left.
             fields = strip(_Cursor(value, 2, version == 4), version)
             return key, value[:2] + fields + bytes(version == 4)
     return key, value[: 6 if version == 0 and record_type in _EPOCH_FIRST else 2]
@@ -252,7 +254,9 @@ def _strip_classic_group(value: _Cursor, version: int) -> bytes:
     kept = value.read_field() + value.take(4) + value.blank_field() + value.blank_field()
     kept += value.take(8 if version >= 2 else 0)
     count_at, count = value.at, value.read_size(4)
-    member = b"\1\1\1\1" + bytes(8) + b"\1\1\0" if version == 4 else bytes((18, 22, 22, 24)[version])
+    member = (
+        b"\1\1\1\1" + bytes(8) + b"\1\1\0" if version == 4 else bytes((18, 22, 22, 24)[version])
+    )
     kept += value.data[count_at : value.at]
     value.take(count * len(member))
     return kept + member * count
@@ -1161,7 +1165,10 @@ def main(arguments: Sequence[str], program: str = "collect.py") -> int:
         epilog="Exit codes: 0 collected, 2 wrong usage, 3 some files could not be read, 4 could not finish.",
     )
     parser.add_argument(
-        "log_dirs", nargs="+", metavar="LOG_DIR", help="all entries of log.dirs and metadata.log.dir"
+        "log_dirs",
+        nargs="+",
+        metavar="LOG_DIR",
+        help="all entries of log.dirs and metadata.log.dir",
     )
     parser.add_argument(
         "--output",

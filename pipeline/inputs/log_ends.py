@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pipeline.inputs.file_tasks import estimate_cost, map_files
+from pipeline.inputs.stripped import is_stripped, scan_stripped
 from pipeline.storage.files import EXPORT, TEXT, get_kind, is_forward_only, open_input, read_bounded
 from pipeline.wire.arrays import Array, BatchArrays
 from pipeline.wire.batch import LOG_APPEND_TIME, Damage
@@ -43,15 +44,16 @@ def _read_tail_time(segment: tuple[str, str]) -> int | None:
     topic, path = segment
     if get_kind(path) in (TEXT, EXPORT) or is_forward_only(path):
         return None  # These have no binary batches, or would have to be unpacked completely.
+    times: list[int] = []
     try:
         with open_input(path) as file:
             tail = file.read_at(max(file.size - _TAIL_BYTES, 0), _TAIL_BYTES)
+            pieces = scan(read_from(tail), len(tail), limits=_TAIL_LIMITS)
+            for piece in scan_stripped(file) if is_stripped(file) else pieces:
+                if not isinstance(piece, Damage):
+                    times += select_broker_times(topic, piece.arrays).tolist()
     except OSError:
         return None  # The ingest reports that the file is unreadable.
-    times: list[int] = []
-    for piece in scan(read_from(tail), len(tail), limits=_TAIL_LIMITS):
-        if not isinstance(piece, Damage):
-            times += select_broker_times(topic, piece.arrays).tolist()
     return max(times, default=None)
 
 
@@ -63,7 +65,8 @@ def read_last_offset(path: str, base_offset: int, index_path: str | None = None)
             start = 0
             if index_path is not None and not is_forward_only(path):
                 start = _find_last_position(index_path, base_offset, file.size)
-            for piece in scan(file.read_at, file.size, start=start, first_offset=base_offset):
+            pieces = scan(file.read_at, file.size, start=start, first_offset=base_offset)
+            for piece in scan_stripped(file, base_offset) if is_stripped(file) else pieces:
                 if isinstance(piece, Damage):
                     if last_offset is None and start:
                         return read_last_offset(path, base_offset)

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
+from jobs.collect import MANIFEST
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import ListedFile, Skipped
+from pipeline.inputs.manifest import read_manifest
 from pipeline.storage.files import describe_error, read_bounded
 from pipeline.wire.altered import ALTERED, find_cause_in_text
 from pipeline.wire.errors import WireError
@@ -22,7 +24,14 @@ CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 PARTITION_METADATA = "partition.metadata"
 LEADER_EPOCHS = "leader-epoch-checkpoint"
 
-LOG_DIR_FILES = {*CHECKPOINTS, META_PROPERTIES, CLEAN_SHUTDOWN, ".lock", "bootstrap.checkpoint"}
+LOG_DIR_FILES = {
+    *CHECKPOINTS,
+    META_PROPERTIES,
+    CLEAN_SHUTDOWN,
+    MANIFEST,
+    ".lock",
+    "bootstrap.checkpoint",
+}
 PARTITION_FILES = {PARTITION_METADATA, LEADER_EPOCHS, "quorum-state"}
 
 Files = Mapping[str, ListedFile]
@@ -30,6 +39,7 @@ Files = Mapping[str, ListedFile]
 
 _DECODERS: dict[str, Callable[[bytes], Any]] = {
     **dict.fromkeys(CHECKPOINTS, checkpoints.read_offset_checkpoint),
+    MANIFEST: read_manifest,
     META_PROPERTIES: checkpoints.read_meta_properties,
     CLEAN_SHUTDOWN: checkpoints.read_clean_shutdown,
     PARTITION_METADATA: checkpoints.read_partition_metadata,

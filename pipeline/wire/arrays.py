@@ -48,15 +48,25 @@ assert tuple(DTYPES) == Batch._fields
 
 
 class Chunk(NamedTuple):
-    """Batches in file order, and the bytes of the file that hold them. `data` begins at `data_position`."""
+    """Batches in file order, and the bytes of the file that hold them. `data` begins at `data_position`.
+
+    From a copy without payloads, `data` holds only what was kept, and `kept` is the result of `locate`.
+    """
 
     arrays: BatchArrays
     data: bytes
     data_position: int
+    kept: tuple[Array, Array] | None = None
+
+    def locate(self, indices: Array | slice | int = slice(None)) -> tuple[Any, Any]:
+        """Returns where batches begin in `data`, and their sizes there."""
+        if self.kept is not None:
+            return self.kept[0][indices], self.kept[1][indices]
+        return self.arrays.position[indices] - self.data_position, self.arrays.size_bytes[indices]
 
     def batch_bytes(self, index: int) -> bytes:
-        start = int(self.arrays.position[index]) - self.data_position
-        return self.data[start : start + int(self.arrays.size_bytes[index])]
+        start, size = map(int, self.locate(index))
+        return self.data[start : start + size]
 
 
 def build_dtype(fields: Mapping[str, str]) -> np.dtype[Any]:

@@ -66,8 +66,8 @@ def slice_sole_records(chunk: Chunk, indices: Array) -> tuple[Array, pa.Array, p
     arrays, data = chunk.arrays, np.frombuffer(chunk.data, np.uint8)
     is_single = (arrays.magic == 2) & (arrays.codec == 0) & (arrays.records_count == 1)
     indices = indices[is_single[indices]]
-    start = arrays.position[indices] - chunk.data_position
-    end = start + arrays.size_bytes[indices]
+    start, size = chunk.locate(indices)
+    end = start + size
     record_size, at = _read_sizes(data, start + HEADER.size)
     key_size, key_at = _read_sizes(data, at + 3)
     value_size, value_at = _read_sizes(data, key_at + key_size)
