@@ -29,7 +29,7 @@ from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.silver import build, metrics
 from pipeline.silver.run import Run
-from pipeline.storage import commits, store, stored, unfinished
+from pipeline.storage import commits, expiry, store, stored, unfinished
 from pipeline.text import sanitise_command_line
 from pipeline.verdict import Verdict
 from pipeline.version import VERSION
@@ -83,15 +83,16 @@ def _run(spark: SparkSession, config: Config, progress: Progress) -> AuditResult
 
     size = sum(file.size for file in plan.files)
     begin_stage(f"reading {len(plan.files)} files, {size >> 20} MiB", size)
-    expired = _find_expired_runs(history, run_id, config.keep_runs)
+    if config.stage in ("detect", "audit"):
+        unfinished.mark(config.output)
     cache = _open_segment_cache(config, history)
     ingested = bronze.ingest(
-        spark, plan, config.output, run_id, expired, redacting and redacting.names, cache
+        spark, plan, config.output, run_id, redacting and redacting.names, cache
     )
 
     begin_stage("replaying coordinators and offsets")
     earlier_runs = [row for row in comparable if row["run_id"] != run_id]
-    current_run = build.prepare_run(spark, plan, ingested, config, run_id, expired, earlier_runs)
+    current_run = build.prepare_run(spark, plan, ingested, config, run_id, earlier_runs)
     if config.stage == "ingest":
         bronze.write_segments(ingested, config.output, run_id)
         return _conclude_partial_run(current_run, redaction_facts, laps, started)
@@ -108,10 +109,11 @@ def _run(spark: SparkSession, config: Config, progress: Progress) -> AuditResult
     }
     write_files(result, config)
     sequence = other_runs[-1]["sequence"] + 1 if other_runs else 1
-    write_result(result, config.output, sequence=sequence, also=expired)
-    _remove_expired_runs(current_run)
+    write_result(result, config.output, sequence=sequence)
     update_latest(config.output, run_id)
     unfinished.clear(config.output)
+    if "latest" in expiry.expire_runs(config.output, config.keep_runs):
+        update_latest(config.output, run_id)  # A run of that name shared the folder.
     if cache is not None:
         cache.forget()
     return result
@@ -146,7 +148,8 @@ def _detect_and_judge(
     begin_stage("judging")
     summary = _collect_summary_facts(current_run, unmet_needs, earlier_runs)
     summary |= redaction_facts | measure_records(current_run)
-    retained_runs = [row for row in earlier_runs if row["run_id"] not in current_run.expired]
+    retained_ids = expiry.list_retained_runs(config.output, current_run.run_id, config.keep_runs)
+    retained_runs = [row for row in earlier_runs if row["run_id"] in retained_ids]
     as_of_ms = summary["coverage"]["last_broker_ms"]
     summary["could_not_judge"] += list_questions(current_run, retained_runs, as_of_ms)
     summary["lost_proofs"] = find_lost_proofs(current_run, findings)
@@ -177,22 +180,6 @@ def _open_segment_cache(
         return None
     turn = history[-1]["sequence"] + 1 if history else 1
     return segment_cache.open_cache(config.output, turn, config.now_ms)
-
-
-def _find_expired_runs(
-    history: list[dict[str, Any]], run_id: str, keep_runs: int
-) -> tuple[str, ...]:
-    """Completed runs beyond the newest `keep_runs`, this one counted."""
-    others = [row["run_id"] for row in history if row["run_id"] != run_id]
-    return tuple(others[: max(len(others) - keep_runs + 1, 0)])
-
-
-def _remove_expired_runs(current_run: Run) -> None:
-    """Removes the folders of expired runs and the files that Delta no longer needs."""
-    for run_id in current_run.expired:
-        store.remove_folder(store.join(current_run.output, "runs", run_id))
-    if current_run.expired:
-        stored.vacuum(current_run.output)
 
 
 def _conclude_partial_run(
@@ -245,9 +232,7 @@ def _read_previous_findings(output: str, earlier: list[dict[str, Any]]) -> list[
 
 def _write_findings(findings: list[dict[str, Any]], current_run: Run) -> None:
     rows = finding_rows.to_stored_rows(findings, current_run.run_id)
-    stored.replace_rows(
-        rows, gold.FINDING, current_run.output, current_run.run_id, also=current_run.expired
-    )
+    stored.replace_rows(rows, gold.FINDING, current_run.output, current_run.run_id)
 
 
 def _collect_summary_facts(

@@ -194,10 +194,8 @@ def write_summary(result: AuditResult) -> None:
     write_json(store.join(result.output_dir, "summary.json"), result.summary)
 
 
-def write_result(
-    result: AuditResult, output: str, sequence: int, also: tuple[str, ...] = ()
-) -> None:
-    """Writes the run's row and then `summary.json`. The same commit removes the rows of the runs in `also`."""
+def write_result(result: AuditResult, output: str, sequence: int) -> None:
+    """Writes the run's row and then `summary.json`."""
     summary = result.summary
     row = (
         result.run_id,
@@ -209,5 +207,5 @@ def write_result(
         True,
         json.dumps(summary, sort_keys=True),
     )
-    stored.replace_rows([row], gold.RUN, output, result.run_id, also=also)
+    stored.replace_rows([row], gold.RUN, output, result.run_id)
     write_summary(result)

@@ -43,7 +43,7 @@ def read(root, config=None):
     """Decodes a tree of log directories. It is replayed when a silver table is first asked for."""
     planned, tables = build_plan([str(root)]), Tables()
 
-    def decode(spark, planned, output, run_id, expired, whole, *_):
+    def decode(spark, planned, output, run_id, whole, *_):
         tasks = list_tasks(planned, whole=whole)
         tables.put(bronze.ENTRY, (batch for task in tasks for batch in read_task(task)))
         return tables.parse("scan"), tables.parse("unreadable")

@@ -165,9 +165,7 @@ def write_table(root: Path | str, table: Table, rows: list[Row], run_id: str) ->
     batches = (
         pa.RecordBatch.from_pylist(part, build_arrow_schema(table)) for part in by_kind.values()
     )
-    commits.commit(
-        table, folder, [run_id], parquet.write(batches, table, folder, f"run_id={run_id}")
-    )
+    commits.commit(table, folder, run_id, parquet.write(batches, table, folder, f"run_id={run_id}"))
 
 
 def _build_entry(replica: int, offset: int, is_coordinator: bool, is_marker: bool) -> Row:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -47,20 +47,18 @@ def ingest(
     plan: Plan,
     output: str,
     run_id: str,
-    expired: Sequence[str] = (),
     names: Pseudonyms | None = None,
     cache: SegmentCache | None = None,
 ) -> Ingested:
     """Decodes all files of the plan into `bronze.entry`. The rows become visible with `write_segments`.
 
-    The same commit removes the rows of an earlier attempt of this run, of the `expired` runs, and of runs that were
-    killed before they wrote their segments.
+    The same commit removes the rows of an earlier attempt of this run.
     """
     read = read_task if cache is None else cache.read
-    scans, unreadable = _decode(spark, plan, output, run_id, expired, (), names, read)
+    scans, unreadable = _decode(spark, plan, output, run_id, (), names, read)
     disjointed = find_disjointed(scans)
     if disjointed:
-        scans, unreadable = _decode(spark, plan, output, run_id, expired, disjointed, names, read)
+        scans, unreadable = _decode(spark, plan, output, run_id, disjointed, names, read)
     whole = merge_parts(scans)
     segments, keep_from = resolve_overlaps(whole, find_leftovers(plan, whole))
     unreadable.sort(key=lambda row: (row["file"], row["position"]))
@@ -72,7 +70,6 @@ def _decode(
     plan: Plan,
     output: str,
     run_id: str,
-    expired: Sequence[str],
     whole: Collection[int],
     names: Pseudonyms | None,
     read: Callable[[Task], Iterator[pa.RecordBatch]],
@@ -93,19 +90,16 @@ def _decode(
         bronze.ENTRY,
         output,
         run_id,
-        also=[*_find_uncommitted_runs(output, run_id), *expired],
         function=lambda batches: redaction.redact_batches(read_shares(batches), names),
     )
     return _read_details(output, run_id, "scan"), _read_details(output, run_id, "unreadable")
 
 
-def write_segments(
-    ingested: Ingested, output: str, run_id: str, expired: Sequence[str] = ()
-) -> None:
+def write_segments(ingested: Ingested, output: str, run_id: str) -> None:
     """Writes the commit record of the ingest."""
     names = bronze.SEGMENT.names
     rows = [tuple(segment[name] for name in names) for segment in ingested.segments]
-    stored.replace_rows(rows, bronze.SEGMENT, output, run_id, also=expired)
+    stored.replace_rows(rows, bronze.SEGMENT, output, run_id)
 
 
 def view(spark: SparkSession, table: Table, output: str, run_id: str) -> DataFrame:
@@ -143,13 +137,6 @@ def _select_logical_columns(entries: DataFrame, table: Table, *extra: str) -> Da
     own = table._replace(columns=columns)
     parsed = rows.select(*extra, *ids, F.from_json("detail", own.ddl()).alias("detail"))
     return parsed.select(*extra, *ids, "detail.*").select(*extra, *table.names)
-
-
-def _find_uncommitted_runs(output: str, run_id: str) -> list[str]:
-    """Returns the runs with rows but no commit record. They were killed, because only one run works at a time."""
-    begun = stored.list_runs(bronze.ENTRY, output) - {run_id}
-    completed = {row["run_id"] for row in stored.read_completed_runs(output)}
-    return sorted(begun - completed - stored.list_runs(bronze.SEGMENT, output))
 
 
 def _read_details(output: str, run_id: str, kind: str) -> list[Row]:

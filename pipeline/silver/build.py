@@ -44,13 +44,11 @@ def prepare_run(
     ingested: Ingested,
     config: Config,
     run_id: str,
-    expired: tuple[str, ...] = (),
     earlier: Sequence[dict[str, Any]] = (),
 ) -> Run:
     """Computes replica facts and coverage from the segments and the times of the coordinators' records.
 
-    Every write of this run removes the rows of the `expired` runs. `earlier` holds the rows of `gold.run` of completed
-    runs that name topics as this one does, oldest first.
+    `earlier` holds the rows of `gold.run` of completed runs that name topics as this one does, oldest first.
     """
     output = config.output
     plan = verify_clean_stops(plan, ingested.segments)
@@ -86,9 +84,7 @@ def prepare_run(
         and coverage.everything[replica.copy].is_read
     }
     coverage = mark_absent_coordinators(coverage, output, run_id, unproven)
-    run = Run(
-        spark, plan, ingested, output, run_id, config, facts, coverage, newest, counts, expired
-    )
+    run = Run(spark, plan, ingested, output, run_id, config, facts, coverage, newest, counts)
     return run._replace(coverage=set_abort_scan(run.to_facts()))
 
 
@@ -97,7 +93,7 @@ def build(run: Run, begin_stage: Callable[[str], None]) -> None:
     with ThreadPoolExecutor(3) as pool:
         background = [
             pool.submit(_write, run, silver.COMMITTED_OFFSET),
-            pool.submit(bronze.write_segments, run.ingested, run.output, run.run_id, run.expired),
+            pool.submit(bronze.write_segments, run.ingested, run.output, run.run_id),
             pool.submit(write_replicas, run),
             pool.submit(_write, run, silver.REPLICA_COMPARISON),
         ]
@@ -114,9 +110,9 @@ def _write(run: Run, table: Table) -> None:
     job = PLANNERS[table](run)
     if job.shares:
         with arrow_shuffle.shuffle(run, job) as (packs, function):
-            tables.replace(packs, table, run.output, run.run_id, run.expired, function)
+            tables.replace(packs, table, run.output, run.run_id, function)
     else:
-        stored.replace_rows([], table, run.output, run.run_id, also=run.expired)
+        stored.replace_rows([], table, run.output, run.run_id)
 
 
 def write_replicas(run: Run) -> None:
@@ -125,7 +121,7 @@ def write_replicas(run: Run) -> None:
     rows = [
         tuple(replica._replace(log_dir=sanitise(replica.log_dir)))[:count] for replica in run.facts
     ]
-    stored.replace_rows(rows, silver.REPLICA, run.output, run.run_id, also=run.expired)
+    stored.replace_rows(rows, silver.REPLICA, run.output, run.run_id)
 
 
 def _plan_coordinator_job(run: Run) -> arrow_shuffle.Job:

@@ -64,9 +64,7 @@ def write_repeats(run: Run) -> None:
     with arrow_shuffle.shuffle(run, job) as (packs, hash_shares):
         hashes = packs.mapInArrow(hash_shares, from_arrow_schema(_HASHES))
         ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(*ORDER)
-        tables.replace(
-            ordered, silver.CONTENT_REPEAT, run.output, run.run_id, run.expired, compare_hashes
-        )
+        tables.replace(ordered, silver.CONTENT_REPEAT, run.output, run.run_id, compare_hashes)
 
 
 def plan_hashing(run: Run) -> Job:

@@ -87,7 +87,7 @@ def write_in_background(run: Run) -> Iterator[None]:
     def write() -> None:
         metrics = compute_metrics(run.output, run.run_id, run.config.health.application_pattern)
         rows = [(run.run_id, *metric) for metric in metrics]
-        stored.replace_rows(rows, gold.METRIC, run.output, run.run_id, also=run.expired)
+        stored.replace_rows(rows, gold.METRIC, run.output, run.run_id)
 
     with ThreadPoolExecutor(1) as pool:
         writing = pool.submit(write)

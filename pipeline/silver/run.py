@@ -38,7 +38,6 @@ class Run(NamedTuple):
     coverage: Coverage
     newest: dict[int, dict[int, CoordinatorActivity]]
     counts: dict[int, int | None]
-    expired: tuple[str, ...]
 
     def bronze(self, table: Table) -> DataFrame:
         """Returns a logical bronze table of this run."""
@@ -66,7 +65,7 @@ class Run(NamedTuple):
 def clear_table(run: Run, table: Table) -> None:
     """Leaves the run without rows in a table, and does not create the table for that."""
     if stored.exists(table, run.output):
-        stored.replace_rows([], table, run.output, run.run_id, also=run.expired)
+        stored.replace_rows([], table, run.output, run.run_id)
 
 
 def sum_by_replica(run: Run, column: str) -> Counter[int]:

@@ -48,10 +48,10 @@ def write_events(run: Run) -> None:
         clear_table(run, table)
     elif txn_count <= MAX_SQLITE_BATCHES and (batches := read_batches(facts, MAX_SQLITE_BATCHES)):
         rows = list(map(itemgetter(*table.names), find_in_driver(facts, batches)))
-        stored.replace_rows(rows, table, run.output, run.run_id, also=run.expired)
+        stored.replace_rows(rows, table, run.output, run.run_id)
     else:
         events = _find_in_spark(run, txn_count)
-        tables.replace(events, table, run.output, run.run_id, also=run.expired)
+        tables.replace(events, table, run.output, run.run_id)
 
 
 def read_batches(facts: Facts, limit: int) -> list[Row] | None:

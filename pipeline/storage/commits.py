@@ -12,7 +12,7 @@ import re
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -153,13 +153,13 @@ def _check_layout(delta: DeltaTable, folder: str) -> None:
         )
 
 
-def commit(table: Table, folder: str, runs: Sequence[str], files: Sequence[File]) -> None:
-    """Replaces the files of some runs in one commit, which also makes the table or adds the columns that it lacks.
+def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> None:
+    """Replaces the files of a run in one commit, which also makes the table or adds the columns that it lacks.
 
     Args:
         table: The declaration.
         folder: The table's folder.
-        runs: The run that the files belong to, then other runs to remove.
+        run_id: The run that the files belong to.
         files: The new files.
 
     Raises:
@@ -172,7 +172,7 @@ def commit(table: Table, folder: str, runs: Sequence[str], files: Sequence[File]
         AddAction(
             path=file.path,
             size=file.size_bytes,
-            partition_values=dict(zip(partition_by, (runs[0], file.kind), strict=False)),
+            partition_values=dict(zip(partition_by, (run_id, file.kind), strict=False)),
             modification_time=int(time.time() * 1000),
             data_change=True,
             stats=json.dumps({"numRecords": file.row_count}),
@@ -180,14 +180,12 @@ def commit(table: Table, folder: str, runs: Sequence[str], files: Sequence[File]
         for file in files
     ]
     with _lock:
-        store.check_guards()
-        if _listings is not None:
-            _listings.pop(folder, None)
+        _begin_change(folder)
         if is_table(folder):
             with open_table(folder) as delta:
                 _check_layout(delta, folder)
                 grown = _grow_schema(delta.schema(), schema, folder)
-                _overwrite(delta, grown, runs, actions)
+                _overwrite(delta, grown, [run_id], actions)
         else:
             with reach_table(folder) as address:
                 create_table_with_add_actions(
@@ -199,6 +197,21 @@ def commit(table: Table, folder: str, runs: Sequence[str], files: Sequence[File]
                     storage_options=store.make_delta_options(folder),
                 )
         call_hook("after", table)
+
+
+def remove_runs(folder: str, runs: Collection[str]) -> None:
+    """Removes the rows of some runs in one commit, if the table has any."""
+    with _lock:
+        if any(file.partition[RUN] in runs for file in list_files(folder) or ()):
+            _begin_change(folder)
+            with open_table(folder) as delta:
+                _overwrite(delta, delta.schema(), sorted(runs), [])
+
+
+def _begin_change(folder: str) -> None:
+    store.check_guards()
+    if _listings is not None:
+        _listings.pop(folder, None)
 
 
 def _overwrite(

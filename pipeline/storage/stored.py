@@ -212,22 +212,11 @@ def read_details(table: Table, output: str, run_id: str) -> list[dict[str, Any]]
     ]
 
 
-def replace_rows(
-    rows: Sequence[Sequence[Any]], table: Table, output: str, run_id: str, also: Sequence[str] = ()
-) -> None:
-    """Replaces one run's rows of a table, and removes those of the runs in `also`, in one commit."""
+def replace_rows(rows: Sequence[Sequence[Any]], table: Table, output: str, run_id: str) -> None:
+    """Replaces one run's rows of a table in one commit."""
     commits.call_hook("before", table)
     folder = locate(table, output)
     batches = to_arrow(rows, build_arrow_schema(table)).to_batches()
     with store.reach(folder):
         written = parquet.write(iter(batches), table, folder, f"{RUN}={run_id}")
-    commits.commit(table, folder, (run_id, *also), written)
-
-
-def vacuum(output: str) -> None:
-    """Removes the files that are no longer needed from every table of an output."""
-    for layer in ("bronze", "silver", "gold"):
-        for entry in store.list_folder(store.join(output, layer)):
-            folder = store.join(output, layer, entry.name)
-            if entry.is_folder and commits.is_table(folder):
-                commits.vacuum(folder)
+    commits.commit(table, folder, run_id, written)

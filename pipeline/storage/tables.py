@@ -27,7 +27,6 @@ def replace(
     table: Table,
     output: str,
     run_id: str,
-    also: Sequence[str] = (),
     function: Function | None = None,
 ) -> list[File]:
     """Replaces one run's rows of a table in one commit; the tasks write the files.
@@ -37,7 +36,6 @@ def replace(
         table: Declaration.
         output: Output root.
         run_id: Run whose rows are replaced.
-        also: Runs whose rows are removed by the same commit.
         function: Makes the rows from `rows` in Arrow, as for `mapInArrow`.
 
     Returns:
@@ -50,7 +48,7 @@ def replace(
     write = parquet.make_writer(table, folder, f"{RUN}={run_id}", function)
     written = rows.mapInArrow(write, parquet.WRITTEN).toArrow().to_pylist()
     files = [File(**row) for row in written]
-    commits.commit(table, folder, (run_id, *also), files)
+    commits.commit(table, folder, run_id, files)
     return files
 
 

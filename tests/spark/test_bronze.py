@@ -56,7 +56,7 @@ def test_tables_hold_what_the_readers_yield(spark, tmp_path):
     )
 
 
-def test_a_killed_ingest_is_invisible_and_is_removed_by_the_next_run(spark, tmp_path):
+def test_a_killed_ingest_is_invisible(spark, tmp_path):
     root = recording("06") / "logs"
     output = tmp_path / "output"
     ingest(spark, root, output, "first")
@@ -69,8 +69,6 @@ def test_a_killed_ingest_is_invisible_and_is_removed_by_the_next_run(spark, tmp_
     with kill_at("before bronze.segment"):
         ingest(spark, root, output, "third")
     ingest(spark, root, output, "fourth")
-    entries = tables.read_runs(spark, bronze.ENTRY, str(output)).select(tables.RUN).distinct()
-    assert {row[tables.RUN] for row in entries.collect()} == {"first", "second", "fourth"}
     whole = read_tables(spark, output, "first")
     assert read_tables(spark, output, "second") == read_tables(spark, output, "fourth") == whole
 

@@ -16,11 +16,9 @@ pytestmark = pytest.mark.spark
 THING = Table("gold", "thing", "A thing.", (Column("name", "string", "Name."),), ("name",))
 
 
-def write(
-    spark: SparkSession, output: Path, run_id: str, *names: str, also: tuple[str, ...] = ()
-) -> None:
+def write(spark: SparkSession, output: Path, run_id: str, *names: str) -> None:
     rows = tables.make_local_frame(spark, [(name,) for name in names], THING.ddl())
-    tables.replace(rows, THING, str(output), run_id, also=also)
+    tables.replace(rows, THING, str(output), run_id)
 
 
 def read_rows(spark: SparkSession, output: Path) -> list[tuple[str, str]]:
@@ -36,7 +34,8 @@ def test_a_run_replaces_its_own_rows_only(spark: SparkSession, tmp_path: Path) -
     assert read_rows(spark, tmp_path) == [("one", "d"), ("two", "c")]
     read = tables.read(spark, THING, str(tmp_path), "two")
     assert (read.columns, read.count()) == (["name"], 1)
-    write(spark, tmp_path, "three", "e", also=("one",))
+    write(spark, tmp_path, "three", "e")
+    commits.remove_runs(stored.locate(THING, str(tmp_path)), ["one"])
     assert read_rows(spark, tmp_path) == [("three", "e"), ("two", "c")]
     assert stored.list_runs(THING, str(tmp_path)) == {"two", "three"}
 
@@ -83,6 +82,6 @@ def test_an_output_may_have_any_name(spark: SparkSession, tmp_path: Path, name: 
     assert list(output.glob("gold/thing/_delta_log/*.checkpoint.parquet"))
     with commits.open_table(stored.locate(THING, str(output))) as delta:
         delta.alter.set_table_properties({"delta.deletedFileRetentionDuration": "interval 0 hours"})
-    stored.vacuum(str(output))
+    commits.vacuum(stored.locate(THING, str(output)))
     assert len(list(output.glob("gold/thing/run_id=*/*.parquet"))) == 2
     assert read_rows(spark, output) == [("00", "10"), ("01", "11")]

@@ -15,7 +15,7 @@ from pipeline.errors import OutputConflict
 from pipeline.gate.profile import build_profile
 from pipeline.ingest import read_export
 from pipeline.inputs import exports
-from pipeline.storage import stored, tables
+from pipeline.storage import commits, stored, tables
 from schemas import bronze, gold, silver
 from schemas.codes import TXN_TOPIC
 from schemas.table import Table
@@ -105,7 +105,7 @@ def test_deletion_vectors_of_spark(
     assert read_rows(table, output) == before
     spark.sql(f"DELETE FROM {name} WHERE kind = 'batch' AND base_offset = 1")
     spark.sql(f"VACUUM {name}")
-    stored.vacuum(output)
+    commits.vacuum(stored.locate(table, output))
     expected = read_with_delta_spark(spark, table, output)
     assert 0 < len(expected) < len(before)
     assert read_rows(table, output) == expected

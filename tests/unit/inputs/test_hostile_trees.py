@@ -94,9 +94,7 @@ def test_unprintable_folder_names_reach_no_table(tmp_path):
     audit = harness.read(write_files(tmp_path, {f"{name}-0/{LOG}": batch(0, 2) for name in names}))
     assert len(find_log_places(audit)) == len(audit.replicas) == 3
     with mock.patch.object(stored, "replace_rows") as replace_rows:
-        build.write_replicas(
-            SimpleNamespace(facts=audit.replicas, output="", run_id="", expired=())
-        )
+        build.write_replicas(SimpleNamespace(facts=audit.replicas, output="", run_id=""))
     assert all(str(value).isprintable() for row in replace_rows.call_args.args[0] for value in row)
 
 

@@ -1,0 +1,67 @@
+"""Removes old and unfinished runs from an output. It is the last step of an audit.
+
+A run leaves `gold.run` first, so no completed run ever lacks rows. If this step is killed, what it left behind counts
+as an unfinished run the next time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from pipeline.errors import OutputConflict
+from pipeline.storage import commits, store, stored
+from pipeline.storage.parquet import RUN
+from schemas import gold
+
+
+def list_retained_runs(output: str, run_id: str, keep_runs: int) -> list[str]:
+    """Returns the completed runs that stay once `run_id` is complete, oldest first."""
+    completed = [row["run_id"] for row in stored.read_completed_runs(output)]
+    return [*(other for other in completed if other != run_id), run_id][-keep_runs:]
+
+
+def expire_runs(output: str, keep_runs: int) -> set[str]:
+    """Keeps the newest completed runs, and returns the runs that were removed. The caller holds the lock."""
+    completed = [row["run_id"] for row in stored.read_completed_runs(output)]
+    runs_by_table = _list_runs_by_table(output)
+    unjudged = set().union(*runs_by_table.values()) - set(completed)
+    if unjudged:
+        # `ingest` and `replay` end with a summary, but without a row in `gold.run`.
+        unjudged -= set(_sort_by_summary_time(output, {*unjudged, *completed})[-keep_runs:])
+    expired = {*completed[:-keep_runs], *unjudged}
+    if not expired:
+        return expired
+    commits.remove_runs(stored.locate(gold.RUN, output), expired)
+    for entry in store.list_folder(store.join(output, "runs")):
+        if entry.is_folder and entry.name in expired:
+            store.remove_folder(store.join(output, "runs", entry.name))
+    for folder in runs_by_table:
+        commits.remove_runs(folder, expired)
+        commits.vacuum(folder)
+    return expired
+
+
+def _list_runs_by_table(output: str) -> dict[str, set[str]]:
+    """Lists the tables that the output holds, which includes those that only earlier versions wrote."""
+    runs_by_table = {}
+    for layer in ("bronze", "silver", "gold"):
+        for entry in store.list_folder(store.join(output, layer)):
+            folder = store.join(output, layer, entry.name)
+            try:
+                files = commits.list_files(folder) if entry.is_folder else None
+            except OutputConflict:
+                continue  # A table of another layout is the user's own.
+            if files is not None:
+                runs_by_table[folder] = {file.partition[RUN] for file in files}
+    return runs_by_table
+
+
+def _sort_by_summary_time(output: str, runs: Collection[str]) -> list[str]:
+    """Returns those of the runs that wrote their summary, oldest first."""
+    times_ns = {
+        run_id: entry.modified_ns
+        for run_id in sorted(runs)
+        for entry in store.list_folder(store.join(output, "runs", run_id))
+        if entry.name == "summary.json"
+    }
+    return sorted(times_ns, key=times_ns.__getitem__)

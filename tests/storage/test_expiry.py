@@ -1,0 +1,67 @@
+"""Old and unfinished runs leave an output, and a completed run never lacks rows."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from unittest import mock
+
+import pyarrow as pa
+import pytest
+from deltalake import DeltaTable, write_deltalake
+
+from pipeline.storage import commits, store, stored
+from pipeline.storage.expiry import expire_runs
+from schemas import gold
+from schemas.table import Column, Table
+
+THING = Table("silver", "thing", "A thing.", (Column("name", "string", "Name."),), ("name",))
+
+
+def write_run(output: Path, night: int, end: str = "completed") -> None:
+    run_id = f"n{night}"
+    stored.replace_rows([("a",)], THING, str(output), run_id)
+    if end == "completed":
+        row = (run_id, night, "cluster", "passed", 0, 0, True, "{}")
+        stored.replace_rows([row], gold.RUN, str(output), run_id)
+    file = output / "runs" / run_id / ("report.html" if end == "killed" else "summary.json")
+    store.write_bytes(str(file), b"{}")
+    os.utime(file, (night, night))
+
+
+def list_runs(output: Path) -> set[str]:
+    runs = stored.list_runs(THING, str(output))
+    assert runs == set(os.listdir(output / "runs"))
+    return runs
+
+
+def test_a_killed_run_expires_at_once_and_an_ingest_in_its_turn(tmp_path: Path) -> None:
+    for night, end in enumerate(["completed", "ingested", "killed", "completed"], 1):
+        write_run(tmp_path, night, end)
+    assert expire_runs(str(tmp_path), 2) == {"n3"}
+    assert list_runs(tmp_path) == {"n1", "n2", "n4"}
+    write_run(tmp_path, 5)
+    assert expire_runs(str(tmp_path), 2) == {"n1", "n2"}
+    assert list_runs(tmp_path) == stored.list_runs(gold.RUN, str(tmp_path)) == {"n4", "n5"}
+
+
+@pytest.mark.parametrize("step", [(store, "remove_folder"), (commits, "vacuum")])
+def test_a_killed_expiry_leaves_whole_runs_and_is_finished_by_the_next(tmp_path, step) -> None:
+    write_run(tmp_path, 1)
+    write_run(tmp_path, 2)
+    with mock.patch.object(*step, side_effect=InterruptedError), pytest.raises(InterruptedError):
+        expire_runs(str(tmp_path), 1)
+    assert stored.list_runs(gold.RUN, str(tmp_path)) == {"n2"}
+    write_run(tmp_path, 3)
+    expire_runs(str(tmp_path), 1)
+    assert list_runs(tmp_path) == {"n3"}
+
+
+def test_the_users_own_tables_and_folders_stay(tmp_path: Path) -> None:
+    write_run(tmp_path, 1)
+    write_run(tmp_path, 2)
+    write_deltalake(tmp_path / "gold/notes", pa.table({"run_id": ["n1"]}))
+    (tmp_path / "runs/notes").mkdir()
+    assert expire_runs(str(tmp_path), 1) == {"n1"}
+    assert DeltaTable(tmp_path / "gold/notes").version() == 0
+    assert (tmp_path / "runs/notes").is_dir()
