@@ -262,9 +262,62 @@ def _strip_classic_group(value: _Cursor, version: int) -> bytes:
     return kept + member * count
 
 
+METADATA_VERSIONS = {0: 4, 3: 2, 5: 2, 17: 3}
+"""The newest known version of each type of metadata record that is kept. Others hold passwords, ACLs and hosts."""
+METADATA_VERSIONS.update(dict.fromkeys((1, 2, 4, 7, 8, 9, 12, 15, 23, 24, 25, 28), 0))
+HARMLESS_SETTINGS = (
+    "cleanup.policy",
+    "delete.retention.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "min.insync.replicas",
+    "producer.id.expiration.ms",
+    "remote.storage.enable",
+    "retention.bytes",
+    "retention.ms",
+    "segment.bytes",
+    "segment.ms",
+    "transaction.partition.verification.enable",
+    "unclean.leader.election.enable",
+)
+HARMLESS_VALUE = re.compile(
+    rb"(?i)[-+]?[0-9]{1,19}|true|false|CreateTime|LogAppendTime|(?:compact|delete|[, ]){0,8}"
+)
+_REGISTER_BROKER, _CONFIG, _WITH_FREE_TEXT = 0, 4, (23, 25)
+_NO_OP = b"\x01\x14\0\0"
+
+
 def _strip_metadata_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
-    """Keeps what `wire.internal_topics.cluster_metadata` reads. Other records hold passwords, ACLs and hosts."""
-    return b"", value if value.startswith(b"\x01\x0c\x00") else b""
+    """Keeps what `wire.internal_topics.metadata_records` reads. Any other record becomes a `NoOpRecord`."""
+    frame, record_type, version = start = value[:3].ljust(3, b"\0")
+    if frame == 1 and record_type not in METADATA_VERSIONS:
+        return b"", _NO_OP
+    if frame != 1 or version > METADATA_VERSIONS[record_type]:
+        return b"", start
+    fields = _Cursor(value, len(start), is_flexible=True)
+    if record_type == _REGISTER_BROKER:
+        return b"", start + _strip_registration(fields, version)
+    if record_type == _CONFIG:
+        resource_type = fields.read_int(1)
+        _, name, setting = (fields.take(max(fields.read_size(2), 0)) for _ in range(3))
+        is_kept = resource_type in (2, 4) and name.decode("latin-1") in HARMLESS_SETTINGS
+        is_kept &= bool(HARMLESS_VALUE.fullmatch(setting.strip()))
+        return b"", value[: fields.at] + b"\0" if is_kept else _NO_OP
+    return b"", start + b"\0" if record_type in _WITH_FREE_TEXT else value
+
+
+def _strip_registration(fields: _Cursor, version: int) -> bytes:
+    """Keeps the ids, the epoch and the state of a broker, without endpoints, features and rack."""
+    ids = fields.take(28 + (version >= 2))
+    for string_count in (2, 1):
+        for _ in range(fields.read_size(4)):
+            for _ in range(string_count):
+                fields.read_field()
+            fields.take(4)
+            for _ in range(fields.read_uvarint()):  # tagged fields
+                fields.read_uvarint()
+                fields.take(fields.read_uvarint())
+    return ids + b"\1\1" + fields.blank_field() + fields.take(1 + (version >= 1)) + b"\0"
 
 
 _RECORD_RULES: dict[str, Callable[[bytes, bytes], tuple[bytes, bytes]] | None] = {
@@ -400,8 +453,13 @@ class Stripper:
         self._start = self._last_position = self._pending_bytes = 0
         self._last_batch = b""
 
-    def add_batches(self, data: bytes | memoryview, from_offset: int = 0) -> int:
-        """Adds the whole batches of a Fetch response that reach `from_offset`. Returns where the last one ends."""
+    def add_batches(
+        self, data: bytes | memoryview, from_offset: int = 0, *, verify_all: bool = False
+    ) -> int:
+        """Adds the whole batches of a Fetch response that reach `from_offset`. Returns where the last one ends.
+
+        The checksums of users' usual batches are verified only with `verify_all`.
+        """
         at = 0
         while at + _LEGACY_MIN_BYTES <= len(data):
             offset, length, magic = _PREFIX.unpack_from(data, at)
@@ -411,7 +469,11 @@ class Stripper:
             header = _HEADER.unpack_from(data, at) if magic == 2 else None
             last_offset = offset + (header[6] if header else 0)
             if last_offset >= from_offset:
-                if header and _is_usual(header) and not self.needs_records(header[5]):
+                if (
+                    header
+                    and not (verify_all or self.needs_records(header[5]))
+                    and _is_usual(header)
+                ):
                     self.add_header(bytes(data[at : at + _HEADER.size]), size, last_offset)
                 elif self.is_crc_valid(batch := bytes(data[at : at + size])):
                     self.add_verified(batch)
