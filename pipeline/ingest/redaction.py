@@ -206,6 +206,9 @@ def redact_plan(plan: Plan, names: Pseudonyms) -> Plan:
         ),
         skipped=tuple(replace(file, name=names.path(file.name)) for file in plan.skipped),
         unread=tuple(replace(file, name=names.path(file.name)) for file in plan.unread),
+        histories={
+            copy: history.rename_topics(names.topic) for copy, history in plan.histories.items()
+        },
     )
 
 

@@ -12,6 +12,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from pipeline.inputs.file_tasks import estimate_cost, map_files
+from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.storage.files import get_digest, open_input
 
 UNKNOWN_CLUSTER = "unknown"
@@ -136,6 +137,7 @@ class Plan:
         skipped: The files that are not part of a current log.
         unread: The files that should have been read but could not be. With any of them, no audit passes.
         input_bytes: The total size of `files` below each root.
+        histories: What `__cluster_metadata` says, for each copy that has it.
     """
 
     roots: tuple[str, ...]
@@ -146,6 +148,7 @@ class Plan:
     skipped: tuple[Skipped, ...]
     unread: tuple[Skipped, ...]
     input_bytes: tuple[int, ...] = ()
+    histories: dict[int, ClusterHistory] = field(default_factory=dict)
 
     @cached_property
     def log_dir_by_path(self) -> dict[str, LogDir]:

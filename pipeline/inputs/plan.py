@@ -1,4 +1,4 @@
-"""Builds the plan: the log directories, replicas and files of the input, before any log is decoded."""
+"""Builds the plan: the log directories, replicas and files of the input, and the history of its cluster."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from pipeline.inputs.inventory import (
     compute_stable_id,
 )
 from pipeline.inputs.metadata import CLEAN_SHUTDOWN, HIGH_WATERMARKS, RECOVERY_POINTS, read_metadata
+from pipeline.inputs.metadata_log import read_histories
 from pipeline.text import redact, sanitise
 from pipeline.wire.log_dir import MAX_INT32, complete_swaps, parse_file, parse_name
 
@@ -63,6 +64,7 @@ def build_plan(inputs: Sequence[str], *, cluster_id: str | None = None) -> Plan:
         for file in _list_current_files(scanner, partition, replica):
             files.append(file)
             sizes[partition.root] += file.size
+    histories = read_histories(replicas, files, scanner.skipped)
     return Plan(
         roots=tuple(map(redact, inputs)),
         cluster_id=cluster_id,
@@ -72,6 +74,7 @@ def build_plan(inputs: Sequence[str], *, cluster_id: str | None = None) -> Plan:
         skipped=tuple(scanner.skipped),
         unread=tuple(scanner.unread),
         input_bytes=tuple(sizes),
+        histories=histories,
     )
 
 

@@ -1,6 +1,6 @@
-"""Reads the finalized feature levels in `__cluster_metadata` and its snapshots.
+"""Reads the feature levels and the records of the cluster's history from `__cluster_metadata` and its snapshots.
 
-The log of a busy controller holds millions of other records, so only batches that may hold a level are decoded.
+A controller writes two no-op records a second, so arrays first select the few batches that are worth decoding.
 
 Source: `FeatureLevelRecord` (KIP-584, KIP-778), `MetadataRecordSerde`, `SnapshotHeaderRecord` (KIP-630).
 """
@@ -9,20 +9,28 @@ from __future__ import annotations
 
 import re
 import struct
+from collections.abc import Iterable, Iterator
+from itertools import chain, pairwise
 from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.wire.arrays import Array, Chunk
+from pipeline.wire.arrays import Array, Chunk, gather
+from pipeline.wire.batch import Damage
 from pipeline.wire.cursor import Cursor
 from pipeline.wire.examine import ReadAt
+from pipeline.wire.header import HEADER
+from pipeline.wire.internal_topics import metadata_records
 from pipeline.wire.internal_topics.keyed import Decoded, decode_each, find_data_batches
+from pipeline.wire.internal_topics.metadata_records import MetadataRecord
 from pipeline.wire.scan import scan
 
 _FRAME = b"\x01\x0c\x00"
 """Frame version 1, api key 12, record version 0: each an unsigned varint of one byte."""
 _FRAMES = re.compile(re.escape(_FRAME))
-_SNAPSHOT_HEADER = 3
+_SNAPSHOT_HEADER, _SNAPSHOT_FOOTER = 3, 4
+_NO_OP = np.void(b"\x14\x00\x00\x00\x01\x08\x01\x14\x00\x00\x00")
+"""A `NoOpRecord` with its length, attributes, deltas, null key and empty headers."""
 _CONTAINED = struct.Struct(">hq")  # version, lastContainedLogTimestamp
 
 
@@ -38,6 +46,23 @@ class SnapshotLevels(NamedTuple):
 
     timestamp_ms: int | None
     levels: list[FeatureLevel]
+
+
+class Entry(NamedTuple):
+    """A record with its offset and append time. Those of a snapshot have the last offset and time that it contains."""
+
+    offset: int
+    timestamp_ms: int
+    record: MetadataRecord
+
+
+class Stretch(NamedTuple):
+    """What a segment or snapshot holds before its first damage. `end_offset` is exclusive."""
+
+    entries: list[Entry]
+    end_offset: int
+    last_timestamp_ms: int
+    damage: Damage | None = None
 
 
 def decode(_: bytes | None, value: bytes | None) -> FeatureLevel | None:
@@ -72,12 +97,80 @@ def read_snapshot_levels(read_at: ReadAt, size: int) -> SnapshotLevels:
     for piece in scan(read_at, size):
         if not isinstance(piece, Chunk):
             break
-        headers = np.flatnonzero(piece.arrays.control_type == _SNAPSHOT_HEADER)
-        records, _ = decode_each(piece, headers, lambda _, value: value or b"")
-        for _, _, value in records:
-            if len(value) >= _CONTAINED.size:
-                timestamp_ms = _CONTAINED.unpack_from(value)[1]
+        timestamp_ms = timestamp_ms or _read_contained_ms(piece)
         if not piece.arrays.is_control.all():
             levels = [level for _, _, level in decode_feature_levels(piece)]
             return SnapshotLevels(timestamp_ms or None, levels)
     return SnapshotLevels(timestamp_ms or None, [])
+
+
+def _read_contained_ms(chunk: Chunk) -> int:
+    """Returns the append time of a snapshot's last record, or 0 if the chunk has no header of a snapshot."""
+    headers = np.flatnonzero(chunk.arrays.control_type == _SNAPSHOT_HEADER)
+    records, _ = decode_each(chunk, headers, lambda _, value: value or b"")
+    values = (value for _, _, value in records if len(value) >= _CONTAINED.size)
+    return max((_CONTAINED.unpack_from(value)[1] for value in values), default=0)
+
+
+def read_segment(pieces: Iterable[Chunk | Damage], base_offset: int) -> Stretch:
+    """Reads a segment up to its first damage, because each record changes what the records before it have left."""
+    stretch = Stretch([], base_offset, 0)
+    for piece, entries in _decode_until_damage(pieces):
+        if isinstance(piece, Damage):
+            return stretch._replace(damage=piece)
+        stretch.entries.extend(entries)
+        last_offset, last_ms = piece.arrays.last_offset[-1], piece.arrays.max_timestamp_ms[-1]
+        stretch = Stretch(stretch.entries, int(last_offset) + 1, int(last_ms))
+    return stretch
+
+
+def read_snapshot(pieces: Iterable[Chunk | Damage], end_offset: int) -> Stretch:
+    """Reads a `.checkpoint`. One that is damaged or lacks its footer has no entries."""
+    records: list[MetadataRecord] = []
+    last_ms = position = 0
+    for piece, entries in _decode_until_damage(pieces):
+        if isinstance(piece, Damage):
+            return Stretch([], 0, 0, piece)
+        records += (entry.record for entry in entries)
+        last_ms = last_ms or _read_contained_ms(piece)
+        position = int(piece.arrays.position[-1] + piece.arrays.size_bytes[-1])
+        if piece.arrays.control_type[-1] == _SNAPSHOT_FOOTER:
+            entries = [Entry(end_offset - 1, last_ms, record) for record in records]
+            return Stretch(entries, end_offset, last_ms)
+    return Stretch([], 0, 0, Damage(position, 0, "torn_tail", "the snapshot has no footer"))
+
+
+def _decode_until_damage(
+    pieces: Iterable[Chunk | Damage],
+) -> Iterator[tuple[Chunk | Damage, list[Entry]]]:
+    """Yields the batches before the first damage with their entries, and then that damage."""
+    for piece, following in pairwise(chain(pieces, [None])):
+        # A scan yields the damage inside a chunk only after that chunk.
+        damages = [item for item in (piece, following) if isinstance(item, Damage)]
+        if isinstance(piece, Chunk):
+            records, failures = decode_each(piece, _skip_no_ops(piece), metadata_records.decode)
+            damages = sorted(damages + failures, key=lambda damage: damage.position)
+            arrays = piece.arrays
+            if damages:
+                arrays = arrays._make(
+                    row[piece.arrays.position < damages[0].position] for row in arrays
+                )
+            entries = [
+                Entry(offset, int(arrays.max_timestamp_ms[index]), record)
+                for index, offset, record in records
+                if record is not None and index < len(arrays.position)
+            ]
+            if len(arrays.position):
+                yield piece._replace(arrays=arrays), entries
+        if damages:
+            yield damages[0], []
+            return
+
+
+def _skip_no_ops(chunk: Chunk) -> Array:
+    """Returns the data batches that hold anything but one no-op record."""
+    indices = find_data_batches(chunk)
+    is_no_op = chunk.arrays.size_bytes[indices] == HEADER.size + _NO_OP.itemsize
+    starts = chunk.arrays.position[indices[is_no_op]] - chunk.data_position + HEADER.size
+    is_no_op[is_no_op] = gather(chunk.data, _NO_OP.dtype, starts) == _NO_OP
+    return np.asarray(indices[~is_no_op])
