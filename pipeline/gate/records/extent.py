@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -13,8 +14,9 @@ from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
 from pipeline.inputs.inventory import LOG
 from pipeline.settings.patterns import fits, suggest
 from pipeline.silver.joins import Query
-from pipeline.silver.run import Run
+from pipeline.silver.run import Run, sum_by_replica
 from schemas import silver
+from schemas.codes import INTERNAL_TOPICS
 
 
 @dataclass
@@ -23,22 +25,27 @@ class TopicExtent:
 
     Attributes:
         gaps: Why records may be missing from what is compared, each in one sentence.
-        visible_ends: For each replica to read, the offset at which a read_committed consumer stops.
+        visible: For each replica to read, the offsets from its last hole to where a read_committed consumer stops.
         is_final: The brokers were stopped cleanly, so no record was still on its way.
     """
 
     gaps: list[str]
-    visible_ends: dict[ReplicaFacts, int] = field(default_factory=dict)
+    visible: dict[ReplicaFacts, range] = field(default_factory=dict)
     is_final: bool = False
 
 
 def find_extents(run: Run) -> dict[str, TopicExtent]:
-    """Returns the extent of each topic that a rule names. The silver tables must be written."""
-    topics = run.config.gate.records.topics
+    """Returns the extent of each topic that a rule names or matches. The silver tables must be written."""
+    copy = _Copy(run)
+    user_topics = sorted(copy.partitions.keys() - INTERNAL_TOPICS)
+    topics = {
+        topic: None
+        for pattern in run.config.gate.records.topics
+        for topic in fnmatch.filter(user_topics, pattern) or [pattern]
+    }
     if len({replica.copy for replica in run.facts if replica.topic in topics}) > 1:
         reason = "the input holds several copies of the cluster; audit one copy at a time"
         return {topic: TopicExtent([reason]) for topic in topics}
-    copy = _Copy(run)
     return {topic: copy.find_extent(topic) for topic in topics}
 
 
@@ -51,6 +58,7 @@ class _Copy:
         self.sources = {replica.replica_id: replica.source for replica in run.plan.replicas}
         self.partitions = _list_partitions(run)
         self.stable_offsets = _read_last_stable_offsets(run)
+        self.record_counts = sum_by_replica(run, "record_count")
         self.missing = {
             (piece.log_dir_path, piece.topic, piece.partition): piece.what
             for piece in find_missing_pieces(run.plan, run.ingested.segments)
@@ -74,7 +82,7 @@ class _Copy:
             if gap := self._find_missing_offsets(replica):
                 extent.gaps.append(gap)
             end_offset, cause = min(self._list_limits(replica))
-            extent.visible_ends[replica] = end_offset
+            extent.visible[replica] = range(self._find_start_offset(replica), end_offset)
             if end_offset < replica.log_end_offset:
                 extent.gaps.append(
                     f"read_committed consumers of {topic}-{replica.partition} stop at offset {end_offset}: {cause}"
@@ -121,12 +129,17 @@ class _Copy:
                 yield f"{topic} may have more partitions: the copy lacks a broker that holds a part of {other}"
                 return
 
+    def _find_start_offset(self, replica: ReplicaFacts) -> int:
+        """A log with a record at every offset is whole, even if the cleaner has gone over it."""
+        is_dense = self.record_counts[replica.replica_id] == replica.log_end_offset
+        return 0 if is_dense and not replica.log_start_offset else replica.history_start_offset
+
     def _find_missing_offsets(self, replica: ReplicaFacts) -> str | None:
         name = f"{replica.topic}-{replica.partition}"
         if replica.replica_id in self.unreadable:
             return f"{name} holds bytes that could not be read"
         missing = self.missing.get((replica.log_dir, replica.topic, replica.partition))
-        if missing is None and replica.history_start_offset > 0:
+        if missing is None and self._find_start_offset(replica) > 0:
             return (
                 f"{name} is complete only from offset {replica.history_start_offset} on "
                 "(retention, compaction, or segments that were not copied)"
@@ -154,7 +167,8 @@ def _list_partitions(run: Run) -> dict[str, set[int]]:
     }
     for log_dir in run.plan.log_dirs:
         named.update(log_dir.high_watermarks)
-    topics = {topic for topic, _ in named}.intersection(run.config.gate.records.topics)
+    patterns = ",".join(run.config.gate.records.topics)
+    topics = {topic for topic, _ in named if fits(topic, patterns)}
     columns = ("topic", "partition")
     only = {"status": {"not_copied"}, "topic": topics}
     rows = run.to_facts().summarise(

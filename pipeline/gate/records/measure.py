@@ -116,7 +116,7 @@ def measure_records(run: Run) -> dict[str, Any]:
     comparisons: list[Unique | SameKeys] = [*rules.unique, *rules.same_keys]
     offences: dict[str, Any] = {rule.name: {} for rule in comparisons}
     counts: dict[str, dict[str, int]] = {}
-    if any(extent.visible_ends for extent in extents.values()):
+    if any(extent.visible for extent in extents.values()):
         records = _read_records(run, extents).persist()
         try:
             for row in run.spark.sql(_TOPIC_COUNTS, records=records).collect():
@@ -145,16 +145,14 @@ def _read_records(run: Run, extents: Mapping[str, TopicExtent]) -> DataFrame:
 
     Reading begins after the last hole: an ABORT marker in a hole would make aborted records look committed.
     """
-    ends = {
-        replica: end for extent in extents.values() for replica, end in extent.visible_ends.items()
-    }
+    ends = {replica: end for extent in extents.values() for replica, end in extent.visible.items()}
     replicas = {replica.replica_id: replica for replica in ends}
     tasks, starts = list_record_tasks(run.plan, ends, run.ingested.keep_from, run.ingested.whole)
     ranges = {}
     for task in tasks:
         replica = replicas[task.replica_id]
-        start_offset = max(starts[task.segment_id], replica.history_start_offset)
-        ranges[task.segment_id] = _Range(replica.partition, start_offset, ends[replica])
+        start_offset = max(starts[task.segment_id], ends[replica].start)
+        ranges[task.segment_id] = _Range(replica.partition, start_offset, ends[replica].stop)
     hashed = hash_in_spark(run.spark, tasks, _hash_file, _HASHED, ranges)
     transactions = run.silver(silver.PARTITION_TXN)
     transaction_starts = run.spark.sql(
@@ -206,7 +204,7 @@ def _find_offences(
 
 def _summarise_topic(topic: str, extent: TopicExtent, counts: Mapping[str, int]) -> dict[str, Any]:
     gaps = extent.gaps[:EXAMPLES]
-    unread = sum(extent.visible_ends.values()) - counts.get("offsets", 0)
+    unread = sum(map(len, extent.visible.values())) - counts.get("offsets", 0)
     if unread and not gaps:
         gaps = [
             f"{format_count(abs(unread), 'record')} of {topic} could not "
