@@ -8,7 +8,10 @@ FindCoordinator is never sent: it creates the internal topics.
 from __future__ import annotations
 
 import io
+import math
+import re
 import socket
+import ssl
 import struct
 import time
 from collections import defaultdict
@@ -16,7 +19,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Self, TypeVar
 
 from kafka import errors
+from kafka.net.sasl import get_sasl_mechanism, msk, oauth
 from kafka.protocol import admin, consumer, metadata
+from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 from pipeline.cluster.connection import Address, Connection
 from pipeline.cluster.messages import (
@@ -25,14 +30,17 @@ from pipeline.cluster.messages import (
     ActiveProducer,
     EpochOffset,
     Fetched,
+    LoginFailed,
     Metadata,
     Partition,
     Refusal,
+    Resource,
     TopicPartition,
     Transaction,
     Unreachable,
     UnsupportedRequest,
 )
+from pipeline.cluster.sasl import MSK_IAM, OAUTHBEARER, Sasl
 from pipeline.version import VERSION
 
 _T = TypeVar("_T")
@@ -45,14 +53,20 @@ _VERSIONS = {
     consumer.OffsetForLeaderEpochRequest: (2, 4),
     admin.DescribeConfigsRequest: (1, 4),
     admin.DescribeLogDirsRequest: (1, 4),
+    admin.DescribeAclsRequest: (1, 3),
     admin.DescribeProducersRequest: (0, 0),
     admin.ListTransactionsRequest: (0, 0),
     admin.DescribeTransactionsRequest: (0, 0),
+    SaslHandshakeRequest: (1, 1),
+    SaslAuthenticateRequest: (0, 1),
 }
 """Every request that is sent after ApiVersions, with its oldest and newest usable version."""
 _CONSUMER, _ANY_REPLICA = -1, -2
 _TOPIC_CONFIG, _BROKER_CONFIG = 2, 4
-_LARGEST_ANSWER_BYTES = 1 << 30
+_ANY, _ALL_OPERATIONS, _DESCRIBE, _DENY = 1, 2, 8, 2
+_TLS_ALERT = b"\x15\x03"
+_HOSTNAME_MISMATCHES = (62, 64)
+_LARGEST_ANSWER_BYTES = 1 << 28
 _LARGEST_RESPONSE_HEADER_BYTES = 1024
 
 
@@ -317,6 +331,28 @@ class Client:
             for row in answer.transaction_states
         }
 
+    def list_denied_names(self, resource: Resource) -> list[str] | Refusal:
+        """Returns the names and prefixes on which an ACL denies Describe to anybody."""
+        answer = self._ask_any(
+            lambda channel: channel.ask(
+                admin.DescribeAclsRequest,
+                resource_type_filter=resource.value,
+                resource_name_filter=None,
+                pattern_type_filter=_ANY,
+                principal_filter=None,
+                host_filter=None,
+                operation=_ANY,
+                permission_type=_DENY,
+            )
+        )
+        if answer.error_code == errors.SecurityDisabledError.errno:
+            return []
+        return _read_error(answer) or [
+            row.resource_name
+            for row in answer.resources
+            if any(acl.operation in (_ALL_OPERATIONS, _DESCRIBE) for acl in row.acls)
+        ]
+
     def _find_channel(self, broker: int) -> _Channel:
         if broker not in self._brokers:
             self.read_metadata(())
@@ -353,6 +389,13 @@ class _Channel:
         self._throttled_until = 0.0
         self.throttled_ms = 0
         self.features: dict[str, int] = {}
+        self._session_end = math.inf
+        self._has_answered = False
+
+    def __str__(self) -> str:
+        target = self._connection.map_address(self._address)
+        name = "" if self._broker is None else f"broker {self._broker} at its advertised address "
+        return f"{name}{self._address}" + ("" if target == self._address else f" through {target}")
 
     @property
     def is_open(self) -> bool:
@@ -364,16 +407,14 @@ class _Channel:
             self._socket = None
 
     def open(self) -> Self:
+        if time.monotonic() > self._session_end:
+            self.close()
         if self._socket is None:
             try:
-                self._socket = socket.create_connection(
-                    self._connection.map_address(self._address), self._connection.connect_timeout_s
-                )
-                self._socket.settimeout(self._connection.request_timeout_s)
-                self._read_versions()
-            except OSError as error:
+                self._connect()
+            except BaseException:
                 self.close()
-                raise Unreachable(f"cannot reach {self._address}: {error}") from None
+                raise
         return self
 
     def choose_version(self, request_type: Any) -> int:
@@ -381,7 +422,9 @@ class _Channel:
         first, last = self.open()._versions.get(request_type.API_KEY, (0, -1))
         if max(oldest, first) > min(newest, last):
             name = request_type.name.removesuffix("Request")
-            raise UnsupportedRequest(f"{self._address} offers no usable version of {name}")
+            raise UnsupportedRequest(
+                f"{self} does not offer {name}: it is too old, or not a Kafka broker"
+            )
         return min(newest, last)
 
     def ask(self, request_type: Any, **fields: Any) -> Any:
@@ -392,10 +435,86 @@ class _Channel:
             answer = self._exchange(request_type(**fields))
         except OSError as error:
             self.close()
-            raise Unreachable(f"lost the connection to {self._address}: {error}") from None
+            is_closed = isinstance(error, ConnectionError | ssl.SSLEOFError)
+            if is_closed and self._has_answered:  # Brokers close idle connections.
+                return self.ask(request_type, **fields)
+            message = f"{self} did not answer ({_explain(error)})"
+            if is_closed and self._connection.sasl is None:
+                message += ": if it expects SASL, set security.protocol in --command-config"
+            raise Unreachable(message) from None
+        self._has_answered = True
         self.throttled_ms += answer.throttle_time_ms
         self._throttled_until = time.monotonic() + answer.throttle_time_ms / 1000
         return answer
+
+    def _connect(self) -> None:
+        connection = self._connection
+        self._session_end, self._has_answered = math.inf, False
+        try:
+            target = connection.map_address(self._address)
+            self._socket = socket.create_connection(target, connection.connect_timeout_s)
+        except (OSError, UnicodeError) as error:
+            message = f"cannot reach {self} ({_explain(error)})"
+            if self._broker is not None:
+                message += f": if it is up, add --map-address {self._address}=HOST:PORT"
+            raise Unreachable(message) from None
+        try:
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if connection.tls is not None:
+                context = connection.tls.build_context()
+                self._socket = context.wrap_socket(self._socket, server_hostname=self._address.host)
+            self._read_versions()
+            self._socket.settimeout(connection.request_timeout_s)
+            if connection.sasl is not None:
+                self._log_in(connection.sasl)
+        except OSError as error:
+            raise self._explain_handshake(error) from None
+
+    def _explain_handshake(self, error: OSError) -> LoginFailed | Unreachable:
+        if isinstance(error, ssl.SSLCertVerificationError):
+            if error.verify_code in _HOSTNAME_MISMATCHES:
+                return LoginFailed(
+                    f"the certificate of {self} is not made out to {self._address.host}: use its "
+                    "host name, with --map-address if that name cannot be reached"
+                )
+            return LoginFailed(
+                f"the certificate of {self} is not trusted ({error.verify_message}): "
+                "check ssl.truststore.location"
+            )
+        if isinstance(error, ssl.SSLError) and "ALERT" in (error.reason or ""):
+            return LoginFailed(
+                f"{self} refused the TLS handshake ({_explain(error)}): it may need a client "
+                "certificate that it trusts; check ssl.keystore.location"
+            )
+        hint = "the port and security.protocol"
+        if self._connection.tls is not None:
+            hint = "the port, security.protocol and the client certificate (ssl.keystore.location)"
+        return Unreachable(f"{self} did not answer ({_explain(error)}): if it is up, check {hint}")
+
+    def _log_in(self, sasl: Sasl) -> None:
+        handshake = SaslHandshakeRequest[self.choose_version(SaslHandshakeRequest)]
+        offer = self._exchange(handshake(sasl.mechanism))
+        if offer.error_code:
+            raise LoginFailed(
+                f"{self} does not take {sasl.mechanism} (it offers {', '.join(offer.mechanisms) or 'no SASL'}): "
+                "check security.protocol and sasl.mechanism"
+            )
+        request = SaslAuthenticateRequest[self.choose_version(SaslAuthenticateRequest)]
+        mechanism = _start_mechanism(sasl, self._address.host)
+        while not mechanism.is_done():
+            answer = self._exchange(request(mechanism.auth_bytes()))
+            if answer.error_code:
+                # The broker's own message may quote what was sent.
+                wrong = "user name or password" if "password" in sasl.options else "token"
+                raise LoginFailed(
+                    f"authentication failed at {self} ({sasl.mechanism}): wrong {wrong}; check sasl.jaas.config"
+                )
+            try:
+                mechanism.receive(answer.auth_bytes)
+            except (ValueError, KeyError):
+                raise LoginFailed(f"{self} gave an invalid {sasl.mechanism} answer") from None
+            if answer.session_lifetime_ms > 0:  # The broker ends the session then (KIP-368).
+                self._session_end = time.monotonic() + 0.8 * answer.session_lifetime_ms / 1000
 
     def _read_versions(self) -> None:
         answer = self._exchange(metadata.ApiVersionsRequest[3]("kafka-transaction-audit", VERSION))
@@ -411,7 +530,12 @@ class _Channel:
         self._correlation_id = (self._correlation_id + 1) % 2**31
         request.with_header(self._correlation_id, self._connection.client_id)
         self._socket.sendall(request.encode(header=True, framed=True))
-        size = int.from_bytes(self._receive(4))
+        prefix = bytes(self._receive(4))
+        if prefix.startswith(_TLS_ALERT):
+            raise LoginFailed(
+                f"{self} expects TLS: set security.protocol to SSL or SASL_SSL in --command-config"
+            )
+        size = int.from_bytes(prefix)
         if size > _LARGEST_ANSWER_BYTES:
             raise ConnectionError("its answer is not in Kafka's protocol")
         frame = self._receive(size)
@@ -433,6 +557,57 @@ class _Channel:
                 raise ConnectionResetError("it closed the connection")
             filled += received
         return buffer
+
+
+@oauth.AbstractTokenProvider.register
+class _TokenProvider:
+    def __init__(self, sasl: Sasl) -> None:
+        self.token = sasl.fetch_token
+        self.extensions = lambda: sasl.select_options("extension_")
+
+
+def _start_mechanism(sasl: Sasl, host: str) -> Any:
+    mechanism_type = get_sasl_mechanism(sasl.mechanism)
+    if sasl.mechanism == OAUTHBEARER:
+        return mechanism_type(sasl_oauth_token_provider=_TokenProvider(sasl))
+    if sasl.mechanism == MSK_IAM:
+        mechanism = mechanism_type(host=host, security_protocol="SASL_SSL")
+        # The library's own signing knows neither the profile nor the region in the host name.
+        mechanism.auth_bytes = lambda: _sign_msk_login(sasl, host)
+        return mechanism
+    user = sasl.options["username"]
+    if sasl.mechanism.startswith("SCRAM"):
+        user = user.replace("=", "=3D").replace(",", "=2C")  # RFC 5802
+    return mechanism_type(
+        sasl_mechanism=sasl.mechanism,
+        sasl_plain_username=user,
+        sasl_plain_password=sasl.options["password"],
+    )
+
+
+def _sign_msk_login(sasl: Sasl, host: str) -> bytes:
+    from botocore.exceptions import BotoCoreError, ClientError
+    from botocore.session import Session
+
+    in_host = re.search(r"\.([a-z0-9-]+)\.amazonaws\.com", host)
+    try:
+        session = Session(profile=sasl.options.get("awsProfileName"))
+        region = in_host[1] if in_host else session.get_config_variable("region")
+        if not region or (credentials := session.get_credentials()) is None:
+            raise LoginFailed(f"{MSK_IAM} needs AWS credentials and AWS_DEFAULT_REGION")
+        keys = credentials.get_frozen_credentials()
+    except (BotoCoreError, ClientError) as error:
+        raise LoginFailed(f"{MSK_IAM} got no AWS credentials ({type(error).__name__})") from None
+    signer = msk.AwsMskIamClient(host, keys.access_key, keys.secret_key, region, keys.token)
+    return bytes(signer.first_message())
+
+
+def _explain(error: Exception) -> str:
+    if isinstance(error, TimeoutError):
+        return "timed out"
+    if isinstance(error, ssl.SSLError):
+        return (error.reason or "it closed the connection").lower().replace("_", " ")
+    return getattr(error, "strerror", None) or str(error)
 
 
 def _read_error(row: Any) -> Refusal | None:

@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import NamedTuple
 
-from pipeline.errors import UsageError
+import javaproperties
+
+from pipeline.cluster.sasl import Sasl, read_sasl
+from pipeline.cluster.tls import Tls, read_tls
+from pipeline.errors import ConfigError, UsageError
 
 _ADDRESS = re.compile(r"(?:\w+://)?(?:\[([0-9a-fA-F:.%\w]+)\]|([\w.-]+))(?::([0-9]{1,5}))?")
 _ANY_PORT = 0
+_PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+_VARIABLE = re.compile(r"\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}")
 
 
 class Address(NamedTuple):
@@ -38,6 +46,8 @@ class Connection:
     client_id: str = "kafka-transaction-audit"
     connect_timeout_s: float = 5
     request_timeout_s: float = 30
+    tls: Tls | None = None
+    sasl: Sasl | None = None
 
     @property
     def bootstrap_server(self) -> str:
@@ -69,7 +79,72 @@ def load_connection(
                 f"--bootstrap-server needs a port, as in {address._replace(port=9092)}"
             )
     address_map = dict(_parse_mapping(pair) for text in map_address for pair in text.split(","))
-    return Connection(bootstrap, command_config, address_map)
+    connection = Connection(bootstrap, address_map=address_map)
+    if command_config is None:
+        return connection
+    try:
+        return _apply_properties(connection, os.path.expanduser(command_config))
+    except ConfigError as error:
+        raise ConfigError(f"{command_config}: {error}") from None
+
+
+def _apply_properties(connection: Connection, path: str) -> Connection:
+    written = _read_properties(path)
+    properties = {
+        name: _VARIABLE.sub(lambda variable: _resolve_variable(variable, written), value)
+        for name, value in written.items()
+    }
+    protocol = properties.get("security.protocol", "PLAINTEXT").upper()
+    if protocol not in _PROTOCOLS:
+        raise ConfigError(f"security.protocol has to be one of {', '.join(_PROTOCOLS)}")
+    return replace(
+        connection,
+        command_config=path,
+        client_id=properties.get("client.id") or connection.client_id,
+        connect_timeout_s=_read_seconds(properties, "socket.connection.setup.timeout.ms")
+        or connection.connect_timeout_s,
+        request_timeout_s=_read_seconds(properties, "request.timeout.ms")
+        or connection.request_timeout_s,
+        tls=read_tls(properties) if protocol.endswith("SSL") else None,
+        sasl=read_sasl(properties) if protocol.startswith("SASL") else None,
+    )
+
+
+def _read_properties(path: str) -> dict[str, str]:
+    try:
+        properties = javaproperties.loads(Path(path).read_bytes().removeprefix(b"\xef\xbb\xbf"))
+    except OSError as error:
+        raise ConfigError(f"cannot be read: {error.strerror}") from None
+    except ValueError:
+        raise ConfigError(
+            "a \\u is not followed by four hex digits: double the backslash"
+        ) from None
+    return {name: value.strip() for name, value in properties.items()}
+
+
+def _resolve_variable(variable: re.Match[str], properties: Mapping[str, str]) -> str:
+    """Resolves `${provider:path:key}` with Kafka's three config providers (KIP-297)."""
+    provider, path, key = variable.groups("")
+    java_class = properties.get(f"config.providers.{provider}.class")
+    if java_class is None:
+        return variable[0]
+    try:
+        if java_class.endswith(".EnvVarConfigProvider"):
+            return os.environ[key]
+        if java_class.endswith(".FileConfigProvider"):
+            return _read_properties(path)[key]
+        if java_class.endswith(".DirectoryConfigProvider"):
+            return Path(path, key).read_text(encoding="utf-8")
+    except (KeyError, OSError, UnicodeError, ConfigError):
+        raise ConfigError(f"{variable[0]} does not exist or cannot be read") from None
+    raise ConfigError(f"the config provider {java_class} is not supported")
+
+
+def _read_seconds(properties: Mapping[str, str], name: str) -> float:
+    text = properties.get(name, "0")
+    if not re.fullmatch(r"[0-9]{1,10}", text):
+        raise ConfigError(f"{name} has to be a number of milliseconds")
+    return int(text) / 1000
 
 
 def _parse_address(text: str, option: str) -> Address:

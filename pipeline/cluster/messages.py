@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import Enum
 from typing import NamedTuple
 from uuid import UUID
 
@@ -25,6 +26,13 @@ class LoginFailed(UsageError):
 
 class UnsupportedRequest(UsageError):
     """A broker is too old for a request, or a service does not offer it."""
+
+
+class Resource(Enum):
+    """A type of resource in ACLs."""
+
+    TOPIC = 2
+    TRANSACTIONAL_ID = 5
 
 
 class Refusal(NamedTuple):

@@ -1,0 +1,141 @@
+"""Turns the `sasl.*` settings of a Java client into credentials. No message repeats a secret value."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from importlib.util import find_spec
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from pipeline.errors import ConfigError
+
+OAUTHBEARER, MSK_IAM = "OAUTHBEARER", "AWS_MSK_IAM"
+_WITH_PASSWORD = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
+_OPTION = re.compile(r"""([\w.$-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;"']+)""")
+_MODULE = re.compile(r"[\w.$]+\s+(?:required|requisite|sufficient|optional)\s*;?", re.IGNORECASE)
+_ESCAPES = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
+_OAUTH_ALIASES = {
+    "tokenEndpoint": ("sasl.oauthbearer.token.endpoint.url", "oauth.token.endpoint.uri"),
+    "clientId": ("sasl.oauthbearer.client.credentials.client.id", "oauth.client.id"),
+    "clientSecret": ("sasl.oauthbearer.client.credentials.client.secret", "oauth.client.secret"),
+    "scope": ("sasl.oauthbearer.scope", "oauth.scope"),
+}
+"""Options of the login module that can also be given as a property of Kafka, or under Strimzi's name."""
+_FIXED_TOKEN, _UNSECURED_CLAIM = "oauth.access.token", "unsecuredLoginStringClaim_"
+_TOKEN_TIMEOUT_S = 10
+
+
+@dataclass(frozen=True)
+class Sasl:
+    """A mechanism, and the options of its JAAS login module."""
+
+    mechanism: str
+    options: Mapping[str, str] = field(repr=False)
+
+    def select_options(self, prefix: str) -> dict[str, str]:
+        """Returns the options that begin with a prefix, without it."""
+        return {
+            name.removeprefix(prefix): value
+            for name, value in self.options.items()
+            if name.startswith(prefix)
+        }
+
+    def fetch_token(self) -> str:
+        """Returns a token for OAUTHBEARER. It is asked for at each login, so it may expire during a long fetch."""
+        if endpoint := self.options.get("tokenEndpoint"):
+            if not endpoint.startswith("file:"):
+                return self._request_token(endpoint)
+            try:
+                return Path(unquote(urlsplit(endpoint).path)).read_text("latin-1").strip()
+            except OSError as error:
+                raise ConfigError(f"the OAuth token {endpoint}: {error.strerror}") from None
+        return self.options.get(_FIXED_TOKEN) or self._build_unsecured_token()
+
+    def _request_token(self, endpoint: str) -> str:
+        """Uses the grant `client_credentials` (KIP-768)."""
+        import requests  # Slow to import, and few need it.
+
+        name = f"the OAuth token endpoint at {urlsplit(endpoint).hostname}"
+        try:
+            answer = requests.post(
+                endpoint,
+                data={"grant_type": "client_credentials", "scope": self.options.get("scope")},
+                auth=(self.options["clientId"].encode(), self.options["clientSecret"].encode()),
+                timeout=_TOKEN_TIMEOUT_S,
+                allow_redirects=False,
+            )
+        except requests.exceptions.SSLError:
+            raise ConfigError(f"{name} is not trusted: set REQUESTS_CA_BUNDLE") from None
+        except requests.RequestException as error:
+            raise ConfigError(f"{name} cannot be reached ({type(error).__name__})") from None
+        try:
+            return str(answer.json()["access_token"])
+        except (ValueError, KeyError, TypeError):
+            raise ConfigError(
+                f"{name} gave no token (HTTP {answer.status_code}): check clientId, clientSecret and scope"
+            ) from None
+
+    def _build_unsecured_token(self) -> str:
+        """Builds the unsigned token that Kafka's default handler accepts on test clusters (KIP-255)."""
+        now_s = time.time_ns() // 10**9
+        claims = {"iat": now_s, "exp": now_s + 3600, **self.select_options(_UNSECURED_CLAIM)}
+        parts = (json.dumps(part).encode() for part in ({"alg": "none"}, claims))
+        return "".join(base64.urlsafe_b64encode(part).decode().rstrip("=") + "." for part in parts)
+
+
+def read_sasl(properties: Mapping[str, str]) -> Sasl:
+    """Reads the mechanism and its credentials, and checks that none is missing."""
+    mechanism = properties.get("sasl.mechanism", properties.get("sasl.mechanisms", "")).upper()
+    options = _parse_jaas(properties.get("sasl.jaas.config", ""))
+    if "IAMOAuthBearer" in properties.get("sasl.login.callback.handler.class", ""):
+        mechanism = MSK_IAM  # The same listener takes both mechanisms.
+    if mechanism in _WITH_PASSWORD:
+        for name in ("username", "password"):
+            options.setdefault(name, properties.get(f"sasl.{name}", ""))
+        _require(options, "username", "password")
+        if options.get("tokenauth", "").lower() == "true":
+            raise ConfigError("delegation tokens (tokenauth) are not supported")
+    elif mechanism == OAUTHBEARER:
+        for name, (kafka_name, strimzi_name) in _OAUTH_ALIASES.items():
+            if value := properties.get(kafka_name) or options.get(strimzi_name):
+                options[name] = value
+        if not options.keys() & {"tokenEndpoint", _FIXED_TOKEN, f"{_UNSECURED_CLAIM}sub"}:
+            raise ConfigError(
+                "OAUTHBEARER needs sasl.oauthbearer.token.endpoint.url: https://... or file:..."
+            )
+        if not options.get("tokenEndpoint", "file:").startswith("file:"):
+            _require(options, "clientId", "clientSecret")
+    elif mechanism == MSK_IAM:
+        if find_spec("botocore") is None:
+            raise ConfigError(f"{MSK_IAM} needs: pip install 'kafka-transaction-audit[msk]'")
+        if "awsRoleArn" in options:
+            raise ConfigError("awsRoleArn is not supported: use awsProfileName with a role_arn")
+    else:
+        supported = ", ".join((*_WITH_PASSWORD, OAUTHBEARER, MSK_IAM))
+        raise ConfigError(f"sasl.mechanism has to be one of {supported}")
+    return Sasl(mechanism, options)
+
+
+def _require(options: Mapping[str, str], *names: str) -> None:
+    if missing := [name for name in names if not options.get(name)]:
+        raise ConfigError(f"sasl.jaas.config has no {' and no '.join(missing)}")
+
+
+def _parse_jaas(text: str) -> dict[str, str]:
+    """Returns the options of `MODULE required name="value" ...;` (Kafka: `JaasConfig`)."""
+    if text and not _MODULE.fullmatch(_OPTION.sub("", text).strip()):
+        raise ConfigError(
+            'sasl.jaas.config has to look like: MODULE required name="value" name="value";'
+        )
+    return {name: _unquote(value) for name, value in _OPTION.findall(text)}
+
+
+def _unquote(value: str) -> str:
+    if value[0] not in "\"'":
+        return value
+    return re.sub(r"\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), value[1:-1])

@@ -1,0 +1,85 @@
+"""What a running cluster said about its open transactions, and `visit.json`, in which a fetched copy keeps that."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Literal
+
+from pydantic import TypeAdapter, ValidationError
+
+from pipeline.wire.errors import WireError
+
+VISIT_FILE = "visit.json"
+
+
+@dataclass(frozen=True)
+class Owner:
+    """The transactional id that holds a producer id, as its coordinator described it. `state` is Kafka's name."""
+
+    transactional_id: str
+    producer_epoch: int
+    state: str
+    start_ms: int
+    timeout_ms: int
+    lists_partition: bool
+
+
+@dataclass(frozen=True)
+class OpenTransaction:
+    """A partition transaction that was open, with one first offset, before and after the coordinators were asked.
+
+    Attributes:
+        broker: The leader that held it open.
+        last_timestamp_ms: The time of its last batch, usually by the producer's clock.
+        coordinator_epoch: That of the producer's last marker in the partition, or -1.
+        owner: None without a doubt means that no transactional id holds the producer id.
+        doubt: Why the answers do not show whether it hangs.
+    """
+
+    topic: str
+    partition: int
+    first_offset: int
+    producer_id: int
+    producer_epoch: int
+    broker: int
+    last_timestamp_ms: int
+    coordinator_epoch: int
+    log_start_offset: int
+    high_watermark: int
+    owner: Owner | None = None
+    doubt: str | None = None
+
+
+@dataclass(frozen=True)
+class Visit:
+    """One look at a cluster.
+
+    Attributes:
+        transaction_version: The level of the feature `transaction.version`.
+        examined: Topic -> partition -> an offset that it had reached before the visit. A transaction that began below
+            that offset has ended or is among `open_transactions`.
+        doubts: Why partitions were not examined, or may be hidden.
+        notes: Limits that do not change the verdict.
+    """
+
+    cluster_id: str | None
+    brokers: tuple[int, ...] = ()
+    transaction_version: int = 0
+    examined: dict[str, dict[int, int]] = field(default_factory=dict)
+    open_transactions: tuple[OpenTransaction, ...] = ()
+    doubts: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    version: Literal[1] = 1
+
+    def encode(self) -> bytes:
+        return TypeAdapter(Visit).dump_json(self)
+
+
+def read_visit(data: bytes) -> Visit:
+    """Decodes `visit.json`, or raises `WireError`."""
+    try:
+        return TypeAdapter(Visit).validate_json(data)
+    except ValidationError as error:
+        if any(problem["loc"] == ("version",) for problem in error.errors()):
+            raise WireError("a visit that a newer version has stored", "bad_version") from None
+        raise WireError("not a visit as fetch stores it: fetch again", "io") from None
