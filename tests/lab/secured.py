@@ -66,7 +66,9 @@ def write_stores(folder: Path, name: str) -> None:
         ".jks": jks.KeyStore.new("jks", [entry]).saves(PASSWORD),
         "-trust.pem": pem,
         "-trust.p12": pkcs12.serialize_java_truststore(trusted, lock),
-        "-trust.jks": jks.KeyStore.new("jks", [jks.TrustedCertEntry.new("ca", der)]).saves(PASSWORD),
+        "-trust.jks": jks.KeyStore.new("jks", [jks.TrustedCertEntry.new("ca", der)]).saves(
+            PASSWORD
+        ),
     }
     for suffix, data in files.items():
         (folder / f"{name}{suffix}").write_bytes(data)
