@@ -176,7 +176,7 @@ def _audit(config: Config, spark: Sequence[str]) -> AuditResult:
     interrupted = threading.Event()
     try:
         if config.stage in ("detect", "audit"):
-            unfinished.mark(config.output)
+            unfinished.mark(config.output, config.run_id)
         with show_progress() as begin_stage:
             begin_stage("starting Spark")
             result = _with_spark(config, spark, log, begin_stage, interrupted)

@@ -14,7 +14,7 @@ from pipeline import coverage_report as coverage
 from pipeline import findings as finding_rows
 from pipeline import lifecycle, workers
 from pipeline.detect import DETECTORS
-from pipeline.errors import UsageError
+from pipeline.errors import InputReadError, UsageError
 from pipeline.gate.policy import suppress
 from pipeline.gate.records.measure import measure_records
 from pipeline.ingest import bronze, redaction, segment_cache
@@ -57,7 +57,10 @@ def run(spark: SparkSession, config: Config, progress: Progress = _ignore_progre
         UsageError: Input that cannot be used, or an output root of another cluster.
     """
     with commits.remember_listings(), workers.use_spark(spark.sparkContext):
-        return _run(spark, config, progress)
+        try:
+            return _run(spark, config, progress)
+        except InputReadError as error:
+            raise (error if config.redact else error.name_file(error.path)) from None
 
 
 def _run(spark: SparkSession, config: Config, progress: Progress) -> AuditResult:
@@ -84,7 +87,7 @@ def _run(spark: SparkSession, config: Config, progress: Progress) -> AuditResult
     size = sum(file.size for file in plan.files)
     begin_stage(f"reading {len(plan.files)} files, {size >> 20} MiB", size)
     if config.stage in ("detect", "audit"):
-        unfinished.mark(config.output)
+        unfinished.mark(config.output, run_id)
     cache = _open_segment_cache(config, history)
     ingested = bronze.ingest(
         spark, plan, config.output, run_id, redacting and redacting.names, cache

@@ -39,6 +39,25 @@ class StorageError(AuditError):
     """An object store or the log of a Delta table cannot be read or written."""
 
 
+class InputReadError(StorageError):
+    """An object store did not deliver a file of the input. The message lacks its `path`, which may be private."""
+
+    def __init__(self, cause: str, path: str) -> None:
+        super().__init__(cause, path)
+        self.cause, self.path = cause, path
+
+    def __str__(self) -> str:
+        return str(self.name_file("a file"))
+
+    def name_file(self, name: str) -> StorageError:
+        """Returns the error with a name of the file that may be shown."""
+        return StorageError(f"{name} of the input could not be read: {self.cause}")
+
+
+class OutputChanged(AuditError):
+    """The tables no longer hold what an audit stored."""
+
+
 class OutputLocked(AuditError):
     """Another run holds the output root."""
 

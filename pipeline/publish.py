@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -87,6 +88,16 @@ def select_findings(findings: list[Finding], selection: Selection) -> list[Findi
     ]
 
 
+def digest_findings(findings: Iterable[Finding]) -> str:
+    """Hashes which findings a run has and how grave they are. Suppressions do not change the result."""
+    lines = sorted(
+        "{finding_id} {code} {class} {severity} {certainty} ".format_map(finding)
+        + (finding["status"] if finding["status"] in ("resolved", "not_seen") else "")
+        for finding in findings
+    )
+    return hashlib.sha256("\n".join(lines).encode()).hexdigest()
+
+
 def conclude(
     facts: dict[str, Any],
     config: Config,
@@ -126,6 +137,7 @@ def conclude(
         "exit_code": verdict.exit_code,
         "gate": _summarise_policy(judged, config.gate),
         "counts": count_findings(shown),
+        "findings_digest": digest_findings(findings),
         "could_not_judge": doubts,
         "expectations": [check.to_dict() for check in checks],
         "suppressions": suppressions,

@@ -7,13 +7,13 @@ from typing import Any, NamedTuple
 
 from pipeline import findings as finding_rows
 from pipeline import publish
-from pipeline.errors import UsageError
+from pipeline.errors import OutputChanged, UsageError
 from pipeline.findings import Finding
 from pipeline.gate.policy import suppress
 from pipeline.ingest import redaction
 from pipeline.publish import AuditResult
 from pipeline.report.causes import find_consequences
-from pipeline.report.latest import update_latest
+from pipeline.report.latest import read_latest, update_latest
 from pipeline.selection import check, check_read_topics, check_topics
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
@@ -25,6 +25,7 @@ from schemas import gold
 
 _JUDGEMENT_KEYS = ("verdict", "exit_code", "gate", "counts", "expectations", "suppressions")
 _VARYING_KEYS = ("timing", "judged_by", "has_unfinished_audit")
+_UNFINISHED = "the newest audit did not finish: run it again, or name an earlier run with --run-id"
 
 
 class CompletedRun(NamedTuple):
@@ -84,6 +85,9 @@ def report(config: Config) -> AuditResult:
 def gate(config: Config, arguments: list[str]) -> AuditResult:
     """Judges a run with the present settings, and updates its tables if the judgement changed."""
     run = load(config.output, config.run_id)
+    if config.run_id is None:
+        _check_is_newest(config.output)
+    _check_findings(config.output, run)
     summary = run.summary
     is_private = "redaction" in summary
     config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, summary), summary)
@@ -101,10 +105,14 @@ def gate(config: Config, arguments: list[str]) -> AuditResult:
     facts = {key: value for key, value in summary.items() if key not in _JUDGEMENT_KEYS}
     unmet = publish.explain_unmet_requirements(summary["gate"].get("require"), summary["detectors"])
     lost = facts.setdefault("lost_proofs", {})
-    policy_doubts = {*unmet, *lost.values()}
+    policy_doubts = {*unmet, *lost.values(), _UNFINISHED}
     facts["could_not_judge"] = [
         why for why in summary["could_not_judge"] if why not in policy_doubts
     ]
+    if summary.get("has_unfinished_audit") and (
+        config.run_id is None or run.run_id in unfinished.list_runs(config.output)
+    ):
+        facts["could_not_judge"].insert(0, _UNFINISHED)
     # The table still holds the statuses of the last judgement, and the same number of rows.
     result = publish.conclude(facts, config, findings, suppressions)
     result.summary["judged_by"] = {
@@ -123,6 +131,29 @@ def gate(config: Config, arguments: list[str]) -> AuditResult:
         publish.write_summary(result)
     update_latest(config.output, run.run_id)
     return result
+
+
+def _check_is_newest(output: str) -> None:
+    """Refuses to judge an earlier run in place of one that was deleted from `gold.run`."""
+    latest = read_latest(output)
+    if latest and latest not in {row["run_id"] for row in stored.read_completed_runs(output)}:
+        raise OutputChanged(
+            f"{output}: gold/run has lost the newest run, {sanitise(latest)}: audit again, or name an earlier run "
+            "with --run-id"
+        )
+
+
+def _check_findings(output: str, run: CompletedRun) -> None:
+    """Refuses findings that are not those of the audit. The run's verdict and files stay as they are."""
+    if digest := run.summary.get("findings_digest"):
+        is_whole = digest == publish.digest_findings(run.findings)
+    else:  # Earlier versions stored only counts.
+        is_whole = len(run.findings) >= sum(run.summary["counts"]["by_status"].values())
+    if not is_whole:
+        raise OutputChanged(
+            f"{output}: rows of run {run.run_id} in gold/finding were deleted or changed after its audit: restore "
+            "the table, or audit again. To accept a finding, suppress it"
+        )
 
 
 def _keep_record_rules(config: Config, summary: dict[str, Any]) -> Config:

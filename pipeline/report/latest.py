@@ -24,6 +24,12 @@ _FORWARD = """\
 """
 
 
+def read_latest(output: str) -> str | None:
+    """Returns the run that `runs/latest` points at."""
+    address = store.join(output, "runs", _FOLDER, "run_id")
+    return store.read_text(address).strip() if store.exists(address) else None
+
+
 def update_latest(output: str, run_id: str) -> None:
     """Points `runs/latest` at a completed run, unless there is a newer one."""
     if stored.read_completed_runs(output)[-1]["run_id"] != run_id:

@@ -1,0 +1,51 @@
+"""`gate` does not pass an output that lost what its audit stored, or whose newest audit did not finish."""
+
+import pytest
+from deltalake import DeltaTable
+
+from pipeline.coverage_report import count_findings
+from pipeline.storage import unfinished
+from tests.stored_output import RUN_ID, finding
+
+
+@pytest.mark.parametrize("new_values", [None, {"severity": "info"}, {"status": "resolved"}])
+def test_changed_findings_are_not_judged(output, new_values):
+    output.write(finding(), finding(severity="info", first_offset=5))
+    assert output.run("gate") == 1
+    table = DeltaTable(output.root / "gold/finding")
+    if new_values:
+        table.update(new_values=new_values)
+    else:
+        table.delete("severity = 'critical'")
+    for _ in range(2):
+        assert output.run("gate") == 4
+        assert "gold/finding" in output.stderr
+    assert output.read("summary.json")["verdict"] == "failed"
+    assert output.read_findings("severity") == ["critical", "info"]
+    table.restore(table.version() - 1)
+    assert output.run("gate") == 1
+
+
+def test_a_run_of_an_earlier_version_is_compared_with_its_counts(output):
+    output.write(counts=count_findings([finding()]))
+    assert output.run("gate") == 4
+
+
+def test_an_unfinished_audit_is_unknown_unless_another_run_is_named(output):
+    output.write()
+    unfinished.mark(str(output.root), "later")
+    assert output.run("gate") == 3
+    assert output.read("summary.json")["verdict"] == "unknown"
+    assert output.run("gate", "--run-id", RUN_ID) == 0
+    unfinished.mark(str(output.root), RUN_ID)
+    unfinished.mark(str(output.root))
+    assert output.run("gate", "--run-id", RUN_ID) == 3
+
+
+def test_an_earlier_run_does_not_stand_in_for_a_deleted_one(output):
+    output.write()
+    output.write(finding(), sequence=2, run_id="later")
+    assert output.run("gate") == 1
+    DeltaTable(output.root / "gold/run").delete("run_id = 'later'")
+    assert output.run("gate") == 4
+    assert "later" in output.stderr
