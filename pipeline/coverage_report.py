@@ -13,7 +13,7 @@ from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect import BY_CODE, DETECTORS
 from pipeline.detect.common.detector import Need
 from pipeline.inputs.input_check import describe_missing_logs
-from pipeline.inputs.inventory import EXPORT, LOG, Skipped
+from pipeline.inputs.inventory import EXPORT, Skipped
 from pipeline.silver.facts import Facts
 from pipeline.silver.joins import Query
 from pipeline.text import format_count
@@ -35,9 +35,13 @@ def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
     exported = {replica.replica_id for replica in facts.plan.replicas if replica.source == EXPORT}
     headers = {replica.topic for replica in facts.replicas if replica.replica_id not in exported}
     data_logs = "a data partition's .log files"
+    is_stripped = any(file.is_stripped for file in facts.plan.files)
     needs = {
         Need.BATCHES: (bool(headers - {TXN_TOPIC}), data_logs),
-        Need.RECORDS: (any(replica.source == LOG for replica in facts.plan.replicas), data_logs),
+        Need.RECORDS: (
+            any(replica.has_payloads for replica in facts.plan.replicas),
+            data_logs + " with their payloads" * is_stripped,
+        ),
         Need.SEGMENTS: (bool(headers), "any .log file"),
         Need.TRANSACTION_STATE: (TXN_TOPIC in topics, f"a partition of {TXN_TOPIC}"),
         Need.CONSUMER_OFFSETS: (OFFSETS_TOPIC in topics, f"a partition of {OFFSETS_TOPIC}"),

@@ -29,6 +29,7 @@ from pipeline.silver.facts import Facts
 from pipeline.text import format_count, plural
 from pipeline.wire.batch import NO_PRODUCER_ID
 from schemas import silver
+from schemas.codes import INTERNAL_TOPICS
 
 CODE = "content_duplicate"
 CLASSES = {
@@ -131,11 +132,26 @@ def _name_writer(record: Written) -> str:
     return f"Producer {record.producer_id} epoch {record.producer_epoch}"
 
 
+def _explain_unjudged(facts: Facts) -> str | None:
+    stripped = {replica.replica_id for replica in facts.plan.replicas if not replica.has_payloads}
+    count = sum(
+        replica.is_replayed and replica.topic not in INTERNAL_TOPICS
+        for replica in facts.replicas
+        if replica.replica_id in stripped
+    )
+    return (
+        f"judged except for {format_count(count, 'partition')} copied without payloads"
+        if count
+        else None
+    )
+
+
 DETECTOR = Detector(
     CODE,
     (Need.RECORDS, Need.DEEP),
     find,
     classes=CLASSES,
     advice=_ADVICE,
+    explain_unjudged=_explain_unjudged,
     refuted_by="the application's owners confirming that it meant to write both records",
 )

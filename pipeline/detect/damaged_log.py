@@ -47,6 +47,7 @@ from pipeline.replay.index_check import IndexProblem
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.text import plural
 from pipeline.wire.batch import is_damage
+from schemas.codes import INTERNAL_TOPICS
 
 CODE = "damaged_log"
 CLASSES = {
@@ -296,6 +297,14 @@ def _count_damage(facts: Facts) -> Iterator[str]:
         yield f"{topic}-{partition}: {count} damaged {plural(count, 'place')} ({label})"
 
 
+def _explain_unjudged(facts: Facts) -> str | None:
+    distrust = explain_distrust(facts)
+    if not any(file.is_stripped and file.topic not in INTERNAL_TOPICS for file in facts.plan.files):
+        return distrust
+    checksums = "except for the checksums of batches that were copied without payloads"
+    return f"{distrust}; and {checksums}" if distrust else f"judged {checksums}"
+
+
 DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
@@ -304,5 +313,5 @@ DETECTOR = Detector(
     advice=_ADVICE,
     refuted_by="another copy of the same files in which they fit",
     doubts={"cases of damage": _count_damage, "leftover segments": describe_leftovers},
-    explain_unjudged=explain_distrust,
+    explain_unjudged=_explain_unjudged,
 )

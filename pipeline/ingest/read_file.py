@@ -13,6 +13,7 @@ from pipeline.ingest.read_sidecar import read_sidecar_rows
 from pipeline.ingest.read_text import read_text_rows
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
+from pipeline.inputs.stripped import find_end, scan_file, scan_stripped
 from pipeline.replay.version_times import Level
 from pipeline.storage import files
 from pipeline.wire.altered import ALTERED, find_cause, find_cause_in_sidecar
@@ -46,6 +47,8 @@ def read_task(task: Task, *, headers_only: bool = False) -> Iterator[pa.RecordBa
 
 def scan_part(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
     """Yields the batches and the damaged places in the task's part of a segment."""
+    if task.is_stripped:
+        return scan_stripped(file, task.base_offset)
     return scan(
         file.read_at, file.size, start=task.start, end=task.end, first_offset=task.base_offset
     )
@@ -63,7 +66,10 @@ def _read_log(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
     try:
         with files.open_input(task.path) as file:
             version, stats.size = file.version, file.size
-            for piece in _scan_unless_altered(task, file):
+            if task.is_stripped:
+                stats.size = 0  # The size of the broker's file is known only at its end.
+            for piece in (scan_part if task.is_stripped else _scan_unless_altered)(task, file):
+                stats.size = max(stats.size, find_end(piece))
                 if isinstance(piece, Damage):
                     stats.add_damage(piece)
                     note(piece)
@@ -78,11 +84,13 @@ def _read_log(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
                     note(damage)
                     stats.add_undecoded_record(damage)
                 yield from rows
-            if stats.size != task.size or file.version != version:
+            if file.size != task.size or file.version != version:
                 note(Damage(task.start, 0, CHANGED, "changed during read"))
     except OSError as error:
         note(Damage(task.start, 0, *files.describe_error(error)))
     yield build_detail_batch(task, "scan", [stats.row(task.name, task.base_offset)])
+    for row in unreadable:
+        row["is_tail"] &= row["position"] + row["size_bytes"] >= stats.size
     if unreadable:
         yield build_detail_batch(task, "unreadable", unreadable)
 
@@ -115,7 +123,6 @@ def _read_indexes(task: Task) -> Iterator[IndexEntries]:
 
 
 def _build_damage_row(task: Task, damage: Damage, stats: SegmentStats) -> Row:
-    end = damage.position + damage.size_bytes
     return build_unreadable_row(
         task.name,
         damage.reason,
@@ -124,7 +131,7 @@ def _build_damage_row(task: Task, damage: Damage, stats: SegmentStats) -> Row:
         size_bytes=damage.size_bytes,
         after_offset=stats.find_offset_before(damage.position),
         next_offset=damage.next_offset_hint,
-        is_tail=end >= stats.size and damage.next_offset_hint is None,
+        is_tail=damage.next_offset_hint is None,
     )
 
 
@@ -139,7 +146,7 @@ def _read_snapshot_levels(path: str, end_offset: int) -> list[Level]:
     """Returns the feature levels in a `.checkpoint` of `__cluster_metadata`."""
     try:
         with files.open_input(path) as file:
-            snapshot = cluster_metadata.read_snapshot_levels(file.read_at, file.size)
+            snapshot = cluster_metadata.read_snapshot_levels(scan_file(file))
     except OSError:
         return []  # A broker fetches a snapshot again if it cannot read it.
     if snapshot.timestamp_ms is None:

@@ -50,6 +50,7 @@ class Task(NamedTuple):
     indexes: tuple[tuple[str, str], ...] = ()
     snapshot: tuple[str, int] | None = None
     is_active: bool = True
+    is_stripped: bool = False
 
     @property
     def cost(self) -> int:
@@ -91,9 +92,10 @@ def list_tasks(
             indexes=tuple(sorted(beside.items())),
             snapshot=snapshots.get(file.segment_id),
             is_active=file.base_offset >= newest.get(file.replica_id, 0),
+            is_stripped=file.is_stripped,
         )
         is_large = file.size >= 2 * part_bytes and file.segment_id not in whole
-        (large if is_large and "index" in beside else tasks).append(task)
+        (large if is_large and "index" in beside and not file.is_stripped else tasks).append(task)
     split = partial(_split_task, part_bytes)
     for parts in map_files(
         split, large, lambda log: estimate_cost(log.path, log.size // part_bytes)

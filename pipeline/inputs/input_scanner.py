@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
+from jobs.collect import HEADERS_SUFFIX
 from pipeline.inputs import exports, remote, text_input
 from pipeline.inputs.inventory import EXPORT, LOG, TEXT, ListedFile, Skipped
 from pipeline.inputs.metadata import LOG_DIR_FILES, PARTITION_FILES, read_metadata
@@ -173,6 +174,12 @@ class InputScanner:
         for base_name, file in files.items():
             if base_name in PARTITION_FILES or parse_file(base_name):
                 partition_files[base_name] = file
+            elif parse_file(original := base_name.removesuffix(HEADERS_SUFFIX)):
+                if original in files:
+                    self._skip(file, "headers of a segment that is there whole", "not_replayed")
+                else:
+                    shown = file.name.removesuffix(HEADERS_SUFFIX)
+                    partition_files[original] = file._replace(name=shown, is_stripped=True)
             elif base_name in LOG_DIR_FILES:
                 shown = add_label(self._label, name or self._make_relative(path))
                 self.log_dirs.setdefault(path, (shown, {}))[1][base_name] = file

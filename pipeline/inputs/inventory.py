@@ -12,6 +12,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from pipeline.inputs.file_tasks import estimate_cost, map_files
+from pipeline.inputs.manifest import Manifest
 from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.storage.files import get_digest, open_input
 
@@ -31,6 +32,7 @@ class ListedFile(NamedTuple):
     name: str
     size: int
     data: bytes | None = None
+    is_stripped: bool = False
 
 
 @dataclass(frozen=True)
@@ -44,6 +46,7 @@ class LogDir:
         is_clean_shutdown: `.kafka_cleanshutdown` exists.
         has_checkpoints: `replication-offset-checkpoint`, which holds the high watermarks, could be read.
         stop_epoch: The epoch of the broker when it stopped. Old brokers do not write it.
+        manifest: What `collect` or `fetch` noted, without its lists of files and problems.
     """
 
     path: str
@@ -59,6 +62,7 @@ class LogDir:
     recovery_points: Offsets = field(default_factory=dict)
     name: str = "."
     stop_epoch: int | None = None
+    manifest: Manifest | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +76,7 @@ class Replica:
         has_log: The directory holds a `.log` file.
         lost_segments: The base offsets of indexes whose `.log` is absent or has lost all its bytes, ascending.
         snapshot_offset: The offset in the name of the newest producer snapshot.
+        has_payloads: Its records can be read: it is a log, and none of its segments is stripped.
     """
 
     replica_id: int
@@ -89,6 +94,7 @@ class Replica:
     has_log: bool = True
     lost_segments: tuple[int, ...] = ()
     snapshot_offset: int | None = None
+    has_payloads: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +105,7 @@ class SourceFile:
         kind: log, index, timeindex, snapshot, txnindex or checkpoint.
         size: Its size in bytes when it was listed.
         segment_id: A hash of replica, kind and base offset.
+        is_stripped: It is a `.headers` file. Its name is that of the broker's file, its size is its own.
     """
 
     path: str
@@ -109,6 +116,7 @@ class SourceFile:
     replica_id: int
     segment_id: int
     topic: str
+    is_stripped: bool = False
 
 
 @dataclass(frozen=True)

@@ -13,12 +13,12 @@ from operator import attrgetter
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import TEXT, Replica, Skipped, SourceFile
 from pipeline.inputs.log_ends import read_last_offset
+from pipeline.inputs.stripped import scan_file
 from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.replay.controller import Controller
 from pipeline.storage.files import describe_error, is_forward_only, open_input
 from pipeline.wire.batch import Damage
 from pipeline.wire.internal_topics.cluster_metadata import Stretch, read_segment, read_snapshot
-from pipeline.wire.scan import scan
 from schemas.codes import METADATA_TOPIC
 
 _BYTES_WORTH_A_READ = 8 << 10
@@ -147,6 +147,6 @@ def _read_file(file: SourceFile) -> Stretch:
     read = read_segment if file.kind == "log" else read_snapshot
     try:
         with open_input(file.path) as opened:
-            return read(scan(opened.read_at, opened.size), file.base_offset)
+            return read(scan_file(opened), file.base_offset)
     except OSError as error:
         return Stretch([], 0, 0, Damage(0, file.size, *describe_error(error)))

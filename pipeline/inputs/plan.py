@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from jobs.collect import HEADERS_SUFFIX, MANIFEST
 from pipeline.errors import UsageError
 from pipeline.inputs import copies, disk_moves, input_check, metadata, remote
 from pipeline.inputs.input_scanner import InputScanner, ListedPartition, add_label
@@ -21,6 +22,7 @@ from pipeline.inputs.inventory import (
     SourceFile,
     compute_stable_id,
 )
+from pipeline.inputs.manifest import Manifest
 from pipeline.inputs.metadata import CLEAN_SHUTDOWN, HIGH_WATERMARKS, RECOVERY_POINTS, read_metadata
 from pipeline.inputs.metadata_log import read_histories
 from pipeline.text import redact, sanitise
@@ -168,7 +170,7 @@ def _choose_cluster_id(log_dirs: Iterable[LogDir], configured_id: str | None) ->
 
 
 def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
-    names = [*metadata.CHECKPOINTS, CLEAN_SHUTDOWN, metadata.META_PROPERTIES]
+    names = [*metadata.CHECKPOINTS, CLEAN_SHUTDOWN, metadata.META_PROPERTIES, MANIFEST]
     directories = (files for _, files in scanner.log_dirs.values())
     for path, contents in zip(scanner.log_dirs, read_metadata(directories, names, scanner.unread)):
         name, files = scanner.log_dirs[path]
@@ -193,7 +195,28 @@ def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
             cleaner_offsets=contents.get(metadata.CLEANER_OFFSETS, {}),
             recovery_points=contents.get(RECOVERY_POINTS, {}),
             stop_epoch=contents.get(CLEAN_SHUTDOWN),
+            manifest=_check_manifest(scanner, path, contents.get(MANIFEST)),
         )
+
+
+def _check_manifest(scanner: InputScanner, path: str, manifest: Manifest | None) -> Manifest | None:
+    """Notes as unread what a collected or fetched log directory lacks. Such a copy proves nothing by its time."""
+    if manifest is None:
+        return None
+    name, files = scanner.log_dirs[path]
+    sizes = {base_name: file.size for base_name, file in files.items()} | {
+        f"{os.path.basename(folder.path)}/{base_name}{HEADERS_SUFFIX * file.is_stripped}": file.size
+        for folder in scanner.partitions.values()
+        if folder.log_dir == path
+        for base_name, file in folder.files.items()
+    }
+    flaws = [
+        Skipped(add_label(name, file.removesuffix(HEADERS_SUFFIX)), "io", why)
+        for file, why in manifest.list_flaws(sizes)
+    ]
+    scanner.unread += flaws
+    is_live = manifest.is_live and not flaws
+    return manifest.model_copy(update={"files": {}, "problems": [], "is_live": is_live})
 
 
 def _build_replica(
@@ -230,6 +253,8 @@ def _build_replica(
         name=add_label(folder.label, folder.name),
         source=folder.source,
         has_log=bool(offsets["log"]),
+        has_payloads=folder.source == LOG
+        and not any(file.is_stripped for file in folder.files.values()),
         lost_segments=tuple(sorted(lost)),
         snapshot_offset=max(offsets["snapshot"], default=None),
     )
@@ -257,6 +282,7 @@ def _list_current_files(
                 replica_id=replica.replica_id,
                 segment_id=compute_stable_id(replica.replica_id, segment.kind, segment.base_offset),
                 topic=replica.topic,
+                is_stripped=file.is_stripped,
             )
         elif segment := parse_file(base_name):
             state = replica.suffix or segment.suffix or "replaced"

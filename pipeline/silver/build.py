@@ -16,6 +16,7 @@ from pipeline.coverage.earlier_copies import read_stored_ends
 from pipeline.coverage.replica_facts import collect_replica_facts, set_frontiers
 from pipeline.ingest import bronze
 from pipeline.ingest.bronze import Ingested
+from pipeline.inputs.manifest import find_copy_started_ms
 from pipeline.inputs.plan import Plan
 from pipeline.settings.config import Config
 from pipeline.silver import (
@@ -51,6 +52,9 @@ def prepare_run(
     `earlier` holds the rows of `gold.run` of completed runs that name topics as this one does, oldest first.
     """
     output = config.output
+    if config.copy_started_ms is None:
+        started_ms = find_copy_started_ms(log_dir.manifest for log_dir in plan.log_dirs)
+        config = config.model_copy(update={"copy_started_ms": started_ms})
     plan = verify_clean_stops(plan, ingested.segments)
     damaged = {
         row["replica_id"]

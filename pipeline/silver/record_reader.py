@@ -19,7 +19,7 @@ from pipeline.ingest.shares import divide_tasks, pack_shares, unpack_shares
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan
 from pipeline.storage.arrow import to_arrow
-from pipeline.storage.files import EXPORT, TEXT, get_kind, open_input
+from pipeline.storage.files import open_input
 from pipeline.wire.arrays import Chunk
 from schemas.codes import INTERNAL_TOPICS
 
@@ -39,10 +39,9 @@ def list_record_tasks(
         for replica in facts
         if replica.is_replayed and replica.topic not in INTERNAL_TOPICS
     }
+    readable = {replica.replica_id for replica in plan.replicas if replica.has_payloads}
     files = tuple(
-        file
-        for file in plan.files
-        if file.replica_id in starts and get_kind(file.path) not in (TEXT, EXPORT)
+        file for file in plan.files if file.replica_id in starts and file.replica_id in readable
     )
     tasks = list_tasks(replace(plan, files=files), ("log",), whole=whole)
     return tasks, {

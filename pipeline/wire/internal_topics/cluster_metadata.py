@@ -18,12 +18,10 @@ import numpy as np
 from pipeline.wire.arrays import Array, Chunk, gather
 from pipeline.wire.batch import Damage
 from pipeline.wire.cursor import Cursor
-from pipeline.wire.examine import ReadAt
 from pipeline.wire.header import HEADER
 from pipeline.wire.internal_topics import metadata_records
 from pipeline.wire.internal_topics.keyed import Decoded, decode_each, find_data_batches
 from pipeline.wire.internal_topics.metadata_records import MetadataRecord
-from pipeline.wire.scan import scan
 
 _FRAME = b"\x01\x0c\x00"
 """Frame version 1, api key 12, record version 0: each an unsigned varint of one byte."""
@@ -85,16 +83,16 @@ def decode_feature_levels(chunk: Chunk) -> Decoded[FeatureLevel]:
 def _find_candidates(chunk: Chunk) -> Array:
     """Returns the batches that are compressed or contain the frame of a feature level."""
     headers = chunk.arrays
-    positions = [match.start() + chunk.data_position for match in _FRAMES.finditer(chunk.data)]
-    matching = np.searchsorted(headers.position, np.array(positions, np.int64), "right") - 1
+    positions = [match.start() for match in _FRAMES.finditer(chunk.data)]
+    matching = np.searchsorted(chunk.locate()[0], np.array(positions, np.int64), "right") - 1
     candidates = np.union1d(matching, np.flatnonzero(headers.codec > 0))
     return np.intersect1d(candidates, find_data_batches(chunk), assume_unique=True)
 
 
-def read_snapshot_levels(read_at: ReadAt, size: int) -> SnapshotLevels:
+def read_snapshot_levels(pieces: Iterable[Chunk | Damage]) -> SnapshotLevels:
     """Reads the beginning of a `.checkpoint`, because `MetadataImage` writes the features first."""
     timestamp_ms = None
-    for piece in scan(read_at, size):
+    for piece in pieces:
         if not isinstance(piece, Chunk):
             break
         timestamp_ms = timestamp_ms or _read_contained_ms(piece)
@@ -170,7 +168,8 @@ def _decode_until_damage(
 def _skip_no_ops(chunk: Chunk) -> Array:
     """Returns the data batches that hold anything but one no-op record."""
     indices = find_data_batches(chunk)
-    is_no_op = chunk.arrays.size_bytes[indices] == HEADER.size + _NO_OP.itemsize
-    starts = chunk.arrays.position[indices[is_no_op]] - chunk.data_position + HEADER.size
+    starts, sizes = chunk.locate(indices)
+    is_no_op = sizes == HEADER.size + _NO_OP.itemsize
+    starts = starts[is_no_op] + HEADER.size
     is_no_op[is_no_op] = gather(chunk.data, _NO_OP.dtype, starts) == _NO_OP
     return np.asarray(indices[~is_no_op])

@@ -13,6 +13,7 @@ from pipeline.wire.internal_topics.cluster_metadata import (
     decode_feature_levels,
     read_snapshot_levels,
 )
+from pipeline.wire.scan import scan
 from tests import builders
 from tests.builders import Rec
 from tests.recordings import recording
@@ -48,10 +49,10 @@ def test_a_record_that_only_looks_like_a_level() -> None:
 )
 def test_a_snapshot_begins_with_the_levels(contained_ms: int, timestamp_ms: int | None) -> None:
     data = builders.metadata_snapshot({"metadata.version": 21, "group.version": 1}, contained_ms)
-    snapshot = read_snapshot_levels(read_from(data), len(data))
+    snapshot = read_snapshot_levels(scan(read_from(data), len(data)))
     levels = [FeatureLevel("metadata.version", 21), FeatureLevel("group.version", 1)]
     assert snapshot == SnapshotLevels(timestamp_ms, levels)
-    assert read_snapshot_levels(read_from(b""), 0) == SnapshotLevels(None, [])
+    assert read_snapshot_levels(scan(read_from(b""), 0)) == SnapshotLevels(None, [])
 
 
 @pytest.mark.parametrize(
@@ -62,5 +63,5 @@ def test_real_controllers(name: str, level: int) -> None:
     levels = dict(level for _, level in read_levels(log.read_bytes()))
     assert levels["metadata.version"] == level
     boot = (log.parents[1] / "bootstrap.checkpoint").read_bytes()
-    snapshot = read_snapshot_levels(read_from(boot), len(boot))
+    snapshot = read_snapshot_levels(scan(read_from(boot), len(boot)))
     assert dict(snapshot.levels) == levels
