@@ -19,6 +19,7 @@ from pipeline.report.advice import format_show_command
 from pipeline.report.answers import questions
 from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.mentions import find_mentions, parse_place
+from pipeline.report.answers.pasted import describe_pasted
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import build_timelines
@@ -78,6 +79,9 @@ def run(question: str, output: str) -> int:
             transactional id, application, producer id, group, detector or class; or a text that names some of
             these. Empty lists all findings.
 
+    Returns:
+        0, or 3 if only a pasted table or dump could be read, because no run knows what it names.
+
     Raises:
         UsageError: Nothing matches, or several findings have that prefix.
     """
@@ -87,8 +91,9 @@ def run(question: str, output: str) -> int:
         if unfinished.is_marked(output):
             raise UsageError(f"no run in {sanitise(output)}: its first audit has not finished")
         advice = find_mentions(question).advise_copy()
-        raise UsageError(
-            f"no run in {sanitise(output)}: --output names the folder of an audit. {advice}"
+        return _show_text_alone(
+            question,
+            f"no run in {sanitise(output)}: --output names the folder of an audit. {advice}",
         )
     if _ID.fullmatch(question) and any(_show_by_id(question, stored) for stored in runs):
         return 0
@@ -98,7 +103,9 @@ def run(question: str, output: str) -> int:
         copies = open_copies(newest.root, summary, findings)
         is_answered = _show_answer(question, newest, copies, findings)
         if not is_answered and not _show_pasted(question, copies, newest.root):
-            raise UsageError(_explain_no_match(question, summary, copies, findings))
+            return _show_text_alone(
+                question, _explain_no_match(question, summary, copies, findings)
+            )
     else:
         heading = f"Findings of run {newest.run_id}: {len(findings) or 'none'}"
         finding_text.print_names(target, heading, sort_findings(findings))
@@ -108,6 +115,16 @@ def run(question: str, output: str) -> int:
             target, f"{count} in scope could not be judged: see summary.json", "yellow"
         )
     return 0
+
+
+def _show_text_alone(text: str, reason: str) -> int:
+    lines = describe_pasted(find_mentions(text))
+    if not lines:
+        raise UsageError(reason)
+    screen.print_labelled(
+        screen.make_console(), [("UNKNOWN", f"Only the text was read; {reason}"), *lines]
+    )
+    return 3
 
 
 def read_pasted(file: str) -> str:
@@ -190,7 +207,7 @@ def _show_pasted(text: str, copies: Sequence[CopyTables], output: str) -> bool:
     if not re.search(r"[\s=]", text):
         _show_errors(text)
         return False
-    target, mentions = screen.make_console(), find_mentions(text)
+    target, mentions = screen.make_console(), questions.read_text(copies, text)
     subjects = questions.list_questions(copies, mentions)
     answers = {subject: questions.answer(copies, subject) for subject in subjects[:MAX_QUESTIONS]}
     for lines in filter(None, [questions.answer_timeouts(copies, subjects), *answers.values()]):
@@ -207,6 +224,12 @@ def _show_pasted(text: str, copies: Sequence[CopyTables], output: str) -> bool:
         screen.print_labelled(
             target, [("UNKNOWN", f"The run has nothing about {', '.join(absent)}. {advice}")]
         )
+    if unused := list(dict.fromkeys(mentions.unused)):
+        advice = "Ask for TOPIC-PARTITION@OFFSET, or for TRANSACTIONAL_ID epoch N."
+        screen.print_labelled(target, [("Warning", f"Not used: {join_some(unused)}. {advice}")])
+    if pasted := describe_pasted(mentions):
+        note = "The text may be older or newer than the copy. By itself it shows:"
+        screen.print_labelled(target, [("Note", note), *pasted])
     printed = " ".join(line.text for lines in answers.values() for line in lines)
     for finding in sort_findings(copies[0].findings):
         if finding["finding_id"][:12] in printed:
@@ -228,7 +251,7 @@ def _explain_no_match(
     question: str, summary: dict[str, Any], copies: Sequence[CopyTables], findings: list[Finding]
 ) -> str:
     mentions = find_mentions(question)
-    is_name = "\n" not in question and len(question) < 300
+    is_name = "\n" not in question and len(question) < 300 and not mentions.rows
     subject = question if is_name else join_some(mentions.list_subjects()) or "this text"
     message = f"run {summary['run_id']} has nothing about {subject}"
     if is_name:

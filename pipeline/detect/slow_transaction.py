@@ -29,6 +29,7 @@ from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, Place, cite, cite_coordinator, pick
+from pipeline.detect.common.left_behind import find_left_behind
 from pipeline.replay.application import FLINK, identify_application
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.activity import CoordinatorActivity, compute_waited_ms
@@ -109,12 +110,16 @@ def find(facts: Facts) -> Iterator[Finding]:
     counts = facts.summarise(Query(silver.TRANSACTION, _ID, only=only), _ID)
     totals = {itemgetter(*_ID)(row): row["count"] for row in counts}
     hidden = group_rows(_count_hidden_records(facts, timed_out["producer_id"].to_pylist()), *_ID)
+    open_ids = set(examples.filter(field("is_open"))["transactional_id"].to_pylist())
+    left_behind = find_left_behind(facts.list_readers, open_ids)
     for row, (_, histogram) in zip(examples.to_pylist(), split_rows(histograms, *key), strict=True):
         copy, name = itemgetter(*_ID)(row)
         row["subject"] = (
             f"{row['count']} of {format_count(totals[copy, name], 'transaction')} of {name}"
         )
         row["application"] = identify_application(name, limits.application_pattern)
+        overtaken = left_behind.get((copy, name)) if row["is_open"] else None
+        row["advice"] = overtaken.advise() if overtaken else _ADVICE[row["label"]]
         if row["label"] == "timed_out":
             yield _describe_timed_out(row, histogram, hidden[copy, name])
         else:
@@ -288,7 +293,7 @@ def _describe_timed_out(row: Row, histogram: pa.Table, hidden: list[Row]) -> Fin
             f"hidden from read_committed consumers for good: {ranges}."
         )
         if application.framework == FLINK:
-            fault += " If the job was restored later from a checkpoint that includes them, they are lost."
+            fault += " If a Flink job was restored later from a checkpoint that includes them, they are lost."
     else:
         fault += "The copy holds none of the records."
     places = [cite_coordinator(row, "first_step_offset", "first record of the first one")]
@@ -303,7 +308,13 @@ def _describe(row: Row, title: str, fault: str, places: list[Place]) -> Finding:
         topic=TXN_TOPIC,
         places=places,
         **pick(
-            row, *_ID, "label", "producer_id", "producer_epoch", partition="coordinator_partition"
+            row,
+            *_ID,
+            "label",
+            "advice",
+            "producer_id",
+            "producer_epoch",
+            partition="coordinator_partition",
         ),
         **pick(row, first_timestamp_ms="ongoing_ms", last_timestamp_ms="complete_ms"),
     )

@@ -25,6 +25,7 @@ from pipeline.wire.dump_text.reader import (
     is_dump,
     parse,
 )
+from pipeline.wire.dump_text.shortened import DUMP_COMMAND, describe_transactions
 from pipeline.wire.dump_text.tools import describe_non_dump, parse_tool_output
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import MIB
@@ -167,7 +168,10 @@ def _describe_flaws(text: bytes, flawed_lines: dict[str, list[int]]) -> Iterator
         if reason == _BROKEN and _is_wrapped(text, set(numbers)):
             yield reason, f"{_WRAPPED} {where}"
         elif reason in _FLAWS:
-            yield reason, f"{format_count(len(numbers), 'line')} {_FLAWS[reason]} {where}"
+            detail = f"{format_count(len(numbers), 'line')} {_FLAWS[reason]} {where}"
+            if reason == _BROKEN and (shown := describe_transactions(_read_line_starts(text))):
+                detail += f"; transactions in the text: {join_first(shown, _SHOWN_TRANSACTIONS)}"
+            yield reason, f"{detail}; give the whole output of {DUMP_COMMAND}"
 
 
 def _is_wrapped(text: bytes, broken_lines: set[int]) -> bool:

@@ -4,6 +4,8 @@ Frameworks make ids by rule. Kafka Streams: `<application.id>-<task>` under exac
 `<application.id>-<process uuid>-<thread>` under exactly_once_v2. Kafka Connect: `connect-cluster-<group.id>` of a
 worker, `<group.id>-<connector>-<task>` of a source task (KIP-618); the latter is recognised by its worker's id.
 Flink: `<prefix>-<subtask>-<checkpoint>` (KafkaSink), `<task>-<32 hex digits>-<number>` (FlinkKafkaProducer).
+
+Anybody can choose such an id, so its form alone gives only a guess.
 """
 
 from __future__ import annotations
@@ -13,7 +15,8 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import NamedTuple
 
-FLINK = "Flink"
+FLINK, STREAMS = "Flink", "Kafka Streams"
+FLINK_SINK_ID = re.compile(r"(?P<application>.+)-\d+-\d+")
 _CONNECT_WORKER = "connect-cluster-"
 _UUID = r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
 _RULES = (
@@ -21,7 +24,7 @@ _RULES = (
     ("Kafka Streams v1", re.compile(r"(?P<application>.+?)-(?:\w+__)?\d+_\d+")),
     ("Connect worker", re.compile(rf"{_CONNECT_WORKER}(?P<application>.+)")),
     (FLINK, re.compile(r"(?P<application>.+)-[0-9a-f]{32}-\d+")),
-    (FLINK, re.compile(r"(?P<application>.+)-\d+-\d+")),
+    (FLINK, FLINK_SINK_ID),
     ("", re.compile(rf"(?P<application>.+?)[-_.]{_UUID}(?:[-_.]\d+)?")),
     ("", re.compile(r"(?P<application>.+?)[-_.]\d+")),
 )
@@ -32,18 +35,25 @@ class Application(NamedTuple):
 
     name: str
     framework: str = ""
+    is_guess: bool = True
 
     def __str__(self) -> str:
+        if self.framework and self.is_guess:
+            return f"{self.name} (looks like {self.framework}, a guess)"
         return f"{self.name} ({self.framework})" if self.framework else self.name
 
 
 @lru_cache(maxsize=65_536)
 def identify_application(
-    transactional_id: str, pattern: str | None = None, connect_groups: frozenset[str] = frozenset()
+    transactional_id: str,
+    pattern: str | None = None,
+    connect_groups: frozenset[str] = frozenset(),
+    offset_senders: frozenset[str] = frozenset(),
 ) -> Application:
     """Recognises the application of an id.
 
     The configured pattern has a group `application` and is tried first. The groups come from `find_connect_groups`.
+    `offset_senders` are applications whose transactions commit offsets of the group of their name, as Streams does.
     """
     span = _match_rules(transactional_id, pattern)
     start, end, framework = span or (0, len(transactional_id), "")
@@ -52,8 +62,11 @@ def identify_application(
         connector.startswith(f"{group}-") for group in connect_groups
     )
     if is_task and framework is not None:
-        return Application(connector, "Connect source")
-    return Application(transactional_id[start:end], framework or "")
+        return Application(connector, "Connect source", is_guess=False)
+    name, framework = transactional_id[start:end], framework or ""
+    return Application(
+        name, framework, is_guess=not (framework.startswith(STREAMS) and name in offset_senders)
+    )
 
 
 def _match_rules(transactional_id: str, pattern: str | None) -> tuple[int, int, str | None] | None:
@@ -72,10 +85,16 @@ def find_connect_groups(transactional_ids: Iterable[str]) -> frozenset[str]:
     return frozenset(name.removeprefix(_CONNECT_WORKER) for name in workers)
 
 
-def application_name(transactional_id: str, pattern: str | None = None) -> str:
+def application_name(
+    transactional_id: str, pattern: str | None = None, *, marks_guess: bool = False
+) -> str:
     """Returns the application of an id with its framework, or an empty text if the id shows none."""
     recognised = identify_application(transactional_id, pattern)
-    return "" if recognised.name == transactional_id else str(recognised)
+    return (
+        ""
+        if recognised.name == transactional_id
+        else str(recognised._replace(is_guess=marks_guess))
+    )
 
 
 def locate_application(transactional_id: str, pattern: str | None) -> tuple[int, int, bool] | None:

@@ -98,7 +98,7 @@ def format_location(finding: Finding) -> str:
 
 def name_application(finding: Finding, pattern: str | None) -> str:
     """Returns the application that the transactional id shows, if any. `pattern` is `health.application_pattern`."""
-    return application_name(finding["transactional_id"] or "", pattern)
+    return application_name(finding["transactional_id"] or "", pattern, marks_guess=True)
 
 
 def list_fields(finding: Finding, pattern: str | None) -> Row:

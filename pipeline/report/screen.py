@@ -11,6 +11,7 @@ from typing import TextIO
 from rich.console import Console
 from rich.text import Text
 
+from pipeline.report.words import COMMAND
 from pipeline.text import sanitise
 
 WIDTH = 80
@@ -55,7 +56,10 @@ def print_line(target: Console, text: str, style: str = "", prefix: str = "") ->
 def print_labelled(target: Console, lines: Iterable[tuple[str, str]]) -> None:
     """Prints texts beside their labels."""
     for label, text in lines:
-        print_line(target, text, COLOURS.get(label.lower(), ""), f"{label:9} ")
+        if label == COMMAND:
+            print_whole(target, f"{label:9} {text}")
+        else:
+            print_line(target, text, COLOURS.get(label.lower(), ""), f"{label:9} ")
 
 
 def print_whole(target: Console, text: str, style: str = "") -> None:

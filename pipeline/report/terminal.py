@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import shlex
 from collections.abc import Iterator
 from typing import Protocol
 
@@ -15,8 +17,9 @@ from pipeline.report.advice import format_show_command
 from pipeline.report.examples import format_reference, group_by_cause, sort_findings
 from pipeline.report.finding_text import print_list_entry
 from pipeline.report.screen import COLOURS, make_console, print_labelled, print_line, print_whole
-from pipeline.report.words import Line, Row, join_some, mention_rest, shorten
+from pipeline.report.words import COMMAND, Line, Row, join_some, mention_rest, shorten
 from pipeline.storage import store
+from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 from schemas.gold import CURRENT
 
 MAX_SHOWN = 5
@@ -48,7 +51,7 @@ def render(result: Result, target: Console) -> None:
     if run_text.has_no_log(summary):
         reason, *others = summary["could_not_judge"]
         print_line(target, f"{verdict}: {reason}", style)
-        print_labelled(target, _list_unchecked(others))
+        print_labelled(target, [*_list_unchecked(others), *_list_steps_for_text(summary)])
         return
     headline = run_text.describe_verdict(summary)
     if selection := run_text.describe_selection(summary):
@@ -71,6 +74,20 @@ def render(result: Result, target: Console) -> None:
         output, launcher = store.parent(store.parent(result.output_dir)), get_launcher()
         print_whole(target, f"Next      {format_show_command(notable[0], output, launcher)}")
         print_whole(target, f"          {launcher} explain {notable[0]['code']}")
+    print_labelled(target, _list_steps_for_text(summary))
+
+
+def _list_steps_for_text(summary: Row) -> Iterator[Line]:
+    """Yields the next command where the input was a shortened dump or the table of a tool."""
+    reasons = " ".join(summary["could_not_judge"])
+    if DUMP_COMMAND in reasons:
+        yield Line(COMMAND, DUMP_COMMAND)
+    elif any(
+        f"output of kafka-{tool}.sh" in reasons for tool in ("transactions", "consumer-groups")
+    ):
+        path, *others = summary["input"]["paths"]
+        file = shlex.quote(path) if not others and os.path.isfile(path) else "FILE"
+        yield Line(COMMAND, f"{get_launcher()} show --from={file}")
 
 
 def _list_unchecked(reasons: list[str]) -> list[Line]:

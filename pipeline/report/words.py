@@ -10,6 +10,8 @@ from typing import Any, NamedTuple
 Row = dict[str, Any]
 MAX_NAMED = 3
 """How many places or findings a sentence names. It counts the others."""
+COMMAND = "Next"
+"""The label of a line that is a command, and so is never wrapped."""
 
 
 class Line(NamedTuple):

@@ -117,7 +117,10 @@ def test_workers_come_and_go(lab: Lab, workers: list[Worker]) -> None:
     _check_exactly_once(lab)
     copied = lab.check("beside")
     assert copied.faults == set()
-    assert copied.list_applications() == {f"{GROUP} (Connect worker)", f"{GROUP}-{CONNECTOR}"}
+    assert copied.list_applications() == {
+        f"{GROUP} (looks like Connect worker, a guess)",
+        f"{GROUP}-{CONNECTOR}",
+    }
     lab.check_stopped()
 
 

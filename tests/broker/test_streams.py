@@ -99,7 +99,7 @@ def test_instances_come_and_go(lab: Lab, instances: list[Program], case: tuple[s
     assert copied.faults == set()
     assert copied.read_offsets(APPLICATION) == lab.ask.fetch_offsets(APPLICATION)
     assert copied.list_record_types(APPLICATION) & {2, 17} == {2 if case[1] == "classic" else 17}
-    assert copied.list_applications() == {f"{APPLICATION} (Kafka Streams v2)"}
+    assert copied.list_applications() == {f"{APPLICATION} (looks like Kafka Streams v2, a guess)"}
     for instance in instances:
         instance.stop()
     lab.settle()

@@ -89,13 +89,16 @@ def _open_copy(output: Path, name: str) -> CopyTables:
         ("h-topic", ["BLOCKED", "h-topic-1 at offset 6", "h-topic-2@6, h-topic-3@8, h-topic-5@6"]),
         ("424242", ["OPEN", "h-topic-2 offset 6", "No coordinator in the copy knows"]),
         ("f-1", ["COMMITTED", "2 committed, 4 aborted, none open", "by a fence"]),
+        ("o-in [0] offset -1: UNSTABLE_OFFSET_COMMIT", ["BLOCKED", "g-pending", "o-3"]),
+        ("Was h-topic-3\u00a0offset\u00a06 committed?", ["ABORTED h-topic-3@6"]),
         ("g-pending", ["BLOCKED", "cannot fetch its offset of o-in-0", "o-3", "deadline is"]),
         (
             "g-simple",
             [
-                "CLEAR",
+                "WARNING",
+                "went back on o-in-3",
                 "o-in-0: committed offset 8",
-                "o-in-1: committed offset 9, log end 10, lag 1; the record at offset 9 is left",
+                "o-in-1: committed offset 9, log end 10, lag 1; left: 1 readable record",
                 "o-in-2: committed offset 7",
             ],
         ),
@@ -125,6 +128,16 @@ def test_answers_agree_with_what_the_broker_gave_a_consumer(several: Path, name:
             )
 
 
+@pytest.mark.parametrize("name", ["05a", "06", "10a", "16a"])
+def test_records_are_counted_as_a_consumer_got_them(several: Path, name: str) -> None:
+    facts = json.loads((recording(name) / "truth.json").read_text())["serverFacts"]
+    with commits.remember_listings():
+        copies = [_open_copy(several, name)]
+        for truth in [row for row in facts["partitions"] if not row["topic"].startswith("__")]:
+            lines = dict(answer(copies, f"{truth['topic']}-{truth['partition']}"))
+            assert f"holds {truth['readCommitted']['count']:,} readable" in lines["Records"]
+
+
 def test_a_table_of_find_hanging_is_answered(several: Path) -> None:
     table = recording("06") / "dump/cli/kafka-transactions-find-hanging-default.txt"
     text = _read_first_lines(several, "show", "--from", str(table))
@@ -134,7 +147,8 @@ def test_a_table_of_find_hanging_is_answered(several: Path) -> None:
 
 
 def test_every_report_begins_with_the_timeouts(flink: Path) -> None:
-    sentence = "2 transactions of orders-sink (Flink) ended by timeout, 75 records aborted (within fl-out-0"
+    sentence = "2 transactions of orders-sink (looks like Flink, a guess) ended by timeout, 75 records aborted "
+    sentence += "(within fl-out-0"
     screen = _read_first_lines(flink, "gate")
     assert sentence in screen
     assert (
@@ -180,7 +194,7 @@ def test_the_timeline_of_a_record_has_the_markers_of_its_transaction(flink: Path
 def test_the_log_of_the_flink_job_is_answered(flink: Path) -> None:
     log = json.loads((recording("64a") / "truth.json").read_text())["B"]["log"]
     text = _read_first_lines(flink, "show", "\n".join(log), count=None)
-    total = "Timeouts 2 transactions of orders-sink (Flink) ended by timeout, 75 records"
+    total = "Timeouts 2 transactions of orders-sink (looks like Flink, a guess) ended by timeout, 75 records"
     assert text.startswith(total)
     assert _read_first_lines(flink, "show", "orders-sink").startswith(total)
     assert text.count("ABORTED") == 2

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 
 import pytest
+from confluent_kafka import KafkaError
+from kafka.errors import for_code
 
 from pipeline.detector_pages import CLASSES
 from pipeline.report.client_errors import ERRORS, find_errors, render_page
@@ -21,7 +23,8 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
         ("timeout", ["TimeoutException"]),
         ("InvalidTxnTimeoutException", ["InvalidTxnTimeoutException"]),
         ("the timeout of my producer", []),
-        ("_FENCED", []),
+        ("broker 2 is FENCED, state FATAL, TimeoutError, requestTimeout: 30", []),
+        ("FENCED_LEADER_EPOCH", []),
         ("we saw OutOfOrderSequence twice", ["OutOfOrderSequenceException"]),
         ("the job warns of possible data loss", ["Flink: possible data loss"]),
         (
@@ -51,8 +54,49 @@ def test_a_page_names_what_exists(error: object) -> None:
     assert named <= {*CLASSES, *classes, TXN_TOPIC, OFFSETS_TOPIC}
 
 
-def test_each_message_belongs_to_one_error() -> None:
+def test_each_name_belongs_to_one_error() -> None:
     for error in ERRORS:
-        for message in error.messages:
-            assert message == message.lower()
-            assert find_errors(message) == [error]
+        for name in error.names:
+            assert find_errors(name) == [error]
+
+
+@pytest.mark.parametrize(
+    ("code", "error"), [(code, error) for error in ERRORS for code in error.codes]
+)
+def test_what_the_installed_clients_print_is_known(code: int, error: object) -> None:
+    printed = KafkaError(code)
+    texts = [str(printed), printed.name(), printed.str(), f"RD_KAFKA_RESP_ERR_{printed.name()}"]
+    if code > 0:
+        texts += [str(for_code(code)()), f"kafka.errors.{for_code(code).__name__}"]
+    for text in texts:
+        assert find_errors(f"send failed: {text}") == [error], text
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        ("TimeoutException: Expiring 3 record(s) for a-0:120001 ms has passed since batch creation", "Abort the"),
+        ('KafkaError{code=_TIMED_OUT,val=-185,str="2 message(s) timed out on a [0]"}', "Abort the"),
+        ("records have timed out before they were able to be produced", "Abort the"),
+        ("TimeoutException: Timeout expired after 20000ms while awaiting InitProducerId", "replication.factor"),
+        ("KafkaTimeoutError: Timeout expired while initializing transactional state in 5 ms.", "replication.factor"),
+        ("Failed to initialize Producer ID: Local: Timed out", "replication.factor"),
+        ("TimeoutException: Timeout expired after 5ms while awaiting EndTxn(true)", "commitTransaction again"),
+        ("KafkaJSRequestTimeoutError: Request EndTxn(key: 26, version: 1) timed out", "Repeat the same call"),
+        ("TimeoutException: Timeout expired after 5ms while awaiting AddOffsetsToTxn", "read the input again"),
+        ("TimeoutException: Topic a not present in metadata after 60000 ms.", "the topic exists"),
+        ("TimeoutException: Timeout of 5ms expired before the position for partition a-0", "for the group"),
+        ("The following partitions still have unstable offsets which are not cleared", "do not delete the group"),
+        ("TransactionAbortedException: Failing batch since transaction was aborted", "Send the records again"),
+        ("kafka server: The provided member is not known in the current generation", "poll again"),
+        ("KafkaJSProtocolError: The group is rebalancing, so a rejoin is needed", "poll again"),
+        ("Unknown error, how did this happen? Error code = 90", "Close this producer"),
+        ("KafkaJSProtocolError: Unknown error code 90", "Close this producer"),
+        ("got sarama.ErrInvalidProducerIDMapping", "Create a new producer"),
+        ("an operation with an old epoch. Either there is a newer producer with the same transactionalId, "
+         "type: 'INVALID_PRODUCER_EPOCH'", "Abort, then send"),
+    ],
+)  # fmt: skip
+def test_a_line_gets_one_advice(text: str, advice: str) -> None:
+    (error,) = find_errors(text)
+    assert advice in error.next_step

@@ -43,7 +43,7 @@ def _write(root: Path, changes: dict[str, Row]) -> str:
     [
         ("@0", {"replica": {"log_start_offset": 1}}, "REMOVED", "retention or DeleteRecords"),
         ("@0", {"replica": {"high_watermark": 1}}, "COMMITTED", "may not be readable yet"),
-        ("", {"replica": {"high_watermark": 1}}, "CLEAR", "last stable offset is 0,"),
+        ("", {"replica": {"high_watermark": 1}}, "WARNING", "last stable offset is 0,"),
         ("@2", {"replica": {"high_watermark": 3}}, "UNKNOWN", "It was written"),
         ("@2", {"replica": {"is_one_instant": False}}, "UNKNOWN", "newer than this copy"),
         ("@2", {"replica": {"is_damaged": True}}, "UNKNOWN", "damaged"),
@@ -59,8 +59,9 @@ def _write(root: Path, changes: dict[str, Row]) -> str:
                 "partition_txn": {"marker_type": 0, "transactional_id": "a-0_1", "transaction_offset": 1},
                 "transaction": {"outcome": 0, "cause": "timeout", "transactional_id": "a-0_1", "first_step_offset": 1},
             },
-            "ABORTED", "Kafka Streams processes their input again",
+            "ABORTED", "the records may be lost",
         ),
+        ("", {"partition_txn": OPEN | {"judgement": "unaccounted"}}, "BLOCKED", "It may hang"),
         ("@0", {"batch": {"records_count": 0}}, "REMOVED", "compaction"),
         ("@0", {"batch": {"last_offset": 1}}, "COMMITTED", "if compaction kept it"),
         ("@0", {"partition_txn": {"marker_type": None}}, "UNKNOWN", "a COMMIT or an ABORT"),
@@ -72,7 +73,7 @@ def _write(root: Path, changes: dict[str, Row]) -> str:
         ("@0", {"partition_txn": OPEN | {"judgement": "in_flight"}, "transaction": ONGOING}, "OPEN", "is unknown"),
         (
             "@0", {"partition_txn": OPEN, "transaction": ONGOING | {"transactional_id": "sink-0-6"}},
-            "OPEN", "02:01:00Z; then the coordinator aborts it. If the Flink job is down, restore it",
+            "OPEN", "02:01:00Z; then the coordinator aborts it. If this is a Flink job and it is down, restore it",
         ),
         (
             "@0", {"partition_txn": OPEN, "transaction": ONGOING | {"txn_timeout_ms": TWO_PHASE_TIMEOUT_MS}},
@@ -226,7 +227,7 @@ def test_connect_tasks_are_recognised_by_their_worker(group: str) -> None:
     ids = [f"connect-cluster-{group}", f"{group}-jdbc-2-0", "sink-2-0"]
     names = [str(identify_application(name, None, find_connect_groups(ids))) for name in ids]
     assert names == [
-        f"{group} (Connect worker)",
+        f"{group} (looks like Connect worker, a guess)",
         f"{group}-jdbc-2 (Connect source)",
-        "sink (Flink)",
+        "sink (looks like Flink, a guess)",
     ]

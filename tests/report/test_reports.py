@@ -164,7 +164,7 @@ def test_markdown_begins_with_what_decided_the_verdict(verdict: str, step: int) 
 @pytest.mark.parametrize(
     ("transactional_id", "pattern", "names"),
     [
-        ("pay-0_1", None, ["pay (Kafka Streams v1)"]),
+        ("pay-0_1", None, ["pay (looks like Kafka Streams v1, a guess)"]),
         ("pay/eu/3", r"(?P<application>[^/]+)/.*", ["pay"]),
         ("pay", None, []),
         (None, None, []),

@@ -1,4 +1,4 @@
-"""What a transactional id, an application, a producer id or a consumer group did last."""
+"""What a transactional id, an application, or a producer id did last, or did in one epoch."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import pyarrow.compute as pc
 
 from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.answers.partitions import MAX_PARTITIONS, find_data_ends, is_partly_read
+from pipeline.report.answers.mentions import Writer
 from pipeline.report.answers.timeouts import total_timeouts
 from pipeline.report.answers.transactions import (
     OUTCOMES,
@@ -18,6 +18,7 @@ from pipeline.report.answers.transactions import (
     describe_timeout_effect,
     describe_unfinished,
     format_at,
+    list_ways_out,
     name_offsets,
     name_owner,
 )
@@ -25,7 +26,7 @@ from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partitio
 from pipeline.storage.grouping import Grouping
 from pipeline.text import format_count
 from schemas import silver
-from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
+from schemas.codes import INTERNAL_TOPICS, ControlType
 
 
 def answer_application(copy: CopyTables, name: str) -> Iterator[Line]:
@@ -35,7 +36,7 @@ def answer_application(copy: CopyTables, name: str) -> Iterator[Line]:
         if all(row["state"] is None for row in copy.read(silver.OWNER, transactional_id=[name])):
             yield Line("Expired", "The coordinator has removed this transactional id.")
     elif ids := {id_ for id_ in copy.transactional_ids if _belongs_to(copy, id_, name)}:
-        yield from total_timeouts(copy, ids)
+        yield from total_timeouts(copy, [Writer(id_) for id_ in ids])
         yield from _describe_writer(copy, name, "transactional_id", ids)
 
 
@@ -77,6 +78,97 @@ def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Line]:
         yield Line("Recent", f"{name_offsets(row)}: {describe_end(copy, row)}")
 
 
+def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Line]:
+    """Answers for the named producer id and epoch alone. Other transactions of the id are only counted."""
+    named = {column: [value] for column, value in writer._asdict().items() if value is not None}
+    column = "producer_id" if writer.transactional_id is None else "transactional_id"
+    owner = {column: named[column]}
+    in_partitions = {
+        name.replace("producer_epoch", "max_epoch"): value for name, value in named.items()
+    }
+    open_rows = [
+        row
+        for row in copy.open_transactions
+        if all([row[name]] == value for name, value in in_partitions.items())
+    ]
+    for row in open_rows[:MAX_NAMED]:
+        yield Line(
+            "OPEN",
+            f"For {writer}: records in {name_offsets(row)} belong to {describe_open(copy, row)}",
+        )
+    yield from list_ways_out(copy, open_rows)
+    outcomes = copy.count_values(silver.TRANSACTION, "outcome", **named)
+    if outcomes.total() > 1:
+        yield Line(
+            "Several",
+            f"{outcomes.total():,} transactions fit {writer}: {outcomes[ControlType.COMMIT]:,} committed, "
+            f"{outcomes[ControlType.ABORT]:,} aborted. An offset would name one. Most recent first:",
+        )
+    for row in copy.read_last(silver.TRANSACTION, ["first_step_offset"], MAX_NAMED, **named):
+        if row["is_ended"]:
+            label = OUTCOMES.get(row["outcome"], "unknown").upper()
+            yield Line(
+                label,
+                f"With producer {row['producer_id']} and epoch {row['producer_epoch']}, "
+                f"a transaction of {_describe_ended(copy, row)}",
+            )
+        elif not open_rows:
+            yield Line(
+                "OPEN", f"The transaction of {writer} is open. {describe_unfinished(copy, row)}"
+            )
+    if not outcomes and not open_rows:
+        yield from _describe_without_coordinator(copy, writer, owner)
+    others = copy.count_values(silver.TRANSACTION, "outcome", **owner) - outcomes
+    if others:
+        yield Line(
+            "Others",
+            f"The id has {format_count(others.total(), 'other transaction')} ({others[None]:,} open), which this "
+            f"answer is not about. Ask for {named[column][0]} alone to see the last.",
+        )
+
+
+def _describe_without_coordinator(
+    copy: CopyTables, writer: Writer, owner: dict[str, list[Any]]
+) -> Iterator[Line]:
+    """Compaction soon removes an epoch from the coordinator's log, but its markers stay in the partitions."""
+    owners = list(copy.read(silver.OWNER, None, **owner))
+    only: dict[str, list[Any]] = {
+        "producer_id": [row["producer_id"] for row in owners]
+        if writer.producer_id is None
+        else [writer.producer_id]
+    }
+    is_known = bool(owners) or any(copy.scan(silver.PARTITION_TXN, None, **only))
+    if writer.producer_epoch is not None:
+        only["max_epoch"] = [writer.producer_epoch]
+    rows = [
+        row
+        for row in copy.read_last(silver.PARTITION_TXN, ["marker_ms"], MAX_NAMED, **only)
+        if writer.transactional_id is None
+        or row["transactional_id"] in (None, writer.transactional_id)
+    ]
+    for row in rows:
+        text = (
+            f"Producer {row['producer_id']} wrote {name_offsets(row)} with epoch {row['max_epoch']}"
+        )
+        if row["is_open"]:
+            yield Line("OPEN", f"{text} in {describe_open(copy, row)}")
+        elif row["is_transactional"]:
+            yield Line(
+                OUTCOMES.get(row["marker_type"], "unknown").upper(),
+                f"{text}. That was {describe_end(copy, row)}",
+            )
+        elif row["record_count"]:
+            yield Line("WRITTEN", f"{text}, without a transaction.")
+    if len(rows) == MAX_NAMED:
+        yield Line("", "These are the most recent. All are in silver.partition_txn.")
+    if is_known and not rows:
+        yield Line(
+            "UNKNOWN",
+            f"The copy holds no transaction of {writer}. It wrote nothing, is newer than the copy, or was removed "
+            "by compaction or retention.",
+        )
+
+
 def _describe_open_records(copy: CopyTables, column: str, values: Collection[Any]) -> list[Line]:
     rows = [row for row in copy.open_transactions if row[column] in values]
     if not rows:
@@ -84,7 +176,7 @@ def _describe_open_records(copy: CopyTables, column: str, values: Collection[Any
     text = f"Records in {name_offsets(rows[0])} belong to {describe_open(copy, rows[0])}"
     if rows[1:]:
         text += f" Also open: {join_some([name_offsets(row) for row in rows[1:]])}."
-    return [Line("OPEN", text)]
+    return [Line("OPEN", text), *list_ways_out(copy, rows)]
 
 
 def _describe_writer(
@@ -93,15 +185,18 @@ def _describe_writer(
     only = {column: values}
     # The records of one id are in one log, whose order is more reliable than clocks.
     order = ["first_step_offset"] if len(values) == 1 else ["complete_ms", "first_step_offset"]
-    open_lines = _describe_open_records(copy, column, values) or [
-        Line(
-            "OPEN",
-            f"A transaction of {name_owner(copy, row)} is open. {describe_unfinished(copy, row)}",
-        )
-        for row in copy.unfinished_transactions.values()
-        if row[column] in values
-    ]
-    yield from open_lines[:MAX_NAMED]
+    open_lines = (
+        _describe_open_records(copy, column, values)
+        or [
+            Line(
+                "OPEN",
+                f"A transaction of {name_owner(copy, row)} is open. {describe_unfinished(copy, row)}",
+            )
+            for row in copy.unfinished_transactions.values()
+            if row[column] in values
+        ][:MAX_NAMED]
+    )
+    yield from open_lines
     last = copy.read_last(silver.TRANSACTION, order, 1, is_ended=[True], **only)
     if not last:
         if not open_lines:
@@ -147,100 +242,4 @@ def _describe_ended(copy: CopyTables, transaction: Row) -> str:
         text += f" The marker in {join_some(sorted(map(name_partition, torn)))} says the opposite."
     if transaction["cause"] == "timeout":
         text += describe_timeout_effect(copy.find_application(transaction["transactional_id"]))
-    return text
-
-
-def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
-    """Says whether a transaction blocks a group, and what its lag consists of in each partition."""
-    if group not in copy.groups:
-        return
-    commits = _find_commits(copy, group)
-    pending = list(copy.read(silver.COMMITTED_OFFSET, group_id=[group], outcome=["pending"]))
-    blocked = sorted(commits.keys() & copy.blockers.keys())
-    own_logs = {(OFFSETS_TOPIC, row["offsets_partition"]) for row in commits.values()}
-    unread = [
-        f"{key[0]}-{key[1]}"
-        for key in sorted(commits.keys() | own_logs)
-        if key not in copy.partitions or is_partly_read(copy, copy.partitions[key])
-    ]
-    if pending:
-        yield Line("BLOCKED", _describe_pending(copy, group, pending))
-    if blocked:
-        blocker = copy.blockers[blocked[0]]
-        yield Line(
-            "BLOCKED",
-            f"With read_committed, group {group} cannot pass offset {blocker['last_stable_offset']} of "
-            f"{name_partition(blocker)} because of {describe_open(copy, blocker)}",
-        )
-    if unread:
-        yield Line(
-            "UNKNOWN",
-            f"Group {group} depends on {join_some(unread)}, which the copy lacks in whole or in part.",
-        )
-    if not (pending or blocked or unread):
-        yield (
-            Line("CLEAR", f"No transaction blocks group {group} where it has committed offsets.")
-            if commits
-            else Line("IDLE", f"Group {group} has no committed offset in this copy.")
-        )
-    keys = sorted(commits, key=lambda key: (key not in copy.blockers, key))[:MAX_PARTITIONS]
-    data_ends = find_data_ends(
-        copy, [copy.partitions[key] for key in keys if key in copy.partitions]
-    )
-    for key in keys:
-        yield Line("Partition", _describe_lag(copy, commits[key], data_ends))
-    if len(commits) > len(keys):
-        yield Line("", f"... and {len(commits) - len(keys):,} more in silver.committed_offset.")
-    outcomes = copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[group])
-    if outcomes["aborted"]:
-        yield Line(
-            "Aborted",
-            f"Aborted transactions discarded {format_count(outcomes['aborted'], 'offset commit')}.",
-        )
-    if outcomes["undecided"]:
-        yield Line(
-            "Warning",
-            f"The outcome of {format_count(outcomes['undecided'], 'offset commit')} is unknown.",
-        )
-
-
-def _find_commits(copy: CopyTables, group: str) -> dict[tuple[str, int], Row]:
-    """Returns the offset commit that is in force for each partition."""
-    columns = ["outcome", "committed_offset", "offsets_partition"]
-    newest = Grouping(["topic", "partition"], order=["-record_offset"], first=columns)
-    rows = copy.group(
-        silver.COMMITTED_OFFSET, newest, group_id=[group], outcome=["materialised", "deleted"]
-    ).to_pylist()
-    return {(row["topic"], row["partition"]): row for row in rows if row["outcome"] != "deleted"}
-
-
-def _describe_pending(copy: CopyTables, group: str, pending: list[Row]) -> str:
-    places = join_some(sorted({name_partition(row) for row in pending}))
-    text = f"A consumer of group {group} that starts cannot fetch its offset of {places}."
-    writer = (OFFSETS_TOPIC, pending[0]["offsets_partition"], pending[0]["producer_id"])
-    for row in copy.open_transactions:
-        if (row["topic"], row["partition"], row["producer_id"]) == writer:
-            return f"{text} An offset commit is pending in {describe_open(copy, row)}"
-    return text
-
-
-def _describe_lag(copy: CopyTables, commit: Row, data_ends: dict[int, int]) -> str:
-    key, offset = (commit["topic"], commit["partition"]), commit["committed_offset"]
-    text = f"{name_partition(commit)}: committed offset {offset}"
-    if key not in copy.partitions:
-        return f"{text}; the partition is not in the copy"
-    replica = copy.partitions[key]
-    end = replica["log_end_offset"]
-    if offset > end:
-        return f"{text}, beyond the copied log's end ({end})"
-    text += f", log end {end}, lag {end - offset:,}"
-    if key in copy.blockers:
-        return f"{text}; blocked at offset {copy.blockers[key]['last_stable_offset']}"
-    if data_ends.get(replica["replica_id"], end) <= offset < end:
-        return f"{text}; only markers or aborted records are left"
-    data_end = data_ends.get(replica["replica_id"], 0)
-    if data_end > max(offset, replica["history_start_offset"]):
-        if data_end - offset == 1:
-            return f"{text}; the record at offset {offset} is left to read"
-        return f"{text}; records up to offset {data_end - 1} are left to read"
     return text

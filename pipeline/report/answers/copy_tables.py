@@ -10,13 +10,16 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.detect.common.left_behind import LeftBehind, find_left_behind
 from pipeline.replay.application import Application, find_connect_groups, identify_application
 from pipeline.report.words import Row
+from pipeline.silver.facts import select_details
 from pipeline.silver.joins import Query, ShareReader, join_sides
 from pipeline.storage import stored
 from pipeline.storage.grouping import Grouping, make_grouper
 from pipeline.workers import Result
 from schemas import bronze, gold, silver
+from schemas.codes import OFFSETS_TOPIC
 from schemas.table import Table
 
 EMPTY_FINDING: Row = dict.fromkeys(gold.FINDING.names)
@@ -26,7 +29,7 @@ _COLUMNS = {
         "segment_id", "replica_id", "base_offset", "last_offset", "records_count", "producer_id",
         "is_transactional", "is_control", "control_type",
     ),
-    bronze.SEGMENT: ("segment_id", "replica_id", "first_offset"),
+    bronze.SEGMENT: ("segment_id", "replica_id", "base_offset", "first_offset", "last_offset"),
     silver.PARTITION_TXN: (
         "replica_id", "topic", "partition", "producer_id", "max_epoch", "transactional_id", "is_transactional",
         "is_open", "first_offset", "last_offset", "record_count", "marker_offset", "marker_type", "marker_ms",
@@ -55,6 +58,7 @@ class CopyTables:
         self._application_pattern = summary.get("application_pattern")
         self._copy = replicas[0]["copy"]
         self.findings = [row for row in findings if row["status"] not in ("resolved", "not_seen")]
+        self.doubts: list[str] = summary.get("could_not_judge", [])
         self.replicas = replicas
         self.partitions = {
             (row["topic"], row["partition"]): row for row in replicas if row["is_replayed"]
@@ -116,6 +120,42 @@ class CopyTables:
         groups = self.group(table, Grouping([column]), **only).to_pydict()
         return Counter(dict(zip(groups[column], groups["count"])))
 
+    def read_group_records(self, columns: Sequence[str], **text: str) -> Iterator[Row]:
+        """Yields rows of `bronze.group_metadata`. Keywords name columns and the texts that they hold."""
+        logs = [
+            row["replica_id"] for key, row in self.partitions.items() if key[0] == OFFSETS_TOPIC
+        ]
+        if logs:
+            query = select_details(bronze.GROUP_METADATA, columns, logs, **text)
+            for piece in stored.read_pieces(
+                query.table, *self._run, query.columns, query.only, query.where
+            ):
+                yield from query.prepare(piece).to_pylist()
+
+    @cached_property
+    def segments(self) -> dict[int, list[Row]]:
+        """The segments of each replica, by its id."""
+        segments: dict[int, list[Row]] = {row["replica_id"]: [] for row in self.replicas}
+        for row in self.read(bronze.SEGMENT, replica_id=list(segments)):
+            segments[row["replica_id"]].append(row)
+        return segments
+
+    @cached_property
+    def pending_commits(self) -> list[Row]:
+        """The offset commits that wait for a marker."""
+        return list(self.read(silver.COMMITTED_OFFSET, outcome=["pending"]))
+
+    @cached_property
+    def left_behind(self) -> dict[str, LeftBehind]:
+        """The open transactions that later ones of the same Flink subtask have overtaken, by transactional id."""
+        list_readers = partial(stored.list_share_readers, output=self._run[0], run_id=self._run[1])
+        ids = {row["transactional_id"] or "" for row in self.open_transactions}
+        return {
+            name: txn
+            for (copy, name), txn in find_left_behind(list_readers, ids).items()
+            if copy == self._copy
+        }
+
     @cached_property
     def _superseded_segments(self) -> list[int]:
         return [row["segment_id"] for row in self.read(bronze.SEGMENT, is_superseded=[True])]
@@ -172,7 +212,24 @@ class CopyTables:
     def find_application(self) -> Callable[[str], Application]:
         """A function that recognises the application of an id with the help of the other ids. Tasks may call it."""
         pattern, groups = self._application_pattern, self.connect_groups
-        return partial(identify_application, pattern=pattern, connect_groups=groups)
+        return partial(
+            identify_application,
+            pattern=pattern,
+            connect_groups=groups,
+            offset_senders=self._find_offset_senders(),
+        )
+
+    def _find_offset_senders(self) -> frozenset[str]:
+        senders = self.group(
+            silver.COMMITTED_OFFSET, Grouping(["group_id", "producer_id"]), is_transactional=[True]
+        ).to_pydict()
+        pairs = set(zip(senders["group_id"], senders["producer_id"]))
+        return frozenset(
+            name
+            for row in self.read(silver.OWNER, producer_id=senders["producer_id"])
+            if (name := identify_application(row["transactional_id"]).name, row["producer_id"])
+            in pairs
+        )
 
     def find_transaction(self, partition_txn: Row) -> Row | None:
         """Returns the coordinator's transaction that a marker was matched with."""

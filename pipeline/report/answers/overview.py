@@ -48,7 +48,7 @@ def _describe_waiting(copy: CopyTables, summary: Row, is_selected: IsSelected) -
     if copy.blockers:
         return f"Transactions outside the selection block {format_count(len(copy.blockers), 'partition')}."
     replicas = [row for row in copy.partitions.values() if row["topic"] not in INTERNAL_TOPICS]
-    if not replicas:
+    if not replicas or (summary["could_not_judge"] and not summary["coverage"]["batches"]):
         return "It is unknown whether consumers wait: no data partition was read."
     if summary["could_not_judge"] or any(is_partly_read(copy, row) for row in replicas):
         return "No transaction is open in what was read. Consumers may wait in what was not."

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
 import pyarrow.compute as pc
 
-from pipeline.detect import get_detector
+from pipeline.detect import get_detector, hanging_transaction
+from pipeline.report.answers.contents import Content, count_contents, describe_contents
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.transactions import (
     describe_end,
     describe_open,
+    list_ways_out,
     name_offsets,
     name_owner,
 )
@@ -22,6 +26,7 @@ from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
 
 MAX_PARTITIONS = 40
 """How many partitions of a topic or group get a line."""
+_PARTITION = re.compile(r"(?<![\w.-])([\w.-]+)-(\d{1,9})(?![\w-])")
 _MARKERS = {ControlType.ABORT: "an ABORT marker", ControlType.COMMIT: "a COMMIT marker"}
 
 
@@ -29,7 +34,7 @@ def answer_partition(copy: CopyTables, replica: Row) -> Iterator[Line]:
     """Says whether a partition is blocked, why lag may remain, and what was aborted last."""
     name, end = name_partition(replica), replica["log_end_offset"]
     blocker = copy.blockers.get((replica["topic"], replica["partition"]))
-    yield _describe_state(copy, name, [replica])
+    yield from _describe_state(copy, name, [replica])
     text = (
         f"The last stable offset is {_find_stable_offset(copy, replica)}, the log end offset {end}."
     )
@@ -38,8 +43,9 @@ def answer_partition(copy: CopyTables, replica: Row) -> Iterator[Line]:
     yield Line("Offsets", text)
     if replica["topic"] not in INTERNAL_TOPICS:
         yield Line("End", _describe_last_offsets(copy, replica, is_blocked=blocker is not None))
-    yield from find_contradiction(copy, replica)
+        yield _count_records(copy, [replica])
     yield from _list_aborts(copy, [replica])
+    yield from list_ways_out(copy, [blocker] if blocker else [])
 
 
 def answer_topic(copy: CopyTables, topic: str) -> Iterator[Line]:
@@ -49,9 +55,14 @@ def answer_topic(copy: CopyTables, topic: str) -> Iterator[Line]:
     replicas = [copy.partitions[key] for key in keys]
     if not replicas:
         return
-    yield _describe_state(
-        copy, f"{topic} ({format_count(len(keys), 'partition')} copied)", replicas
+    yield from _describe_state(
+        copy,
+        f"{topic} ({format_count(len(keys), 'partition')} copied)",
+        replicas,
+        _list_absent(copy, topic),
     )
+    if topic not in INTERNAL_TOPICS:
+        yield _count_records(copy, replicas)
     data_ends = find_data_ends(copy, replicas[:MAX_PARTITIONS])
     for key, replica in zip(keys[:MAX_PARTITIONS], replicas, strict=False):
         end = replica["log_end_offset"]
@@ -64,6 +75,92 @@ def answer_topic(copy: CopyTables, topic: str) -> Iterator[Line]:
     if len(keys) > MAX_PARTITIONS:
         yield Line("", f"... and {len(keys) - MAX_PARTITIONS:,} more; ask for them by name.")
     yield from _list_aborts(copy, replicas)
+    yield from list_ways_out(copy, [copy.blockers[key] for key in keys if key in copy.blockers])
+
+
+def _list_absent(copy: CopyTables, topic: str) -> list[str]:
+    """Names the partitions of a topic that the run knows of, and that are not in the copy."""
+    if topic in INTERNAL_TOPICS:
+        return []
+    copied = {partition for name, partition in copy.partitions if name == topic}
+    known = {max(number - 1, 0) for number in copied}
+    known.update(
+        copy.count_values(
+            silver.TRANSACTION_PARTITION, "partition", topic=[topic], status=["not_copied"]
+        )
+    )
+    known.update(
+        int(number) for name, number in _PARTITION.findall(" ".join(copy.doubts)) if name == topic
+    )
+    return [f"{topic}-{number}" for number in sorted(known - copied)]
+
+
+def _count_records(copy: CopyTables, replicas: Sequence[Row]) -> Line:
+    counts = count_contents(
+        copy, {row["replica_id"]: find_stable_range(copy, row) for row in replicas}
+    )
+    contents = describe_contents(sum(counts.values(), Counter[Content]()))
+    return Line("Records", f"For read_committed consumers, the copy holds {contents}.")
+
+
+def find_stable_range(copy: CopyTables, replica: Row, start: int = 0) -> range:
+    """Returns the offsets from `start` on that a read_committed consumer can fetch."""
+    return range(max(start, replica["log_start_offset"] or 0), _find_stable_offset(copy, replica))
+
+
+def describe_pending(copy: CopyTables, pending: Sequence[Row]) -> Iterator[Line]:
+    """Says which groups cannot fetch their offsets because of these pending commits."""
+    groups = sorted({row["group_id"] for row in pending})
+    for group in groups[:MAX_NAMED]:
+        commits = [row for row in pending if row["group_id"] == group]
+        places = join_some(sorted(set(map(name_partition, commits))))
+        text = f"A consumer of group {group} that starts cannot fetch its offset of {places}."
+        writers = {(OFFSETS_TOPIC, row["offsets_partition"], row["producer_id"]) for row in commits}
+        rows = [
+            row
+            for row in copy.open_transactions
+            if (row["topic"], row["partition"], row["producer_id"]) in writers
+        ]
+        for row in rows[:MAX_NAMED]:
+            text += f" An offset commit is pending in {describe_open(copy, row)}"
+        yield Line("BLOCKED", text)
+    if groups[MAX_NAMED:]:
+        yield Line("BLOCKED", f"Offsets are also pending for {join_some(groups[MAX_NAMED:])}.")
+
+
+def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Line]:
+    """Returns what else in the run speaks against reading these partitions to their ends."""
+    free = {
+        name_partition(row): row
+        for row in replicas
+        if (row["topic"], row["partition"]) not in copy.blockers
+    }
+    lines = [
+        Line(
+            "BLOCKED" if finding["severity"] == "critical" else "UNKNOWN",
+            f"Finding {finding['finding_id'][:12]}: {finding['title']}.",
+        )
+        for finding in copy.findings
+        if finding["code"] == hanging_transaction.CODE
+        and finding["class"] == "snapshot_only"
+        and name_partition(finding) in free
+    ]
+    lines += [
+        Line("UNKNOWN", f"The run could not judge this: {doubt}.")
+        for doubt in copy.doubts
+        if any(match[0] in free for match in _PARTITION.finditer(doubt))
+    ]
+    lines += [
+        Line("WARNING", line.text)
+        for replica in replicas
+        for line in find_contradiction(copy, replica)
+    ]
+    lines += [
+        Line("WARNING", f"The end of {name} is not replicated. {describe_high_watermark(replica)}")
+        for name, replica in free.items()
+        if _find_stable_offset(copy, replica) < replica["log_end_offset"]
+    ]
+    return lines[:MAX_NAMED]
 
 
 def describe_blockers(copy: CopyTables, blockers: Sequence[Row]) -> str:
@@ -167,27 +264,39 @@ def _find_stable_offset(copy: CopyTables, replica: Row) -> int:
     return int(end if blocker is None else min(end, blocker["last_stable_offset"]))
 
 
-def _describe_state(copy: CopyTables, name: str, replicas: Sequence[Row]) -> Line:
-    keys = [(replica["topic"], replica["partition"]) for replica in replicas]
-    if blockers := [copy.blockers[key] for key in keys if key in copy.blockers]:
-        return Line("BLOCKED", describe_blockers(copy, blockers))
-    if partly_read := [
-        name_partition(replica) for replica in replicas if is_partly_read(copy, replica)
-    ]:
-        return Line(
-            "UNKNOWN",
-            f"No transaction is open in what was read of {name}, but a part of {join_some(partly_read)} is "
-            "missing or unreadable.",
-        )
-    if replicas[0]["topic"] in INTERNAL_TOPICS:
-        return Line(
-            "INTERNAL", f"{name} belongs to Kafka itself. Ask for a transactional id or group."
-        )
-    scope = "these partitions" if replicas[1:] else "this partition"
-    return Line(
-        "CLEAR",
-        f"{name} is not blocked: no transaction is open in {scope} at the end of this copy.",
+def _describe_state(
+    copy: CopyTables, name: str, replicas: Sequence[Row], absent: Sequence[str] = ()
+) -> list[Line]:
+    """Returns all that speaks against reading these partitions. Only without any are they CLEAR."""
+    keys = dict.fromkeys((replica["topic"], replica["partition"]) for replica in replicas)
+    blockers = [copy.blockers[key] for key in keys if key in copy.blockers]
+    lines = [Line("BLOCKED", describe_blockers(copy, blockers))] if blockers else []
+    lines += describe_pending(
+        copy, [row for row in copy.pending_commits if (row["topic"], row["partition"]) in keys]
     )
+    unread = [*absent, *(name_partition(row) for row in replicas if is_partly_read(copy, row))]
+    if unread and not blockers:
+        text = (
+            f"No transaction is open in what was read of {name}, but all or a part of "
+            f"{join_some(unread)} is missing or unreadable."
+        )
+        lines.append(Line("UNKNOWN", text))
+    lines += list_objections(copy, replicas)
+    if lines:
+        return lines
+    if replicas[0]["topic"] in INTERNAL_TOPICS:
+        return [
+            Line(
+                "INTERNAL", f"{name} belongs to Kafka itself. Ask for a transactional id or group."
+            )
+        ]
+    scope = "these partitions" if replicas[1:] else "this partition"
+    return [
+        Line(
+            "CLEAR",
+            f"{name} is not blocked: no transaction is open in {scope} at the end of this copy.",
+        )
+    ]
 
 
 def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) -> str:

@@ -5,9 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from pipeline.report.answers.clients import answer_application, answer_group, answer_producer
+from pipeline.report.answers.clients import answer_application, answer_epoch, answer_producer
 from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables
-from pipeline.report.answers.mentions import Mentions, parse_place
+from pipeline.report.answers.groups import answer_group
+from pipeline.report.answers.mentions import (
+    Mentions,
+    Writer,
+    find_mentions,
+    parse_place,
+    parse_writer,
+)
 from pipeline.report.answers.partitions import answer_partition, answer_topic
 from pipeline.report.answers.records import answer_record, find_batch, find_partition_txn
 from pipeline.report.answers.timeouts import total_timeouts
@@ -26,7 +33,15 @@ def answer(copies: Sequence[CopyTables], question: str) -> list[Line]:
 def answer_timeouts(copies: Sequence[CopyTables], subjects: Sequence[str]) -> list[Line]:
     """Totals the timeouts of the transactional ids among several subjects."""
     return _ask_each(
-        copies, lambda copy: total_timeouts(copy, copy.transactional_ids.intersection(subjects))
+        copies,
+        lambda copy: total_timeouts(
+            copy,
+            [
+                writer
+                for writer in map(parse_writer, subjects)
+                if writer.transactional_id in copy.transactional_ids
+            ],
+        ),
     )
 
 
@@ -56,6 +71,10 @@ def _answer_from(copy: CopyTables, question: str) -> Iterator[Line]:
     yield from answer_application(copy, question)
     if producer := _PRODUCER.fullmatch(question):
         yield from answer_producer(copy, int(producer[1]))
+    elif (writer := parse_writer(question)) != Writer(question) and (
+        writer.transactional_id is None or writer.transactional_id in copy.transactional_ids
+    ):
+        yield from answer_epoch(copy, writer)
 
 
 def match_findings(findings: Sequence[Row], question: str) -> tuple[list[Row], list[Row]]:
@@ -115,6 +134,14 @@ def list_names(copies: Sequence[CopyTables]) -> set[str]:
     return names
 
 
+def read_text(copies: Sequence[CopyTables], text: str) -> Mentions:
+    """Reads a pasted text with the help of the names in a run."""
+    partitions = {name_partition(row) for copy in copies for row in copy.partitions.values()}
+    return find_mentions(
+        text, partitions, {name for copy in copies for name in copy.transactional_ids}
+    )
+
+
 def list_questions(copies: Sequence[CopyTables], mentions: Mentions) -> list[str]:
     """Returns what a pasted text clearly names, then its other words that are names in the run."""
     subjects, names = mentions.list_subjects(), list_names(copies)
@@ -124,13 +151,40 @@ def list_questions(copies: Sequence[CopyTables], mentions: Mentions) -> list[str
     subjects.sort(key=lambda subject: mentions.failed.isdisjoint((subject, tasks.get(subject))))
     for place in filter(None, map(parse_place, mentions.places)):
         names -= {place.topic, f"{place.topic}-{place.partition}"}
+    # Without its coordinator's log, an id is known only by its producer id.
+    subjects += [
+        str(writer._replace(transactional_id=None))
+        for writer in map(parse_writer, mentions.transactional_ids)
+        if writer.transactional_id not in names and writer.producer_id is not None
+    ]
     subjects += [word for word in mentions.words if word in names]
-    # The answer for a transactional id includes its producer ids.
-    repeated = {
-        f"producer {row['producer_id']}"
+    subjects += [
+        f"{name_partition(row)}@{row['committed']}"
+        for row in mentions.rows
+        if {"topic", "partition", "committed"} <= row.keys() and row.get("lag") != "0"
+    ]
+    return _drop_wider(copies, list(dict.fromkeys(subjects)), mentions)
+
+
+def _drop_wider(copies: Sequence[CopyTables], subjects: list[str], mentions: Mentions) -> list[str]:
+    """Drops producer ids whose transactional id is answered, and ids of which the text means one epoch."""
+    writers = list(map(parse_writer, subjects))
+    owners = {
+        row["producer_id"]: row["transactional_id"]
         for copy in copies
         for row in copy.read(
-            silver.OWNER, transactional_id=copy.transactional_ids.intersection(subjects)
+            silver.OWNER, producer_id={writer.producer_id for writer in writers} - {None}
         )
     }
-    return [subject for subject in dict.fromkeys(subjects) if subject not in repeated]
+    ids = {writer.transactional_id for writer in writers}
+    wider: set[str | None] = {
+        f"producer {number}" for number, name in owners.items() if name in ids
+    }
+    labelled = set(mentions.transactional_ids)
+    for subject, writer in zip(subjects, writers):
+        name = writer.transactional_id
+        if name is None and writer.producer_epoch is not None:
+            wider.add(owners.get(writer.producer_id))
+        elif name != subject and (subject in mentions.failed or name not in labelled):
+            wider.add(name)
+    return [subject for subject in subjects if subject not in wider]

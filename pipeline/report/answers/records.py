@@ -18,6 +18,7 @@ from pipeline.report.answers.transactions import (
     describe_end,
     describe_open,
     describe_timeout_effect,
+    list_ways_out,
     name_offsets,
     name_owner,
 )
@@ -174,6 +175,7 @@ def _describe_transactional(
         f"within {name_offsets(partition_txn)} "
         f"(producer {partition_txn['producer_id']}, epoch {partition_txn['max_epoch']}).",
     )
+    yield from list_ways_out(copy, [partition_txn])
 
 
 def _may_lack_marker(copy: CopyTables, replica: Row, batch: Row, partition_txn: Row) -> bool:

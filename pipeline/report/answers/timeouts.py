@@ -6,12 +6,14 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import product
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.replay.application import FLINK, Application
 from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables
+from pipeline.report.answers.mentions import Writer
 from pipeline.report.answers.transactions import describe_timeout_effect, name_offsets
 from pipeline.report.words import Line, Row, join_some, name_partition
 from pipeline.silver.joins import Query
@@ -51,9 +53,17 @@ class _Totals:
                 self.add_place(application, place)
 
 
-def total_timeouts(copy: CopyTables, ids: Collection[str]) -> Iterator[Line]:
+def total_timeouts(copy: CopyTables, writers: Collection[Writer]) -> Iterator[Line]:
     """Totals what timeouts aborted of these transactional ids, if anything."""
-    if ids and (text := describe_timeouts(copy, lambda row: row["transactional_id"] in ids)):
+    wanted = set(writers)
+
+    def is_selected(row: Row) -> bool:
+        fitting = product(
+            [row["transactional_id"]], (None, row["producer_id"]), (None, row["producer_epoch"])
+        )
+        return not wanted.isdisjoint(fitting)
+
+    if wanted and (text := describe_timeouts(copy, is_selected)):
         yield Line("Timeouts", text)
 
 
@@ -94,13 +104,13 @@ def _join_timeouts(copy: CopyTables, is_selected: IsSelected) -> list[_Totals]:
     may_match = masked_offset.isin(offsets["first_step_offset"].combine_chunks())
     timeouts = Query(
         silver.TRANSACTION,
-        (*_WRITER, "first_step_offset", "prepare_ms"),
+        (*_WRITER, "producer_epoch", "first_step_offset", "prepare_ms"),
         only={"cause": ["timeout"]},
         prepare=partial(_add_group, "first_step_offset"),
     )
     aborts = Query(
         silver.PARTITION_TXN,
-        (*_WRITER, *_PLACE, "transaction_offset", "record_count", "marker_ms"),
+        (*_WRITER, *_PLACE, "transaction_epoch", "transaction_offset", "record_count", "marker_ms"),
         where=may_match & ~pc.field("topic").isin(INTERNAL_TOPICS),
         only={"marker_type": [ControlType.ABORT], "is_transactional": [True]},
         prepare=partial(_add_group, "transaction_offset"),
@@ -129,7 +139,11 @@ def _total_group(
     }
     for row in aborts:
         key = row["transactional_id"], row["transaction_offset"]
-        as_finding = EMPTY_FINDING | row | {"last_timestamp_ms": row["marker_ms"]}
+        as_finding = (
+            EMPTY_FINDING
+            | row
+            | {"last_timestamp_ms": row["marker_ms"], "producer_epoch": row["transaction_epoch"]}
+        )
         if key in is_counted and is_selected(as_finding):
             is_counted[key] = True
             application = find_application(row["transactional_id"])

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+
 from pipeline.detect import hanging_transaction
-from pipeline.replay.application import FLINK, Application
+from pipeline.detect.common.left_behind import LEFT_BEHIND
+from pipeline.replay.application import FLINK, STREAMS, Application
 from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.words import Row, format_utc, name_partition
+from pipeline.report.words import COMMAND, Line, Row, format_utc, name_partition
 from pipeline.storage.grouping import Grouping
 from pipeline.text import format_span
 from schemas import silver
@@ -54,9 +57,11 @@ def is_flink(copy: CopyTables, row: Row) -> bool:
 def describe_timeout_effect(application: Application) -> str:
     """Says what a framework does about records that a timeout aborted; the text begins with a space or is empty."""
     if application.framework == FLINK:
-        return " If the Flink job was restored later from a checkpoint that includes them, they are lost."
-    if application.framework.startswith("Kafka Streams"):
-        return " Kafka Streams processes their input again and writes new records instead."
+        return " If this is a Flink job that was restored later from a checkpoint that includes them, they are lost."
+    if application.framework.startswith(STREAMS):
+        if application.is_guess:
+            return " The copy shows no offsets of its group in its transactions, so the records may be lost."
+        return " Kafka Streams processes their input again when it continues from its committed offsets."
     return ""
 
 
@@ -118,12 +123,23 @@ def describe_unfinished(copy: CopyTables, transaction: Row) -> str:
     if deadline_ms < copy.end_ms:
         return f"Its deadline was {format_utc(deadline_ms)}; the copy shows no abort yet."
     text = f"Its deadline is {format_utc(deadline_ms)}; then the coordinator aborts it."
-    if is_flink(copy, transaction):
+    if transaction["transactional_id"] in copy.left_behind:
+        text += f" {LEFT_BEHIND}"
+    elif is_flink(copy, transaction):
         text += (
-            " If the Flink job is down, restore it from its checkpoint before then: an abort loses the "
+            " If this is a Flink job and it is down, restore it from its checkpoint before then: an abort loses the "
             "records that the checkpoint includes."
         )
     return text
+
+
+def list_ways_out(copy: CopyTables, open_rows: Sequence[Row]) -> Iterator[Line]:
+    """Says how to end the first of these open partition transactions that its job has left behind."""
+    for row in open_rows:
+        if row["judgement"] == "open" and row["transactional_id"] in copy.left_behind:
+            for text, command in copy.left_behind[row["transactional_id"]].list_steps():
+                yield from (Line("To end it", text), Line(COMMAND, command))
+            return
 
 
 def index_hanging(copy: CopyTables) -> dict[tuple[str, int], Row]:
@@ -167,6 +183,9 @@ def describe_open(copy: CopyTables, partition_txn: Row) -> str:
         hangs = "hangs" if finding["certainty"] == "proven" else "may hang"
         deadline = " and has no deadline" if hangs == "hangs" and not is_listed else ""
         sentences.append(f"It {hangs}{deadline} (finding {finding['finding_id'][:12]}).")
+    elif judgement == "unaccounted":
+        reason = partition_txn["reason"] or "no transaction of its coordinator accounts for it"
+        sentences.append(f"It may hang ({reason}). A later copy will show whether it ended.")
     elif judgement == "in_flight":
         sentences.append("Its deadline is unknown; a later copy will show whether it ended.")
     elif transaction is None:

@@ -230,11 +230,14 @@ def test_two_producer_ids_in_turn(changed, labels):
 @pytest.mark.parametrize(
     ("name", "application"),
     [
-        ("shop-orders-0_12", "shop-orders (Kafka Streams v1)"),
-        ("shop-1f0e2c5a-0000-4000-8000-0123456789ab-3", "shop (Kafka Streams v2)"),
-        ("connect-cluster-billing", "billing (Connect worker)"),
-        ("sink-3-118", "sink (Flink)"),
-        ("Sink: x-cbc357ccb763df2852fee8c4fc7d55f2-4", "Sink: x (Flink)"),
+        ("shop-orders-0_12", "shop-orders (looks like Kafka Streams v1, a guess)"),
+        (
+            "shop-1f0e2c5a-0000-4000-8000-0123456789ab-3",
+            "shop (looks like Kafka Streams v2, a guess)",
+        ),
+        ("connect-cluster-billing", "billing (looks like Connect worker, a guess)"),
+        ("sink-3-118", "sink (looks like Flink, a guess)"),
+        ("Sink: x-cbc357ccb763df2852fee8c4fc7d55f2-4", "Sink: x (looks like Flink, a guess)"),
         ("pay-7", "pay"),
         ("alone", "alone"),
         ("", ""),

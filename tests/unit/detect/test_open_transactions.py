@@ -76,7 +76,7 @@ def test_a_timeout_names_application_records_and_place(tmp_path):
     logs.mark(65_005, kind=builders.ABORT, epoch=1)
     logs.state(65_010, builders.COMPLETE_ABORT, **aborted)
     finding = _audit(logs, tmp_path)["timed_out"]
-    assert "application sink (Flink)" in finding["title"]
+    assert "application sink (looks like Flink, a guess)" in finding["title"]
     assert "1 record hidden for good (orders-0, offsets 0 to 0)" in finding["title"]
     assert finding["explanation"].endswith("they are lost.")
 

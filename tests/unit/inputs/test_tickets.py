@@ -131,4 +131,5 @@ def test_a_text_without_a_dump(text, what, tmp_path):
 def test_an_incomplete_console_line_is_reported(tmp_path):
     (tmp_path / "ticket.txt").write_text("a::TransactionMetadata(transactionalId=\n", "utf-8")
     (file,) = plan_inputs(tmp_path).unread
-    assert file.detail == "1 line with missing or contradictory values (line 1)"
+    assert file.detail.startswith("1 line with missing or contradictory values (line 1); ")
+    assert "give the whole output of kafka-dump-log.sh" in file.detail

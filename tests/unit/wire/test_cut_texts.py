@@ -66,7 +66,9 @@ def test_a_cut_ticket(tmp_path: Path, end: int) -> None:
     rows = text[: len(text) - end].split(b"\n")
     (tmp_path / "ticket.txt").write_bytes(b"\n".join(b"> " + row for row in rows))
     details = [file.detail for file in plan_inputs(tmp_path).unread]
-    assert details == (["1 line with missing or contradictory values (line 10)"] if end else [])
+    assert [detail.partition(";")[0] for detail in details] == (
+        ["1 line with missing or contradictory values (line 10)"] if end else []
+    )
     assert len(read_input(tmp_path)["unreadable"]) == len(details)
 
 

@@ -1,0 +1,103 @@
+"""Counts what the offsets of a log hold, as a read_committed consumer finds them."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping
+from enum import Enum
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from pipeline.replay.columns import Longs
+from pipeline.report.answers.copy_tables import CopyTables
+from pipeline.storage.grouping import sort_rows, split_rows
+from pipeline.text import format_count
+from schemas import bronze, silver
+from schemas.codes import ControlType
+
+
+class Content(Enum):
+    """What an offset holds, in the singular and the plural."""
+
+    READABLE = ("readable record", "readable records")
+    WAITING = ("record from the last stable offset on", "records from the last stable offset on")
+    ABORTED = ("aborted record", "aborted records")
+    UNDECIDED = ("record of unknown outcome", "records of unknown outcome")
+    MARKER = ("marker", "markers")
+    UNCOUNTED = ("batch whose records cannot be counted", "batches whose records cannot be counted")
+
+
+_KINDS = list(Content)
+
+
+def describe_contents(counts: Counter[Content]) -> str:
+    """Lists the readable records and whatever else there is."""
+    kinds = (kind for kind in Content if counts[kind] or kind is Content.READABLE)
+    return ", ".join(format_count(counts[kind], *kind.value) for kind in kinds)
+
+
+def count_contents(copy: CopyTables, stable: Mapping[int, range]) -> dict[int, Counter[Content]]:
+    """Counts each replica from the start of its range to the log's end. The range stops at the last stable offset."""
+    marker_type = pc.field("marker_type")
+    is_hidden = marker_type.is_null() | (marker_type != ControlType.COMMIT.value)
+    pieces = [
+        piece.select(["replica_id", "producer_id", "first_offset", "marker_offset", "marker_type"])
+        for piece in copy.scan(
+            silver.PARTITION_TXN,
+            is_hidden,
+            replica_id=list(stable),
+            is_open=[False],
+            is_transactional=[True],
+        )
+    ]
+    hidden: dict[int, dict[int, pa.Table]] = defaultdict(dict)
+    if pieces:
+        ordered = sort_rows(pa.concat_tables(pieces), "replica_id", "producer_id", "first_offset")
+        for (replica_id, producer_id), rows in split_rows(ordered, "replica_id", "producer_id"):
+            hidden[replica_id][producer_id] = rows
+    counts = {replica_id: Counter[Content]() for replica_id in stable}
+    for piece in copy.scan(bronze.BATCH, replica_id=list(stable)):
+        for (replica_id,), batches in split_rows(sort_rows(piece, "replica_id"), "replica_id"):
+            counts[replica_id].update(
+                _count_batches(batches, stable[replica_id], hidden[replica_id])
+            )
+    return counts
+
+
+def _to_longs(rows: pa.Table, column: str) -> Longs:
+    return np.asarray(rows[column].cast(pa.int64()).fill_null(-1))
+
+
+def _count_batches(
+    batches: pa.Table, stable: range, hidden: Mapping[int, pa.Table]
+) -> dict[Content, int]:
+    batches = batches.filter(pc.field("last_offset") >= stable.start)
+    base, last, records, producers, transactional, control = (
+        _to_longs(batches, column)
+        for column in (
+            "base_offset",
+            "last_offset",
+            "records_count",
+            "producer_id",
+            "is_transactional",
+            "is_control",
+        )
+    )
+    code = _KINDS.index
+    kinds = np.where(last < stable.stop, code(Content.READABLE), code(Content.WAITING))
+    for producer_id in hidden.keys() & np.unique(producers).tolist():
+        transactions = hidden[producer_id]
+        own = np.flatnonzero((producers == producer_id) & (transactional == 1))
+        at = np.searchsorted(_to_longs(transactions, "first_offset"), base[own], "right") - 1
+        is_inside = (at >= 0) & (base[own] < _to_longs(transactions, "marker_offset")[at])
+        is_aborted = _to_longs(transactions, "marker_type")[at[is_inside]] == ControlType.ABORT
+        kinds[own[is_inside]] = np.where(is_aborted, code(Content.ABORTED), code(Content.UNDECIDED))
+    kinds[control == 1] = code(Content.MARKER)
+    skipped = np.maximum(stable.start - base, 0)
+    # The header of a compacted batch does not show on which side of the start its records lie.
+    is_uncounted = (records < 0) | ((skipped > 0) & (records > 0) & (records <= last - base))
+    kinds[is_uncounted] = code(Content.UNCOUNTED)
+    amounts = np.where(is_uncounted, 1, np.maximum(records - skipped, 0))
+    return {kind: int(amounts[kinds == code(kind)].sum()) for kind in Content}

@@ -1,0 +1,128 @@
+"""A pasted text is answered for what it names, and a table or dump is read without an audit."""
+
+import pytest
+
+from jobs import cli
+from pipeline.inputs.text_input import read_sections
+from pipeline.report.answers.copy_tables import open_copies
+from pipeline.report.answers.mentions import find_mentions
+from pipeline.report.answers.questions import answer, answer_timeouts, list_questions, read_text
+from tests import stored_output
+from tests.stored_output import summary
+
+DESCRIBE = (
+    "CoordinatorId\tTransactionalId\tProducerId\tProducerEpoch\tTransactionState\tTransactionTimeoutMs\t"
+    "CurrentTransactionStartTimeMs\tTransactionDurationMs\tTopicPartitions\n"
+)
+GROUPS = "GROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID\n"
+DATA = "baseOffset: 20 producerId: 7 isTransactional: true isControl: false\n"
+MARKER = "baseOffset: 21 producerId: 7 isTransactional: true isControl: true\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "subjects", "unused"),
+    [
+        ("is orders\u20110\u202foffset\u200b  6 lost?", ["orders-0@6"], []),
+        ("orders-0\u00a0offset\u00a01\u00a0200", ["orders-0@1200"], []),
+        ("**Offset** `6` on `orders-0`", ["orders-0@6"], []),
+        ("offset 6 in partition 0 of orders.", ["orders-0@6"], []),
+        ("consumer/orders/0 stopped at offset 6", ["orders-0@6"], []),
+        ('{"topic": "orders", "partition": 0, "offset": 6}', ["orders-0@6"], []),
+        ("Topic: orders\nPartition: 0\nOffset: 6", ["orders-0@6", "orders-0"], []),
+        ("orders-0 offsets 6, 7 and 9", ["orders-0@6", "orders-0@7", "orders-0@9"], []),
+        ("orders-0 offset 6, 3 records", ["orders-0@6"], []),
+        ("orders-0 offsets 3 to 9", ["orders-0@3", "orders-0@9"], ["the offsets between 3 and 9"]),
+        ("orders-0 offset 1 200", ["orders-0"], ["offset 1 200"]),
+        ("orders-0 offset 0x1f", ["orders-0"], ["offset 0x1f"]),
+        ("orders-0 or orders-1, near offset 6", ["orders-0", "orders-1"], ["offset 6"]),
+        (
+            "producerId=7, epoch=2, transactionalId='Sink: a-1'",
+            ["Sink: a-1 producer 7 epoch 2"],
+            [],
+        ),
+        ("transactionalId 'pay' and (producerId=7, epoch=2) has", ["pay producer 7 epoch 2"], []),
+        ("PID{Id:7,Epoch:2}", ["producer 7 epoch 2"], []),
+        ("did pay commit?\nIts epoch was 2", ["pay epoch 2"], []),
+        ("transactionalId=a epoch=1; transactionalId=b epoch=2", ["a epoch 1", "b epoch 2"], []),
+        ("transactionalId=a transactionalId=b epoch=2", ["a", "b"], ["epoch 2"]),
+        ("transactionalId=pay leader epoch 4, coordinatorEpoch=3, last seen epoch 5", ["pay"], []),
+    ],
+)
+def test_offsets_and_epochs_are_used_or_named(text, subjects, unused):
+    mentions = find_mentions(text, {"orders-0", "orders-1"}, {"pay"})
+    assert (mentions.list_subjects(), mentions.unused) == (subjects, unused)
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+@pytest.mark.parametrize(
+    ("text", "outcomes"),
+    [
+        ("ERROR producerId=7, epoch=0, transactionalId='payments-1'", ["COMMITTED"]),
+        (
+            "INFO transactionalId=payments-1\nERROR transactionalId=payments-1 epoch=0",
+            ["COMMITTED"],
+        ),
+        ("[transactionalId=payments-1] failed\nproducerId=7, epoch=0", ["COMMITTED"]),
+        ("what of payments-1, epoch 2?", ["Timeouts", "ABORTED"]),
+        ("what of payments-1, epoch 9?", ["UNKNOWN"]),
+        ("producerId=8, epoch=0, transactionalId=payments-1", ["UNKNOWN"]),
+    ],
+)
+def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
+    rows = stored_output.tables()
+    later = {"first_step_offset": 5, "producer_epoch": 2, "outcome": 0, "cause": "timeout"}
+    rows["coordinator"].append(rows["coordinator"][3] | later)
+    if is_compacted:
+        del rows["coordinator"][3]
+    copies = open_copies(stored_output.write(tmp_path, rows, summary()), summary(), [])
+    (subject,) = list_questions(copies, read_text(copies, text))
+    lines = answer_timeouts(copies, [subject]) + answer(copies, subject)
+    assert [line.label for line in lines if line.label != "Others"] == outcomes
+
+
+@pytest.mark.parametrize(
+    ("text", "part"),
+    [
+        (
+            DESCRIBE + "2\tpay\t6\t4\tPrepareCommit\t60000\t1\t4200000\ta-7",
+            "stuck: no timeout ends it. Do not abort",
+        ),
+        (
+            DESCRIBE + "2\tSink: a\t6\t4\tPrepareAbort\t60000\t1\t40\ta-7",
+            "--transactional-id='Sink: a'",
+        ),
+        ("2 pay 6 4 Ongoing 60000 1 20000 a-7", "it is legal, and coordinator 2 ends it"),
+        (DESCRIBE + "2 pay 6 4 Ongoing 60000 1 900000 a-7", "past its timeout"),
+        (DESCRIBE + "2 pay 6 4 Ongoing 2147483647 1 900000 a-7", "two-phase"),
+        (DESCRIBE + "2 pay 6 4 CompleteAbort 60000 None None", "was aborted"),
+        (
+            "| TransactionalId | TransactionState |\n|---|---|\n| pay | PrepareCommit |",
+            "stuck only if it stays",
+        ),
+        (
+            "ProducerId ProducerEpoch CurrentTransactionStartOffset\n1 0 None\n7 0 12",
+            "from offset 12",
+        ),
+        (
+            "Topic Partition ProducerId StartOffset Duration(min)\na 1 7 12 61",
+            "does not prove that it hangs",
+        ),
+        (GROUPS + "billing a 0 11 12 1 - - -", "usually the last marker"),
+        (GROUPS + "billing a 0 - 12 - - - -", "lacks the committed offset"),
+        (DATA, "producer 7 from offset 20, open"),
+        (DATA + MARKER + "| offset: 21 endTxnMarker: ABORT", "marker at offset 21 (ABORT)"),
+        (DATA + "Dumping b-0/0.log\n" + MARKER, "producer 7 from offset 20, open"),
+    ],
+)
+def test_a_table_or_dump_is_read_without_an_audit(tmp_path, capsys, text, part):
+    assert cli.run(["show", text, "--output", str(tmp_path)]) == 3
+    printed = capsys.readouterr().out
+    assert part in " ".join(printed.split())
+    assert printed.splitlines()[-1].startswith("Next ")
+    assert " abort --" not in printed
+
+
+def test_an_audit_says_what_a_shortened_dump_shows(tmp_path):
+    file = tmp_path / "ticket.txt"
+    ((_, detail),) = read_sections(str(file), file.write_text(DATA + MARKER)).doubts
+    assert "ended by a marker at offset 21; give the whole output of kafka-dump-log.sh" in detail
