@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import reduce
 from operator import attrgetter, methodcaller
 from typing import Any
@@ -15,6 +15,7 @@ import pyarrow as pa
 from pipeline.coverage import certainty_limits
 from pipeline.detect import DETECTORS, get_detector
 from pipeline.detect.common.detector import Detector
+from pipeline.detect.common.finding import Finding as DetectorFinding
 from pipeline.replay import known_defects
 from pipeline.settings.patterns import fits
 from pipeline.settings.sections import Selection
@@ -80,13 +81,26 @@ def detect(facts: Facts, attempted: dict[str, str | None]) -> list[Finding]:
 
 def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
     """Yields the findings of one detector as rows of `gold.finding`, with their `copy` and `places`."""
+    return _build_rows(detector, detector.find(facts))
+
+
+def complete_finding(code: str, found: DetectorFinding, broker: int) -> Finding:
+    """Returns the row of `gold.finding` for a finding whose evidence is a broker's answer instead of a file."""
+    (row,) = _build_rows(get_detector(code), [found])
+    places = (
+        (found.copy, place.topic, place.partition, place.offset or 0) for place in found.places
+    )
+    return _finish(row, {place: {(broker, None, None)} for place in places})
+
+
+def _build_rows(detector: Detector, found: Iterable[DetectorFinding]) -> Iterator[Finding]:
     nulls = dict.fromkeys(gold.FINDING.names)
     ratings = {
         label: {"severity": severity, "certainty": certainty}
         for (severity, certainty), labels in detector.classes.items()
         for label in labels
     }
-    for finding in detector.find(facts):
+    for finding in found:
         yield {
             **nulls,
             "code": detector.code,

@@ -100,7 +100,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     for row in facts.read_rows(silver.COMMITTED_OFFSET, where=is_unusual):
         if row["outcome"] == "pending":
             key = (row["copy"], row["offsets_partition"], row["producer_id"])
-            yield _describe_blocked(row, open_transactions.get(key, {}))
+            yield describe_blocked(row, open_transactions.get(key, {}))
         elif row["outcome"] == "no_group":
             yield _describe_no_group(row)
         else:
@@ -151,7 +151,8 @@ def _describe_regressed(row: Row) -> Finding:
     )
 
 
-def _describe_blocked(row: Row, transaction: Row) -> Finding:
+def describe_blocked(row: Row, transaction: Row) -> Finding:
+    """Makes the finding about a pending row of `silver.committed_offset` and its open transaction."""
     judgement = transaction.get("judgement")
     severity, certainty = rate_open_transaction(judgement)
     hangs = f" and will not end by itself ({judgement})" if judgement in HANGING else ""

@@ -24,6 +24,7 @@ from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits, split
 from pipeline.storage import store
+from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 from schemas.codes import TXN_TOPIC
 
 NOTE = "bronze/_names"
@@ -32,6 +33,7 @@ AS_THEY_ARE, PSEUDONYMS = "as they are", "as pseudonyms (redact: true)"
 KEY_NAME, COUNTS = "key_name", "transaction_state_partitions"
 _PATTERN = re.compile(r"[*?\[]")
 _PSEUDONYM = re.compile(r"(?:connect-cluster-)?id[0-9a-f]{16}\S*")
+_ERROR_CODE = re.compile(r"\([A-Z_]+_FAILED\)$")
 _DETAIL_NAMES = ("group_id", "member_id")
 _NAME_FIELD = re.compile("|".join(f'"{field}"' for field in (*_DETAIL_NAMES, "topic")))
 
@@ -224,6 +226,28 @@ def _redact_log_dir(log_dir: LogDir, names: Pseudonyms) -> LogDir:
         log_starts=redact_offsets(log_dir.log_starts),
         cleaner_offsets=redact_offsets(log_dir.cleaner_offsets),
         recovery_points=redact_offsets(log_dir.recovery_points),
+        visit=redact_visit(log_dir.visit, names) if log_dir.visit else None,
+    )
+
+
+def redact_visit(visit: Visit, names: Pseudonyms) -> Visit:
+    """Replaces the names in a visit. Doubts can name topics and hosts, so only their error codes stay."""
+
+    def redact_doubt(text: str) -> str:
+        code = _ERROR_CODE.search(text)
+        return "the cluster gave no full answer " + (code[0] if code else "(the cause is redacted)")
+
+    def redact_transaction(txn: OpenTransaction) -> OpenTransaction:
+        if owner := txn.owner:
+            owner = replace(owner, transactional_id=names.transactional_id(owner.transactional_id))
+        doubt = txn.doubt and redact_doubt(txn.doubt)
+        return replace(txn, topic=names.topic(txn.topic), owner=owner, doubt=doubt)
+
+    return replace(
+        visit,
+        examined={names.topic(topic): ends for topic, ends in visit.examined.items()},
+        open_transactions=tuple(map(redact_transaction, visit.open_transactions)),
+        doubts=tuple(dict.fromkeys(map(redact_doubt, visit.doubts))),
     )
 
 

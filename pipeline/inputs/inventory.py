@@ -15,6 +15,7 @@ from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.manifest import Manifest
 from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.storage.files import get_digest, open_input
+from pipeline.wire.sidecars.visit_file import Visit
 
 UNKNOWN_CLUSTER = "unknown"
 LOG, TEXT, EXPORT = "log", "text", "export"
@@ -46,6 +47,7 @@ class LogDir:
         is_clean_shutdown: `.kafka_cleanshutdown` exists.
         has_checkpoints: `replication-offset-checkpoint`, which holds the high watermarks, could be read.
         stop_epoch: The epoch of the broker when it stopped. Old brokers do not write it.
+        visit: What the cluster said about its open transactions while this copy was fetched.
         manifest: What `collect` or `fetch` noted, without its lists of files and problems.
     """
 
@@ -62,6 +64,7 @@ class LogDir:
     recovery_points: Offsets = field(default_factory=dict)
     name: str = "."
     stop_epoch: int | None = None
+    visit: Visit | None = None
     manifest: Manifest | None = None
 
 

@@ -13,6 +13,7 @@ from pipeline.storage.files import describe_error, read_bounded
 from pipeline.wire.altered import ALTERED, find_cause_in_text
 from pipeline.wire.errors import WireError
 from pipeline.wire.sidecars import checkpoints
+from pipeline.wire.sidecars.visit_file import VISIT_FILE, read_visit
 
 HIGH_WATERMARKS = "replication-offset-checkpoint"
 LOG_STARTS = "log-start-offset-checkpoint"
@@ -29,6 +30,7 @@ LOG_DIR_FILES = {
     META_PROPERTIES,
     CLEAN_SHUTDOWN,
     MANIFEST,
+    VISIT_FILE,
     ".lock",
     "bootstrap.checkpoint",
 }
@@ -42,6 +44,7 @@ _DECODERS: dict[str, Callable[[bytes], Any]] = {
     MANIFEST: read_manifest,
     META_PROPERTIES: checkpoints.read_meta_properties,
     CLEAN_SHUTDOWN: checkpoints.read_clean_shutdown,
+    VISIT_FILE: read_visit,
     PARTITION_METADATA: checkpoints.read_partition_metadata,
     LEADER_EPOCHS: checkpoints.read_leader_epoch_checkpoint,
 }

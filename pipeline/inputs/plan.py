@@ -170,7 +170,13 @@ def _choose_cluster_id(log_dirs: Iterable[LogDir], configured_id: str | None) ->
 
 
 def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
-    names = [*metadata.CHECKPOINTS, CLEAN_SHUTDOWN, metadata.META_PROPERTIES, MANIFEST]
+    names = [
+        *metadata.CHECKPOINTS,
+        CLEAN_SHUTDOWN,
+        metadata.VISIT_FILE,
+        metadata.META_PROPERTIES,
+        MANIFEST,
+    ]
     directories = (files for _, files in scanner.log_dirs.values())
     for path, contents in zip(scanner.log_dirs, read_metadata(directories, names, scanner.unread)):
         name, files = scanner.log_dirs[path]
@@ -195,6 +201,7 @@ def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
             cleaner_offsets=contents.get(metadata.CLEANER_OFFSETS, {}),
             recovery_points=contents.get(RECOVERY_POINTS, {}),
             stop_epoch=contents.get(CLEAN_SHUTDOWN),
+            visit=contents.get(metadata.VISIT_FILE),
             manifest=_check_manifest(scanner, path, contents.get(MANIFEST)),
         )
 

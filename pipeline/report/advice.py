@@ -11,8 +11,12 @@ from pipeline.installation import LAUNCHER
 from pipeline.report.words import Row
 from pipeline.text import sanitise
 
+ANY_CLUSTER = "--bootstrap-server <host:port>"
+"""Commands hold this where the cluster's address is not known."""
+_SHELL_WORD = r"""(?:[\w@%+=:,./-]|'[^']*'|"'")+"""
 _COMMAND = re.compile(
-    r"kafka-[a-z-]+\.sh --bootstrap-server <host:port>(?: [A-Za-z0-9._:/=@-]+)+(?=$|[;.)]|:? [A-Za-z(])"
+    rf"kafka-[a-z-]+\.sh (?:{ANY_CLUSTER}|--bootstrap-server {_SHELL_WORD}(?: --command-config {_SHELL_WORD})?)"
+    r"(?: [A-Za-z0-9._:/=@-]+)+(?=$|[;.)]|:? [A-Za-z(])"
 )
 _PLAIN_ID = re.compile(r"[A-Za-z0-9._-]*")
 EARLIER_ADVICE = {

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+import json
+from dataclasses import asdict, dataclass, field
 from typing import Literal
-
-from pydantic import TypeAdapter, ValidationError
 
 from pipeline.wire.errors import WireError
 
@@ -72,11 +71,13 @@ class Visit:
     version: Literal[1] = 1
 
     def encode(self) -> bytes:
-        return TypeAdapter(Visit).dump_json(self)
+        return json.dumps(asdict(self), separators=(",", ":")).encode()
 
 
 def read_visit(data: bytes) -> Visit:
     """Decodes `visit.json`, or raises `WireError`."""
+    from pydantic import TypeAdapter, ValidationError  # Most tasks never need it.
+
     try:
         return TypeAdapter(Visit).validate_json(data)
     except ValidationError as error:
