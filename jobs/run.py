@@ -237,7 +237,7 @@ def _with_spark(
         from pipeline.spark import executors
 
         with _note_interrupt(interrupted), ExitStack() as stack:
-            if not str(running.sparkContext.master).startswith("local"):
+            if not session.is_local(running):
                 begin_stage("waiting for an executor")
                 output = executors.make_absolute(config.output)
                 config = config.model_copy(update={"output": output})

@@ -29,6 +29,7 @@ from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.silver import build, metrics
 from pipeline.silver.run import Run
+from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, expiry, store, stored, unfinished
 from pipeline.text import sanitise_command_line
 from pipeline.verdict import Verdict
@@ -56,7 +57,7 @@ def run(spark: SparkSession, config: Config, progress: Progress = _ignore_progre
     Raises:
         UsageError: Input that cannot be used, or an output root of another cluster.
     """
-    with commits.remember_listings(), workers.use_spark(spark.sparkContext):
+    with commits.remember_listings(), workers.use_engine(SparkTasks(spark)):
         try:
             return _run(spark, config, progress)
         except InputReadError as error:

@@ -6,6 +6,7 @@ import io
 import json
 import sys
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
@@ -14,14 +15,14 @@ from rich.table import Table
 from rich.text import Text
 
 from pipeline.errors import UsageError
-from pipeline.ingest import bronze
 from pipeline.replay.application import application_name
 from pipeline.silver import views
 from pipeline.storage import commits, stored, tables
 from pipeline.text import format_count, sanitise
-from schemas import gold
+from schemas import bronze, gold
 from schemas.bronze import SEGMENT
 from schemas.silver import TABLES as SILVER
+from schemas.table import Table as Declaration
 
 WIDTH = 120
 """Characters of a line in the cell of a notebook."""
@@ -51,13 +52,14 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
         raise UsageError(sanitise(f"no completed run in {output}: it holds no tables of an audit"))
     if run_id is not None:
         completed_runs(output, run_id)
-    bronze.register(spark, output)
-    for table in gold.TABLES:
-        tables.read(spark, table, output).createOrReplaceTempView(table.view_name)
     chosen = run_id or newest_run(output)
-    if chosen is not None:
-        for table in SILVER:
-            views.view(spark, table, output, chosen).createOrReplaceTempView(table.view_name)
+
+    def register_view(table: Declaration) -> None:
+        rows = views.view(spark, table, output, chosen if table.layer == "silver" else None)
+        rows.createOrReplaceTempView(table.view_name)
+
+    with ThreadPoolExecutor(4) as pool:  # Delta reads the log of each table with a job.
+        list(pool.map(register_view, (*bronze.TABLES, *gold.TABLES, *(SILVER if chosen else ()))))
     pattern = _read_application_pattern(output, chosen)
     spark.udf.register(
         "application",
@@ -65,6 +67,54 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
         "string",
     )
     return chosen
+
+
+@commits.remember_listings()
+def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
+    """Registers the tables of an output in the session's catalog, where they show all runs, later ones too.
+
+    No data is copied, and a second call changes nothing. The bronze tables are views of `bronze_entry`.
+
+    Args:
+        spark: A session with Delta that can read the output.
+        output: Output root of an audit.
+        schema: `name` or `catalog.name`. It is created if need be.
+
+    Returns:
+        The names within the schema, such as `gold_finding`.
+
+    Raises:
+        UsageError: The output lacks a table, or the schema has one of these names for other data.
+    """
+    prefix = ".".join(f"`{part.replace('`', '``')}`" for part in schema.split("."))
+    documented = (*bronze.TABLES, *SILVER, *gold.TABLES)
+    folders = {
+        stored.get_physical_table(table): stored.locate(table, output) for table in documented
+    }
+    for folder in folders.values():
+        if not commits.is_table(folder):
+            raise UsageError(
+                sanitise(f"{folder} is no table yet: run an audit into {output} first")
+            )
+    spark.sql(f"CREATE SCHEMA IF NOT EXISTS {prefix}")
+    for table, folder in folders.items():
+        name = f"{prefix}.{table.view_name}"
+        if not spark.catalog.tableExists(name):
+            spark.catalog.createTable(name, tables.to_hadoop_address(folder), "delta")
+            continue
+        (detail,) = spark.sql(f"DESCRIBE DETAIL {name}").collect()
+        with commits.open_table(folder) as delta:
+            if detail["id"] != delta.metadata().id:
+                raise UsageError(
+                    sanitise(f"{name} is not the table in {folder}: use another schema")
+                )
+    for table in set(documented) - set(folders):
+        spark.sql(
+            f"CREATE VIEW IF NOT EXISTS {prefix}.{table.view_name} AS "
+            f"SELECT run_id, {', '.join(views.list_expressions(table))} "
+            f"FROM {prefix}.{bronze.ENTRY.view_name} WHERE kind = '{table.name}'"
+        )
+    return sorted({table.view_name for table in (*documented, *folders)})
 
 
 def show(rows: DataFrame, count: int = 20, *, is_vertical: bool = False) -> None:

@@ -10,34 +10,45 @@ import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from operator import itemgetter
-from typing import Any, TypeVar
-
-from pipeline.errors import AuditError
+from typing import Any, Protocol, TypeVar
 
 Item = TypeVar("Item")
 Share = TypeVar("Share")
 Result = TypeVar("Result")
 
-_TASKS_PER_JOB = 32
-"""The driver holds the results of one job at a time. A cluster with many cores gets larger jobs."""
 
-_spark_context: Any = None
+class Engine(Protocol):
+    """Runs tasks elsewhere; `pipeline.spark.tasks` has Spark's."""
+
+    def map(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
+        """See `run_tasks`."""
+
+    def shuffle(
+        self,
+        divide: Callable[[Share], Iterable[tuple[int, Any]]],
+        shares: Sequence[Share],
+        combine: Callable[[list[Any]], Iterable[Result]],
+    ) -> list[Result]:
+        """See `run_shuffle`."""
+
+
+_engine: Engine | None = None
 
 
 @contextmanager
-def use_spark(spark_context: Any) -> Iterator[None]:
-    """Inside the block, `run_tasks` of every thread sends its work to this `SparkContext`."""
-    global _spark_context
-    _spark_context = spark_context
+def use_engine(engine: Engine) -> Iterator[None]:
+    """Inside the block, `run_tasks` of every thread sends its work to this engine."""
+    global _engine
+    _engine = engine
     try:
         yield
     finally:
-        _spark_context = None
+        _engine = None
 
 
 def is_distributed(shares: Sequence[Any]) -> bool:
     """Whether these shares would go to Spark. A single one is done here sooner than a job starts."""
-    return _spark_context is not None and len(shares) > 1
+    return _engine is not None and len(shares) > 1
 
 
 def run_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
@@ -46,24 +57,9 @@ def run_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> I
     Every task receives the function with all that it refers to, but only its own share. Whatever grows with the input
     therefore belongs in the shares. A share should be worth a second or more, and its result should be small.
     """
-    if not is_distributed(shares):
-        yield from map(function, shares)
-        return
-
-    def run_task(share: Share) -> Result | AuditError:
-        try:
-            return function(share)
-        except AuditError as error:
-            return error  # raised again below; Spark would turn it into a Java stack trace
-
-    context = _spark_context
-    while shares:
-        count = min(len(shares), max(_TASKS_PER_JOB, 2 * context.defaultParallelism))
-        for result in context.parallelize(shares[:count], count).map(run_task).collect():
-            if isinstance(result, AuditError):
-                raise result
-            yield result
-        shares = shares[count:]
+    if _engine is not None and is_distributed(shares):
+        return _engine.map(function, shares)
+    return map(function, shares)
 
 
 def run_shuffle(
@@ -74,10 +70,8 @@ def run_shuffle(
     in_spark: bool,
 ) -> list[Result]:
     """Divides each share into numbered parts, and combines all parts that have the same number."""
-    if in_spark:
-        grouped = _spark_context.parallelize(shares, len(shares)).flatMap(divide)
-        grouped = grouped.groupByKey(len(shares), partitionFunc=int)
-        return list(grouped.flatMap(lambda group: combine(list(group[1]))).collect())
+    if _engine is not None and in_spark:
+        return _engine.shuffle(divide, shares, combine)
     parts: dict[int, list[Any]] = {}
     for share in shares:
         for number, part in divide(share):

@@ -16,8 +16,7 @@ PLACE = (
 ENTRY = Table(
     "bronze",
     "entry",
-    "Everything that one pass over the files yields, one physical table with a `kind` column. Read the logical "
-    "tables `batch`, `txn_state`, `offset_commit`, `group_metadata`, `sidecar` and `unreadable` instead.",
+    "Everything that one pass over the files yields. The rows of one `kind` are the bronze table of that name.",
     (
         Column(
             "kind",
@@ -337,11 +336,24 @@ SEGMENT = Table(
 )
 
 _DETAIL = (*(column.name for column in PLACE), "base_offset", "max_timestamp_ms", "detail")
+_SMALL_KINDS = (GROUP_METADATA, SIDECAR, UNREADABLE)
+IN_DETAIL = {
+    table.name: tuple(name for name in table.names if name not in _DETAIL) for table in _SMALL_KINDS
+}
+"""The columns that are filled from `detail` when a row of that kind is written."""
+_FURTHER = {
+    column.name: column._replace(nullable=True)
+    for table in _SMALL_KINDS
+    for column in table.columns
+    if column.name not in _ENTRY_BY_NAME
+}
 ENTRY = ENTRY._replace(
+    columns=(*ENTRY.columns, *_FURTHER.values()),
     parts=(
         *((table.name, table.names) for table in (BATCH, TXN_STATE, OFFSET_COMMIT)),
-        *((kind, _DETAIL) for kind in ("group_metadata", "sidecar", "unreadable", "scan")),
-    )
+        *((kind, (*_DETAIL, *names)) for kind, names in IN_DETAIL.items()),
+        ("scan", _DETAIL),
+    ),
 )
 
 TABLES = (BATCH, TXN_STATE, OFFSET_COMMIT, GROUP_METADATA, SIDECAR, UNREADABLE, SEGMENT)

@@ -38,6 +38,18 @@ class ControlType(IntEnum):
     COMMIT = 1
 
 
+_CONTROL_NAMES = {int(control_type): control_type.name for control_type in ControlType}
+NAMES_BY_COLUMN: dict[str, dict[int, str]] = {
+    "state": STATE_NAMES,
+    "previous_state": STATE_NAMES,
+    "outcome": _CONTROL_NAMES,
+    "marker_type": _CONTROL_NAMES,
+    "control_type": _CONTROL_NAMES,
+    "codec": dict(enumerate(("none", "gzip", "snappy", "lz4", "zstd"))),
+    "timestamp_type": {0: "CreateTime", 1: "LogAppendTime"},
+}
+"""An `int` column of one of these names holds a code, and is stored with the code's name beside it."""
+
 TXN_TOPIC = "__transaction_state"
 OFFSETS_TOPIC = "__consumer_offsets"
 METADATA_TOPIC = "__cluster_metadata"

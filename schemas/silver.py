@@ -193,7 +193,7 @@ OWNER = Table(
 
 COORDINATOR = union(
     "coordinator",
-    "Physical table of `coordinator_step`, `transaction` and `owner`.",
+    "What the replay of the coordinators makes: `coordinator_step`, `transaction` and `owner`.",
     COORDINATOR_STEP,
     TRANSACTION,
     OWNER,
@@ -406,7 +406,7 @@ SEQUENCE_EVENT = Table(
 
 PARTITION_HISTORY = union(
     "partition_history",
-    "Physical table of `partition_txn` and `transaction_partition`.",
+    "What the replay of the partitions makes: `partition_txn` and `transaction_partition`.",
     PARTITION_TXN,
     TRANSACTION_PARTITION,
 )
@@ -414,7 +414,7 @@ PARTITION_HISTORY = union(
 LSO = Table(
     "silver",
     "lso",
-    "Who held the last stable offset of a partition, from which offset to which (a view of `partition_txn`).",
+    "Who held the last stable offset of a partition, from which offset to which.",
     (
         *PARTITION,
         Column("replica_id", "long", "Replica that was replayed."),
@@ -436,7 +436,7 @@ LSO = Table(
 PRODUCER_EPOCH = Table(
     "silver",
     "producer_epoch",
-    "One producer epoch in one replica (a view of `partition_txn`).",
+    "One producer epoch in one replica.",
     (
         *PARTITION,
         Column("replica_id", "long", "Replica that was replayed."),

@@ -9,6 +9,9 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from schemas.codes import NAMES_BY_COLUMN
+
+NAME_SUFFIX = "_name"
 _IDENTIFIER = re.compile(r"[a-z][a-z0-9_]*\Z")
 
 
@@ -37,8 +40,9 @@ class Table(NamedTuple):
         doc: One paragraph: what a row is.
         columns: In the order in which they are stored; Arrow batches are read by position.
         key: Names of the columns that identify a row within a run.
-        parts: Of a physical table that holds several logical ones: kind -> columns that its rows use. Such a table has
-            a column `kind` and is partitioned by it.
+        parts: Where rows of several kinds are made together: kind -> columns that its rows use. Such a table has a
+            column `kind`.
+        members: The tables that store those kinds. Without any, this table stores them, partitioned by `kind`.
     """
 
     layer: str
@@ -47,6 +51,7 @@ class Table(NamedTuple):
     columns: tuple[Column, ...]
     key: tuple[str, ...]
     parts: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    members: tuple[Table, ...] = ()
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -57,6 +62,24 @@ class Table(NamedTuple):
     def view_name(self) -> str:
         """Name under which the table is registered for SQL."""
         return f"{self.layer}_{self.name}"
+
+    @property
+    def coded_names(self) -> tuple[str, ...]:
+        """The columns that hold codes."""
+        numbers = (column.name for column in self.columns if column.type == "int")
+        return tuple(name for name in numbers if name in NAMES_BY_COLUMN)
+
+    def add_code_names(self) -> Table:
+        """Returns the table as it is stored and documented: each coded column is followed by its name."""
+        columns, coded_names = [], self.coded_names
+        for column in self.columns:
+            columns.append(column)
+            if column.name in coded_names:
+                doc = (
+                    f"`{column.name}` in words: {', '.join(NAMES_BY_COLUMN[column.name].values())}."
+                )
+                columns.append(Column(column.name + NAME_SUFFIX, "string", doc, True))
+        return self._replace(columns=tuple(columns))
 
     def ddl(self) -> str:
         """The schema as a Spark SQL DDL string (Spark's `from_json` and `createDataFrame` accept it)."""
@@ -69,7 +92,7 @@ class Table(NamedTuple):
         lines = [f"## {self.layer}.{self.name}", "", self.doc, ""]
         lines += [f"Key: {', '.join(f'`{name}`' for name in self.key)}", ""]
         lines += ["| column | type | null | meaning |", "|---|---|---|---|"]
-        for column in self.columns:
+        for column in self.add_code_names().columns:
             null = "yes" if column.nullable else ""
             lines.append(f"| `{column.name}` | `{column.type}` | {null} | {column.doc} |")
         return "\n".join(lines) + "\n"
@@ -94,7 +117,7 @@ def check(table: Table) -> None:
 
 
 def union(name: str, doc: str, *tables: Table) -> Table:
-    """One physical table for several logical ones of a layer: their columns by name, told apart by `kind`.
+    """The rows of several tables that one job makes: their columns by name, told apart by `kind`.
 
     Raises:
         ValueError: Two of them declare one name with different types.
@@ -109,4 +132,4 @@ def union(name: str, doc: str, *tables: Table) -> Table:
                 raise ValueError(f"{name}: {column.name} is {existing.type} and {column.type}")
     parts = tuple((table.name, table.names) for table in tables)
     key = ("kind", *tables[0].key)
-    return Table(tables[0].layer, name, doc, tuple(columns.values()), key, parts)
+    return Table(tables[0].layer, name, doc, tuple(columns.values()), key, parts, tables)

@@ -48,7 +48,7 @@ def read(root, config=None):
         tables.put(bronze.ENTRY, (batch for task in tasks for batch in read_task(task)))
         return tables.parse("scan"), tables.parse("unreadable")
 
-    spark = SimpleNamespace(sparkContext=SimpleNamespace(defaultParallelism=1))
+    spark = SimpleNamespace(conf={"spark.default.parallelism": "1"})
     with mock.patch.object(ingest, "_decode", decode), tables.replace_storage():
         ingested = ingest.ingest(spark, planned, "", "")
         tables.run = build.prepare_run(spark, planned, ingested, config or Config(), "")
@@ -62,7 +62,7 @@ class Tables(dict):
 
     def __missing__(self, name):
         (table,) = (
-            stored.get_physical_table(table) for table in silver.TABLES if table.name == name
+            stored.MADE_TOGETHER.get(table, table) for table in silver.TABLES if table.name == name
         )
         with self.replace_storage():
             if table is silver.SEQUENCE_EVENT:

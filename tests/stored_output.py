@@ -16,7 +16,7 @@ import pyarrow as pa
 
 from pipeline.detect import DETECTORS
 from pipeline.findings import compute_finding_id
-from pipeline.storage import commits, parquet, stored
+from pipeline.storage import parquet, stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.version import VERSION
 from schemas import bronze, gold, silver
@@ -165,7 +165,8 @@ def write_table(root: Path | str, table: Table, rows: list[Row], run_id: str) ->
     batches = (
         pa.RecordBatch.from_pylist(part, build_arrow_schema(table)) for part in by_kind.values()
     )
-    commits.commit(table, folder, run_id, parquet.write(batches, table, folder, f"run_id={run_id}"))
+    files = parquet.write(batches, table, folder, f"run_id={run_id}")
+    stored.commit_files(files, table, str(root), run_id)
 
 
 def _build_entry(replica: int, offset: int, is_coordinator: bool, is_marker: bool) -> Row:

@@ -6,12 +6,11 @@ from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple
 
 import pyarrow as pa
-from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F
+from pyspark.sql import SparkSession
 
 from pipeline.coverage.clean_stops import find_leftovers
 from pipeline.ingest import redaction
-from pipeline.ingest.entry import WHOLE_LOG_DIR, RowOrigin, parse_details
+from pipeline.ingest.entry import WHOLE_LOG_DIR, parse_details
 from pipeline.ingest.plan_rows import build_plan_batches, list_plan_items
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.segment_cache import SegmentCache
@@ -23,7 +22,6 @@ from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.storage import stored, tables
 from pipeline.storage.parquet import KIND, open_file
 from schemas import bronze
-from schemas.table import Table
 
 
 class Ingested(NamedTuple):
@@ -100,43 +98,6 @@ def write_segments(ingested: Ingested, output: str, run_id: str) -> None:
     names = bronze.SEGMENT.names
     rows = [tuple(segment[name] for name in names) for segment in ingested.segments]
     stored.replace_rows(rows, bronze.SEGMENT, output, run_id)
-
-
-def view(spark: SparkSession, table: Table, output: str, run_id: str) -> DataFrame:
-    """Returns a logical bronze table of one run, even if its segments are not yet written."""
-    if table is bronze.SEGMENT:
-        return tables.read(spark, table, output, run_id)
-    return _select_logical_columns(tables.read_runs(spark, table, output, run_id), table)
-
-
-def register(spark: SparkSession, output: str) -> None:
-    """Makes every logical bronze table a temporary view for SQL, with the `run_id` of its rows.
-
-    Rows of an ingest that never wrote its segments are not in them.
-    """
-    if not stored.exists(bronze.ENTRY, output) or not stored.exists(bronze.SEGMENT, output):
-        return
-    segments = tables.read_runs(spark, bronze.SEGMENT, output)
-    columns = (tables.RUN, *bronze.SEGMENT.names)
-    segments.select(*columns).createOrReplaceTempView(bronze.SEGMENT.view_name)
-    committed = F.broadcast(segments.select(tables.RUN).distinct())
-    for table in bronze.TABLES:
-        if table is not bronze.SEGMENT:
-            rows = tables.read_runs(spark, table, output).join(committed, tables.RUN, "left_semi")
-            rows = _select_logical_columns(rows, table, tables.RUN)
-            rows.createOrReplaceTempView(table.view_name)
-
-
-def _select_logical_columns(entries: DataFrame, table: Table, *extra: str) -> DataFrame:
-    """Selects the columns of a logical table. Those of small kinds are parsed from `detail`."""
-    rows = entries.filter(F.col("kind") == table.name)
-    if set(table.names) <= set(bronze.ENTRY.names):
-        return rows.select(*extra, *table.names)
-    ids = RowOrigin._fields
-    columns = tuple(column for column in table.columns if column.name not in ids)
-    own = table._replace(columns=columns)
-    parsed = rows.select(*extra, *ids, F.from_json("detail", own.ddl()).alias("detail"))
-    return parsed.select(*extra, *ids, "detail.*").select(*extra, *table.names)
 
 
 def _read_details(output: str, run_id: str, kind: str) -> list[Row]:

@@ -11,7 +11,7 @@ import pyarrow as pa
 from pipeline.ingest.tasks import Task
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.arrays import BatchArrays
-from schemas.bronze import BATCH, ENTRY
+from schemas.bronze import BATCH, ENTRY, IN_DETAIL
 from schemas.table import Table
 
 Row = dict[str, Any]
@@ -106,6 +106,6 @@ def parse_details(batch: pa.RecordBatch | pa.Table) -> list[Row]:
 def to_logical_schema(batch: pa.RecordBatch, table: Table) -> pa.RecordBatch:
     """Converts a batch of one kind to the schema of its logical table."""
     schema = build_arrow_schema(table)
-    if set(table.names) <= set(SCHEMA.names):
+    if table.name not in IN_DETAIL:
         return batch.select(list(table.names)).cast(schema)
     return pa.RecordBatch.from_pylist(parse_details(batch), schema=schema)

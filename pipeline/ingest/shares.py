@@ -8,7 +8,9 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 import pyarrow as pa
+from pyspark import cloudpickle
 from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as F
 
 from pipeline.ingest.tasks import PART_BYTES, Task, balance_tasks, sum_costs
 
@@ -16,9 +18,26 @@ _SHARES_PER_CORE = 3
 """Some bytes take longer to decode than others. With several shares for each core, the cores still finish together."""
 
 
+def count_cores(spark: SparkSession) -> int:
+    """Returns how many tasks Spark runs at a time. Unless that is set, it grows while executors register."""
+    if configured := spark.conf.get("spark.default.parallelism", None):
+        return max(int(configured), 1)
+    # A session of Spark Connect has no context to ask, but a range gets one partition for each core.
+    (last,) = spark.range(1 << 16).select(F.spark_partition_id()).tail(1)
+    return int(last[0]) + 1
+
+
+def send_to_shares(rows: DataFrame, share_count: int) -> DataFrame:
+    """Moves each row to the partition that its column `share` numbers."""
+    if hasattr(DataFrame, "repartitionById"):
+        return rows.repartitionById(share_count, "share")
+    # Spark 4.0 can only hash. Each share stays whole, but a task may get several or none.
+    return rows.repartition(share_count, "share")
+
+
 def divide_tasks(spark: SparkSession, tasks: Sequence[Task]) -> list[list[Task]]:
     """Divides tasks into balanced shares, at least one."""
-    cores = max(spark.sparkContext.defaultParallelism, 1)
+    cores = count_cores(spark)
     count = cores * _SHARES_PER_CORE if sum_costs(tasks) > PART_BYTES else cores
     return balance_tasks(tasks, count) or [[]]
 
@@ -26,7 +45,7 @@ def divide_tasks(spark: SparkSession, tasks: Sequence[Task]) -> list[list[Task]]
 def pack_shares(spark: SparkSession, shares: Sequence[object]) -> DataFrame:
     """Returns a frame with one partition for each share, as the input of `mapInArrow`."""
     rows = pickle_as_rows(spark, shares)
-    if len(shares) <= spark.sparkContext.defaultParallelism:
+    if len(shares) <= count_cores(spark):
         return rows  # Spark spreads local rows over the cores by itself.
     return rows.repartitionByRange(len(shares), "share")
 
@@ -40,7 +59,7 @@ def unpack_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[Any]:
 def pickle_as_rows(spark: SparkSession, shares: Sequence[object]) -> DataFrame:
     """Makes one row for each share, with its number in `share` and its content in `packed`."""
     numbers = pa.array(range(len(shares)), pa.int32())
-    packed = [zlib.compress(pickle.dumps(share), 1) for share in shares]
+    packed = [zlib.compress(cloudpickle.dumps(share), 1) for share in shares]
     return spark.createDataFrame(pa.table({"share": numbers, "packed": packed}))
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
 from itertools import groupby
 from operator import itemgetter
 from typing import Any, NamedTuple
@@ -16,14 +15,19 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-from py4j.protocol import Py4JError
-from pyspark import Broadcast, cloudpickle
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.ingest.shares import pack_shares, pickle_as_rows, unpack_shares, unpickle_share
+from pipeline.ingest.shares import (
+    count_cores,
+    pack_shares,
+    pickle_as_rows,
+    send_to_shares,
+    unpack_shares,
+    unpickle_share,
+)
 from pipeline.replay.columns import Longs, group_row_numbers
 from pipeline.silver.run import Run
 from pipeline.storage import stored
@@ -82,9 +86,9 @@ class Job(NamedTuple):
     """A shuffle and the work that follows it.
 
     Attributes:
-        sources: What to read. They are broadcast with their routing tables.
+        sources: What to read. Every reading task gets them with their routing tables.
         shares: For each task, the data that only it needs. Each travels as a row. The first task starts first.
-        function: Makes the output of a share from its data and its packs. It is broadcast.
+        function: Makes the output of a share from its data and its packs.
     """
 
     sources: Sequence[Source]
@@ -92,62 +96,39 @@ class Job(NamedTuple):
     function: Callable[[Any, Iterator[Pack]], Iterator[pa.RecordBatch]]
 
 
-@contextmanager
-def shuffle(run: Run, job: Job) -> Iterator[tuple[DataFrame, Function]]:
-    """Provides the shuffled packs of a job, and the function for `mapInArrow` that makes its output from them.
-
-    Both work only inside the block. It then releases their broadcasts, because a session may run many audits.
-    """
-    sources = run.spark.sparkContext.broadcast(cloudpickle.dumps(job.sources))
-    function = run.spark.sparkContext.broadcast(cloudpickle.dumps(job.function))
+def shuffle(run: Run, job: Job) -> tuple[DataFrame, Function]:
+    """Returns the shuffled packs of a job, and the function for `mapInArrow` that makes its output from them."""
+    sources, function = job.sources, job.function  # A closure over the job would carry all shares.
 
     def pack_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        loaded = cloudpickle.loads(sources.value)
         for share in unpack_shares(batches):
             for number, file in share:
-                source = loaded[number]
+                source = sources[number]
                 schema = build_arrow_schema(stored.get_physical_table(source.table))
                 for piece in Search(schema, source.columns, source.only).read([file]):
                     yield _serialise(split_into_packs(source.route(piece)))
 
     def run_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for _, rows in groupby(_iterate_rows(batches), itemgetter(0)):
-            yield from cloudpickle.loads(function.value)(*_deserialise(rows))
+            yield from function(*_deserialise(rows))
 
-    try:
-        yield _send_packs(run, job, pack_files), run_shares
-    except Exception:
-        # If the JVM has died, the release fails too. That must not hide the first error.
-        with suppress(Py4JError, OSError):
-            _release(sources, function)
-        raise
-    _release(sources, function)
-
-
-def _release(*broadcasts: Broadcast[bytes]) -> None:
-    for broadcast in broadcasts:
-        broadcast.destroy()
+    return _send_packs(run, job, pack_files), run_shares
 
 
 def _send_packs(run: Run, job: Job, pack_files: Function) -> DataFrame:
-    context = run.spark.sparkContext
     files = [
         (number, file)
         for number, source in enumerate(job.sources)
         for file in stored.list_files(source.table, run.output, run.run_id)
     ]
     row_counts = [file.row_count for _, file in files]
-    reader_count = max(context.defaultParallelism, sum(row_counts) // stored.SHARE_ROWS)
+    reader_count = max(count_cores(run.spark), sum(row_counts) // stored.SHARE_ROWS)
     readers = pack_shares(run.spark, balance(files, row_counts, reader_count) or [[]])
     # The row with a share's own data has no place, so it arrives before the packs.
     rows = readers.mapInArrow(pack_files, from_arrow_schema(_PACKED)).unionByName(
         pickle_as_rows(run.spark, job.shares), allowMissingColumns=True
     )
-    if hasattr(DataFrame, "repartitionById"):
-        rows = rows.repartitionById(len(job.shares), "share")
-    else:
-        # Spark 4.0 can only hash. Each share stays whole, but a task may get several or none.
-        rows = rows.repartition(len(job.shares), "share")
+    rows = send_to_shares(rows, len(job.shares))
     return rows.sortWithinPartitions(*map(F.asc_nulls_first, _ORDER))
 
 

@@ -30,6 +30,7 @@ from pipeline.silver.broker_versions import set_abort_scan
 from pipeline.silver.content_repeats import write_repeats
 from pipeline.silver.run import Run, count_tasks, sum_by_replica
 from pipeline.silver.sequence_events import write_events
+from pipeline.silver.views import DERIVED
 from pipeline.storage import stored, tables
 from pipeline.text import sanitise
 from pipeline.wire.altered import ALTERED
@@ -104,6 +105,7 @@ def build(run: Run, begin_stage: Callable[[str], None]) -> None:
         _write(run, silver.COORDINATOR)
         begin_stage("replaying producers and aligning markers")
         _write(run, silver.PARTITION_HISTORY)
+        background += [pool.submit(_write_derived, run, table) for table in DERIVED]
         write_events(run)
         write_repeats(run)
         for future in background:
@@ -113,10 +115,14 @@ def build(run: Run, begin_stage: Callable[[str], None]) -> None:
 def _write(run: Run, table: Table) -> None:
     job = PLANNERS[table](run)
     if job.shares:
-        with arrow_shuffle.shuffle(run, job) as (packs, function):
-            tables.replace(packs, table, run.output, run.run_id, function)
+        packs, function = arrow_shuffle.shuffle(run, job)
+        tables.replace(packs, table, run.output, run.run_id, function)
     else:
         stored.replace_rows([], table, run.output, run.run_id)
+
+
+def _write_derived(run: Run, table: Table) -> None:
+    tables.replace(DERIVED[table](run.silver(silver.PARTITION_TXN)), table, run.output, run.run_id)
 
 
 def write_replicas(run: Run) -> None:

@@ -23,8 +23,8 @@ from pipeline.replay.producer.repeats import Written
 from pipeline.silver import arrow_shuffle
 from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
 from pipeline.silver.record_reader import batch_rows, list_record_tasks, make_hash_key, read_chunks
-from pipeline.silver.run import Run, clear_table, count_tasks
-from pipeline.storage import tables
+from pipeline.silver.run import Run, count_tasks
+from pipeline.storage import stored, tables
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.arrow_arrays import to_longs
 from pipeline.wire.arrays import Array, Chunk
@@ -59,12 +59,12 @@ class CommittedTransactions(NamedTuple):
 def write_repeats(run: Run) -> None:
     """Writes the table."""
     if not run.config.deep or not (job := plan_hashing(run)).shares:
-        clear_table(run, silver.CONTENT_REPEAT)
+        stored.replace_rows([], silver.CONTENT_REPEAT, run.output, run.run_id)
         return
-    with arrow_shuffle.shuffle(run, job) as (packs, hash_shares):
-        hashes = packs.mapInArrow(hash_shares, from_arrow_schema(_HASHES))
-        ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(*ORDER)
-        tables.replace(ordered, silver.CONTENT_REPEAT, run.output, run.run_id, compare_hashes)
+    packs, hash_shares = arrow_shuffle.shuffle(run, job)
+    hashes = packs.mapInArrow(hash_shares, from_arrow_schema(_HASHES))
+    ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(*ORDER)
+    tables.replace(ordered, silver.CONTENT_REPEAT, run.output, run.run_id, compare_hashes)
 
 
 def plan_hashing(run: Run) -> Job:

@@ -9,15 +9,14 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.ingest import bronze
 from pipeline.ingest.bronze import Ingested
+from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import Plan
 from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
-from pipeline.silver.views import view
-from pipeline.storage import stored
+from pipeline.storage import stored, tables
 from schemas.table import Table
 
 _MANY_BATCHES = 100_000
@@ -41,11 +40,11 @@ class Run(NamedTuple):
 
     def bronze(self, table: Table) -> DataFrame:
         """Returns a logical bronze table of this run."""
-        return bronze.view(self.spark, table, self.output, self.run_id)
+        return tables.read(self.spark, table, self.output, self.run_id)
 
     def silver(self, table: Table) -> DataFrame:
-        """Returns a silver table of this run, whatever its physical table."""
-        return view(self.spark, table, self.output, self.run_id)
+        """Returns a silver table of this run."""
+        return tables.read(self.spark, table, self.output, self.run_id)
 
     def to_facts(self) -> Facts:
         """Returns the run as code without Spark reads it."""
@@ -62,12 +61,6 @@ class Run(NamedTuple):
         )
 
 
-def clear_table(run: Run, table: Table) -> None:
-    """Leaves the run without rows in a table, and does not create the table for that."""
-    if stored.exists(table, run.output):
-        stored.replace_rows([], table, run.output, run.run_id)
-
-
 def sum_by_replica(run: Run, column: str) -> Counter[int]:
     """Sums a column of `bronze.segment` by replica id."""
     sums: Counter[int] = Counter()
@@ -78,7 +71,7 @@ def sum_by_replica(run: Run, column: str) -> Counter[int]:
 
 def count_tasks(run: Run) -> int:
     """Returns the number of tasks for a replay: more than cores, so that two large keys rarely share a task."""
-    cores = run.spark.sparkContext.defaultParallelism
+    cores = count_cores(run.spark)
     batches = sum(segment["batch_count"] for segment in run.ingested.segments)
     if batches < _MANY_BATCHES:
         return cores

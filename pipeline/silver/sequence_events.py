@@ -21,7 +21,7 @@ from pipeline.silver import history
 from pipeline.silver.arrow_shuffle import drop_overlaps
 from pipeline.silver.facts import Facts, Row
 from pipeline.silver.joins import Query
-from pipeline.silver.run import Run, clear_table
+from pipeline.silver.run import Run
 from pipeline.storage import stored, tables
 from pipeline.storage.arrow import parse_ddl
 from pipeline.storage.grouping import Grouping
@@ -45,7 +45,7 @@ def write_events(run: Run) -> None:
     facts, table = run.to_facts(), silver.SEQUENCE_EVENT
     txn_count = sum(row["count"] for row in facts.summarise(_IRREGULAR, ["copy"]))
     if not txn_count:
-        clear_table(run, table)
+        stored.replace_rows([], table, run.output, run.run_id)
     elif txn_count <= MAX_SQLITE_BATCHES and (batches := read_batches(facts, MAX_SQLITE_BATCHES)):
         rows = list(map(itemgetter(*table.names), find_in_driver(facts, batches)))
         stored.replace_rows(rows, table, run.output, run.run_id)

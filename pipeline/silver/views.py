@@ -1,59 +1,45 @@
-"""Reads the logical tables of silver in Spark. Two of them are derived when they are read."""
+"""Reads a documented table for people: with the names of its codes, whichever version of the audit wrote its runs."""
 
 from __future__ import annotations
 
-from pyspark.sql import DataFrame, SparkSession, Window
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from pipeline.storage import tables
-from schemas import silver
-from schemas.table import Table
+from pipeline.silver.lso import derive_lso
+from pipeline.silver.producer_epoch import derive_producer_epoch
+from pipeline.storage import stored, tables
+from pipeline.storage.parquet import RUN
+from schemas import bronze, silver
+from schemas.codes import NAMES_BY_COLUMN
+from schemas.table import NAME_SUFFIX, Table
+
+DERIVED = {silver.LSO: derive_lso, silver.PRODUCER_EPOCH: derive_producer_epoch}
+"""The tables that are made from `silver.partition_txn`. Output formats 1 and 2 do not store them."""
 
 
-def view(spark: SparkSession, table: Table, output: str, run_id: str) -> DataFrame:
-    """Returns a logical silver table of one run."""
-    if table is silver.LSO:
-        return derive_lso(view(spark, silver.PARTITION_TXN, output, run_id))
-    if table is silver.PRODUCER_EPOCH:
-        return derive_producer_epoch(view(spark, silver.PARTITION_TXN, output, run_id))
-    return tables.read(spark, table, output, run_id)
+def view(spark: SparkSession, table: Table, output: str, run_id: str | None = None) -> DataFrame:
+    """Returns one run of a table, or all runs with their `run_id`. A silver table needs a run."""
+    if table in DERIVED and stored.list_shared_files(silver.PARTITION_TXN, output, run_id):
+        return DERIVED[table](view(spark, silver.PARTITION_TXN, output, run_id))
+    rows = tables.read_with_delta(spark, table, output, run_id)
+    if rows is None:
+        rows = tables.read_runs(spark, table, output, run_id)
+    if run_id is None and table.layer == "bronze":
+        # The segments are the commit record of an ingest.
+        rows = rows.filter(F.col(RUN).isin(sorted(stored.list_runs(bronze.SEGMENT, output))))
+    run = [RUN] if run_id is None and RUN not in table.names else []
+    return rows.selectExpr(*run, *list_expressions(table))
 
 
-def derive_lso(partition_txn: DataFrame) -> DataFrame:
-    """Derives which transactions held the last stable offset, each from the end of all earlier ones to its marker."""
-    earlier = (
-        Window.partitionBy("replica_id")
-        .orderBy("first_offset")
-        .rowsBetween(Window.unboundedPreceding, -1)
-    )
-    end_offset = F.coalesce("marker_offset", F.lit(2**62))
-    transactions = partition_txn.filter("is_transactional").withColumn(
-        "pinned_from_offset", F.greatest("first_offset", F.max(end_offset).over(earlier))
-    )
-    return transactions.filter(F.col("pinned_from_offset") < end_offset).select(
-        "copy",
-        "topic",
-        "partition",
-        "replica_id",
-        "producer_id",
-        "run_number",
-        F.col("first_offset").alias("last_stable_offset"),
-        "pinned_from_offset",
-        F.col("marker_offset").alias("pinned_to_offset"),
-    )
-
-
-def derive_producer_epoch(partition_txn: DataFrame) -> DataFrame:
-    """Sums up the partition transactions of each producer epoch in each replica."""
-    return (
-        partition_txn.withColumn("producer_epoch", F.coalesce("max_epoch", "marker_epoch"))
-        .groupBy("copy", "topic", "partition", "replica_id", "producer_id", "producer_epoch")
-        .agg(
-            F.min("first_offset").alias("first_offset"),
-            F.max("last_offset").alias("last_offset"),
-            F.sum("record_count").alias("record_count"),
-            F.count(F.lit(1)).alias("run_count"),
-            F.max("marker_offset").alias("last_marker_offset"),
+def list_expressions(table: Table) -> list[str]:
+    """Returns the documented columns in SQL. Those that output formats 1 and 2 do not store are computed."""
+    expressions = {name: f"`{name}`" for name in table.names}
+    if table.layer == "bronze" and (names := bronze.IN_DETAIL.get(table.name)):
+        parsed = f"from_json(detail, '{table.ddl()}')"
+        expressions |= {name: f"{parsed}.`{name}`" for name in names}
+    for name in table.coded_names:
+        cases = " ".join(
+            f"WHEN {code:d} THEN '{label}'" for code, label in NAMES_BY_COLUMN[name].items()
         )
-        .select(*silver.PRODUCER_EPOCH.names)
-    )
+        expressions[name + NAME_SUFFIX] = f"CASE {expressions[name]} {cases} END"
+    return [f"{expressions[name]} AS `{name}`" for name in table.add_code_names().names]

@@ -17,6 +17,7 @@ from pyspark.sql import SparkSession
 from pipeline.errors import StorageError
 from pipeline.inputs.input_check import resolve_local_path
 from pipeline.spark import session
+from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import files, store
 from pipeline.text import redact, sanitise
 
@@ -48,18 +49,18 @@ def ensure_access(
     credentials and fail without them. The variables travel with the tasks, because Spark's settings are written to
     logs and to the definitions of pods. A shared session gets nothing, because its Python workers outlive the audit.
     """
-    context = spark.sparkContext
-    missing = []
-    if not is_shared and _should_send_variables(context, [*inputs, output]):
-        missing = _call_on_executor(context, _list_missing_variables)
-    variables = {name: os.environ[name] for name in missing if os.environ.get(name)}
-    keys = {name: variables.pop(name) for name in _KEYS if name in variables}
-    context.environment |= variables
+    keys = {}
+    can_send = not is_shared and not session.is_connect(spark)
+    if can_send and _should_send_variables(spark.sparkContext, [*inputs, output]):
+        missing = _call_on_executor(spark, _list_missing_variables)
+        variables = {name: os.environ[name] for name in missing if os.environ.get(name)}
+        keys = {name: variables.pop(name) for name in _KEYS if name in variables}
+        spark.sparkContext.environment |= variables
     with ExitStack() as stack:
-        problem = _probe_access(context, inputs, output)
+        problem = _probe_access(spark, inputs, output)
         if problem and keys:
             stack.enter_context(_send_keys(spark, keys))
-            problem = _probe_access(context, inputs, output)
+            problem = _probe_access(spark, inputs, output)
         if problem:
             raise StorageError(
                 f"{sanitise(problem)}. Executors need the same folders as the driver, or their own access to the "
@@ -113,19 +114,19 @@ def _logs_network_traffic(spark: SparkSession) -> bool:
     return any(re.search(r":(TRACE|ALL)\b", logger) for logger in (on_driver, on_executor))
 
 
-def _probe_access(context: SparkContext, inputs: Sequence[str], output: str) -> str | None:
+def _probe_access(spark: SparkSession, inputs: Sequence[str], output: str) -> str | None:
     """Returns what an executor cannot reach. An input that the driver cannot see either is left to the planning."""
     inputs = [make_absolute(path) for path in inputs if _find_obstacle(path) is None]
     probe = store.join(output, ".executor-probe")  # The caller holds the lock of the output.
     store.write_bytes(probe, b"")
     try:
-        return _call_on_executor(context, partial(_find_problem, inputs, probe))
+        return _call_on_executor(spark, partial(_find_problem, inputs, probe))
     finally:
         store.remove(probe)
 
 
-def _call_on_executor(context: SparkContext, function: Callable[[], Result]) -> Result:
-    return context.parallelize([0], 1).map(lambda _: function()).collect()[0]
+def _call_on_executor(spark: SparkSession, function: Callable[[], Result]) -> Result:
+    return next(SparkTasks(spark).map(lambda _: function(), [0]))
 
 
 def make_absolute(address: str) -> str:

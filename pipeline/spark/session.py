@@ -100,18 +100,20 @@ def build(
     running = find_running()
     if running is not None:
         return running
+    if os.environ.get("SPARK_REMOTE"):
+        return _connect()
     jars = find_delta_jars() if with_delta and not is_submitted() else []
     if SparkContext._gateway is None and not is_submitted():
         _launch(options, log, input_bytes, java_flags)
     SparkContext._ensure_initialized()
     conf = SparkConf()
-    is_local = not is_submitted() and conf.get("spark.master", "").startswith("local")
+    has_local_master = not is_submitted() and conf.get("spark.master", "").startswith("local")
     settings = _SETTINGS | {"spark.sql.warehouse.dir": _make_scratch_folder("warehouse").as_uri()}
     for name, value in ALLOCATOR_SETTINGS.items():
         settings[f"spark.executorEnv.{name}"] = os.environ.get(name, value)
     if jars:
         settings["spark.sql.catalog.spark_catalog"] = _DELTA_CATALOG
-    if is_local:
+    if has_local_master:
         cores = str(
             len(os.sched_getaffinity(0))
             if hasattr(os, "sched_getaffinity")
@@ -128,11 +130,23 @@ def build(
     own: dict[str, Any] = {k: v for k, v in settings.items() if not conf.contains(k)}
     if jars:
         own["spark.sql.extensions"] = _extend(conf.get("spark.sql.extensions"), [_DELTA_EXTENSION])
-        if not is_local:
+        if not has_local_master:
             own["spark.jars"] = _extend(conf.get("spark.jars"), jars)
     spark = SparkSession.builder.config(map=own).getOrCreate()
-    if not is_local:
+    if not has_local_master:
         spark.sparkContext.addPyFile(_build_code_archive())
+    return spark
+
+
+def _connect() -> SparkSession:
+    """Opens a session on the server of Spark Connect that `SPARK_REMOTE` names, and sends it the code."""
+    try:
+        spark = SparkSession.builder.getOrCreate()
+    except ImportError as error:
+        raise UnsupportedEnvironment(
+            f"SPARK_REMOTE needs the packages of pyspark[connect]: {error}"
+        ) from None
+    spark.addArtifacts(_build_code_archive(), pyfile=True)
     return spark
 
 
@@ -140,18 +154,23 @@ def find_running() -> SparkSession | None:
     """Returns the session that this process has already, whichever thread started it.
 
     Raises:
-        UnsupportedEnvironment: It is a session of Spark Connect, or Spark is too old.
+        UnsupportedEnvironment: Spark is too old.
     """
     versions.check_pyspark()
     try:
-        running = SparkSession.active()
+        return SparkSession.active()
     except PySparkRuntimeError:
         return None
-    if not isinstance(running, SparkSession):
-        raise UnsupportedEnvironment(
-            "the running session uses Spark Connect; the audit needs a classic session, with a SparkContext"
-        )
-    return running
+
+
+def is_connect(spark: SparkSession) -> bool:
+    """Whether this is a session of Spark Connect, which has no `SparkContext`."""
+    return not isinstance(spark, SparkSession)
+
+
+def is_local(spark: SparkSession) -> bool:
+    """Whether tasks are known to run on this machine. A server of Spark Connect may be local to another one."""
+    return not is_connect(spark) and spark.sparkContext.master.startswith("local")
 
 
 def has_context() -> bool:
@@ -288,7 +307,7 @@ def _build_code_archive() -> str:
     """Packs the project's modules into a zip that executors on other machines import from."""
     archive = _make_scratch_folder("code") / "audit-code.zip"
     with ZipFile(archive, "w") as target:
-        for package in ("pipeline", "schemas"):
+        for package in ("jobs", "pipeline", "schemas"):
             for file in sorted((ROOT / package).rglob("*.py")):
                 target.write(file, file.relative_to(ROOT))
     return str(archive)

@@ -6,7 +6,6 @@ newest version, whoever made it: users may run `OPTIMIZE`, `DELETE` and `VACUUM`
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import tempfile
@@ -19,7 +18,7 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 import pyarrow as pa
-from deltalake import DeltaTable, Schema
+from deltalake import DeltaTable, Field, Schema
 from deltalake.exceptions import CommitFailedError, DeltaError
 from deltalake.transaction import AddAction, create_table_with_add_actions
 
@@ -30,7 +29,9 @@ from pipeline.storage.parquet import KIND, RUN, File, with_run
 from schemas.table import Table
 
 LOG = "_delta_log"
-_PROPERTIES = {"delta.dataSkippingNumIndexedCols": "0", "delta.checkpointInterval": "10"}
+_INDEXED_COLUMNS = "delta.dataSkippingNumIndexedCols"
+_PROPERTIES = {_INDEXED_COLUMNS: "-1", "delta.checkpointInterval": "10"}
+_LISTED = ("path", "partition", "num_records")
 _MISREAD_IN_PATHS = re.compile(r"%[0-9A-Fa-f]{2}|[\\\x00-\x1f\x7f]")
 
 COMMIT_HOOK: Callable[[str], None] | None = None
@@ -134,7 +135,9 @@ def _read_files(folder: str) -> list[DataFile]:
             live_rows.get(os.path.basename(action["path"])),
             action.get("num_records") or 0,
         )
-        for action in actions.to_pylist()
+        for action in actions.select(
+            [name for name in _LISTED if name in actions.column_names]
+        ).to_pylist()
     ]
 
 
@@ -166,7 +169,7 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
         StorageError: The commit failed.
         OutputConflict: A column of the table has another type than the declaration.
     """
-    schema = Schema.from_arrow(build_arrow_schema(with_run(table)))
+    schema = _declare_schema(with_run(table.add_code_names()))
     partition_by = [RUN, KIND] if table.parts else [RUN]
     actions = [
         AddAction(
@@ -175,7 +178,7 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
             partition_values=dict(zip(partition_by, (run_id, file.kind), strict=False)),
             modification_time=int(time.time() * 1000),
             data_change=True,
-            stats=json.dumps({"numRecords": file.row_count}),
+            stats=file.statistics,
         )
         for file in files
     ]
@@ -185,6 +188,10 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
             with open_table(folder) as delta:
                 _check_layout(delta, folder)
                 grown = _grow_schema(delta.schema(), schema, folder)
+                if delta.metadata().configuration.get(_INDEXED_COLUMNS) == "0":  # formats 1 and 2
+                    delta.alter.set_table_properties(
+                        {_INDEXED_COLUMNS: _PROPERTIES[_INDEXED_COLUMNS]}
+                    )
                 _overwrite(delta, grown, [run_id], actions)
         else:
             with reach_table(folder) as address:
@@ -193,10 +200,21 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
                     schema,
                     actions,
                     partition_by=partition_by,
+                    description=table.doc,
                     configuration=_PROPERTIES,
                     storage_options=store.make_delta_options(folder),
                 )
         call_hook("after", table)
+
+
+def _declare_schema(table: Table) -> Schema:
+    fields = zip(Schema.from_arrow(build_arrow_schema(table)).fields, table.columns, strict=True)
+    return Schema(
+        [
+            Field(field.name, field.type, metadata={"comment": column.doc})
+            for field, column in fields
+        ]
+    )
 
 
 def remove_runs(folder: str, runs: Collection[str]) -> None:
@@ -232,14 +250,19 @@ def _overwrite(
 
 
 def _grow_schema(stored: Schema, declared: Schema, folder: str) -> Schema:
-    """Appends the declared columns that a table lacks. No column is ever removed."""
+    """Appends the declared columns and comments that a table lacks. No column is ever removed."""
     types = {field.name: field.type for field in stored.fields}
     for field in declared.fields:
         if types.get(field.name, field.type).to_json() != field.type.to_json():
             raise OutputConflict(
                 f"{folder}: column {field.name} has another type than this version writes: use another --output"
             )
-    return Schema([*stored.fields, *(new for new in declared.fields if new.name not in types)])
+    commented = {field.name: field for field in declared.fields}
+    kept = [
+        field if field.metadata or not field.nullable else commented.get(field.name, field)
+        for field in stored.fields
+    ]
+    return Schema([*kept, *(new for new in declared.fields if new.name not in types)])
 
 
 def vacuum(folder: str) -> None:

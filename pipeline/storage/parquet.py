@@ -7,6 +7,7 @@ version and goes with the next vacuum.
 from __future__ import annotations
 
 import gc
+import json
 import os
 import uuid
 from collections.abc import Callable, Iterator
@@ -19,6 +20,7 @@ import pyarrow.parquet as pq
 
 from pipeline.storage import store
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
+from pipeline.storage.derived_columns import derive_columns
 from schemas.table import Column, Table
 
 Function = Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]]
@@ -29,9 +31,11 @@ GROUP_BATCHES = 2048
 """Arrow batches of a row group: each takes some 20 KB, even with a single row."""
 FILE_ROWS = 1 << 22
 """Rows of a file, to within a row group."""
+_MAX_BOUND_LENGTH = 256
+"""Longer texts stay out of the statistics, which every reader of the table loads."""
 RUN = "run_id"
 KIND = "kind"
-WRITTEN = "path string, kind string, row_count bigint, size_bytes bigint"
+WRITTEN = "path string, kind string, size_bytes bigint, statistics string"
 """The rows in which a task reports its files."""
 
 
@@ -41,14 +45,14 @@ class File(NamedTuple):
     Attributes:
         path: Below the folder of its table.
         kind: Logical table of its rows; empty where a table holds one.
-        row_count: Rows.
         size_bytes: Size.
+        statistics: Delta's statistics of the file, as JSON.
     """
 
     path: str
     kind: str
-    row_count: int
     size_bytes: int
+    statistics: str
 
 
 def with_run(table: Table) -> Table:
@@ -98,28 +102,35 @@ def write(
     batches: Iterator[pa.RecordBatch], table: Table, folder: str, partition: str
 ) -> list[File]:
     """Writes rows into files of one kind each."""
-    parts = dict(table.parts)
-    in_folders = (RUN, KIND) if parts else (RUN,)
     open_parts: dict[str, _Part] = {}
     for batch in batches:
         if not batch.num_rows:
             continue
-        kind = batch.column(KIND)[0].as_py() if parts else ""
+        kind = batch.column(KIND)[0].as_py() if table.parts else ""
         if kind not in open_parts:
-            names = [name for name in parts.get(kind, table.names) if name not in in_folders]
-            below = os.path.join(partition, f"{KIND}={kind}") if parts else partition
-            open_parts[kind] = _Part(table, names, folder, below, kind)
+            open_parts[kind] = _open_part(table, kind, folder, partition)
         open_parts[kind].add(batch)
     return [file for part in open_parts.values() for file in part.end()]
+
+
+def _open_part(table: Table, kind: str, folder: str, partition: str) -> _Part:
+    if table.members:
+        (table,) = (member for member in table.members if member.name == kind)
+        folder = store.join(store.parent(folder), kind)
+    elif table.parts:
+        partition = os.path.join(partition, f"{KIND}={kind}")
+    names = dict(table.parts).get(kind, table.names)
+    columns = tuple(column for column in table.columns if column.name in set(names) - {RUN})
+    return _Part(table._replace(columns=columns), folder, partition, kind)
 
 
 class _Part:
     """The files of one kind that one task writes."""
 
-    def __init__(self, table: Table, names: list[str], folder: str, below: str, kind: str) -> None:
-        full = build_arrow_schema(table)
-        self.names = names
-        self.schema = pa.schema([full.field(name) for name in names])
+    def __init__(self, table: Table, folder: str, below: str, kind: str) -> None:
+        self.names = list(table.names)
+        self.schema = build_arrow_schema(table.add_code_names())
+        self.footers: list[pq.FileMetaData] = []
         self.system, self.folder = store.locate(folder)
         self.below, self.kind = below, kind
         self.pending: list[pa.RecordBatch] = []
@@ -149,9 +160,13 @@ class _Part:
             self.path = os.path.join(self.below, f"part-{uuid.uuid4()}.parquet")
             file = os.path.join(self.folder, self.path)
             self.file = pq.ParquetWriter(
-                file, self.schema, self.system, **_choose_encodings(self.schema)
+                file,
+                self.schema,
+                self.system,
+                metadata_collector=self.footers,
+                **_choose_encodings(self.schema),
             )
-        rows = pa.Table.from_batches(self.pending).cast(self.schema)
+        rows = derive_columns(pa.Table.from_batches(self.pending), self.kind, self.schema)
         self.file.write_table(rows, row_group_size=self.pending_rows)
         self.rows += self.pending_rows
         self.pending, self.pending_rows = [], 0
@@ -163,8 +178,33 @@ class _Part:
             return
         self.file.close()
         size = self.system.get_file_info(os.path.join(self.folder, self.path)).size
-        self.done.append(File(self.path, self.kind, self.rows, size))
+        self.done.append(File(self.path, self.kind, size, _format_statistics(self.footers.pop())))
         self.file, self.rows = None, 0
+
+
+def _format_statistics(footer: pq.FileMetaData) -> str:
+    """Returns the bounds by which Delta's readers skip a file. A column without bounds is never skipped by."""
+    lowest, highest, nulls = {}, {}, {}
+    groups = [footer.row_group(number) for number in range(footer.num_row_groups)]
+    for index in range(footer.num_columns):
+        name = footer.schema.column(index).path
+        chunks = [group.column(index).statistics for group in groups]
+        if "." in name or not all(chunks):
+            continue
+        nulls[name] = sum(chunk.null_count for chunk in chunks)
+        filled = [chunk for chunk in chunks if chunk.num_values]
+        if filled and all(chunk.has_min_max for chunk in filled):
+            bounds = min(chunk.min for chunk in filled), max(chunk.max for chunk in filled)
+            if all(len(str(bound)) <= _MAX_BOUND_LENGTH for bound in bounds):
+                lowest[name], highest[name] = bounds
+    return json.dumps(
+        {
+            "numRecords": footer.num_rows,
+            "minValues": lowest,
+            "maxValues": highest,
+            "nullCount": nulls,
+        }
+    )
 
 
 @cache

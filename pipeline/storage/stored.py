@@ -27,19 +27,15 @@ SHARE_ROWS = 2_500_000
 """Rows that one task searches or aggregates. A smaller table costs no Spark job."""
 _ROWS_WORTH_A_FILE = 10_000
 _MAX_SENT_BYTES = 2 << 20
-_PHYSICAL: dict[Table, Table] = {
-    silver.COORDINATOR_STEP: silver.COORDINATOR,
-    silver.TRANSACTION: silver.COORDINATOR,
-    silver.OWNER: silver.COORDINATOR,
-    silver.PARTITION_TXN: silver.PARTITION_HISTORY,
-    silver.TRANSACTION_PARTITION: silver.PARTITION_HISTORY,
-    bronze.BATCH: bronze.ENTRY,
-    bronze.TXN_STATE: bronze.ENTRY,
-    bronze.OFFSET_COMMIT: bronze.ENTRY,
-    bronze.GROUP_METADATA: bronze.ENTRY,
-    bronze.UNREADABLE: bronze.ENTRY,
-    bronze.SIDECAR: bronze.ENTRY,
+_PHYSICAL = {
+    table: bronze.ENTRY for table in bronze.TABLES if table.name in dict(bronze.ENTRY.parts)
 }
+MADE_TOGETHER = {
+    member: union
+    for union in (silver.COORDINATOR, silver.PARTITION_HISTORY)
+    for member in union.members
+}
+"""Output formats 1 and 2 store these tables together, in a Delta table with the name of their union."""
 
 
 def locate(table: Table, output: str) -> str:
@@ -49,16 +45,29 @@ def locate(table: Table, output: str) -> str:
 
 def exists(table: Table, output: str) -> bool:
     """Whether the table was ever committed."""
-    return commits.list_files(locate(table, output)) is not None
+    places = (table, MADE_TOGETHER.get(table))
+    return any(place and commits.list_files(locate(place, output)) is not None for place in places)
 
 
 def list_files(table: Table, output: str, run_id: str | None = None) -> list[DataFile]:
     """Lists the files of a logical or physical table, of one run or of all."""
+    kind = table.name if table in _PHYSICAL else None
+    return _select_files(locate(table, output), run_id, kind) + list_shared_files(
+        table, output, run_id
+    )
+
+
+def list_shared_files(table: Table, output: str, run_id: str | None) -> list[DataFile]:
+    """Lists the files that a table has in the shared silver tables of output formats 1 and 2."""
+    union = MADE_TOGETHER.get(table)
+    return _select_files(locate(union, output), run_id, table.name) if union else []
+
+
+def _select_files(folder: str, run_id: str | None, kind: str | None) -> list[DataFile]:
     return [
         file
-        for file in commits.list_files(locate(table, output)) or ()
-        if run_id in (None, file.partition[RUN])
-        and (table not in _PHYSICAL or file.partition[KIND] == table.name)
+        for file in commits.list_files(folder) or ()
+        if run_id in (None, file.partition[RUN]) and kind in (None, file.partition.get(KIND))
     ]
 
 
@@ -219,4 +228,15 @@ def replace_rows(rows: Sequence[Sequence[Any]], table: Table, output: str, run_i
     batches = to_arrow(rows, build_arrow_schema(table)).to_batches()
     with store.reach(folder):
         written = parquet.write(iter(batches), table, folder, f"{RUN}={run_id}")
-    commits.commit(table, folder, run_id, written)
+    commit_files(written, table, output, run_id)
+
+
+def commit_files(files: Sequence[parquet.File], table: Table, output: str, run_id: str) -> None:
+    """Makes written files the rows of a run: in their table, or in each member of a union."""
+    if not table.members:
+        commits.commit(table, locate(table, output), run_id, files)
+        return
+    commits.remove_runs(locate(table, output), [run_id])  # An earlier version may have used the id.
+    for member in table.members:
+        commits.call_hook("before", member)
+        commit_files([file for file in files if file.kind == member.name], member, output, run_id)

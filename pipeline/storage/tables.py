@@ -48,7 +48,7 @@ def replace(
     write = parquet.make_writer(table, folder, f"{RUN}={run_id}", function)
     written = rows.mapInArrow(write, parquet.WRITTEN).toArrow().to_pylist()
     files = [File(**row) for row in written]
-    commits.commit(table, folder, run_id, files)
+    stored.commit_files(files, table, output, run_id)
     return files
 
 
@@ -69,11 +69,12 @@ def read_runs(
     declared = parquet.with_run(stored.get_physical_table(table))
     if not files:
         return spark.createDataFrame(build_arrow_schema(declared).empty_table(), declared.ddl())
-    folder = stored.locate(table, output)
+    is_shared = stored.list_shared_files(table, output, run_id)
+    folder = stored.locate(stored.MADE_TOGETHER[table] if is_shared else table, output)
     if not store.is_remote(folder) and all(_is_plain(file, folder) for file in files):
         # Without the scheme, a Hadoop cluster would look in its default file system.
-        source = spark.read.schema(declared.ddl()).option("basePath", _add_scheme(folder))
-        return source.parquet(*(_escape_glob(_add_scheme(file.address)) for file in files))
+        source = spark.read.schema(declared.ddl()).option("basePath", to_hadoop_address(folder))
+        return source.parquet(*(_escape_glob(to_hadoop_address(file.address)) for file in files))
     search = Search(build_arrow_schema(declared), declared.names)
 
     def read_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -85,13 +86,50 @@ def read_runs(
     return spark.range(0, len(files), 1, len(files)).mapInArrow(read_files, declared.ddl())
 
 
+def has_delta(spark: SparkSession) -> bool:
+    """Whether a session reads the format `delta`."""
+    return "DeltaSparkSessionExtension" in (spark.conf.get("spark.sql.extensions", None) or "")
+
+
+def read_with_delta(
+    spark: SparkSession, table: Table, output: str, run_id: str | None
+) -> DataFrame | None:
+    """Does what `read_runs` does with Delta's own reader, which skips files by their statistics.
+
+    Returns None if the session lacks it, if there are no rows in a table of today's layout, and on an object store,
+    where Hadoop would need JARs and credentials of its own.
+    """
+    if (
+        store.is_remote(output)
+        or not has_delta(spark)
+        or not stored.list_files(table, output, run_id)
+        or stored.list_shared_files(table, output, run_id)
+    ):
+        return None
+    folder, physical = stored.locate(table, output), stored.get_physical_table(table)
+    with commits.open_table(folder) as delta:
+        reader = spark.read.format("delta").option("versionAsOf", delta.version())
+    rows = reader.load(to_hadoop_address(folder))
+    if physical is not table:
+        rows = rows.filter(rows[KIND] == table.name)
+    if run_id is not None:
+        rows = rows.filter(rows[RUN] == run_id)
+    absent = [column for column in physical.columns if column.name not in rows.columns]
+    return rows.selectExpr(
+        "*", *(f"CAST(NULL AS {column.type}) AS {column.name}" for column in absent)
+    )
+
+
 def _is_plain(file: commits.DataFile, folder: str) -> bool:
     """Whether all rows of a file count, and the names of its folders tell its partition."""
     names = [f"{name}={file.partition[name]}" for name in (RUN, KIND) if name in file.partition]
     return file.live_rows is None and store.parent(file.address) == store.join(folder, *names)
 
 
-def _add_scheme(path: str) -> str:
+def to_hadoop_address(path: str) -> str:
+    """Returns the address under which Spark finds a folder or file."""
+    if store.is_remote(path):
+        return re.sub("^s3:", "s3a:", path)
     return f"file://{os.path.abspath(path)}"
 
 

@@ -112,7 +112,7 @@ FAULTS = {
     "unknown status": Fault(finding(status="ignored")),
     "no output": return_from(stored_output, "write", None),
     "unknown run": Fault(arguments=("--run-id", "absent")),
-    "lost file": Fault(files=("silver/coordinator/*/*/*.parquet", Path.unlink)),
+    "lost file": Fault(files=("silver/transaction/*/*.parquet", Path.unlink)),
     "cut file": Fault(files=("bronze/entry/*/*/*.parquet", cut_in_half)),
     "lost findings": Fault(finding(), files=("gold/finding/*/*.parquet", Path.unlink)),
     "invalid log": Fault(files=("silver/*/_delta_log/*.json", lambda file: file.write_text("{"))),

@@ -1,6 +1,5 @@
 """Rows are packed by the tasks that read them, and unpacked by the tasks that replay them."""
 
-from pathlib import Path
 from types import SimpleNamespace
 
 import numpy as np
@@ -43,12 +42,8 @@ def test_each_share_gets_its_data_and_its_rows_in_order(
         Source(table, table.names, route) for table in (OFFSETS._replace(name="no"), OFFSETS)
     ]
     run = SimpleNamespace(spark=spark, output=str(tmp_path), run_id="r")
-    broadcast_folder = Path(spark.sparkContext._temp_dir)
-    files_before = set(broadcast_folder.iterdir())
-    with arrow_shuffle.shuffle(run, Job(sources, "abcd", list_offsets)) as (packs, function):
-        assert set(broadcast_folder.iterdir()) - files_before
-        rows = packs.mapInArrow(function, "name string, offsets array<bigint>").collect()
-    assert not set(broadcast_folder.iterdir()) - files_before
+    packs, function = arrow_shuffle.shuffle(run, Job(sources, "abcd", list_offsets))
+    rows = packs.mapInArrow(function, "name string, offsets array<bigint>").collect()
     expected = [(name, list(range(share, 600, 3))) for share, name in enumerate("abc")]
     assert sorted(rows) == [*expected, ("d", [])]
 

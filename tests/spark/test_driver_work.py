@@ -15,6 +15,7 @@ from pipeline.inputs.plan import build_plan
 from pipeline.run_name import run_name
 from pipeline.settings.config import Config
 from pipeline.silver.record_reader import hash_in_spark
+from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import files, tables
 from tests import builders
 from tests.log_layout import LogDir, meta_properties, offset_index
@@ -72,7 +73,7 @@ def test_spark_tasks_give_the_same_plan(spark, tmp_path, monkeypatch):
     expected = plan_audit(inputs)
     monkeypatch.setattr(file_tasks, "SHARE_COST", 3)
     monkeypatch.setattr(files, "open", mock.Mock(side_effect=AssertionError), raising=False)
-    with workers.use_spark(spark.sparkContext):
+    with workers.use_engine(SparkTasks(spark)):
         assert plan_audit(inputs) == expected
 
 
@@ -81,7 +82,7 @@ def test_spark_tasks_give_the_same_plan(spark, tmp_path, monkeypatch):
 def test_the_closures_that_read_logs_do_not_grow_with_the_input(tmp_path):
     def measure_closures(count):
         plan = build_plan(write_broker(tmp_path / str(count), count))
-        spark = mock.Mock(**{"sparkContext.defaultParallelism": 2})
+        spark = mock.Mock(conf={"spark.default.parallelism": "2"})
         with mock.patch.object(tables, "replace") as replace:
             bronze.ingest(spark, plan, str(tmp_path / "output"), "run")
         contexts = {file.segment_id: file.name for file in plan.files}

@@ -25,12 +25,13 @@ def spark(monkeypatch, tmp_path):
         with mock.patch.dict(os.environ, spark.own, HOME=str(tmp_path), clear=True):
             return function()
 
-    def probe_access(context, *_):
-        return None if context.environment == DRIVER else "refused"
+    def probe_access(*_):
+        return None if spark.sparkContext.environment == DRIVER else "refused"
 
     monkeypatch.setattr(executors, "_call_on_executor", call_on_executor)
     monkeypatch.setattr(executors, "_probe_access", probe_access)
     monkeypatch.setattr(executors, "_logs_network_traffic", lambda spark: False)
+    monkeypatch.setattr(session, "is_connect", lambda spark: False)
     monkeypatch.setattr(session, "end", lambda spark: spark.stop())
     with mock.patch.dict(os.environ, DRIVER, clear=True):
         yield spark

@@ -7,6 +7,7 @@ import pytest
 from benchmarks import fleet, generate, plan
 from pipeline import workers
 from pipeline.errors import StorageError
+from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import stored
 from tests.spark.audits import run_audit
 
@@ -41,7 +42,7 @@ def test_results_keep_their_order_across_jobs_and_errors_their_type(spark, monke
         return share
 
     monkeypatch.setattr(workers, "_TASKS_PER_JOB", 1)
-    with workers.use_spark(spark.sparkContext):
+    with workers.use_engine(SparkTasks(spark)):
         results = workers.run_tasks(read, range(6))
         assert [next(results) for _ in range(5)] == [0, 1, 2, 3, 4]
         with pytest.raises(StorageError, match="does not answer"):

@@ -4,6 +4,7 @@ import pytest
 
 from pipeline import workers
 from pipeline.detect import BY_CODE
+from pipeline.spark.tasks import SparkTasks
 from tests import harness
 from tests.plant import PLANTS, plant
 from tests.recordings import recording
@@ -19,5 +20,5 @@ def test_a_join_in_spark_gives_the_same_findings(name, spark, tmp_path):
     planted = plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
     facts, detector = harness.read(tmp_path), BY_CODE[planted.must["code"]]
     expected = [finding.columns for finding in detector.find(facts)]
-    with workers.use_spark(spark.sparkContext):
+    with workers.use_engine(SparkTasks(spark)):
         assert [finding.columns for finding in detector.find(facts)] == expected != []

@@ -1,7 +1,7 @@
-"""An output that the released commit 9a8810f wrote, unchanged but for its `spark.log` files, which are left out.
+"""Outputs that released commits wrote, one of each format. They are unchanged, but lack their `spark.log` files.
 
 `monday` and `tuesday` audited recording 06. `wednesday` audited recording 07, in which the hanging transactions were
-aborted, and suppressed `write_outside_transaction` in `h-topic-1`. Never write this archive with newer code.
+aborted, and suppressed `write_outside_transaction` in `h-topic-1`. Never write these archives with newer code.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from pathlib import Path
 
 from pipeline.storage import store
 
-ARCHIVE = Path(__file__).with_name("output-9a8810f.tar.xz")
+RELEASES = ["9a8810f", "afb2346"]
 RUNS = ["monday", "tuesday", "wednesday"]
 
 
-def unpack(folder: Path) -> str:
+def unpack(folder: Path, release: str = RELEASES[0]) -> str:
     """Unpacks the output into a folder and returns its root."""
-    with tarfile.open(ARCHIVE) as archive:
+    with tarfile.open(Path(__file__).with_name(f"output-{release}.tar.xz")) as archive:
         archive.extractall(folder, filter="data")
     return str(folder / "audit-output")
 

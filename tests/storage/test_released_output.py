@@ -1,4 +1,4 @@
-"""An output of the released version opens whole and goes on with the next night."""
+"""An output of each released version opens whole and goes on with the next night."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from deltalake import DeltaTable
 from pyspark.sql import SparkSession
 
 from jobs import cli
@@ -17,12 +18,12 @@ from pipeline.storage import stored
 from schemas import bronze, gold, silver
 from tests.recordings import recording
 from tests.spark.audits import run_audit
-from tests.storage.released import RUNS, predict_next_night, read_statuses, unpack
+from tests.storage.released import RELEASES, RUNS, predict_next_night, read_statuses, unpack
 
 
-@pytest.fixture
-def output(tmp_path: Path) -> str:
-    return unpack(tmp_path)
+@pytest.fixture(params=RELEASES)
+def output(tmp_path: Path, request: pytest.FixtureRequest) -> str:
+    return unpack(tmp_path, request.param)
 
 
 def test_the_tables_hold_all_findings_and_statuses(output: str) -> None:
@@ -75,9 +76,24 @@ def test_stored_tables_need_no_pyspark() -> None:
 def test_the_catalog_opens_it_and_the_next_night_goes_on(spark: SparkSession, output: str) -> None:
     assert catalog.open_tables(spark, output) == "wednesday"
     for table in (*bronze.TABLES, *silver.TABLES, *gold.TABLES):
-        assert set(table.names) <= set(spark.table(table.view_name).columns)
+        assert set(table.add_code_names().names) <= set(spark.table(table.view_name).columns)
     rows = spark.sql("SELECT finding_id, status FROM gold_finding WHERE run_id = 'wednesday'")
     assert dict(rows.collect()) == read_statuses(output, "wednesday")
+    derived = {
+        table: spark.table(table.view_name).toArrow() for table in (silver.LSO, silver.TRANSACTION)
+    }
+    assert set(derived[silver.TRANSACTION]["outcome_name"].to_pylist()) >= {"COMMIT", "ABORT"}
+    assert spark.table("bronze_sidecar").filter("entry_kind = 'aborted_txn'").take(1)
     run_audit(spark, recording("07") / "logs", Path(output), run_id="thursday", keep_runs=2)
     assert read_statuses(output, "thursday") == predict_next_night(output)
     assert stored.list_runs(bronze.ENTRY, output) == {"wednesday", "thursday"}
+    assert stored.list_runs(silver.TRANSACTION, output) == {"wednesday", "thursday"}
+    for table, rows in derived.items():
+        assert len(DeltaTable(stored.locate(table, output)).to_pyarrow_table()) == len(rows) > 0
+    fields = DeltaTable(stored.locate(gold.FINDING, output)).schema().fields
+    assert all(field.metadata["comment"] for field in fields)
+
+
+def test_a_run_that_is_repeated_leaves_the_shared_tables(output: str) -> None:
+    stored.replace_rows([], silver.COORDINATOR, output, "monday")
+    assert stored.list_runs(silver.OWNER, output) == {"tuesday", "wednesday"}

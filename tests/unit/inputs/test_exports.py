@@ -12,6 +12,7 @@ from pipeline import workers
 from pipeline.coverage import certainty_limits
 from pipeline.ingest import read_export
 from pipeline.inputs import exports, file_tasks
+from pipeline.spark.tasks import SparkTasks
 from pipeline.wire import record
 from pipeline.wire.batch import Batch
 from pipeline.wire.log_dir import parse_name
@@ -174,5 +175,5 @@ def test_tasks_list_the_partitions_of_a_large_export(spark, tmp_path, monkeypatc
     monkeypatch.setattr(file_tasks, "SHARE_COST", 1)
     monkeypatch.delattr(exports, "ds")  # The driver can no longer scan anything.
     monkeypatch.delattr(DeltaTable, "scan")
-    with workers.use_spark(spark.sparkContext):
+    with workers.use_engine(SparkTasks(spark)):
         assert plan_inputs(tmp_path) == expected

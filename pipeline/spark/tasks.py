@@ -1,0 +1,83 @@
+"""Runs the plain functions of `pipeline.workers` as tasks, through the DataFrame API, so Spark Connect serves too."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+from pyspark import cloudpickle
+from pyspark.sql import DataFrame, SparkSession
+
+from pipeline.errors import AuditError
+from pipeline.ingest.shares import count_cores, pack_shares, send_to_shares, unpack_shares
+from pipeline.storage.parquet import Function
+from pipeline.workers import Result, Share
+
+_TASKS_PER_JOB = 32
+"""The driver holds the results of one job at a time. A cluster with many cores gets larger jobs."""
+_NUMBERED = "share int, packed binary"
+
+
+class SparkTasks(NamedTuple):
+    """The `workers.Engine` of a session."""
+
+    spark: SparkSession
+
+    def map(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
+        """See `workers.run_tasks`."""
+
+        def run_task(numbered: tuple[int, Share]) -> Iterator[tuple[int, Result | AuditError]]:
+            number, share = numbered
+            try:
+                yield number, function(share)
+            except AuditError as error:
+                yield number, error  # raised again below; Spark would make a Java stack trace of it
+
+        count = max(_TASKS_PER_JOB, 2 * count_cores(self.spark))
+        for start in range(0, len(shares), count):
+            work = pack_shares(self.spark, list(enumerate(shares[start : start + count])))
+            for result in _collect(work.mapInArrow(_apply_to_shares(run_task), _NUMBERED)):
+                if isinstance(result, AuditError):
+                    raise result
+                yield result
+
+    def shuffle(
+        self,
+        divide: Callable[[Share], Iterable[tuple[int, Any]]],
+        shares: Sequence[Share],
+        combine: Callable[[list[Any]], Iterable[Result]],
+    ) -> list[Result]:
+        """See `workers.run_shuffle`."""
+
+        def combine_parts(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+            for number, parts in groupby(_unpickle_rows(batches), itemgetter(0)):
+                yield _pickle_row(number, list(combine([part for _, part in parts])))
+
+        parts = pack_shares(self.spark, shares).mapInArrow(_apply_to_shares(divide), _NUMBERED)
+        parts = send_to_shares(parts, len(shares)).sortWithinPartitions("share")
+        combined = _collect(parts.mapInArrow(combine_parts, _NUMBERED))
+        return [result for results in combined for result in results]
+
+
+def _apply_to_shares(function: Callable[[Any], Iterable[tuple[int, Any]]]) -> Function:
+    return lambda batches: (
+        _pickle_row(*numbered) for share in unpack_shares(batches) for numbered in function(share)
+    )
+
+
+def _pickle_row(number: int, value: object) -> pa.RecordBatch:
+    numbers = pa.array([number], pa.int32())
+    return pa.record_batch({"share": numbers, "packed": [cloudpickle.dumps(value)]})
+
+
+def _unpickle_rows(batches: Iterable[pa.RecordBatch]) -> Iterator[tuple[int, Any]]:
+    for batch in batches:
+        for number, packed in zip(*batch.columns, strict=True):
+            yield number.as_py(), cloudpickle.loads(packed.as_buffer())
+
+
+def _collect(rows: DataFrame) -> Iterator[Any]:
+    return map(itemgetter(1), _unpickle_rows(rows.toArrow().sort_by("share").to_batches()))

@@ -1,0 +1,33 @@
+"""Fills the columns that are stored for other readers: the names of codes, and the fields of bronze's `detail`."""
+
+from __future__ import annotations
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.json
+
+from schemas import bronze
+from schemas.codes import NAMES_BY_COLUMN
+from schemas.table import NAME_SUFFIX
+
+
+def derive_columns(rows: pa.Table, kind: str, schema: pa.Schema) -> pa.Table:
+    """Returns the rows of one kind with the schema of their file."""
+    columns = dict(zip(rows.column_names, rows.columns, strict=True))
+    if names := bronze.IN_DETAIL.get(kind):
+        fields = _parse_json(rows["detail"], pa.schema(map(schema.field, names)))
+        columns.update(zip(names, fields.columns, strict=True))
+    for name in set(schema.names) - set(columns):
+        coded = name.removesuffix(NAME_SUFFIX)
+        codes, labels = zip(*NAMES_BY_COLUMN[coded].items(), strict=True)
+        columns[name] = pa.array(labels).take(pc.index_in(columns[coded], pa.array(codes)))
+    return pa.table({name: columns[name] for name in schema.names}).cast(schema)
+
+
+def _parse_json(texts: pa.ChunkedArray, schema: pa.Schema) -> pa.Table:
+    lines = "\n".join(texts.fill_null("{}").to_pylist()).encode()
+    return pyarrow.json.read_json(
+        pa.BufferReader(lines),
+        pyarrow.json.ReadOptions(use_threads=False),
+        pyarrow.json.ParseOptions(explicit_schema=schema, unexpected_field_behavior="ignore"),
+    )

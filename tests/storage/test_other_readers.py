@@ -1,0 +1,116 @@
+"""Every documented table is a Delta table that `deltalake` and `delta-spark` read without this package."""
+
+import re
+from pathlib import Path
+
+import pyarrow as pa
+import pytest
+from deltalake import DeltaTable
+
+from pipeline import catalog
+from pipeline.errors import UsageError
+from pipeline.storage import stored
+from schemas import bronze, gold, silver
+from tests.recordings import recording
+from tests.spark.audits import run_audit
+
+pytestmark = pytest.mark.spark
+TABLES = (*bronze.TABLES, *silver.TABLES, *gold.TABLES)
+PAGE = (Path(__file__).parents[2] / "docs" / "tables.md").read_text()
+
+
+@pytest.fixture(scope="module")
+def output(spark, tmp_path_factory):
+    root = tmp_path_factory.mktemp("readers") / "an output"
+    run_audit(spark, recording("41a") / "logs", root, run_id="night")
+    return root
+
+
+def list_documented_columns(table):
+    section = PAGE.split(f"## {table.layer}.{table.name}\n")[1].split("\n#")[0]
+    return re.findall(r"^\| `(\w+)` \|", section, re.MULTILINE)
+
+
+def locate(output, table):
+    """Returns the documented folder of a table, and its kind if it is a part of `bronze/entry`."""
+    if table.layer == "bronze" and table.name != "segment":
+        return str(output / "bronze" / "entry"), table.name
+    return str(output / table.layer / table.name), None
+
+
+def read_with_deltalake(output, table, *filters):
+    folder, kind = locate(output, table)
+    filters = [*filters, ("kind", "=", kind) if kind else ("run_id", "=", "night")]
+    return DeltaTable(folder).to_pyarrow_table(
+        columns=list_documented_columns(table), filters=filters
+    )
+
+
+def sort_rows(rows):
+    return sorted(map(repr, rows.to_pylist()))
+
+
+@pytest.mark.parametrize("table", TABLES, ids=lambda table: table.view_name)
+def test_deltalake_reads_the_documented_columns(output, table):
+    rows = read_with_deltalake(output, table)
+    own = stored.read_rows(table, str(output), "night", table.names)
+    assert sort_rows(rows.select(table.names)) == sort_rows(own)
+    assert not any(rows[column.name].null_count for column in table.columns if not column.nullable)
+    for name in table.coded_names:
+        assert rows[f"{name}_name"].null_count == rows[name].null_count
+    assert all(
+        field.metadata["comment"] for field in DeltaTable(locate(output, table)[0]).schema().fields
+    )
+
+
+def test_filters_match_group_ids_and_names_of_codes(output):
+    (group_id,) = {
+        row["group_id"] for row in stored.read_details(bronze.GROUP_METADATA, str(output), "night")
+    }
+    assert read_with_deltalake(output, bronze.GROUP_METADATA, ("group_id", "=", group_id))
+    rows = read_with_deltalake(output, silver.TRANSACTION, ("state_name", "=", "CompleteCommit"))
+    assert {(row["state"], row["outcome_name"]) for row in rows.to_pylist()} == {(4, "COMMIT")}
+
+
+def test_the_statistics_of_files_bound_their_rows(output):
+    files = pa.table(
+        DeltaTable(output / "silver" / "lso").get_add_actions(flatten=True)
+    ).to_pydict()
+    rows = read_with_deltalake(output, silver.LSO).to_pydict()
+    for name in ("topic", "last_stable_offset"):
+        assert (min(files[f"min.{name}"]), max(files[f"max.{name}"])) == (
+            min(rows[name]),
+            max(rows[name]),
+        )
+    assert sum(files["null_count.pinned_to_offset"]) == rows["pinned_to_offset"].count(None)
+
+
+@pytest.mark.parametrize(
+    "tables",
+    [(bronze.GROUP_METADATA, silver.TRANSACTION), pytest.param(TABLES, marks=pytest.mark.full)],
+    ids=["two", "all"],
+)
+def test_delta_spark_reads_the_same(spark, output, tables):
+    for table in tables:
+        folder, kind = locate(output, table)
+        rows = (
+            spark.read.format("delta").load(folder).filter(f"kind = '{kind}'" if kind else "true")
+        )
+        rows = rows.select(list_documented_columns(table)).toArrow()
+        assert sort_rows(rows) == sort_rows(read_with_deltalake(output, table)), table.name
+
+
+@pytest.mark.full
+def test_one_call_registers_the_tables_in_a_catalog(spark, output, tmp_path):
+    names = catalog.register_tables(spark, str(output), "audit")
+    assert set(names) == {"bronze_entry", *(table.view_name for table in TABLES)}
+    assert catalog.register_tables(spark, str(output), "audit") == names
+    for table in (bronze.GROUP_METADATA, silver.LSO):
+        rows = spark.table(f"audit.{table.view_name}").drop("run_id").toArrow()
+        assert sort_rows(rows) == sort_rows(read_with_deltalake(output, table))
+    with pytest.raises(UsageError, match="is no table yet"):
+        catalog.register_tables(spark, str(tmp_path), "audit")
+    for table in TABLES:
+        stored.replace_rows([], stored.get_physical_table(table), str(tmp_path), "night")
+    with pytest.raises(UsageError, match="use another schema"):
+        catalog.register_tables(spark, str(tmp_path), "audit")
