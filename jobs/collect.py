@@ -27,7 +27,7 @@ import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 # The format
 
@@ -863,9 +863,15 @@ class _Folder:
         self._root = root
         self._locks: list[int] = []
 
-    def claim(self, folder: str) -> None:
+    def claim(self, folder: str, source: Sequence[str]) -> None:
         """Locks the copy of one log directory. Files are removed there, so it must be empty or a collected copy."""
-        path = self._root / folder
+        path, earlier = self._root / folder, self.read_manifest(folder)
+        is_nested = any(self.read_manifest(str(parent)) for parent in Path(folder).parents)
+        if is_nested or set(source).isdisjoint(earlier.get("source", source)):
+            raise WrongUsage(
+                f"{str(self._root)!a} holds a copy of other log directories of this broker: "
+                "name all of them in one command, with a new --output"
+            )
         path.mkdir(parents=True, exist_ok=True)
         self._locks.append(os.open(path, os.O_RDONLY))
         try:
@@ -875,9 +881,16 @@ class _Folder:
         except OSError as error:
             if error.errno not in (errno.EBADF, errno.ENOLCK, *_UNSUPPORTED):
                 raise  # NFS cannot lock a folder.
-        is_collected = b'"method": "collect"' in (self.read(f"{folder}/{MANIFEST}") or b"")
-        if not is_collected and set(os.listdir(path)) - {MANIFEST + ".tmp"}:
+        if earlier.get("method") != "collect" and set(os.listdir(path)) - {MANIFEST + ".tmp"}:
             raise WrongUsage(f"{str(path)!a} holds other files: use another --output")
+
+    def read_manifest(self, folder: str) -> dict[str, Any]:
+        try:
+            return dict(json.loads(self.read(f"{folder}/{MANIFEST}") or b"{}"))
+        except (ValueError, TypeError):
+            raise WrongUsage(
+                f"{folder!a} in --output has a damaged {MANIFEST}: remove that folder"
+            ) from None
 
     def read(self, name: str) -> bytes | None:
         try:
@@ -966,6 +979,10 @@ class _Collection:
         self, source: Path, name: str, output: _Folder | _Archive, throttle: _Throttle
     ) -> None:
         self.source, self.name = source, name
+        self.identities = [
+            f"{zlib.crc32(bytes(source)):08x}",
+            *_read_properties(source, r"directory\.id=([\w-]{22})"),
+        ]
         self.files: dict[str, int] = {}
         self.problems: dict[str, str] = {}
         self._output, self._throttle = output, throttle
@@ -973,9 +990,8 @@ class _Collection:
         self._stop_file = self._identify_stop_file()
         self._extents: dict[tuple[str, str | None], _Extent] = {}
 
-    def resume_for_coordinators(self) -> None:
+    def resume_for_coordinators(self, earlier: Mapping[str, Any]) -> None:
         """Takes over everything but `__transaction_state` from the finished collection in the output."""
-        earlier = json.loads(self._output.read(f"{self.name}/{MANIFEST}") or b"{}")
         if not earlier.get("finished_ms"):
             raise WrongUsage("--only-coordinators needs a finished collection in --output")
         self._started_ms, self._is_live = earlier["started_ms"], earlier["is_live"]
@@ -1028,6 +1044,7 @@ class _Collection:
             is_live=self._is_live,
             problems=sorted(self.problems.items()),
             files=self.files,
+            source=self.identities,
         )
         self._output.write(f"{self.name}/{MANIFEST}", manifest, time.time_ns())
 
@@ -1127,6 +1144,13 @@ def _is_broker_running(log_dir: Path) -> bool:
     return False
 
 
+def _read_properties(log_dir: Path, pattern: str) -> list[str]:
+    try:
+        return re.findall(f"(?ma)^{pattern}$", (log_dir / "meta.properties").read_text("latin-1"))
+    except OSError:
+        return []  # The collection reports a file that is there but unreadable.
+
+
 def _list_partitions(log_dir: Path) -> list[str]:
     return list(filter(_PARTITION.fullmatch, os.listdir(log_dir)))
 
@@ -1160,11 +1184,8 @@ def _name_log_dirs(paths: Sequence[str], output: str) -> dict[str, Path]:
         for log_dir in log_dirs:
             if output != "-" and log_dir in (target, *target.parents):
                 raise WrongUsage("--output lies in a log directory, whose broker would not start")
-            match = None
-            with suppress(OSError):  # The collection reports it.
-                properties = (log_dir / "meta.properties").read_bytes()
-                match = re.search(rb"(?m)^(?:node|broker)\.id=([0-9]{1,10})\s*$", properties)
-            name = f"broker-{int(match[1])}" if match else log_dir.name
+            ids = _read_properties(log_dir, r"(?:node|broker)\.id=([0-9]{1,10})")
+            name = f"broker-{ids[0]}" if ids else log_dir.name
             by_broker.setdefault(name, []).append(log_dir)
     return {
         os.path.normpath(name / log_dir.relative_to(os.path.commonpath(log_dirs))): log_dir
@@ -1178,14 +1199,16 @@ def collect(paths: Sequence[str], target: str, rate: int, only_coordinators: boo
     log_dirs, throttle = _name_log_dirs(paths, target), _Throttle(rate)
     if target == "-" and sys.stdout.isatty():
         raise WrongUsage("--output - writes a tar archive: redirect it, and use no terminal (-t)")
+    if target == "-" and only_coordinators:
+        raise WrongUsage("--only-coordinators needs a finished collection in --output")
     output = _Archive() if target == "-" else _Folder(Path(target))
     with closing(output):
         collections = [_Collection(path, name, output, throttle) for name, path in log_dirs.items()]
         for collection in collections:
             if isinstance(output, _Folder):
-                output.claim(collection.name)
-            if only_coordinators:
-                collection.resume_for_coordinators()
+                output.claim(collection.name, collection.identities)
+                if only_coordinators:
+                    collection.resume_for_coordinators(output.read_manifest(collection.name))
         for collection in collections:
             collection.begin()
             if not only_coordinators:

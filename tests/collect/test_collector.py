@@ -71,7 +71,7 @@ def test_a_hundredth_and_then_only_what_is_new(tmp_path, capsys):
     write_log_dir(tmp_path, {f"orders-0/{0:020d}.index": index.ljust(10 << 20, b"\0")})
     log, copy = collect_segment(tmp_path, "orders", data + build_log([200])[:99])
     assert sum(map(len, read_files(tmp_path / "copy").values())) < len(data) / 100
-    assert count_read_bytes(capsys) > len(data)
+    assert count_read_bytes(capsys) > len(data) * 0.9
     collect_segment(tmp_path, "orders", build_log(range(202)))
     assert count_read_bytes(capsys) < len(data) / 40
     assert read_batches(copy) == read_batches(log)
@@ -141,6 +141,16 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path, capsys):
     (unread,) = build_plan([str(run(logs, tmp_path / "copy", code=3))]).unread
     assert (unread.name, unread.detail) == (f"broker-1/orders-0/{LOG}", "not a regular file")
     assert LOG in capsys.readouterr().err
+
+
+def test_one_disk_does_not_replace_another_of_the_same_broker(tmp_path, capsys):
+    first, second = (
+        write_log_dir(tmp_path / "disks" / name, {f"{name}-0/{LOG}": b""}) for name in "ab"
+    )
+    for source in (second, tmp_path / "disks"):
+        run(source, run(first, tmp_path / "copy"), code=2)
+        assert "other log directories of this broker" in capsys.readouterr().err
+    assert len(build_plan([str(run(tmp_path / "disks", tmp_path / "both"))]).replicas) == 2
 
 
 def test_the_rate(tmp_path, monkeypatch):

@@ -13,9 +13,12 @@ done
 
 copy="$COPIES/$(date -u +%Y%m%dT%H%M%SZ)"
 summary=""
-if "$here/take-copies.sh" "$copy" "${LOG_DIRS[@]}"; then
+take=("$here/take-copies.sh" "$copy")
+[[ -z "${COLLECT_INTO:-}" ]] || take=("$here/collect-copies.sh" "$copy" "$COLLECT_INTO")
+started="$(date -u +%FT%TZ)"
+if "${take[@]}" "${LOG_DIRS[@]}"; then
     summary="$("${AUDIT_COMMAND:-$here/../../../spark-submit.sh}" --input "$copy" --output "$OUTPUT" \
-        --conf "$SETTINGS" --copy-started "$(<"$copy.started")" --wait 3600 --format json)"
+        --conf "$SETTINGS" --copy-started "$started" --wait 3600 --format json)"
     code=$?
     problem="The audit did not finish (exit code $code)."
 else
