@@ -50,8 +50,8 @@ format: setup
 	$(PYTHON) -m ruff format .
 
 notebooks: setup
-	.venv/bin/jupytext --to ipynb --update-metadata \
-	  '{"kernelspec": {"name": "python3", "language": "python", "display_name": "Python 3"}}' notebooks/*.py
+	rm -f $(patsubst %.py,%.ipynb,$(wildcard notebooks/*.py))
+	$(PYTHON) -m jobs notebooks notebooks
 
 docs: setup
 	.venv/bin/mkdocs build --strict --quiet

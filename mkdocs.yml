@@ -31,6 +31,7 @@ nav:
   - Installing: install.md
   - Concepts: concepts.md
   - Taking a copy: copying.md
+  - The format of copies: copy-format.md
   - Inputs: inputs.md
   - The page: report.md
   - CI: ci.md
@@ -43,6 +44,7 @@ nav:
   - Detectors: detectors/README.md
   - Tables: tables.md
   - SQL: sql.md
+  - Python: python.md
   - Notebooks: notebooks.md
   - Configuration: configuration.md
   - Clusters and object storage: cluster.md

@@ -16,8 +16,7 @@ from pathlib import Path
 
 from pyspark.sql import SparkSession
 
-from docs import ask
-from jobs import show
+from jobs import show, sql
 from pipeline import audit, catalog
 from pipeline.settings.config import Config
 from pipeline.spark import session
@@ -83,10 +82,7 @@ class Answers:
             if words[3] != self._opened:
                 catalog.open_tables(self._spark, words[3])
                 self._opened = words[3]
-            queries = ask.read_queries()
-            return ask.run_query(
-                self._spark, queries[int(words[4])] if words[4].isdigit() else words[4]
-            )
+            return sql.format_table(sql.collect_cells(self._spark, sql.resolve_question(words[4])))
         raise ValueError(f"the page may not use this command: {command}")
 
 

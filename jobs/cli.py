@@ -190,6 +190,30 @@ def _show(what: tuple[str, ...], file: str | None, output: str) -> int:
     return show.run(show.read_pasted(file) if file else " ".join(what), output)
 
 
+@cli.command("sql")
+@click.argument("question")
+@_OUTPUT
+@click.option("--run-id", metavar="ID", help="The run to ask.  [default: the newest completed one]")
+def _sql(question: str, output: str, run_id: str | None) -> int:
+    """Answer a question in SQL from the tables of an audit.
+
+    QUESTION is a query on views such as gold_finding and silver_transaction ("show views" lists them), or the number of
+    a question of docs/sql.md. Silver views hold one run. The others hold all, so add: where run_id = :run_id
+    """
+    from jobs import sql
+
+    return sql.run(question, output, run_id, click.get_current_context().obj)
+
+
+@cli.command("notebooks")
+@click.argument("folder", default="notebooks")
+def _copy_notebooks(folder: str) -> int:
+    """Copy five notebooks for Jupyter into a folder."""
+    from jobs import notebooks
+
+    return notebooks.run(folder)
+
+
 def run(arguments: Sequence[str]) -> int:
     """Runs one command line and returns its exit code."""
     at = arguments.index(SPARK) if SPARK in arguments else len(arguments)

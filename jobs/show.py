@@ -22,7 +22,7 @@ from pipeline.report.answers.mentions import find_mentions, parse_place
 from pipeline.report.answers.pasted import describe_pasted
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
-from pipeline.report.timeline.build import build_timelines
+from pipeline.report.timeline.build import Timeline, build_timelines
 from pipeline.report.words import join_some
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, unfinished
@@ -42,10 +42,11 @@ _NAMES = ("topic", "transactional_id", "group_id", "code", "class")
 
 
 class StoredRun(NamedTuple):
-    """A run in an output root."""
+    """A run in an output root. If it has a list of `timelines`, they are added there instead of being printed."""
 
     root: str
     run_id: str
+    timelines: list[Timeline] | None = None
 
     def read_summary(self) -> dict[str, Any]:
         """Returns `summary.json`; a run that did not finish has only its id."""
@@ -71,13 +72,14 @@ class StoredRun(NamedTuple):
 
 
 @commits.remember_listings()
-def run(question: str, output: str) -> int:
+def run(question: str, output: str, only: StoredRun | None = None) -> int:
     """Prints the answer. A finding's id is looked up in all runs, everything else in the newest.
 
     Args:
         question: At least six characters of a finding's id; `topic-partition@offset`, a partition, topic,
             transactional id, application, producer id, group, detector or class; or a text that names some of
             these. Empty lists all findings.
+        only: The one run to ask.
 
     Returns:
         0, or 3 if only a pasted table or dump could be read, because no run knows what it names.
@@ -85,7 +87,7 @@ def run(question: str, output: str) -> int:
     Raises:
         UsageError: Nothing matches, or several findings have that prefix.
     """
-    runs = _list_runs(output)
+    runs = [only] if only else _list_runs(output)
     if not runs:
         _show_errors(question)
         if unfinished.is_marked(output):
@@ -283,9 +285,12 @@ def _show_finding(finding: Finding, findings: list[Finding], stored: StoredRun) 
 def _show_timeline(subject: Finding, stored: StoredRun, max_events: int) -> None:
     target = screen.make_console()
     try:
-        timeline = next(build_timelines(*stored, [subject], max_events, LANES))
+        timeline = next(build_timelines(stored.root, stored.run_id, [subject], max_events, LANES))
     except (AuditError, OSError) as error:
         text = f"no timeline: the tables of run {stored.run_id} cannot be read: {error}"
         screen.print_line(target, text, prefix="  ")
     else:
-        finding_text.print_timeline(target, timeline)
+        if stored.timelines is None:
+            finding_text.print_timeline(target, timeline)
+        else:
+            stored.timelines.append(timeline)

@@ -6,21 +6,17 @@
 # %%
 from pathlib import Path
 
-from pipeline import catalog
-from pipeline.report import charts
-from pipeline.spark import session
-from schemas.codes import STATE_NAMES
+import kafka_transaction_audit as kta
 
 # %% Parameters
-OUTPUT = "audit-output/self-check"  # output root of an audit
+OUTPUT = None  # the output of an audit; None audits a bundled sample
 RUN_ID = None  # a run of it; None takes the newest completed one
 TRANSACTIONAL_ID = "h-ok"  # whose steps are listed
-PICTURE = "coordinator_log.html"  # where the plot is written
+PICTURE = None  # a file for the plot, if you want one
 
 # %%
-spark = session.build()
-STATES = "array('" + "', '".join(STATE_NAMES.values()) + "')"  # name of a state by its number
-catalog.open_tables(spark, OUTPUT, RUN_ID)
+run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["hanging"])
+STATES = "array('" + "', '".join(kta.STATE_NAMES.values()) + "')"  # names by number
 
 # %% [markdown]
 # ## Why the coordinators wrote
@@ -28,11 +24,11 @@ catalog.open_tables(spark, OUTPUT, RUN_ID)
 # There is one row for each cause in `silver.coordinator_step`. `violations` counts steps that no broker may write.
 
 # %%
-causes = spark.sql(
+causes = run.sql(
     "select cause, count(*) as steps, count(violation) as violations, "
     "count(distinct transactional_id) as ids from silver_coordinator_step group by cause order by steps desc"
 )
-catalog.show(causes)
+kta.display(causes)
 
 # %% [markdown]
 # ## How transactions ended, and how long they took
@@ -41,8 +37,8 @@ catalog.show(causes)
 # to Complete. A transaction has not ended until Complete (states 4 and 5), even if it is decided.
 
 # %%
-catalog.show(
-    spark.sql(
+kta.display(
+    run.sql(
         "select if(is_ended, cause, 'not ended') as cause, count(*) as transactions, "
         "percentile_approx(prepare_ms - ongoing_ms, array(0.5, 0.99)) as client, "
         "percentile_approx(complete_ms - prepare_ms, array(0.5, 0.99)) as markers "
@@ -57,21 +53,21 @@ catalog.show(
 # that fits no rule is an application of its own.
 
 # %%
-applications = spark.sql(
+applications = run.sql(
     "select coalesce(application(transactional_id), transactional_id) as application, "
     "count(distinct transactional_id) as ids, count(*) as transactions, "
     "count_if(is_ended and outcome = 1) as committed, count_if(is_ended and outcome = 0) as aborted, "
     "count_if(not is_ended) as not_ended "
     "from silver_transaction group by 1 order by transactions desc, application limit 20"
 )
-catalog.show(applications)
+kta.display(applications)
 
 # %% [markdown]
 # ## Who was fenced, who timed out
 
 # %%
-catalog.show(
-    spark.sql(
+kta.display(
+    run.sql(
         "select transactional_id, application(transactional_id) as application, cause, count(*) as times, "
         "max(timestamp_millis(append_ms)) as last_at "
         "from silver_coordinator_step where cause in ('fence', 'timeout') "
@@ -83,28 +79,27 @@ catalog.show(
 # ## One id, step by step
 
 # %%
-catalog.show(
-    spark.sql(
+kta.display(
+    run.sql(
         f"select copy, offset, timestamp_millis(append_ms) as at, get({STATES}, state) as state, "
         f"get({STATES}, previous_state) as previous_state, producer_id, "
         "producer_epoch, cause, violation from silver_coordinator_step "
-        "where transactional_id = {id} order by copy, coordinator_partition, offset",
+        "where transactional_id = :id order by copy, coordinator_partition, offset",
         id=TRANSACTIONAL_ID,
-    ),
-    100,
+    )
 )
 
 # %% [markdown]
 # ## Latency over time
 #
-# Each point is a completed transaction: ms from Prepare to Complete at the time of Complete.
+# Each point is one of the newest 10,000 completed transactions: ms from Prepare to Complete at the time of Complete.
 
 # %%
-completed = spark.sql(
-    "select complete_ms, complete_ms - prepare_ms as took from silver_transaction "
-    "where complete_ms is not null and prepare_ms is not null order by complete_ms"
-).collect()
-points = [(row["complete_ms"], row["took"]) for row in completed]
-picture = charts.lines("ms from Prepare to Complete", "ms", {"markers": points})
-if picture is not None:
-    Path(PICTURE).write_text(picture, encoding="utf-8")
+latencies = run.sql(
+    "select complete_ms, complete_ms - prepare_ms as latency_ms from silver_transaction "
+    "where complete_ms is not null and prepare_ms is not null order by complete_ms desc limit 10000"
+)
+picture = kta.plot(latencies, "complete_ms", "latency_ms", title="From Prepare to Complete")
+kta.display(picture)
+if PICTURE and picture.svg:
+    Path(PICTURE).write_text(picture.svg, encoding="utf-8")

@@ -6,20 +6,17 @@
 # records, and the findings of the audit.
 
 # %%
-from pipeline import catalog
-from pipeline.spark import session
-from schemas.codes import STATE_NAMES
+import kafka_transaction_audit as kta
 
 # %% Parameters
-OUTPUT = "audit-output/self-check"  # output root of an audit
+OUTPUT = None  # the output of an audit; None audits a bundled sample
 RUN_ID = None  # a run of it; None takes the newest completed one
 TOPIC = "h-topic"
 PARTITION = 1
 
 # %%
-spark = session.build()
-STATES = "array('" + "', '".join(STATE_NAMES.values()) + "')"  # name of a state by its number
-run_id = catalog.open_tables(spark, OUTPUT, RUN_ID)
+run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["hanging"])
+STATES = "array('" + "', '".join(kta.STATE_NAMES.values()) + "')"  # names by number
 place = {"topic": TOPIC, "partition": PARTITION}
 
 # %% [markdown]
@@ -29,15 +26,15 @@ place = {"topic": TOPIC, "partition": PARTITION}
 # copy.
 
 # %%
-pins = spark.sql(
+pins = run.sql(
     "select l.copy, l.producer_id, l.run_number, r.log_end_offset, "
     "greatest(l.last_stable_offset, r.log_start_offset) as last_stable_offset, "
     "r.log_end_offset - greatest(l.last_stable_offset, r.log_start_offset) as lag "
     "from silver_lso l join silver_replica r using (replica_id) "
-    "where l.topic = {topic} and l.partition = {partition} and l.pinned_to_offset is null",
+    "where l.topic = :topic and l.partition = :partition and l.pinned_to_offset is null",
     **place,
 )
-catalog.show(pins)
+kta.display(pins)
 
 # %% [markdown]
 # ## What is open
@@ -46,12 +43,12 @@ catalog.show(pins)
 # it hangs. `reason` explains the judgement, or why there is none.
 
 # %%
-catalog.show(
-    spark.sql(
+kta.display(
+    run.sql(
         "select copy, producer_id, transactional_id, application(transactional_id) as application, "
         "max_epoch, first_offset, last_offset, record_count, "
         "judgement, reason from silver_partition_txn "
-        "where topic = {topic} and partition = {partition} and is_open order by copy, first_offset",
+        "where topic = :topic and partition = :partition and is_open order by copy, first_offset",
         **place,
     )
 )
@@ -63,13 +60,13 @@ catalog.show(
 # `__transaction_state` ever had this producer id.
 
 # %%
-catalog.show(
-    spark.sql(
+kta.display(
+    run.sql(
         "select o.copy, o.producer_id, o.transactional_id, application(o.transactional_id) as application, "
         f"o.is_current, get({STATES}, o.state) as state, o.producer_epoch, "
         "o.txn_timeout_ms, timestamp_millis(o.append_ms) as last_step, o.listed_partitions "
         "from silver_owner o join silver_partition_txn p using (copy, producer_id) "
-        "where p.topic = {topic} and p.partition = {partition} and p.is_open",
+        "where p.topic = :topic and p.partition = :partition and p.is_open",
         **place,
     )
 )
@@ -80,30 +77,29 @@ catalog.show(
 # The steps of those ids.
 
 # %%
-catalog.show(
-    spark.sql(
+kta.display(
+    run.sql(
         "select s.transactional_id, s.offset, timestamp_millis(s.append_ms) as at, "
         f"get({STATES}, s.state) as state, s.producer_id, "
         "s.producer_epoch, s.cause from silver_coordinator_step s "
-        "join (select distinct copy, transactional_id from silver_partition_txn where topic = {topic} "
-        "and partition = {partition} and is_open) using (copy, transactional_id) "
+        "join (select distinct copy, transactional_id from silver_partition_txn where topic = :topic "
+        "and partition = :partition and is_open) using (copy, transactional_id) "
         "order by s.copy, s.coordinator_partition, s.offset",
         **place,
-    ),
-    100,
+    )
 )
 
 # %% [markdown]
 # ## What the audit says
 #
-# Each finding has advice, and says what would prove it wrong. Read `refuted_by` before you abort anything. Long lines
-# are wrapped here, so copy commands from `./spark-submit.sh show FINDING_ID`.
+# Each finding has advice, and says what would prove it wrong. Read that before you abort anything.
 
 # %%
-findings = spark.sql(
-    "select finding_id, code, class, certainty, title, advice, refuted_by from gold_finding "
-    "where run_id = {run_id} and topic = {topic} and partition = {partition} order by severity, code",
-    run_id=run_id,
-    **place,
-)
-catalog.show(findings, is_vertical=True)
+findings = run.findings[(run.findings.topic == TOPIC) & (run.findings.partition == PARTITION)]
+kta.display(findings)
+
+# %% [markdown]
+# ## The first of them, with its timeline
+
+# %%
+kta.display(run.show(findings.finding_id.iloc[0] if len(findings) else f"{TOPIC}-{PARTITION}"))

@@ -4,20 +4,17 @@
 # Data, markers and coordinator records of one producer id or transactional id in one table.
 
 # %%
-from pipeline import catalog
-from pipeline.spark import session
-from schemas.codes import STATE_NAMES
+import kafka_transaction_audit as kta
 
 # %% Parameters
-OUTPUT = "audit-output/self-check"  # output root of an audit
+OUTPUT = None  # the output of an audit; None audits a bundled sample
 RUN_ID = None  # a run of it; None takes the newest completed one
 TRANSACTIONAL_ID = "h-late"  # or None, and
 PRODUCER_ID = None  # a producer id instead
 
 # %%
-spark = session.build()
-STATES = "array('" + "', '".join(STATE_NAMES.values()) + "')"  # name of a state by its number
-catalog.open_tables(spark, OUTPUT, RUN_ID)
+run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["hanging"])
+STATES = "array('" + "', '".join(kta.STATE_NAMES.values()) + "')"  # names by number
 
 # %% [markdown]
 # ## The producer ids
@@ -25,16 +22,16 @@ catalog.open_tables(spark, OUTPUT, RUN_ID)
 # A transactional id gets a new producer id when its epoch is used up or it comes back after expiry.
 
 # %%
-owned = spark.sql(
+who = {"id": TRANSACTIONAL_ID or "", "producer": -1 if PRODUCER_ID is None else PRODUCER_ID}
+OWNED = (
     "select distinct copy, producer_id, transactional_id from silver_owner "
-    "where transactional_id = {id} or producer_id = {producer} union "
+    "where transactional_id = :id or producer_id = :producer union "
     "select distinct copy, producer_id, transactional_id from silver_partition_txn "
-    "where producer_id = {producer}",
-    id=TRANSACTIONAL_ID or "",
-    producer=-1 if PRODUCER_ID is None else PRODUCER_ID,
+    "where producer_id = :producer"
 )
-owned.createOrReplaceTempView("owned")
-catalog.show(spark.sql("select *, application(transactional_id) as application from owned"))
+kta.display(
+    run.sql(f"select *, application(transactional_id) as application from ({OWNED})", **who)
+)
 
 # %% [markdown]
 # ## What it did
@@ -43,8 +40,8 @@ catalog.show(spark.sql("select *, application(transactional_id) as application f
 # marker or at the end. Within one log the offsets give the true order, whatever the clocks say.
 
 # %%
-timeline = spark.sql(
-    "with ids as (select distinct copy, producer_id from owned), "
+EVENTS = (
+    f"with ids as (select distinct copy, producer_id from ({OWNED})), "
     "data as (select p.* from silver_partition_txn p join ids using (copy, producer_id)) "
     "select copy, coalesce(first_append_ms, marker_ms, 9223372036854775807) as order_ms, 0 as rank, producer_id, "
     "concat(topic, '-', partition) as log, first_offset as offset, "
@@ -59,12 +56,12 @@ timeline = spark.sql(
     f"string(s.producer_epoch), concat(s.cause, ' -> ', coalesce(get({STATES}, s.state), 'removed')), s.append_ms "
     "from silver_coordinator_step s join ids using (copy, producer_id)"
 )
-catalog.show(
-    timeline.orderBy("copy", "order_ms", "rank", "log", "offset").selectExpr(
-        "timestamp_millis(at_ms) as at", "producer_id", "epoch", "log", "offset", "what"
-    ),
-    500,
+timeline = run.sql(
+    f"select timestamp_millis(at_ms) as at, producer_id, epoch, log, offset, what from ({EVENTS}) "
+    "order by copy, order_ms, rank, log, offset",
+    **who,
 )
+kta.display(timeline)
 
 # %% [markdown]
 # ## Batches with an irregular sequence or epoch
@@ -73,12 +70,12 @@ catalog.show(
 # listed too.
 
 # %%
-catalog.show(
-    spark.sql(
+kta.display(
+    run.sql(
         "select topic, partition, offset, kind, producer_epoch, first_sequence, previous_epoch, "
         "previous_sequence, other_offset from silver_sequence_event "
-        "join (select distinct copy, producer_id from owned) using (copy, producer_id) "
-        "order by topic, partition, offset"
-    ),
-    200,
+        f"join (select distinct copy, producer_id from ({OWNED})) using (copy, producer_id) "
+        "order by topic, partition, offset",
+        **who,
+    )
 )

@@ -10,11 +10,24 @@ ROOT = Path(__file__).resolve().parents[1]
 """The folder that holds the packages `pipeline`, `jobs` and `schemas`."""
 
 _BUNDLED = ROOT / "pipeline" / "bundled"
-"""Exists only in a wheel: `package_dir` of `setup.cfg` copies the settings and the sample there."""
+"""Exists only in a wheel: `package_dir` of `setup.cfg` copies settings, samples and notebooks there."""
 
 IS_WHEEL = _BUNDLED.is_dir()
 CONF = _BUNDLED / "conf" if IS_WHEEL else ROOT / "conf"
-SAMPLE = _BUNDLED / "sample" if IS_WHEEL else ROOT / "tests/recordings/06-hanging-transaction-3.9"
+NOTEBOOKS = (_BUNDLED if IS_WHEEL else ROOT) / "notebooks"
+
+
+def _locate_recording(bundled: str, name: str) -> Path:
+    return _BUNDLED / bundled if IS_WHEEL else ROOT / "tests/recordings" / name
+
+
+SAMPLE = _locate_recording("sample", "06-hanging-transaction-3.9")
+SAMPLES = {
+    "hanging": SAMPLE / "logs",
+    "aborted": _locate_recording("aborted", "07-hanging-transaction-aborted-3.9") / "logs",
+    "groups": _locate_recording("groups", "16a-group-offsets-3.9") / "logs",
+}
+"""Copies of real brokers: with hanging transactions, the same after an abort, and one with consumer groups."""
 
 DISTRIBUTION = "kafka-transaction-audit"
 PROGRAM = DISTRIBUTION if IS_WHEEL else "spark-submit.sh"

@@ -41,7 +41,7 @@ def render_page_files(
     shown, left_out = examples.pick_examples(findings, config.max_examples)
     current = [finding for finding in shown if finding["status"] in CURRENT]
     timelines = build_timelines(output, summary["run_id"], current[:MAX_TIMELINES])
-    page = _load_template().render(
+    page = load_template("page.html.j2").render(
         summary=summary,
         output=advice.hide_output(summary, output),
         assets={name: Markup(text) for name, text in assets.items() if is_inline},
@@ -62,7 +62,7 @@ def render_page_files(
 
 
 @cache
-def _load_template() -> Template:
+def load_template(name: str) -> Template:
     environment = Environment(
         loader=FileSystemLoader(TEMPLATES),
         autoescape=True,
@@ -74,7 +74,7 @@ def _load_template() -> Template:
     environment.filters.update(spell_out=words.spell_out, counted=format_count)
     environment.globals.update(advice=advice, examples=examples, run_text=run_text, words=words)
     environment.globals.update(plot=plot, launcher=LAUNCHER, max_full=MAX_FULL)
-    return environment.get_template("page.html.j2")
+    return environment.get_template(name)
 
 
 def _pick_first_causes(current: list[Finding], gate: Row) -> list[Finding]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import sys
 import textwrap
@@ -33,15 +34,21 @@ class _Console(Console):
 
 
 def make_console(stream: TextIO | None = None) -> Console:
-    """Returns a console that uses colours only on a terminal, and none with NO_COLOR."""
+    """Returns a console that uses colours only on a terminal, and none with NO_COLOR.
+
+    Text that is captured has none either, although Jupyter's kernel sets FORCE_COLOR.
+    """
     stream = stream or sys.stdout
     return _Console(
         file=stream,
         width=None if stream.isatty() else WIDTH,
-        color_system=None if os.environ.get("NO_COLOR") else "auto",
+        color_system=None
+        if os.environ.get("NO_COLOR") or (isinstance(stream, io.StringIO) and not stream.isatty())
+        else "auto",
         markup=False,
         highlight=False,
         emoji=False,
+        force_jupyter=False,
     )
 
 

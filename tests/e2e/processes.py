@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pyspark
 
-from pipeline.installation import ROOT, SAMPLE
+from pipeline.installation import ROOT, SAMPLES
 
 SPARK_HOME = Path(pyspark.__file__).parent
 QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
@@ -22,7 +22,16 @@ QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 
 def copy_checkout(folder: Path) -> Path:
     """Copy what a start and a build need, without an environment."""
-    for name in ("conf", "jobs", "pipeline", "schemas", SAMPLE.relative_to(ROOT)):
+    samples = (logs.parent.relative_to(ROOT) for logs in SAMPLES.values())
+    for name in (
+        "conf",
+        "jobs",
+        "kafka_transaction_audit",
+        "notebooks",
+        "pipeline",
+        "schemas",
+        *samples,
+    ):
         shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("spark-submit.sh", "setup.cfg", "constraints.txt", "pyproject.toml", "README.md"):
         shutil.copy2(ROOT / name, folder / name)

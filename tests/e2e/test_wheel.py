@@ -10,10 +10,11 @@ import venv
 from pathlib import Path
 from zipfile import ZipFile
 
+import nbformat
 import pytest
 
 from jobs import explain
-from pipeline.installation import CONF, ROOT, SAMPLE
+from pipeline.installation import CONF, NOTEBOOKS, ROOT, SAMPLE, SAMPLES
 from tests.e2e.processes import (
     build_environment,
     isolate_from_network,
@@ -47,13 +48,17 @@ def _run(folder: Path, *words: str | Path, **variables: str) -> str:
 
 
 def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
-    folders = {name: ROOT / name for name in ("jobs", "pipeline", "schemas")}
+    folders = {
+        name: ROOT / name for name in ("jobs", "kafka_transaction_audit", "pipeline", "schemas")
+    }
     folders |= {"pipeline/bundled/conf": CONF, "pipeline/bundled/sample/logs": SAMPLE / "logs"}
+    folders |= {f"pipeline/bundled/{name}/logs": SAMPLES[name] for name in ("aborted", "groups")}
+    folders["pipeline/bundled/notebooks"] = NOTEBOOKS
     expected = {
         f"{name}/{file.relative_to(folder)}"
         for name, folder in folders.items()
         for file in folder.rglob("*")
-        if file.is_file() and file.suffix != ".pyc"
+        if file.is_file() and file.suffix not in (".pyc", ".ipynb")
     }
     with ZipFile(wheel) as archive:
         packed = {name for name in archive.namelist() if ".dist-info/" not in name}
@@ -82,3 +87,33 @@ def test_the_sample_needs_no_java_and_no_network(command: Path, tmp_path: Path) 
     page = next(folder.glob("audit-output/self-check/runs/*/report.html")).read_text()
     assert "kafka-transaction-audit explain hanging_transaction" in page
     assert "spark-submit.sh" not in page
+
+
+@pytest.mark.full
+@pytest.mark.spark
+def test_a_kernel_runs_all_notebooks_unchanged(command: Path, tmp_path: Path) -> None:
+    """They share one kernel, and so one JVM, but no names."""
+    _run(tmp_path, command, "notebooks", "copied")
+    cells = []
+    for path in sorted(tmp_path.glob("copied/*.ipynb")):
+        cells += [nbformat.v4.new_code_cell("%reset -f"), *nbformat.read(path, 4).cells]
+    for number, cell in enumerate(cells):
+        cell.id = str(number)
+    nbformat.write(nbformat.v4.new_notebook(cells=cells), tmp_path / "all.ipynb")
+    _run(
+        tmp_path,
+        command.with_name("python"),
+        "-m",
+        "nbconvert",
+        "--execute",
+        "--inplace",
+        "all.ipynb",
+    )
+    cells = nbformat.read(tmp_path / "all.ipynb", 4).cells
+    outputs = [output for cell in cells for output in cell.get("outputs", ())]
+    assert [output for output in outputs if output.output_type != "display_data"] == []
+    html = "".join(output.data["text/html"] for output in outputs)
+    assert html.count("<svg") == html.count("time (UTC)") == 3
+    for text in ("resolved", "From Prepare to Complete", "offsets of g-simple", "ABORT marker"):
+        assert text in html
+    assert "x1b" not in html

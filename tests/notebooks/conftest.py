@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -30,4 +31,5 @@ def output(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Pat
         earlier = {"run_id": BEFORE, "sequence": -1}
         changed = [tuple((row | earlier)[name] for name in table.names) for row in rows]
         stored.replace_rows(changed, table, str(output), BEFORE)
+    shutil.copytree(output / "runs" / NOW, output / "runs" / BEFORE)
     return output

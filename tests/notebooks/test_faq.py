@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from docs import ask
 from docs.answers import BLOCK, PAGE, PREPARED, Answers, _select_lines
+from jobs import sql
 from pipeline.errors import UsageError
 from tests.recordings import recording
 
@@ -46,6 +46,6 @@ def test_an_unknown_question_and_an_empty_output_are_refused(
     spark: SparkSession, tmp_path: Path
 ) -> None:
     with pytest.raises(UsageError, match="questions 1 to"):
-        ask.answer(spark, str(tmp_path), "99")
+        sql.run("99", str(tmp_path))
     with pytest.raises(UsageError, match="no completed run"):
-        ask.answer(spark, str(tmp_path), "1")
+        sql.run("1", str(tmp_path))

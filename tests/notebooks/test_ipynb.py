@@ -1,35 +1,28 @@
-"""`make notebooks` makes a notebook of each file, with a kernel to open it with."""
+"""The job `notebooks` makes a notebook of each source, and overwrites nothing."""
 
-from __future__ import annotations
+import jupytext
+import nbformat
 
-import json
-import shutil
-import subprocess
-from pathlib import Path
-
-import pytest
-
-from pipeline.installation import ROOT
+from jobs import cli
+from pipeline.installation import NOTEBOOKS, ROOT
 
 
-@pytest.mark.slow
-def test_every_notebook_is_converted(tmp_path: Path) -> None:
-    make_output = subprocess.run(
-        ["make", "-n", "--no-print-directory", "notebooks"],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=True,
-    ).stdout
-    command = make_output[make_output.index(".venv/bin/jupytext") :]
-    shutil.copytree(ROOT / "notebooks", tmp_path / "notebooks")
-    (tmp_path / ".venv").symlink_to(ROOT / ".venv")
-    subprocess.run(["bash", "-c", command], cwd=tmp_path, check=True, capture_output=True)
-    sources = sorted(path.stem for path in (tmp_path / "notebooks").glob("*.py"))
-    notebooks = sorted((tmp_path / "notebooks").glob("*.ipynb"))
-    assert [path.stem for path in notebooks] == sources != []
-    for path in notebooks:
-        notebook = json.loads(path.read_text(encoding="utf-8"))
-        assert notebook["metadata"]["kernelspec"]["name"] == "python3", path.name
-        kinds = {cell["cell_type"] for cell in notebook["cells"]}
-        assert kinds == {"markdown", "code"}, path.name
+def test_every_notebook_is_converted_as_jupytext_reads_it(tmp_path):
+    assert cli.run(["notebooks", str(tmp_path)]) == 0
+    assert len(list(tmp_path.iterdir())) == 5
+    for source in NOTEBOOKS.glob("*.py"):
+        notebook = nbformat.read(tmp_path / f"{source.stem}.ipynb", 4)
+        nbformat.validate(notebook)
+        assert notebook.metadata.kernelspec.name == "python3"
+        assert str(ROOT) in notebook.cells[1].source, "a kernel does not start in the clone's root"
+        for cell, expected in zip(notebook.cells, jupytext.read(source).cells, strict=True):
+            assert cell.cell_type == expected.cell_type
+            assert cell.source.endswith(expected.source)
+
+
+def test_a_notebook_that_exists_is_kept(tmp_path):
+    edited = tmp_path / "compare_nights.ipynb"
+    edited.write_text("edited")
+    assert cli.run(["notebooks", str(tmp_path)]) == 0
+    assert cli.run(["notebooks", str(edited)]) == 2
+    assert edited.read_text() == "edited"

@@ -29,16 +29,16 @@ def run(name: str, **parameters: Any) -> dict[str, Any]:
 
 def test_hanging_transaction(output: Path, spark: SparkSession) -> None:
     names = run("hanging_transaction", OUTPUT=str(output))
-    assert [row["last_stable_offset"] for row in names["pins"].collect()] == [6]
-    codes = {row["code"] for row in names["findings"].collect()}
+    assert [row["last_stable_offset"] for row in names["pins"].to_dict("records")] == [6]
+    codes = {row["code"] for row in names["findings"].to_dict("records")}
     assert {"hanging_transaction", "lso_pinned"} <= codes
 
 
 def test_coordinator_log(output: Path, spark: SparkSession, tmp_path: Path) -> None:
     picture = tmp_path / "picture.html"
     names = run("coordinator_log", OUTPUT=str(output), PICTURE=str(picture))
-    assert "client_commit" in {row["cause"] for row in names["causes"].collect()}
-    applications = names["applications"].collect()
+    assert "client_commit" in {row["cause"] for row in names["causes"].to_dict("records")}
+    applications = names["applications"].to_dict("records")
     assert applications
     assert all(row["ids"] >= 1 for row in applications)
     assert picture.read_text(encoding="utf-8").startswith("<svg")
@@ -49,14 +49,14 @@ def test_offset_history(output: Path, spark: SparkSession, tmp_path: Path) -> No
     names = run("offset_history", OUTPUT=str(output), PICTURE=str(picture))
     offsets = {
         (row["topic"], row["partition"]): row["committed_offset"]
-        for row in names["at_moment"].collect()
+        for row in names["at_moment"].to_dict("records")
     }
     assert offsets[("o-in", 3)] == 2
     assert picture.read_text(encoding="utf-8").startswith("<svg")
     early = run(
         "offset_history", OUTPUT=str(output), PICTURE=str(picture), AT="2001-01-01 00:00:00"
     )
-    assert early["at_moment"].collect() == []
+    assert early["at_moment"].to_dict("records") == []
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_offset_history(output: Path, spark: SparkSession, tmp_path: Path) -> No
 )
 def test_producer_timeline(output: Path, spark: SparkSession, who: dict[str, Any]) -> None:
     names = run("producer_timeline", OUTPUT=str(output), **who)
-    what = {row["what"] for row in names["timeline"].collect()}
+    what = {row["what"] for row in names["timeline"].to_dict("records")}
     assert any("open:" in text for text in what)
     assert ("COMMIT marker" in what or "ABORT marker" in what) is ("PRODUCER_ID" not in who)
 
@@ -74,7 +74,7 @@ def test_compare_nights(output: Path, spark: SparkSession, nights: dict[str, str
     names = run("compare_nights", OUTPUT=str(output), **nights)
     changes = {
         (row["code"], row["class"], row["status_before"], row["status_now"])
-        for row in names["differences"].collect()
+        for row in names["differences"].to_dict("records")
     }
     assert changes == {
         ("hanging_transaction", "orphan_producer", None, "new"),
@@ -90,7 +90,7 @@ def test_a_run_that_is_not_there_is_no_run_without_findings(
             run("compare_nights", OUTPUT=str(output), **parameters)
     with pytest.raises(UsageError, match=NOW):
         run("coordinator_log", OUTPUT=str(output), RUN_ID="mistyped")
-    with pytest.raises(SystemExit, match="no two completed runs"):
+    with pytest.raises(UsageError, match="no two completed runs"):
         run("compare_nights", OUTPUT=str(output), NOW=BEFORE)
 
 

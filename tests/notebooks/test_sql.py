@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from pyspark.sql import Row, SparkSession
 
-from docs import ask
+from jobs import sql
 from pipeline import catalog
 from pipeline.settings.sections import Health
 from tests.notebooks.conftest import NOW
@@ -20,8 +20,8 @@ NOTHING_TO_FIND = {5, 8, 9, 15}
 
 
 def test_queries(spark: SparkSession, output: Path) -> None:
-    queries = ask.read_queries()
-    assert ask.PAGE.read_text(encoding="utf-8").count("```sql") == len(queries)
+    queries = sql.read_queries()
+    assert sql.PAGE.read_text(encoding="utf-8").count("```sql") == len(queries)
     assert set(queries) == set(range(1, 18))
     assert catalog.open_tables(spark, str(output)) == NOW
     rows = {number: spark.sql(text).collect() for number, text in queries.items()}
@@ -57,7 +57,7 @@ def test_applications_in_sql(
 def _run_queries(spark: SparkSession, name: str, output: Path) -> dict[int, list[Row]]:
     run_audit(spark, recording(name) / "logs", output)
     catalog.open_tables(spark, str(output))
-    queries = ask.read_queries()
+    queries = sql.read_queries()
     return {number: spark.sql(queries[number]).collect() for number in NOTHING_TO_FIND}
 
 

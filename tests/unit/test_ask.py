@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from docs.ask import format_table, format_to_width
+from jobs.sql import format_table, format_to_width
 
 CELLS = [["topic", "why"], ["orders", "two producers wrote"], ["payments", ""]]
 

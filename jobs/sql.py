@@ -1,0 +1,162 @@
+"""`sql`: answers a query, or a numbered question of docs/sql.md, from the tables of an output."""
+
+from __future__ import annotations
+
+import atexit
+import re
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from textwrap import TextWrapper
+from typing import TYPE_CHECKING, NamedTuple
+
+from pipeline.errors import UsageError
+from pipeline.report.screen import make_console
+from pipeline.storage import store, stored, unfinished
+from pipeline.text import sanitise
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+PAGE = Path(__file__).with_name("questions.md")
+"""A link to docs/sql.md, so that a wheel carries it."""
+_QUERY = re.compile(r"^## (\d+)\. .*?^```sql\n(.*?)^```", re.MULTILINE | re.DOTALL)
+
+
+class ChosenRun(NamedTuple):
+    root: str
+    run_id: str
+    warning: str
+
+
+def run(
+    question: str, output: str, run_id: str | None = None, spark_options: Sequence[str] = ()
+) -> int:
+    """Prints the rows. What can be checked without Spark is checked first."""
+    query, chosen = resolve_question(question), choose_run(output, run_id)
+    if chosen.warning:
+        print(f"warning: {chosen.warning}", file=sys.stderr)
+    from pipeline import catalog
+
+    spark = start_spark(spark_options)
+    catalog.open_tables(spark, chosen.root, chosen.run_id)
+    cells = collect_cells(spark, query, run_id=chosen.run_id)
+    print("\n".join(format_to_width(cells, make_console().width)))
+    return 0
+
+
+def read_queries() -> dict[int, str]:
+    return {int(number): text for number, text in _QUERY.findall(PAGE.read_text(encoding="utf-8"))}
+
+
+def resolve_question(question: str) -> str:
+    """Returns the query that a number stands for, or the question itself."""
+    if not question.isdecimal():
+        return question
+    queries = read_queries()
+    if int(question) not in queries:
+        raise UsageError(f"docs/sql.md has the questions 1 to {max(queries)}")
+    return queries[int(question)]
+
+
+def choose_run(output: str, run_id: str | None) -> ChosenRun:
+    """Returns the named or the newest completed run. An output without one stands for its self-check."""
+    for root in (output, store.join(output, "self-check")):
+        runs = [row["run_id"] for row in stored.read_completed_runs(root)]
+        if not runs:
+            continue
+        if run_id is not None and run_id not in runs:
+            newest = ", ".join(runs[-5:])
+            raise UsageError(
+                sanitise(f"{root} holds no run {run_id}; its newest completed ones: {newest}")
+            )
+        warning = "" if root == output else "this is the self-check of the bundled sample"
+        if run_id is None and root == output and unfinished.is_marked(root):
+            warning = f"an audit that began after run {runs[-1]} has not finished"
+        return ChosenRun(root, run_id or runs[-1], warning)
+    raise UsageError(f"no completed run in {sanitise(output)}")
+
+
+def start_spark(options: Sequence[str] = ()) -> SparkSession:
+    """Returns the running session, or starts one whose log is kept only if it does not start."""
+    from pipeline.spark import session
+
+    if running := session.find_running():
+        return running
+    folder = tempfile.mkdtemp(prefix="audit-sql-")
+    spark = session.build(options=options, log=Path(folder, "spark.log"))
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return spark
+
+
+@contextmanager
+def explain_errors() -> Iterator[None]:
+    """Turns a mistake in a query into one line, without the plan and the trace that Spark would also log."""
+    from pyspark import errors
+    from pyspark.logger import PySparkLogger
+
+    logger = PySparkLogger.getLogger("SQLQueryContextLogger")
+    was_disabled, logger.disabled = logger.disabled, True
+    try:
+        yield
+    except errors.PySparkException as error:
+        # The classes of SQLSTATE for bad values and bad syntax.
+        is_mistake = (error.getSqlState() or "").startswith(("21", "22", "42"))
+        if not is_mistake and not isinstance(error, errors.AnalysisException):
+            raise
+        raise UsageError(sanitise(str(error).strip().partition("\n")[0])) from None
+    finally:
+        logger.disabled = was_disabled
+
+
+def collect_cells(spark: SparkSession, query: str, **values: str) -> list[list[str]]:
+    """Returns the names of the columns, then the rows as texts."""
+    with explain_errors():
+        frame = spark.sql(query, values)
+        return [list(map(format_cell, row)) for row in (frame.columns, *frame.collect())]
+
+
+def format_table(cells: list[list[str]]) -> list[str]:
+    """Rows as lines with aligned columns."""
+    wide = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    lines = ["  ".join(map(str.ljust, row, wide)).rstrip() for row in cells]
+    return lines if len(lines) > 1 else [*lines, "(no row)"]
+
+
+def format_to_width(cells: list[list[str]], width: int) -> list[str]:
+    """Rows as a table where it fits, else each row by itself, a line for each column.
+
+    Args:
+        cells: Rows of texts, the names of the columns first.
+        width: Of the terminal, in characters; only a word that is longer passes it.
+    """
+    lines = format_table(cells)
+    if max(map(len, lines)) <= width:
+        return lines
+    names, *rows = cells
+    indent = max(map(len, names)) + 2
+    fold = TextWrapper(
+        width, subsequent_indent=" " * indent, break_long_words=False, break_on_hyphens=False
+    )
+    lines = []
+    for row in rows:
+        for name, value in zip(names, row, strict=True):
+            fold.initial_indent = name.ljust(indent)
+            lines += fold.wrap(value) or [name]
+        lines.append("")
+    return lines[:-1] or ["(no row)"]
+
+
+def format_cell(value: object) -> str:
+    if isinstance(value, datetime):
+        instant = datetime.fromtimestamp(value.timestamp(), UTC)
+        return f"{instant:%Y-%m-%d %H:%M:%S.%f}"[:-3] + "Z"
+    if isinstance(value, float):
+        return f"{value:.6g}"
+    if isinstance(value, list):
+        return ", ".join(map(format_cell, value))
+    return "" if value is None else sanitise(str(value))

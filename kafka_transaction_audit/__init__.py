@@ -1,0 +1,32 @@
+"""Audits Kafka's transactions from Python.
+
+import kafka_transaction_audit as kta
+run = kta.audit("/copies/tonight")
+run.findings
+"""
+
+from pipeline.api.display import Answer, Plot, Rows, display, plot
+from pipeline.api.runs import Run, audit, list_runs, open_run
+from pipeline.errors import AuditError, UsageError
+from pipeline.installation import SAMPLES
+from pipeline.verdict import Verdict
+from pipeline.version import VERSION
+from schemas.codes import STATE_NAMES
+
+__version__ = VERSION
+__all__ = [
+    "SAMPLES",
+    "STATE_NAMES",
+    "Answer",
+    "AuditError",
+    "Plot",
+    "Rows",
+    "Run",
+    "UsageError",
+    "Verdict",
+    "audit",
+    "display",
+    "list_runs",
+    "open_run",
+    "plot",
+]

@@ -1,0 +1,1 @@
+"""What Python users call. It is installed as `kafka_transaction_audit`."""

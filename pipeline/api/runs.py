@@ -1,0 +1,199 @@
+"""Runs an audit or opens a stored one, with the checks, the lock and the answers of the command line."""
+
+from __future__ import annotations
+
+import atexit
+import io
+import os
+import shutil
+import tempfile
+import warnings
+from collections.abc import Mapping
+from contextlib import redirect_stdout
+from functools import cached_property
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, ClassVar
+
+import pyarrow as pa
+
+from jobs import run as audit_job
+from jobs import show as show_job
+from jobs import sql as sql_job
+from pipeline.api.display import Answer, Rows, convert_rows, render
+from pipeline.errors import UsageError
+from pipeline.report import screen, terminal
+from pipeline.report.timeline.build import Timeline
+from pipeline.storage import store, stored
+from pipeline.storage.arrow import build_arrow_schema
+from pipeline.text import sanitise, suggest_nearest
+from pipeline.verdict import Verdict
+from schemas import bronze, gold, silver
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, SparkSession
+
+Place = str | os.PathLike[str]
+MAX_ROWS = 1_000_000
+_TABLES = {
+    f"{table.layer}.{table.name}": table for table in (*gold.TABLES, *silver.TABLES, *bronze.TABLES)
+}
+
+
+class Run:
+    """A completed audit. Only `table`, `sql` and `spark` need Spark.
+
+    Attributes:
+        output: The output that holds it.
+        summary: The content of `summary.json`.
+    """
+
+    _with_views: ClassVar[tuple[Run, SparkSession] | None] = None
+
+    def __init__(self, output: str, run_id: str, spark: SparkSession | None = None) -> None:
+        self.output, self.run_id, self._spark = output, run_id, spark
+        self._stored = show_job.StoredRun(output, run_id)
+        self.summary: dict[str, Any] = self._stored.read_summary()
+        if "verdict" not in self.summary:
+            raise UsageError(sanitise(f"run {run_id} in {output} has no summary.json"))
+        self.verdict = Verdict(self.summary["verdict"])
+        self.exit_code = self.verdict.exit_code
+        self.report = store.join(output, "runs", run_id, "report.html")
+
+    @cached_property
+    def findings(self) -> Rows:
+        """The rows of `findings.jsonl`, the most severe first. Only `verdict` tells whether none means clean."""
+        schema = build_arrow_schema(gold.FINDING)
+        rows = convert_rows(pa.Table.from_pylist(self._stored.read_findings(), schema))
+        rows.attrs["verdict"] = self.verdict.value
+        return rows
+
+    @property
+    def spark(self) -> SparkSession:
+        """The session, with the views of this run. Use it for results that are too large for pandas."""
+        from pipeline import catalog
+
+        spark = self._spark or sql_job.start_spark()
+        if Run._with_views != (self, spark):
+            Run._with_views = None
+            catalog.open_tables(spark, self.output, self.run_id)
+            Run._with_views = self, spark
+        return spark
+
+    def table(self, name: str, /, **equal_to: object) -> Rows:
+        """Returns this run's rows of a table such as `silver.transaction`, optionally those with certain values."""
+        if name not in _TABLES:
+            hint = suggest_nearest(name, list(_TABLES))
+            raise UsageError(sanitise(f"no table {name!r}{hint}: {', '.join(_TABLES)}"))
+        with sql_job.explain_errors():
+            rows = self.spark.table(_TABLES[name].view_name)
+            if "run_id" in rows.columns:
+                equal_to.setdefault("run_id", self.run_id)
+            for column, value in equal_to.items():
+                rows = rows.filter(rows[column].eqNullSafe(_to_plain(value)))
+            return _collect(rows)
+
+    def sql(self, query: str | int, /, **values: object) -> Rows:
+        """Answers a query, or a numbered question, on views such as `silver_transaction`.
+
+        `:name` in the query stands for the keyword of that name, and `:run_id` for this run. Silver views hold this
+        run; bronze and gold views hold all runs of the output.
+        """
+        text = sql_job.resolve_question(str(query))
+        arguments = {name: _to_plain(value) for name, value in values.items()}
+        with sql_job.explain_errors():
+            return _collect(self.spark.sql(text, {"run_id": self.run_id, **arguments}))
+
+    def show(self, what: str | int = "") -> Answer:
+        """Answers as the job `show` does: for `orders-3@1200`, a partition, an id, a group, a finding or a text."""
+        timelines: list[Timeline] = []
+        with redirect_stdout(io.StringIO()) as text:
+            show_job.run(str(what), self.output, self._stored._replace(timelines=timelines))
+        return Answer(text.getvalue(), timelines)
+
+    def __repr__(self) -> str:
+        text, findings = io.StringIO(), self._stored.read_findings()
+        result = SimpleNamespace(
+            summary=self.summary, examples=findings, output_dir=store.parent(self.report)
+        )
+        terminal.render(result, screen.make_console(text))
+        return text.getvalue()
+
+    def _repr_html_(self) -> str:
+        return render(text=repr(self))
+
+
+def audit(
+    *inputs: Place,
+    bootstrap_servers: str | list[str] | None = None,
+    command_config: Place | None = None,
+    output: Place | None = None,
+    conf: Place | None = None,
+    settings: Mapping[str, object] | None = None,
+    spark: SparkSession | None = None,
+) -> Run:
+    """Audits copies or a running cluster. Findings raise no error: look at `Run.verdict`.
+
+    Args:
+        inputs: What `--input` takes.
+        bootstrap_servers: `host:port` of a running cluster, instead of inputs.
+        command_config: Its `client.properties`.
+        output: Where to keep the run. By default it is a folder that is removed when Python ends.
+        conf: A file of settings.
+        settings: Values that replace those of the file, by dotted name: `{"gate.severity": "minor"}`.
+        spark: By default the running session, or a local one that is started once.
+
+    Raises:
+        AuditError: The audit could not finish. For wrong arguments or settings it is a `UsageError`.
+    """
+    if bool(inputs) == bool(bootstrap_servers):
+        raise UsageError("audit takes either the path of a copy or bootstrap_servers")
+    if isinstance(bootstrap_servers, list):
+        bootstrap_servers = ",".join(bootstrap_servers)
+    arguments = {
+        "inputs": tuple(map(_resolve, inputs)),
+        "output": output and _resolve(output),
+        "cluster.bootstrap_server": bootstrap_servers,
+        "cluster.command_config": command_config and _resolve(command_config),
+    }
+    overrides = {**(settings or {}), **{name: value for name, value in arguments.items() if value}}
+    if "output" not in overrides:
+        overrides["output"] = folder = tempfile.mkdtemp(prefix="audit-output-")
+        atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    config = audit_job.load_config(overrides | {"stage": "audit"}, _resolve(conf) if conf else None)
+    result = audit_job.execute(config, running=spark)
+    return Run(_resolve(config.output), result.run_id, spark)
+
+
+def open_run(output: Place, run_id: str | None = None, *, spark: SparkSession | None = None) -> Run:
+    """Opens a run of an output, by default the newest completed one. Raises `UsageError` if there is none."""
+    root, chosen, warning = sql_job.choose_run(_resolve(output), run_id)
+    if warning:
+        warnings.warn(warning, stacklevel=2)
+    return Run(root, chosen, spark)
+
+
+def list_runs(output: Place) -> list[str]:
+    """Returns the ids of the completed runs of an output, the oldest first."""
+    return [row["run_id"] for row in stored.read_completed_runs(_resolve(output))]
+
+
+def _resolve(place: Place) -> str:
+    """Makes a path absolute, because a notebook may change its folder while Spark's workers do not."""
+    path = os.fspath(place)
+    if not path:
+        raise UsageError("a path is empty")
+    return path if "://" in path else os.path.abspath(os.path.expanduser(path))
+
+
+def _to_plain(value: Any) -> Any:
+    """Converts a NumPy number, as pandas returns it, to one that Spark takes."""
+    return value.item() if hasattr(value, "item") else value
+
+
+def _collect(rows: DataFrame) -> Rows:
+    table = rows.limit(MAX_ROWS + 1).toArrow()
+    if len(table) > MAX_ROWS:
+        raise UsageError(
+            f"more than {MAX_ROWS:,} rows: select fewer, or use run.spark.sql(...) for a Spark DataFrame"
+        )
+    return convert_rows(table)
