@@ -28,6 +28,8 @@ from pipeline.storage import store, unfinished
 from pipeline.text import sanitise
 
 if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
     from pipeline.audit import AuditResult
 
 DEFAULTS = CONF / "audit.yaml"
@@ -53,6 +55,21 @@ def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
         wait_s: How long to wait for another run on the same output.
         spark: Options for spark-submit.
     """
+    is_sample = not config.inputs
+    result = execute(config, wait_s, spark, is_sample=is_sample)
+    _show(result, style)
+    return self_check.compute_exit_code(result) if is_sample else result.exit_code
+
+
+def execute(
+    config: Config,
+    wait_s: float = 0.0,
+    spark: Sequence[str] = (),
+    *,
+    is_sample: bool = False,
+    running: SparkSession | None = None,
+) -> AuditResult:
+    """Checks the settings and audits under the output's lock, in the session `running` if there is one."""
     from pipeline.inputs import input_check  # It imports Arrow, which --help should not wait for.
 
     _check_spark(spark)
@@ -61,15 +78,12 @@ def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
             input_check.check(path)
     _check_output(config)
     _check_copy_time(config)
-    if not _has_spark():
+    if running is None and not _has_spark():
         java.find()
-    is_sample = not config.inputs
     if is_sample:
         config = self_check.configure(config)
     with lock.hold(config.output, wait_s):
-        result = _audit(config, spark)
-    _show(result, style)
-    return self_check.compute_exit_code(result) if is_sample else result.exit_code
+        return _audit(config, running or spark)
 
 
 def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
@@ -170,7 +184,7 @@ def _show(result: AuditResult, style: str) -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def _audit(config: Config, spark: Sequence[str]) -> AuditResult:
+def _audit(config: Config, spark: SparkSession | Sequence[str]) -> AuditResult:
     log = _place_log(config.output)
     log.unlink(missing_ok=True)
     interrupted = threading.Event()
@@ -215,7 +229,7 @@ def _find_root_cause(error: Exception) -> str:
 
 def _with_spark(
     config: Config,
-    spark: Sequence[str],
+    spark: SparkSession | Sequence[str],
     log: Path,
     begin_stage: StageCallback,
     interrupted: threading.Event,
@@ -231,7 +245,11 @@ def _with_spark(
     with ThreadPoolExecutor(1) as pool:
         imported = pool.submit(import_module, "pipeline.audit")
         pool.submit(import_module, "pipeline.gate.checkpoint")
-        running = session.build(options=spark, log=log, with_delta=False, input_bytes=input_bytes)
+        running = (
+            session.build(options=spark, log=log, with_delta=False, input_bytes=input_bytes)
+            if isinstance(spark, Sequence)
+            else spark
+        )
         imported.result()
         from pipeline import audit
         from pipeline.spark import executors

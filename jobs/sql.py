@@ -42,7 +42,7 @@ def run(
         print(f"warning: {chosen.warning}", file=sys.stderr)
     from pipeline import catalog
 
-    spark = start_spark(spark_options)
+    spark = start_spark(spark_options, with_delta="delta" in query.lower())
     catalog.open_tables(spark, chosen.root, chosen.run_id)
     cells = collect_cells(spark, query, run_id=chosen.run_id)
     print("\n".join(format_to_width(cells, make_console().width)))
@@ -81,14 +81,14 @@ def choose_run(output: str, run_id: str | None) -> ChosenRun:
     raise UsageError(f"no completed run in {sanitise(output)}")
 
 
-def start_spark(options: Sequence[str] = ()) -> SparkSession:
-    """Returns the running session, or starts one whose log is kept only if it does not start."""
+def start_spark(options: Sequence[str] = (), *, with_delta: bool = False) -> SparkSession:
+    """Returns the running session, or starts one whose log is kept only if it does not start. Delta slows it."""
     from pipeline.spark import session
 
     if running := session.find_running():
         return running
     folder = tempfile.mkdtemp(prefix="audit-sql-")
-    spark = session.build(options=options, log=Path(folder, "spark.log"))
+    spark = session.build(options=options, with_delta=with_delta, log=Path(folder, "spark.log"))
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     return spark
 

@@ -81,13 +81,14 @@ class Run:
 
     def table(self, name: str, /, **equal_to: object) -> Rows:
         """Returns this run's rows of a table such as `silver.transaction`, optionally those with certain values."""
+        from pipeline.silver import views
+
         if name not in _TABLES:
             hint = suggest_nearest(name, list(_TABLES))
             raise UsageError(sanitise(f"no table {name!r}{hint}: {', '.join(_TABLES)}"))
         with sql_job.explain_errors():
-            rows = self.spark.table(_TABLES[name].view_name)
-            if "run_id" in rows.columns:
-                equal_to.setdefault("run_id", self.run_id)
+            spark = self._spark or sql_job.start_spark()
+            rows = views.view(spark, _TABLES[name], self.output, self.run_id)
             for column, value in equal_to.items():
                 rows = rows.filter(rows[column].eqNullSafe(_to_plain(value)))
             return _collect(rows)

@@ -39,12 +39,11 @@ def make_console(stream: TextIO | None = None) -> Console:
     Text that is captured has none either, although Jupyter's kernel sets FORCE_COLOR.
     """
     stream = stream or sys.stdout
+    is_captured = isinstance(stream, io.StringIO) and not stream.isatty()
     return _Console(
         file=stream,
         width=None if stream.isatty() else WIDTH,
-        color_system=None
-        if os.environ.get("NO_COLOR") or (isinstance(stream, io.StringIO) and not stream.isatty())
-        else "auto",
+        color_system=None if os.environ.get("NO_COLOR") or is_captured else "auto",
         markup=False,
         highlight=False,
         emoji=False,
