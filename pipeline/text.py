@@ -11,6 +11,7 @@ import difflib
 import re
 import unicodedata
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from functools import lru_cache
 from urllib.parse import urlsplit, urlunsplit
 
@@ -79,6 +80,14 @@ def format_span(milliseconds: float) -> str:
         if milliseconds >= 2 * size:
             return f"{format_figure(milliseconds / size)} {unit}"
     return f"{milliseconds / 1000:.3g} s" if milliseconds >= 1000 else f"{milliseconds:.0f} ms"
+
+
+def format_utc(timestamp_ms: int) -> str:
+    """Returns a time in UTC, or the number itself if it is outside the calendar."""
+    try:
+        return datetime.fromtimestamp(timestamp_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%SZ")
+    except (OverflowError, ValueError, OSError):
+        return f"{timestamp_ms} ms"
 
 
 def format_figure(value: float) -> str:

@@ -15,6 +15,7 @@ from tests.planting import (
     in_gaps,
     in_health,
     in_markers,
+    in_metadata,
     in_offsets,
     in_replicas,
     in_sidecars,
@@ -65,7 +66,7 @@ _NEW = (
 )  # fmt: skip
 _REPLICATED = (
     in_replicas.same_offset_other_bytes, in_replicas.lost_tail, in_replicas.uncommitted_tail,
-    in_replicas.other_incarnation,
+    in_replicas.other_incarnation, in_metadata.unclean_election, in_metadata.overlapping_block,
 )  # fmt: skip
 
 PLANTS: dict[str, Plant] = {

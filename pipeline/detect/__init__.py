@@ -21,6 +21,7 @@ _MODULES = (
     "fencing_storm",
     "content_duplicate",
     "replica_divergence",
+    "producer_id_block",
     "damaged_log",
     "id_hygiene",
     "manual_abort",

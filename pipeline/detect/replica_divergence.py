@@ -6,7 +6,8 @@ KIP-101, KIP-279).
 Rule: Replicas are compared at and above their cleaner offsets. They differ if one offset has another CRC or leader
 epoch (`same_offset_other_bytes`), or if the replica with the newer leader epoch lacks the other's tail (`lost_tail`).
 That is critical if the offset lies below the high watermark of the older replica, or if a COMMIT shows that the tail
-was acknowledged.
+was acknowledged. `__cluster_metadata` names the cause if the new leader was elected outside the ISR. Such an election
+is reported on its own once the old leader has truncated its log, or if it was not copied (`unclean_election`).
 
 Normal: A follower may lag. A clean election may truncate a tail above the high watermark (`uncommitted_tail`, info).
 Brokers before 2.8 have no topic ids, so a directory may be left over from a deleted topic of the same name
@@ -25,8 +26,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
-from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.detector import Detector
+from pipeline.detect.common.elections import UncleanElection, find_unclean_elections
 from pipeline.detect.common.finding import Finding, cite, describe, fill, format_offsets, pick
+from pipeline.replay.cluster_history import UNCLEAN
 from pipeline.silver.facts import Facts, Row, to_arrays
 from pipeline.silver.joins import Query
 from pipeline.storage.grouping import Grouping
@@ -39,6 +42,9 @@ CLASSES = {
     ("critical", "proven"): {
         "same_offset_other_bytes": "the same offset has other bytes or another leader epoch",
         "lost_tail": "the replica of the newer leader epoch lacks an acknowledged tail",
+    },
+    ("major", "consistent_with"): {
+        "unclean_election": "a leader was elected outside the ISR, so records may be lost"
     },
     ("info", "proven"): {"uncommitted_tail": "the difference was never acknowledged"},
     ("info", "consistent_with"): {
@@ -57,6 +63,12 @@ _SAVE = (
     "truncates what differs. These files hold acknowledged records that the leader lost. From them, write again the "
     "committed records that no producer has resent since. Set unclean.leader.election.enable=false."
 )
+_AFTER_ELECTION = (
+    "If a broker that was in sync has not run since, save its {topic}-{partition} before it starts, and audit it with "
+    "this copy. Otherwise compare what the producers sent before the election with what the partition holds. Set "
+    "unclean.leader.election.enable=false, unless an operator forced the election."
+)
+_NEEDS_PAIR = "needs the same partition from two brokers"
 _LOSS = (
     " Broker {broker_id} lacks {count:record|records} that broker {other_broker_id} has at {offsets}, "
     "written by {writers}{more}."
@@ -76,11 +88,26 @@ _IS_DATA = (field("result") != "same") & (field("is_control").is_null() | ~field
 
 
 def find(facts: Facts) -> Iterator[Finding]:
-    """Yields one finding for each replica that differs from the replayed one."""
+    """Yields a finding for each replica that differs from the replayed one, and for each further unclean election."""
+    elections, explained = find_unclean_elections(facts), set()
+    for row in _compare_replicas(facts):
+        epochs = range((row["older_epoch"] or 0) + 1, (row["newer_epoch"] or 0) + 1)
+        of_partition = elections.get((row["copy"], row["topic"], row["partition"]), [])
+        cause = next((found for found in of_partition if found.state.leader_epoch in epochs), None)
+        if row["label"] not in _ADVICE:
+            explained.add(cause)
+        yield _describe_difference(row, cause)
+    for (copy, _, _), of_partition in elections.items():
+        yield from (
+            _describe_election(copy, found) for found in of_partition if found not in explained
+        )
+
+
+def _compare_replicas(facts: Facts) -> list[Row]:
     key = ("replayed_id", "replica_id")
     pairs = facts.summarise(_DIFFERING, key, min=["base_offset"], max=["last_offset", "result"])
     if not pairs:
-        return
+        return []
     of_other_topic, committed = _find_other_topics(facts, pairs), _find_committed(facts)
     for row in pairs:
         replayed, other = (facts.replica_by_id[row[name]] for name in key)
@@ -95,19 +122,64 @@ def find(facts: Facts) -> Iterator[Finding]:
         else:
             row["label"] = "uncommitted_tail"
     losses = _explain_losses(facts, [row for row in pairs if row["label"] not in _ADVICE])
-    for row in pairs:
-        yield describe(
-            row | {"loss": losses.get(row["replica_id"], "")},
-            label=row["label"],
-            title="replicas {broker_id} and {other_broker_id} of {topic}-{partition} differ from offset {offset} on",
-            explanation="Broker {broker_id} (leader epoch {newer_epoch}) and broker {other_broker_id} (leader "
-            "epoch {older_epoch}) hold different batches from offset {offset} on; the older replica's high "
-            "watermark is {high_watermark}.{loss}",
-            advice=_ADVICE.get(row["label"], _SAVE),
-            refuted_by="a copy in which the older replica had been truncated before",
-            places=[cite(row, "offset", "first offset that differs")],
-            **pick(row, "topic", "partition", first_offset="offset", last_offset="last_offset_max"),
-        )
+    return [row | {"loss": losses.get(row["replica_id"], "")} for row in pairs]
+
+
+def _describe_difference(row: Row, cause: UncleanElection | None) -> Finding:
+    advice = _ADVICE.get(row["label"], _SAVE)
+    if cause and row["label"] == "uncommitted_tail":
+        advice = _AFTER_ELECTION  # The checkpoint of the high watermark may be some seconds old.
+    return describe(
+        row
+        | {
+            "cause": f" The cause: {cause.describe()}." if cause else "",
+            "after": f": {cause.describe()}" if cause else "",
+        },
+        label=row["label"],
+        title="replicas {broker_id} and {other_broker_id} of {topic}-{partition} differ from offset {offset} on{after}",
+        explanation="Broker {broker_id} (leader epoch {newer_epoch}) and broker {other_broker_id} (leader "
+        "epoch {older_epoch}) hold different batches from offset {offset} on; the older replica's high "
+        "watermark is {high_watermark}.{loss}{cause}",
+        advice=advice,
+        refuted_by="a copy in which the older replica had been truncated before",
+        places=[
+            cite(row, "offset", "first offset that differs"),
+            *([cause.place] if cause else []),
+        ],
+        **pick(row, "topic", "partition", first_offset="offset", last_offset="last_offset_max"),
+    )
+
+
+def _describe_election(copy: int, election: UncleanElection) -> Finding:
+    state, offset = election.state, election.start_offset
+    row = state._asdict() | {
+        "copy": copy,
+        "election": election.describe(),
+        "start_offset": offset,
+        "where": "its own log end" if offset is None else f"offset {offset}",
+        "old_leader": "the old leader"
+        if state.previous_leader is None
+        else f"broker {state.previous_leader}",
+    }
+    return describe(
+        row,
+        label="unclean_election",
+        title="{topic}-{partition}: {election}",
+        explanation="In {topic}-{partition}, {election}. It continued the log at {where}, in leader epoch "
+        "{leader_epoch}. Any records and markers that {old_leader} had acknowledged from there on are lost. This "
+        "copy does not show whether there were any.",
+        advice=_AFTER_ELECTION,
+        refuted_by="a copy of the old leader, taken before it ran again, that ends where the new leader continued",
+        places=[election.place, cite(row, "start_offset", "where the new leader continued")],
+        first_offset=offset,
+        **pick(
+            row,
+            "topic",
+            "partition",
+            first_timestamp_ms="timestamp_ms",
+            last_timestamp_ms="timestamp_ms",
+        ),
+    )
 
 
 def _find_committed(facts: Facts) -> set[int]:
@@ -270,11 +342,30 @@ def _read_lineages(facts: Facts, replica_ids: set[int]) -> dict[int, Lineage]:
     }
 
 
+def _has_pair(facts: Facts) -> bool:
+    return len({(log.copy, log.topic, log.partition) for log in facts.replicas}) < len(
+        facts.replicas
+    )
+
+
+def _explain_skip(facts: Facts) -> str | None:
+    states = (state for history in facts.plan.histories.values() for state in history.partitions)
+    return (
+        None
+        if _has_pair(facts) or any(state.election == UNCLEAN for state in states)
+        else _NEEDS_PAIR
+    )
+
+
 DETECTOR = Detector(
     CODE,
-    (Need.TWO_REPLICAS,),
+    (),
     find,
     classes=CLASSES,
+    explain_skip=_explain_skip,
+    explain_unjudged=lambda facts: (
+        None if _has_pair(facts) else f"only elections were checked: the comparison {_NEEDS_PAIR}"
+    ),
     affects_reads=True,
     compares_brokers=True,
     kafka_issues={"same_offset_other_bytes": (18723,)},

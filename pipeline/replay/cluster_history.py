@@ -152,6 +152,22 @@ class ClusterHistory:
                 return state.is_fenced
         return True
 
+    def resolve_setting(self, name: str) -> dict[str, str]:
+        """Returns the last value of a setting by topic id. The log knows nothing of `server.properties`."""
+        values = {
+            (row.topic, row.broker_id): row.value for row in self.settings if row.name == name
+        }
+        default = values.get((None, None))
+        if any(
+            topic is None and value not in (None, default) for (topic, _), value in values.items()
+        ):
+            default = None  # It depends on the broker.
+        return {
+            topic.topic_id: value
+            for topic in self.live_topics.values()
+            if (value := values.get((topic.topic, None)) or default)
+        }
+
     def rename_topics(self, rename: Callable[[str], str]) -> ClusterHistory:
         return replace(
             self,

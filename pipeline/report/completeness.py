@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.certainty_limits import describe_unread
 from pipeline.coverage.clean_stops import find_leftovers, verify_clean_stops
+from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
 from pipeline.coverage.segment_ends import read_segments
 from pipeline.inputs import remote
@@ -77,6 +78,8 @@ def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
             for piece in pieces[log_dir.path]:
                 name = f"{piece.topic}-{piece.partition}"
                 yield CopyGap(folder, piece.what, f"copy the directory {name}", piece.is_certain)
+    for what in find_missing_brokers(plan).gaps:
+        yield CopyGap(_format_path(path, "."), what, "copy the log directories of every broker")
     for file in plan.unread:
         yield CopyGap(
             _format_path(path, file.name), f"it cannot be read ({file.detail})", "copy it again"

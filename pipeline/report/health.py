@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -13,6 +13,7 @@ from pipeline.detect import get_detector
 from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
 from pipeline.findings import Finding
 from pipeline.report.figures.facts import ReportTables
+from pipeline.report.topic_health import State, TopicHealth
 from pipeline.report.words import Row, name_partition
 from pipeline.settings.config import Config
 from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
@@ -22,7 +23,6 @@ from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC, ControlType
 from schemas.gold import CURRENT
 
-State = Literal["good", "look", "unknown"]
 _MANY_FENCES = 3
 """An id that was fenced this often is probably used by two instances."""
 _MANY_IDS = 100
@@ -41,7 +41,7 @@ CANNOT_SEE = (
     "the producers' settings (acks, enable.idempotence, retries) and whether applications handle aborts",
     "the consumers' isolation.level and what they did with the records",
     "records that a client never sent, or sent twice as two records",
-    "min.insync.replicas, replication factors and other settings of topics",
+    "settings in the brokers' server.properties, which apply where a topic has none of its own",
 )
 
 
@@ -56,6 +56,15 @@ def check_health(tables: ReportTables, findings: list[Finding], config: Config) 
         ("transaction_version", "txn_timeout_ms", "cause"),
         Grouping(["transaction_version"], computed=computed, max=["timeout_ms"], sum=["timed_out"]),
     )
+    key = ("topic", "partition", "marker_type")
+    (outcomes,) = tables.group(
+        silver.PARTITION_TXN,
+        (*key, "is_transactional", "record_count"),
+        Grouping(key, field("is_transactional"), sum=["record_count"]),
+    )
+    topics = TopicHealth(tables)
+    internal = topics.topics.keys() & {TXN_TOPIC, OFFSETS_TOPIC}
+    used = set(outcomes["topic"].to_pylist()) | (internal - {OFFSETS_TOPIC})
     answers = {
         "Is transaction.version 2 in use (KIP-890)?": _check_version(versions.to_pylist()),
         "Do transactions end in time, with timeouts below the brokers' maximum?": _check_timeouts(
@@ -63,9 +72,18 @@ def check_health(tables: ReportTables, findings: list[Finding], config: Config) 
         ),
         "Does each application run once per transactional id?": _check_fences(tables.ids, findings),
         "Are transactional ids reused after a restart?": _check_reuse(tables.ids),
-        "Do consumers need isolation.level=read_committed?": _check_exposure(tables),
-        "Are the internal topics replicated?": _check_replication(tables.replicas),
+        "Do consumers need isolation.level=read_committed?": _check_exposure(outcomes),
+        "Are the internal topics replicated?": (
+            topics.check_replication(internal) if internal else _check_replication(tables.replicas)
+        ),
         "Do all producers write with an id?": _check_plain_records(tables),
+        "Do transactional topics have a replication factor above 1?": topics.check_replication(
+            used
+        ),
+        "Do transactional topics have min.insync.replicas above 1?": topics.check_min_isr(used),
+        "Is unclean leader election off for transactional topics?": topics.check_unclean_election(
+            used
+        ),
     }
     return [Answer(question, *answer) for question, answer in answers.items()]
 
@@ -124,15 +142,9 @@ def _check_reuse(ids: pa.Table) -> tuple[State, str]:
     return "good", text
 
 
-def _check_exposure(tables: ReportTables) -> tuple[State, str]:
+def _check_exposure(outcomes: pa.Table) -> tuple[State, str]:
     # Only the coordinators read the internal topics.
-    is_user_data = field("is_transactional") & ~field("topic").isin([TXN_TOPIC, OFFSETS_TOPIC])
-    key = ("topic", "partition", "marker_type")
-    (outcomes,) = tables.group(
-        silver.PARTITION_TXN,
-        (*key, "is_transactional", "record_count"),
-        Grouping(key, is_user_data, sum=["record_count"]),
-    )
+    outcomes = outcomes.filter(~field("topic").isin([TXN_TOPIC, OFFSETS_TOPIC]))
     if not outcomes:
         return "unknown", "No transactional data of a user topic was read."
     aborted = outcomes.filter(field("marker_type") == ControlType.ABORT.value)

@@ -206,7 +206,7 @@ def test_nothing_to_draw_says_so(tmp_path: Path) -> None:
 
 def test_health_distinguishes_good_from_unknown(tmp_path: Path) -> None:
     states = [answer.state for answer in health.check_health(_store(tmp_path), [], Config())]
-    assert states == ["good", "good", "good", "good", "good", "unknown", "good"]
+    assert states == ["good", "good", "good", "good", "good", "unknown", "good", *["unknown"] * 3]
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """Chooses the events of a finding's timeline: its whole transaction, and what the producer did around it.
 
-The events are data, markers and offset commits in every partition of the transaction, and the coordinator's records.
-Data has the client's time unless the topic uses LogAppendTime. No verdict rests on a client's time.
+The events are data, markers and offset commits in every partition of the transaction, the coordinator's records, and
+leader elections. Data has the client's time unless the topic uses LogAppendTime. No verdict rests on a client's time.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from pipeline.report.timeline import events
+from pipeline.report.timeline.elections import Elections
 from pipeline.report.timeline.events import Event
 from pipeline.report.timeline.subjects import NEIGHBOURS, Subject, TimelineRows
 from pipeline.report.words import Row, name_partition
@@ -50,9 +51,17 @@ def build_timelines(
         return
     rows = TimelineRows(output, run_id, findings)
     generations = rows.read_generations()
+    elections = Elections(output, run_id, rows.subjects)
+
+    def add_elections(subject: Subject, chosen: Iterable[Event]) -> list[Event]:
+        timed = _sort_by_time(chosen)
+        return _sort_by_time(
+            timed + elections.list_near(subject, timed, _find_time(subject.finding, timed))
+        )
+
     for finding, subject, total in zip(findings, rows.subjects, rows.count_events()):
         if (offset := subject.lone_offset) is not None:
-            yield Timeline(_sort_by_time(_list_neighbours(rows, subject, offset)))
+            yield Timeline(add_elections(subject, _list_neighbours(rows, subject, offset)))
             continue
         candidates = [
             (event, is_in_txn)
@@ -64,7 +73,7 @@ def build_timelines(
         left_out = max(total - len(chosen), 0)
         nearest = _sort_by_distance(generations[finding["group_id"]], finding["first_offset"] or 0)
         chosen += map(events.describe_generation, nearest[:CONTEXT])
-        yield Timeline(_sort_by_time(chosen), left_out)
+        yield Timeline(add_elections(subject, chosen), left_out)
 
 
 def _sort_by_time(chosen: Iterable[Event]) -> list[Event]:

@@ -18,10 +18,11 @@ class Event(NamedTuple):
     """A batch or record on a timeline.
 
     Attributes:
-        kind: data, state, offset, or the type of a marker: commit, abort or unknown.
+        kind: data, state, offset, election, or the type of a marker: commit, abort or unknown.
         lane: The partition, transactional id or group in whose line it is drawn.
         is_subject: Whether the finding is about this event.
         state: The number of the coordinator's state.
+        broker_id: The leader that an election chose.
     """
 
     kind: str
@@ -33,6 +34,7 @@ class Event(NamedTuple):
     is_client_time: bool = False
     state: int | None = None
     producer_epoch: int | None = None
+    broker_id: int | None = None
 
 
 def describe_batch(row: Row, lane: str, finding: Row) -> Event:

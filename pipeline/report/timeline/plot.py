@@ -61,6 +61,8 @@ def _draw(
     elif event.kind == "state":
         colour = _STATE_COLOURS.get(event.state or 0, "#5b6472")
         canvas.rect(x - 2, y - 7, 4, 14, colour, hint)
+    elif event.kind == "election":
+        canvas.rect(x - 4, y - 4, 8, 8, _ABORT, hint)
     else:
         canvas.polygon([(x, y - 5), (x + 5, y), (x, y + 5), (x - 5, y)], "#0f7c85", hint)
     label = _format_label(event) + (
@@ -74,7 +76,7 @@ def _draw(
 def _format_label(event: Event) -> str:
     if event.kind == "state":
         return STATE_NAMES.get(event.state, "Tombstone") if event.state is not None else "Tombstone"
-    return str(event.offset)
+    return f"broker {event.broker_id}" if event.kind == "election" else str(event.offset)
 
 
 def _rank_lane(event: Event) -> tuple[int, str]:

@@ -24,7 +24,7 @@ from pipeline.report.words import Row
 from pipeline.storage import stored
 from pipeline.storage.grouping import Grouping, make_grouper
 from schemas import bronze, silver
-from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
+from schemas.codes import GROUP_RECORDS, METADATA_TOPIC, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
 from schemas.table import Table
 
 NEIGHBOURS = 8
@@ -84,7 +84,10 @@ class Subject:
         names = {finding["producer_id"], finding["transactional_id"], finding["group_id"]}
         if names != {None} or finding["topic"] is None:
             return None
-        offsets = [finding["first_offset"], *(row["offset"] for row in finding["evidence"])]
+        here = (
+            row for row in finding["evidence"] if not row.get("what", "").endswith(METADATA_TOPIC)
+        )
+        offsets = [finding["first_offset"], *(row["offset"] for row in here)]
         return next((offset for offset in offsets if offset is not None), None)
 
     @property

@@ -1,0 +1,64 @@
+"""Uses `__cluster_metadata` to find the brokers and partitions of which an input has nothing.
+
+That log may be older or newer than the other files. A partition of a copied broker may therefore have been created or
+deleted in between. Only one whose brokers are all missing is certainly not in the input for lack of a copy.
+"""
+
+from __future__ import annotations
+
+from operator import attrgetter
+from typing import NamedTuple
+
+from pipeline.inputs.inventory import Plan
+from pipeline.settings.patterns import fits
+from pipeline.text import format_utc, plural, sanitise
+from schemas.codes import METADATA_TOPIC
+
+_NAMED = 3
+
+
+class MissingBrokers(NamedTuple):
+    """What the newest metadata log names and the input lacks.
+
+    Attributes:
+        brokers: They have replicas, and no log directory has their id.
+        partitions: No folder holds them and no checkpoint lists them.
+        gaps: One sentence if some of these partitions are only on the missing brokers.
+    """
+
+    brokers: list[int]
+    partitions: list[str]
+    gaps: list[str]
+
+
+def find_missing_brokers(plan: Plan, topics: str | None = None) -> MissingBrokers:
+    """Compares the input with the cluster's assignment of replicas, for all topics or those of some patterns."""
+    if not plan.histories:
+        return MissingBrokers([], [], [])
+    history = max(plan.histories.values(), key=attrgetter("read_until_ms"))
+    states = [state for state in history.list_last_states() if fits(state.topic, topics or "*")]
+    copied = {log_dir.broker_id for log_dir in plan.log_dirs}
+    # A directory without `meta.properties` may be that of any broker.
+    brokers = (
+        set() if None in copied else {id_ for state in states for id_ in state.replicas} - copied
+    )
+    known = {(replica.topic, replica.partition) for replica in plan.replicas}
+    known.update(*(log_dir.high_watermarks for log_dir in plan.log_dirs))
+    states.sort(key=lambda state: (state.topic.startswith("__"), state.topic, state.partition))
+    absent = {
+        sanitise(f"{state.topic}-{state.partition}"): state.replicas
+        for state in states
+        if (state.topic, state.partition) not in known
+    }
+    gaps = []
+    if names := [
+        name for name, replicas in absent.items() if replicas and brokers.issuperset(replicas)
+    ]:
+        holders = sorted({broker for name in names for broker in absent[name]})
+        more = f" and {len(names) - _NAMED:,} more" if names[_NAMED:] else ""
+        gaps.append(
+            f"{plural(len(holders), 'broker')} {', '.join(map(str, holders))} {plural(len(holders), 'is', 'are')} "
+            f"not in the copy, and no other broker has {', '.join(names[:_NAMED])}{more} "
+            f"({METADATA_TOPIC} as of {format_utc(history.read_until_ms)})"
+        )
+    return MissingBrokers(sorted(brokers), list(absent), gaps)

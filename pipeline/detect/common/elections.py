@@ -1,0 +1,60 @@
+"""Finds leaders elected outside the ISR. `__cluster_metadata` shows them after the replicas agree again."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import NamedTuple
+
+from pipeline.detect.common.finding import Place
+from pipeline.detect.common.metadata_evidence import cite_metadata
+from pipeline.inputs.inventory import Replica
+from pipeline.replay.cluster_history import UNCLEAN, PartitionState
+from pipeline.silver.facts import Facts
+from pipeline.text import format_utc
+
+
+class UncleanElection(NamedTuple):
+    """`start_offset` is where the new leader continued the partition, if a copied replica still shows that."""
+
+    state: PartitionState
+    place: Place
+    start_offset: int | None
+
+    def describe(self) -> str:
+        return f"broker {self.state.leader} was elected at {format_utc(self.state.timestamp_ms)} while outside the ISR"
+
+
+Elections = dict[tuple[int, str, int], list[UncleanElection]]
+"""By copy, topic and partition, oldest first."""
+
+
+def find_unclean_elections(facts: Facts) -> Elections:
+    """Leaves out topics that were deleted, even if only the topic id of the copied folders shows it."""
+    folders = defaultdict(list)
+    for replica in facts.plan.replicas:
+        if not replica.suffix:
+            folders[replica.copy, replica.topic, replica.partition].append(replica)
+    elections: Elections = defaultdict(list)
+    for copy, history in facts.plan.histories.items():
+        live = {topic.topic_id for topic in history.live_topics.values()}
+        states = [
+            row for row in history.partitions if row.election == UNCLEAN and row.topic_id in live
+        ]
+        places = cite_metadata(facts, copy, {state.offset: "the election" for state in states})
+        for state in states:
+            key = copy, state.topic, state.partition
+            replicas = [log for log in folders[key] if log.topic_id in (None, state.topic_id)]
+            if replicas or not folders[key]:
+                start_offset = _find_start_offset(replicas, state.leader_epoch)
+                elections[key].append(UncleanElection(state, places[state.offset], start_offset))
+    return dict(elections)
+
+
+def _find_start_offset(replicas: list[Replica], leader_epoch: int) -> int | None:
+    """The first entry of a `leader-epoch-checkpoint` moves with the log start, so it counts only at offset 0."""
+    starts = []
+    for replica in replicas:
+        later = [entry for entry in replica.leader_epochs if entry[0] >= leader_epoch]
+        if later and (later[0] != replica.leader_epochs[0] or later[0][1] == 0):
+            starts.append(later[0])
+    return min(starts)[1] if starts else None

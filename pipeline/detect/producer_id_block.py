@@ -1,0 +1,94 @@
+"""`producer_id_block`: the controller handed out the same producer ids twice.
+
+Promise: Each block of 1,000 producer ids goes to one broker, once (KIP-730; Kafka: `ProducerIdControlManager`).
+
+Rule: A block in `__cluster_metadata` shares ids with an earlier block, or with those that a snapshot or migration from
+ZooKeeper counts as used (`overlap`).
+
+Normal: Ids are skipped, because a broker takes a new block at each start.
+
+Refuted by: A metadata log that was put together from the files of different clusters.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pipeline.detect.common.detector import Detector
+from pipeline.detect.common.finding import Finding
+from pipeline.detect.common.metadata_evidence import cite_metadata
+from pipeline.replay.cluster_history import ProducerIdBlock
+from pipeline.silver.facts import Facts
+from pipeline.text import format_utc
+from schemas.codes import METADATA_TOPIC
+
+CODE = "producer_id_block"
+CLASSES = {("major", "proven"): {"overlap": "two blocks of producer ids overlap"}}
+FIXED_IN = "KAFKA-15552 (migration from ZooKeeper) in 3.5.2, 3.6.1, 3.7.0"
+_ADVICE = (
+    "Look for these producer ids in the other findings and in silver.owner. Find out whether the metadata log was "
+    "restored or migrated at that time. A broker takes a new block when it restarts, and a producer without a "
+    "transactional id takes a new id; a transactional id keeps its producer id over restarts."
+)
+
+
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields one finding for each block that overlaps an earlier one."""
+    for copy, history in facts.plan.histories.items():
+        pairs = list(_find_overlaps(history.producer_id_blocks))
+        records = {block.offset: _name_ids(block) for pair in pairs for block in pair}
+        places = cite_metadata(facts, copy, records)
+        for earlier, later in pairs:
+            first = max(earlier.first_producer_id, later.first_producer_id)
+            last = min(earlier.last_producer_id, later.last_producer_id)
+            yield Finding(
+                copy=copy,
+                label="overlap",
+                title=f"two blocks of producer ids overlap: {first}..{last} were handed out twice",
+                explanation=f"{_describe(earlier)} {_describe(later)} If two producers with one id write to the same "
+                "partition, a broker may drop batches as duplicates, and one's marker ends the other's transaction.",
+                places=[
+                    places[block.offset] for block in (later, earlier) if not block.is_snapshot
+                ],
+                topic=METADATA_TOPIC,
+                partition=0,
+                first_offset=later.offset,
+                last_offset=later.offset,
+                first_timestamp_ms=later.timestamp_ms,
+                last_timestamp_ms=later.timestamp_ms,
+            )
+
+
+def _find_overlaps(
+    blocks: list[ProducerIdBlock],
+) -> Iterator[tuple[ProducerIdBlock, ProducerIdBlock]]:
+    highest = -1
+    for index, block in enumerate(blocks):
+        first, last = block.first_producer_id, block.last_producer_id
+        if block.broker_id is not None and first <= highest:
+            for earlier in reversed(blocks[:index]):
+                if earlier.first_producer_id <= last and first <= earlier.last_producer_id:
+                    yield earlier, block
+                    break
+        highest = max(highest, last)
+
+
+def _name_ids(block: ProducerIdBlock) -> str:
+    return f"ids {block.first_producer_id}..{block.last_producer_id}"
+
+
+def _describe(block: ProducerIdBlock) -> str:
+    if block.broker_id is None:
+        return f"By {format_utc(block.timestamp_ms)}, {_name_ids(block)} had been handed out."
+    return f"Broker {block.broker_id} got {_name_ids(block)} at {format_utc(block.timestamp_ms)}."
+
+
+DETECTOR = Detector(
+    CODE,
+    (),
+    find,
+    classes=CLASSES,
+    advice={"overlap": _ADVICE},
+    refuted_by="a metadata log that was put together from the files of different clusters",
+    explain_skip=lambda facts: None if facts.plan.histories else f"needs {METADATA_TOPIC}",
+)

@@ -1,0 +1,68 @@
+"""Answers what `__cluster_metadata` shows about the durability of the topics that transactions use."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection
+from typing import Literal
+
+from pipeline.report.figures.facts import ReportTables
+from pipeline.report.words import Row, format_utc, join_some
+from pipeline.storage import stored
+from pipeline.wire.internal_topics.metadata_records import MIN_ISR, UNCLEAN_ELECTION
+from schemas import cluster
+from schemas.codes import METADATA_TOPIC
+
+State = Literal["good", "look", "unknown"]
+
+
+class TopicHealth:
+    """The topics as the newest copy has them at the end of its metadata log."""
+
+    def __init__(self, tables: ReportTables) -> None:
+        rows = stored.read_rows(cluster.TOPIC, tables.output, tables.run_id).to_pylist()
+        self._until_ms = max((row["read_until_ms"] for row in rows), default=None)
+        self.topics: dict[str, Row] = {
+            row["topic"]: row
+            for row in rows
+            if row["read_until_ms"] == self._until_ms and row["deleted_ms"] is None
+        }
+
+    def check_replication(self, names: Collection[str]) -> tuple[State, str]:
+        risk = "With one replica, a lost disk loses committed records."
+        return self._check(
+            names, "replication_factor", "Replication factor", lambda count: count < 2, risk
+        )
+
+    def check_min_isr(self, names: Collection[str]) -> tuple[State, str]:
+        risk = "With 1, a leader acknowledges records that no other broker has."
+        return self._check(names, "min_insync_replicas", MIN_ISR, lambda count: count < 2, risk)
+
+    def check_unclean_election(self, names: Collection[str]) -> tuple[State, str]:
+        risk = "With true, a replica that lacks committed records or markers may become the leader."
+        return self._check(names, "allows_unclean_election", UNCLEAN_ELECTION, bool, risk)
+
+    def _check(
+        self,
+        names: Collection[str],
+        column: str,
+        label: str,
+        is_risky: Callable[[int], bool],
+        risk: str,
+    ) -> tuple[State, str]:
+        if self._until_ms is None:
+            return "unknown", f"No topic was read from {METADATA_TOPIC}."
+        if not names:
+            return "unknown", "No transactional data was read."
+        by_value = defaultdict(list)
+        for name in sorted(names, key=lambda name: (name.startswith("__"), name)):
+            by_value[self.topics.get(name, {}).get(column)].append(name)
+        unset = by_value.pop(None, [])
+        parts = [
+            f"{str(value).lower()} for {join_some(by_value[value])}" for value in sorted(by_value)
+        ]
+        parts += [f"not in {METADATA_TOPIC} for {join_some(unset)}"] if unset else []
+        text = f"{label} is {'; '.join(parts)} (as of {format_utc(self._until_ms)})."
+        if any(map(is_risky, by_value)):
+            return "look", f"{text} {risk}"
+        return "unknown" if unset else "good", text

@@ -1,0 +1,98 @@
+"""What findings, timelines, the health checklist and the verdict take from `__cluster_metadata`."""
+
+import shutil
+from types import SimpleNamespace
+
+import pytest
+
+from pipeline.coverage.missing_brokers import find_missing_brokers
+from pipeline.inputs.plan import build_plan
+from pipeline.report.completeness import find_gaps
+from pipeline.report.topic_health import TopicHealth
+from pipeline.silver.cluster_tables import write_cluster_tables
+from tests import harness
+from tests import metadata_records as records
+from tests.planting.copied import CopiedLogs
+from tests.recordings import recording
+
+ELECTED = "broker 3 was elected at 2026-11-28 00:18:22Z while outside the ISR"
+
+
+def find(root, code):
+    return [row for row in harness.find(root) if row["code"] == code and row["severity"] != "info"]
+
+
+@pytest.fixture
+def logs(tmp_path):
+    return CopiedLogs(recording("23") / "logs", tmp_path / "logs")
+
+
+def test_a_divergence_names_its_election(logs):
+    (finding,) = find(logs.path, "replica_divergence")
+    assert finding["severity"] == "critical"
+    assert ELECTED in finding["explanation"]
+    assert "__cluster_metadata-0" in finding["evidence"][-1]["file"]
+
+
+@pytest.mark.parametrize("is_alone", [False, True])
+def test_the_election_is_named_without_a_divergence(is_alone, logs):
+    shutil.rmtree(logs.folder("u-topic", 0, 1))
+    shutil.copytree(logs.folder("u-topic", 0, 2), logs.folder("u-topic", 0, 1))
+    (finding,) = find(logs.brokers[2] if is_alone else logs.path, "replica_divergence")
+    assert (finding["class"], finding["first_offset"]) == ("unclean_election", 7)
+    assert ELECTED in finding["title"]
+
+
+def test_an_election_of_an_earlier_topic_of_that_name_is_no_finding(logs):
+    file = logs.folder("u-topic", 0, 2) / "partition.metadata"
+    file.write_text(f"version: 0\ntopic_id: {records.OTHER_ID}")
+    assert find(logs.brokers[2], "replica_divergence") == []
+
+
+@pytest.mark.parametrize(
+    ("next_ids", "shared"),
+    [([4000, 5000, 9000], []), ([4000, 4000], ["3000..3999"]), ([4000, 4999], ["3999..3999"]),
+     ([9000, 5000], []), ([2000], ["1000..1999"])],
+)  # fmt: skip
+def test_overlapping_producer_id_blocks(next_ids, shared, tmp_path):
+    records.write_snapshot(tmp_path, [records.fence(1), records.producer_ids(3000, -1, -1)], 9)
+    migration = records.producer_ids(3000, 1, -1)
+    records.write_segment(tmp_path, [migration, *map(records.producer_ids, next_ids)], 9)
+    assert [row["title"].split()[6] for row in find(tmp_path, "producer_id_block")] == shared
+
+
+def test_a_missing_broker_is_a_gap_only_if_no_other_has_its_partitions(logs):
+    assert find_missing_brokers(build_plan([str(logs.path)])) == ([], [], [])
+    shutil.rmtree(logs.brokers[1])
+    assert find_missing_brokers(build_plan([str(logs.path)])) == ([2], [], [])
+    shutil.rmtree(logs.brokers[2])
+    plan = build_plan([str(logs.path)])
+    brokers, partitions, (gap,) = find_missing_brokers(plan)
+    assert (brokers, partitions) == ([2, 3], ["u-topic-0"])
+    assert gap.startswith("brokers 2, 3 are not in the copy, and no other broker has u-topic-0")
+    assert gap in [found.what for found in find_gaps(str(logs.path))]
+    assert find_missing_brokers(plan, "other-*").gaps == []
+
+
+def test_a_partition_of_a_copied_broker_may_be_newer_than_its_copy(tmp_path):
+    records.write_segment(tmp_path, [records.topic("orders"), records.partition(0, [1, 2])])
+    assert find_missing_brokers(build_plan([str(tmp_path)])) == ([2], ["orders-0"], [])
+    (tmp_path / "broker-1" / "meta.properties").unlink()
+    assert find_missing_brokers(build_plan([str(tmp_path)])) == ([], ["orders-0"], [])
+
+
+def test_health_names_the_settings_that_the_log_has(logs, tmp_path):
+    run = SimpleNamespace(
+        plan=build_plan([str(logs.path)]), output=str(tmp_path / "out"), run_id="r"
+    )
+    write_cluster_tables(run)
+    health = TopicHealth(run)
+    for check, state, words in (
+        (health.check_replication, "good", "Replication factor is 2 for u-topic"),
+        (health.check_min_isr, "look", "min.insync.replicas is 1 for u-topic"),
+        (health.check_unclean_election, "look", "enable is true for u-topic"),
+    ):
+        assert check(["u-topic"])[0] == state
+        assert words in check(["u-topic"])[1]
+    assert health.check_unclean_election(["__transaction_state"])[0] == "good"
+    assert health.check_unclean_election(["__transaction_state", "newer"])[0] == "unknown"
