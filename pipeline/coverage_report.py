@@ -8,6 +8,7 @@ from operator import attrgetter
 from typing import Any
 
 from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
+from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect import BY_CODE, DETECTORS
@@ -45,10 +46,6 @@ def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
         Need.SEGMENTS: (bool(headers), "any .log file"),
         Need.TRANSACTION_STATE: (TXN_TOPIC in topics, f"a partition of {TXN_TOPIC}"),
         Need.CONSUMER_OFFSETS: (OFFSETS_TOPIC in topics, f"a partition of {OFFSETS_TOPIC}"),
-        Need.TWO_REPLICAS: (
-            len(set(map(_get_partition, facts.replicas))) < len(facts.replicas),
-            "the same partition from two brokers",
-        ),
         Need.DEEP: (facts.config.deep, "deep: true"),
     }
     unmet = {need: words for need, (is_met, words) in needs.items() if not is_met}
@@ -74,6 +71,7 @@ def list_doubts(facts: Facts) -> list[str]:
     for _, detector in sorted(BY_CODE.items()):
         for kind, describe in detector.doubts.items():
             reasons += limit_doubts(describe(facts), kind)
+    reasons += find_missing_brokers(facts.plan, facts.config.selection.topics).gaps
     return reasons + limit_doubts(not_read, "problems with input files")
 
 
@@ -160,6 +158,7 @@ def find_as_of_ms(facts: Facts) -> int | None:
 def summarise_coverage(facts: Facts) -> dict[str, Any]:
     """Counts what was read and what was skipped, for `coverage` in the summary."""
     short_logs = [piece.what for piece in _select_missing_pieces(facts) if not piece.is_certain]
+    missing = find_missing_brokers(facts.plan, facts.config.selection.topics)
     return {
         "brokers": sorted(
             {replica.broker_id for replica in facts.replicas if replica.broker_id is not None}
@@ -180,6 +179,9 @@ def summarise_coverage(facts: Facts) -> dict[str, Any]:
         ),
         "last_broker_ms": find_as_of_ms(facts),
         **summarise_remote_history(facts.replicas),
+        "missing_brokers": missing.brokers,
+        "missing_partitions": len(missing.partitions),
+        "missing_partitions_named": missing.partitions[:NAMED],
         "short_logs": len(short_logs),
         "short_logs_named": short_logs[:NAMED],
         "is_one_instant": {replica.is_one_instant for replica in facts.replicas} == {True},

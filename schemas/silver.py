@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from schemas import cluster
 from schemas.bronze import BATCH
 from schemas.table import Column, Table, union
 
@@ -567,4 +568,5 @@ TABLES = (
     CONTENT_REPEAT,
     LSO,
     PRODUCER_EPOCH,
+    *cluster.TABLES,
 )

@@ -19,11 +19,11 @@ from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
-from pipeline.silver import arrow_shuffle, build, content_repeats, sequence_events
+from pipeline.silver import arrow_shuffle, build, cluster_tables, content_repeats, sequence_events
 from pipeline.silver.facts import Facts
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
-from schemas import bronze, silver
+from schemas import bronze, cluster, silver
 
 
 def find(root, config=None):
@@ -69,6 +69,9 @@ class Tables(dict):
                 facts = self.run.to_facts()
                 batches = sequence_events.read_batches(facts, sys.maxsize)
                 self.put_rows(table, sequence_events.find_in_driver(facts, batches))
+            elif table in cluster.TABLES:
+                rows = cluster_tables.list_rows(self.run.plan, table)
+                self.put_rows(table, (dict(zip(table.names, row)) for row in rows))
             elif table is silver.CONTENT_REPEAT:
                 self.put(table, _compare_contents(self.run, self))
             else:

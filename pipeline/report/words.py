@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import UTC, datetime
 from itertools import groupby
 from typing import Any, NamedTuple
+
+from pipeline.text import format_utc as format_utc
 
 Row = dict[str, Any]
 MAX_NAMED = 3
@@ -54,14 +55,6 @@ def name_partition(row: Mapping[str, Any]) -> str:
 def spell_out(identifier: str) -> str:
     """Writes a value such as `not_seen` as words."""
     return identifier.replace("_", " ")
-
-
-def format_utc(timestamp_ms: int) -> str:
-    """Returns a time in UTC, or the number itself if it is outside the calendar."""
-    try:
-        return datetime.fromtimestamp(timestamp_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%SZ")
-    except (OverflowError, ValueError, OSError):
-        return f"{timestamp_ms} ms"
 
 
 def format_instant(timestamp_ms: int) -> str:

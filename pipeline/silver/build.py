@@ -27,6 +27,7 @@ from pipeline.silver import (
     replica_comparison,
 )
 from pipeline.silver.broker_versions import set_abort_scan
+from pipeline.silver.cluster_tables import write_cluster_tables
 from pipeline.silver.content_repeats import write_repeats
 from pipeline.silver.run import Run, count_tasks, sum_by_replica
 from pipeline.silver.sequence_events import write_events
@@ -100,6 +101,7 @@ def build(run: Run, begin_stage: Callable[[str], None]) -> None:
             pool.submit(_write, run, silver.COMMITTED_OFFSET),
             pool.submit(bronze.write_segments, run.ingested, run.output, run.run_id),
             pool.submit(write_replicas, run),
+            pool.submit(write_cluster_tables, run),
             pool.submit(_write, run, silver.REPLICA_COMPARISON),
         ]
         _write(run, silver.COORDINATOR)

@@ -11,6 +11,7 @@ from pyspark import cloudpickle
 
 from jobs import show
 from pipeline import workers
+from pipeline.replay.cluster_history import PartitionState
 from pipeline.report.page import MAX_TIMELINES
 from pipeline.report.timeline import nearby_rows
 from pipeline.report.timeline.build import (
@@ -23,7 +24,8 @@ from pipeline.report.timeline.build import (
 )
 from pipeline.report.timeline.plot import plot
 from pipeline.report.words import format_instant
-from schemas import bronze, silver
+from pipeline.storage import stored
+from schemas import bronze, cluster, silver
 from tests import stored_output
 from tests.stored_output import RUN_ID, START_MS, Row, Tables, finding, row, summary
 
@@ -91,6 +93,21 @@ def test_a_timeline_holds_data_markers_and_coordinator_records(tmp_path: Path) -
     assert left_out == 0
     assert events[0].is_client_time
     assert [event.time_ms for event in events] == sorted(event.time_ms for event in events)
+
+
+def test_elections_near_a_finding_are_on_its_timeline(tmp_path: Path) -> None:
+    state = PartitionState(
+        5, START_MS, False, "orders", "id", 0, 3, 1, (2, 3), (3,), election="unclean"
+    )
+    others = ({"timestamp_ms": START_MS - 3_600_000}, {"partition": 9}, {"election": None})
+    states = [state, *(state._replace(**other) for other in others)]
+    output = stored_output.write(tmp_path, stored_output.tables(), summary())
+    rows = [(copy, *state) for copy in (0, 1) for state in states]
+    stored.replace_rows(rows, cluster.PARTITION, output, RUN_ID)
+    events, _ = next(build_timelines(output, RUN_ID, [finding()]))
+    assert [event.text for event in events if event.kind == "election"] == [
+        "broker 3 elected leader of orders-0 while outside the ISR, leader epoch 1"
+    ]
 
 
 def test_the_whole_transaction_is_shown_whatever_the_clients_clocks(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from pipeline.coverage.missing_brokers import find_missing_brokers
+from pipeline.coverage_report import list_doubts
 from pipeline.inputs.plan import build_plan
 from pipeline.report.completeness import find_gaps
 from pipeline.report.topic_health import TopicHealth
@@ -70,6 +71,7 @@ def test_a_missing_broker_is_a_gap_only_if_no_other_has_its_partitions(logs):
     brokers, partitions, (gap,) = find_missing_brokers(plan)
     assert (brokers, partitions) == ([2, 3], ["u-topic-0"])
     assert gap.startswith("brokers 2, 3 are not in the copy, and no other broker has u-topic-0")
+    assert gap in list_doubts(harness.read(logs.path))
     assert gap in [found.what for found in find_gaps(str(logs.path))]
     assert find_missing_brokers(plan, "other-*").gaps == []
 

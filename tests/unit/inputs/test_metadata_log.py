@@ -7,6 +7,7 @@ import pytest
 
 from pipeline.ingest.redaction import redact_plan
 from pipeline.inputs.plan import build_plan
+from pipeline.installation import ROOT
 from pipeline.replay import cluster_history
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.silver.cluster_tables import list_rows
@@ -170,6 +171,11 @@ def test_a_cut_record_is_an_error(value):
     for size in range(len(value)):
         with pytest.raises(WireError):
             decoder.decode(None, value[:size])
+
+
+def test_the_manual_lists_every_stored_setting():
+    page = (ROOT / "docs" / "privacy.md").read_text()
+    assert [name for name in decoder.HARMLESS_SETTINGS if f"`{name}`" not in page] == []
 
 
 def test_the_tables_have_the_fields_of_the_history():
