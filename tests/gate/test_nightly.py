@@ -84,6 +84,25 @@ def test_each_step_is_done_on_all_brokers_before_the_next(tmp_path):
     assert "needs a new folder" in run_script(tmp_path, "take-copies.sh", *arguments).stderr
 
 
+@pytest.mark.parametrize(
+    ("change", "exit_code"), [("mv a-0 a-0.1f-delete", 0), ("rm -r a-0; ln -s a-0 a-0", 4)]
+)
+def test_a_partition_may_vanish_but_not_be_unreadable(tmp_path, change, exit_code):
+    """The change comes between `find` and `tar`. With -h, not even root can read a link to itself."""
+    for name in ("meta.properties", "a-0/x.log", "b-0/x.log"):
+        (tmp_path / "data" / name).parent.mkdir(exist_ok=True)
+        (tmp_path / "data" / name).write_text(name)
+    tar = shutil.which("tar")
+    write_program(
+        tmp_path / "tar",
+        f'test "$1" = -x && exec {tar} "$@"\ncat >../names\n'
+        f'if grep -q a-0 ../names; then {change}; fi\nexec {tar} -h "$@" <../names',
+    )
+    process = run_script(tmp_path, "take-copies.sh", tmp_path / "copy", tmp_path / "data")
+    assert (process.returncode, "a-0" in process.stderr) == (exit_code, bool(exit_code))
+    assert (tmp_path / "copy/log-dir-1/b-0/x.log").exists() == (not exit_code)
+
+
 def test_a_night_that_passes_is_silent_and_keeps_no_copy(tmp_path, chat):
     process = run_night(tmp_path, chat[0], 'test -f "$2/log-dir-1/meta.properties"')
     assert (process.returncode, process.stdout, process.stderr, chat[1]) == (0, "", "", [])

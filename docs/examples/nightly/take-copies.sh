@@ -21,11 +21,16 @@ pack() {
         directory="${1#*:}"
         shell=(ssh -n -o BatchMode=yes -- "${1%%:*}")
     fi
-    # tar answers 1 when a file grew or was deleted meanwhile, which is normal on a running broker.
+    # tar answers 1 when a file grew or was deleted meanwhile, and 2 when a partition was deleted or moved away. Both
+    # are normal on a running broker. Any other error fails the copy.
     "${shell[@]}" "cd -- '${directory//\'/"$quote"}' && ls . meta.properties >/dev/null || exit 2
-        find . -mindepth 1 -maxdepth 1 $2 -print0 |
-            tar -c -f - --sparse --warning=no-file-changed --warning=no-file-removed --null -T -
-        test \$? -le 1"
+        exec 3>&1
+        errors=\$(find . -mindepth 1 -maxdepth 1 -ignore_readdir_race $2 -print0 |
+            LC_ALL=C tar -c -f - --sparse --warning=no-file-changed --warning=no-file-removed --null -T - 2>&1 >&3)
+        status=\$?
+        test \$status -le 1 && exit
+        printf '%s\\n' \"\$errors\" | grep -Ev ': (No such file or directory\$|File shrank by|Exiting with failure)' >&2
+        test \$? = 1 && test \$status = 2 && test -e meta.properties"
 }
 
 copy_from_all() {
