@@ -117,6 +117,54 @@ CONNECTION: Options = (
     ),
 )
 
+FETCHING: Options = (
+    click.option(
+        "--max-bytes-per-second",
+        "cluster__max_bytes_per_second",
+        metavar="N",
+        help="Fetch no faster than this, such as 50M.",
+    ),
+    *(
+        click.option(
+            f"--{name}",
+            f"cluster__{name.replace('-', '_')}",
+            is_flag=True,
+            default=None,
+            help=words,
+        )
+        for name, words in (
+            ("payloads", "Store the keys, values and headers of records too."),
+            ("tiered-storage", "Also fetch what is only in tiered storage."),
+            ("all-replicas", "Also fetch the followers that are in sync, to compare them."),
+        )
+    ),
+)
+
+COPY: Options = (
+    click.option(
+        "--copy",
+        "cluster__copy_folder",
+        metavar="DIR",
+        help="Where to keep what was fetched.  [default: the folder fetched in the output]",
+    ),
+)
+
+FETCH_ALONE: Options = (
+    click.option(
+        "--output",
+        required=True,
+        metavar="COPY",
+        help="An empty folder or s3:// address, or an earlier fetch.",
+    ),
+    _make_filter("--topics", "topics", "Fetch only these user topics, separated by commas."),
+    _make_filter(
+        "--since",
+        "since_ms",
+        "Leave out older records of user topics, except those from an open transaction on.",
+        type=Time(),
+    ),
+)
+
 SELECTION: Options = (
     _make_filter("--topics", "topics", "Audit only these user topics, separated by commas."),
     _make_filter("--transactional-id", "transactional_id", "Show and judge only these ids."),
@@ -166,7 +214,7 @@ PAGE: Options = (
     ),
 )
 
-COMMON: Options = (
+RUN: Options = (
     click.option(
         "--output",
         metavar="DIR",
@@ -176,6 +224,9 @@ COMMON: Options = (
     click.option(
         "--run-id", metavar="ID", help="Name of the run. An audit replaces a run of that name."
     ),
+)
+
+JOB: Options = (
     click.option("--conf", metavar="FILE", help="A file of settings.  [default: conf/audit.yaml]"),
     click.option(
         "--format",
@@ -192,3 +243,5 @@ COMMON: Options = (
         help="Wait this long if another run uses the output.",
     ),
 )
+
+COMMON = RUN + JOB

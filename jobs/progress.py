@@ -1,4 +1,4 @@
-"""Shows progress: one line for each stage on a terminal, and nothing in a pipe.
+"""Shows progress: one line for each stage on a terminal, and in a pipe only the size of a fetch.
 
 The line of the running stage shows how many of Spark's tasks are done, the bytes per second and the time left.
 """
@@ -9,7 +9,7 @@ import shutil
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Protocol, TextIO
 
@@ -28,22 +28,37 @@ class StageCallback(Protocol):
 
 
 @contextmanager
-def show_progress() -> Iterator[StageCallback]:
-    """Yields a function to call at the beginning of each stage."""
+def show_progress(
+    count_work: Callable[[], tuple[int, int]] | None = None,
+) -> Iterator[StageCallback]:
+    """Yields a function to call at the beginning of each stage.
+
+    Args:
+        count_work: Returns how much is done and the total, if the work is not Spark's.
+    """
     if not sys.stderr.isatty():
-        yield lambda stage, size_bytes=0: None
+        yield _announce_fetch
         return
-    screen = _Screen(sys.stderr)
+    screen = _Screen(sys.stderr, count_work)
     try:
         yield screen.begin
     finally:
         screen.end()
 
 
+def _announce_fetch(stage: str, size_bytes: int = 0) -> None:
+    """A fetch can take hours and costs the brokers, so a scheduler's log gets its size too."""
+    if stage.startswith("fetching"):
+        print(sanitise(stage), file=sys.stderr, flush=True)
+
+
 class _Screen:
     """Redraws the line of the running stage, and leaves one line for each finished stage."""
 
-    def __init__(self, stream: TextIO) -> None:
+    def __init__(
+        self, stream: TextIO, count_work: Callable[[], tuple[int, int]] | None = None
+    ) -> None:
+        self._count_work = count_work or _count_tasks
         self._stream = stream
         self._started = self._begun = time.monotonic()
         self._stage, self._size = "", 0
@@ -73,7 +88,7 @@ class _Screen:
 
     def _tick(self) -> None:
         while not self._finished.wait(EVERY_S):
-            done, tasks = _count_tasks()
+            done, tasks = self._count_work()
             with self._lock:
                 if self._stage:
                     elapsed = time.monotonic() - self._begun
@@ -81,7 +96,8 @@ class _Screen:
 
     def _draw(self, more: str) -> None:
         width = shutil.get_terminal_size().columns - 1
-        line = f"{self._begun - self._started:6.1f} s  {self._stage}  {more}".rstrip()
+        stage = f"{self._begun - self._started:6.1f} s  {self._stage}"
+        line = f"{stage[: max(width - len(more) - 2, width // 2)]}  {more}" if more else stage
         self._stream.write("\r" + line[:width].ljust(width))
         self._stream.flush()
 

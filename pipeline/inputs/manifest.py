@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from jobs.collect import MANIFEST, VERSION
+from pipeline.inputs.fetch_notes import FetchNotes
 from pipeline.text import sanitise
 from pipeline.wire.errors import WireError
 
@@ -30,6 +31,7 @@ class Manifest(_Versioned):
     is_live: bool
     problems: list[tuple[str, str]] = []
     files: dict[str, int] = {}
+    fetch: FetchNotes | None = None
 
     @property
     def extra(self) -> dict[str, Any]:

@@ -107,6 +107,13 @@ def _parse_span(text: str) -> int:
     return span_ms
 
 
+def _parse_size(text: str) -> int:
+    match = re.fullmatch(r"([0-9_]+) ?([KMG]?)B?", text.strip().upper())
+    if match is None:
+        raise ValueError(f"a number of bytes is expected, such as 50000000 or 50M, not {text!r}")
+    return _parse_whole(match[1]) * {"": 1, "K": 10**3, "M": 10**6, "G": 10**9}[match[2]]
+
+
 def _parse_version(text: str) -> str:
     """Returns a version of Apache Kafka without what packagers add to it."""
     match = _VERSION.fullmatch(text.strip())
@@ -190,6 +197,7 @@ def _convert_text(parse: Callable[[str], Any]) -> BeforeValidator:
 Time = Annotated[int, _convert_text(parse_time)]
 Whole = Annotated[int, _convert_text(_parse_whole)]
 Milliseconds = Annotated[int, _convert_text(_parse_span)]
+Bytes = Annotated[int, _convert_text(_parse_size)]
 Text = Annotated[str, _convert_text(_refuse_empty)]
 FilePath = Annotated[str, AfterValidator(_parse_path)]
 Inputs = Annotated[
