@@ -55,7 +55,7 @@ class _Copy:
     def __init__(self, run: Run) -> None:
         self.run = run
         self.log_dirs = {log_dir.path: log_dir for log_dir in run.plan.log_dirs}
-        self.sources = {replica.replica_id: replica.source for replica in run.plan.replicas}
+        self.planned = {replica.replica_id: replica for replica in run.plan.replicas}
         self.partitions = _list_partitions(run)
         self.stable_offsets = _read_last_stable_offsets(run)
         self.record_counts = sum_by_replica(run, "record_count")
@@ -97,8 +97,10 @@ class _Copy:
             return f"{topic} was not read, because --topics leaves it out"
         if not replicas:
             return f"the copy has no readable log of {topic}"
-        if any(self.sources[replica.replica_id] != LOG for replica in replicas):
+        if any(self.planned[replica.replica_id].source != LOG for replica in replicas):
             return f"{topic} was given as a dump text; comparing records needs its .log files"
+        if not all(self.planned[replica.replica_id].has_payloads for replica in replicas):
+            return f"{topic} was copied without payloads; comparing records needs its .log files, or fetch --payloads"
         topic_ids = {fact.topic_id for fact in self.run.facts if fact.topic == topic} - {None}
         if len(topic_ids) > 1:
             return (
