@@ -10,6 +10,9 @@ that is cut short is not judged, and the detector's state says so.
 * `committed_hidden`: An entry covers a transaction that ends with COMMIT.
 * `index_wrong`: The log does not have the first offset or the marker of an entry. It is minor if the entry is right but
   ends before its file's segment, because a broker rebuilds such a file when it starts (`TransactionIndex.sanityCheck`).
+  It is info if its producer has no transaction in the log: it hides nothing, and may be left of a deleted topic.
+* A missing or empty `.txnindex` beside an aborted transaction is no finding, because it may not have been copied. The
+  detector's state names it. If the segment's indexes were copied and the marker was flushed, the verdict is unknown.
 
 Normal: Brokers up to 2.7 write entries for empty transactions. An entry may remain after the cleaner removed its
 transaction. In a copy of a running broker, the file may be older or newer than its log.
@@ -37,8 +40,10 @@ from pipeline.detect.common.broker_files import (
 )
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite, describe, pick
+from pipeline.detect.common.txn_index_gaps import find_index_gaps
 from pipeline.silver.facts import Facts, Row, select_details
 from pipeline.silver.joins import Query
+from pipeline.text import format_count
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 from schemas import bronze, silver
 
@@ -48,9 +53,9 @@ CLASSES = {
         "aborted_exposed": "an aborted transaction that .txnindex does not list",
         "committed_hidden": "a committed transaction that .txnindex lists as aborted",
     },
-    ("critical, or minor", "proven"): {
+    ("critical, minor, or info", "proven"): {
         "index_wrong": "an entry of .txnindex with another beginning or without its marker; minor in the file of "
-        "another segment"
+        "another segment, info if its producer is not in the log"
     },
 }
 FIXED_IN = {
@@ -137,7 +142,9 @@ def judge(
             or not place.is_settled(marker)
         ):
             continue
-        if marker not in aborts:
+        if not transactions:
+            yield _describe_foreign(place, entry)
+        elif marker not in aborts:
             yield _describe_unmatched(place, entry, with_data)
         elif marker < entry["end_offset"]:
             yield _describe_misplaced(place, entry)
@@ -186,6 +193,18 @@ def _describe_wrong(place: LogPlace, entry: Row, contradiction: str) -> Finding:
     )
 
 
+def _describe_foreign(place: LogPlace, entry: Row) -> Finding:
+    return _describe(
+        place,
+        entry,
+        label="index_wrong",
+        severity="info",
+        title="an entry of .txnindex of {topic}-{partition} is of a producer that is not in its log",
+        explanation=_LISTED + "that producer has no transaction in the log, so nothing is hidden.",
+        advice="The file may be left over from an earlier copy of a deleted topic: copy into an empty folder.",
+    )
+
+
 def _describe_misplaced(place: LogPlace, entry: Row) -> Finding:
     return _describe(
         place,
@@ -209,6 +228,26 @@ def _describe(place: LogPlace, row: Row, **columns: object) -> Finding:
     )
 
 
+def _describe_index_gaps(facts: Facts) -> Iterator[str]:
+    for gap in find_index_gaps(facts):
+        if gap.is_due:
+            yield (
+                f"{gap.file} aborts a transaction at offset {gap.marker_offset}, but its .txnindex is missing or "
+                "empty: copy it again; if the broker lacks it too, read_committed consumers get aborted records"
+            )
+
+
+def _explain_unjudged(facts: Facts) -> str | None:
+    distrust = explain_distrust(facts)
+    if not (gaps := find_index_gaps(facts)):
+        return distrust
+    start = f"{distrust}; and" if distrust else "judged"
+    return (
+        f"{start} except for {format_count(len(gaps), 'segment')} with aborted transactions and a missing or empty "
+        f".txnindex, such as {gaps[0].file}"
+    )
+
+
 DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
@@ -216,7 +255,8 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the .txnindex of the same segment in another copy that lists it right",
-    explain_unjudged=explain_distrust,
+    explain_unjudged=_explain_unjudged,
+    doubts={"missing transaction indexes": _describe_index_gaps},
     affects_reads=True,
     kafka_issues={"aborted_exposed": (7866, 13727)},
 )

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from itertools import combinations
+from itertools import combinations, permutations
 from pathlib import Path
 
 from pipeline.inputs.input_scanner import ListedPartition
@@ -39,14 +39,15 @@ def assign_numbers(
 
     A broker holds a partition once, however many disks it has. If it lies in several log directories, these are several
     copies. A folder that holds no partition twice stays together, as the brokers of one night do. Folders beside it
-    belong to the copy that is nearest in time.
+    belong to the copy that is clearly nearest in time, or else to the newest.
     """
     duplicates = find_duplicates(partitions, log_dirs, topic_ids)
     conflicts = {frozenset(partition.log_dir for partition in group) for group in duplicates}
     folders = _group_by_folder(set(log_dirs), conflicts)
     if len(folders) == 1:
         return dict.fromkeys(log_dirs, 0)
-    numbers = _join_folders(folders, conflicts, _read_folder_times(folders, partitions))
+    times = _read_folder_times(folders, partitions)
+    numbers = _join_folders(_order_conflicting(folders, duplicates, times), times)
     return {path: number for folder, number in zip(folders, numbers) for path in folder}
 
 
@@ -64,38 +65,73 @@ def _group_by_folder(paths: set[str], conflicts: Conflicts) -> list[set[str]]:
     return [dirs for key in sorted(children) for dirs in _group_by_folder(children[key], conflicts)]
 
 
-def _read_folder_times(folders: list[set[str]], partitions: Iterable[ListedPartition]) -> list[int]:
-    """Returns the newest broker time in each folder, in ms. A folder without any counts as the newest."""
+def _read_folder_times(
+    folders: list[set[str]], partitions: Iterable[ListedPartition]
+) -> list[int | None]:
+    """Returns the newest broker time in each folder, in ms."""
     logs = defaultdict(list)
     for partition in partitions:
         if not partition.suffix and (newest := partition.find_newest_log()):
             logs[partition.log_dir].append((partition.topic, newest[1].path))
-    times = [read_newest_ms(log for path in folder for log in logs[path]) for folder in folders]
-    latest = max((ms for ms in times if ms is not None), default=0)
-    return [latest if ms is None else ms for ms in times]
+    return [read_newest_ms(log for path in folder for log in logs[path]) for folder in folders]
 
 
-def _join_folders(folders: list[set[str]], conflicts: Conflicts, times: Sequence[int]) -> list[int]:
-    """Returns the copy of each folder. The nearest in time are joined first, and conflicting ones never.
+def _order_conflicting(
+    folders: list[set[str]], duplicates: list[list[ListedPartition]], times: Sequence[int | None]
+) -> set[tuple[int, int]]:
+    """Returns the older and the newer of all folders that share a partition. Without times, longer logs are newer."""
+    index_by_dir = {path: index for index, folder in enumerate(folders) for path in folder}
+    longer: Counter[tuple[int, int]] = Counter()
+    for group in duplicates:
+        ends = {index_by_dir[partition.log_dir]: _measure_log(partition) for partition in group}
+        for first, second in permutations(ends, 2):
+            longer[first, second] += ends[first] > ends[second]
 
-    Two folders are joined only if they are clearly nearer to each other than to any folder that either conflicts with.
+    def rank(index: int, other: int) -> tuple[int, int, int]:
+        return (times[other] and times[index]) or 0, longer[index, other], index
+
+    return {(older, newer) for older, newer in longer if rank(older, newer) < rank(newer, older)}
+
+
+def _measure_log(partition: ListedPartition) -> tuple[int, int]:
+    newest = partition.find_newest_log()
+    return (newest[0], newest[1].size) if newest else (0, 0)
+
+
+def _join_folders(successions: set[tuple[int, int]], times: Sequence[int | None]) -> list[int]:
+    """Returns the copy of each folder. Those that share a partition are never joined.
+
+    First, folders are joined that are clearly nearer in time to each other than to their own older or newer states.
+    Then all copies without an outdated folder are joined, as they would be if the old folders were not there.
     """
-    indices = range(len(folders))
-    distances = {pair: abs(times[pair[0]] - times[pair[1]]) for pair in combinations(indices, 2)}
-    apart = {
-        (first, second)
-        for first, second in distances
-        if any(dirs & folders[first] and dirs & folders[second] for dirs in conflicts)
-    }
-    limits = [
-        min((distances[pair] for pair in apart if index in pair), default=float("inf"))
-        for index in indices
-    ]
+    indices = range(len(times))
     copies = list(indices)
-    for first, second in sorted(distances.keys() - apart, key=lambda pair: (distances[pair], pair)):
-        is_near = distances[first, second] * 2 <= min(limits[first], limits[second])
-        members = [index for index in indices if copies[index] in (copies[first], copies[second])]
-        if is_near and apart.isdisjoint(combinations(members, 2)):
+    newer_counts = Counter(older for older, _ in successions)
+
+    def list_members(*pair: int) -> list[int]:
+        return [index for index in indices if copies[index] in (copies[pair[0]], copies[pair[1]])]
+
+    def join(members: list[int]) -> None:
+        if successions.isdisjoint(permutations(members, 2)):
             for index in members:
                 copies[index] = members[0]
+
+    known = {index: ms for index, ms in enumerate(times) if ms is not None}
+    distances = {pair: abs(known[pair[0]] - known[pair[1]]) for pair in permutations(known, 2)}
+    limits = [
+        min((distances.get(pair, 0) for pair in successions if index in pair), default=float("inf"))
+        for index in indices
+    ]
+    for pair in sorted(combinations(known, 2), key=distances.__getitem__):
+        earlier, later = sorted(pair, key=known.__getitem__)
+        # A broker that merely lags must not be taken for a part of an old copy.
+        factor = 10 if newer_counts[earlier] and not newer_counts[later] else 2
+        if max(distances[pair] * factor, 1) <= min(limits[earlier], limits[later]):
+            join(list_members(*pair))
+    for pair in combinations(indices, 2):
+        members = list_members(*pair)
+        ages = {newer_counts[index] for index in members}
+        is_undated = not all(index in known and limits[index] for index in pair)
+        if ages == {0} or (len(ages) == 1 and is_undated):
+            join(members)
     return list(map(sorted(set(copies)).index, copies))

@@ -170,6 +170,8 @@ class InputScanner:
     def _add_directory(self, path: str, files: dict[str, ListedFile], name: str = "") -> None:
         """Sorts the files of a directory. It is a partition if one of them belongs to a segment."""
         partition_files = {}
+        for base_name in [base_name for base_name in files if base_name.startswith("._")]:
+            self._skip(files.pop(base_name), "file attributes of macOS", "not_replayed")
         is_export = self._scan_parquet_export(path, files)
         for base_name, file in files.items():
             if base_name in PARTITION_FILES or parse_file(base_name):
@@ -246,14 +248,16 @@ class InputScanner:
                     self._note_irregular(name, base_name, member.why, member.size)
             if not folders:
                 raise WireError("an archive without a file in it: pack it again", "io")
-        # Files at the top of an archive count as a folder that is named like the archive.
+        # Segments at the top of an archive count as a partition that is named like the archive.
         stem = os.path.basename(file.path)
         for suffix in archives.SUFFIXES:
             stem = stem.removesuffix(suffix)
         archive_name = self._make_relative(file.path)
         for folder, files in folders.items():
             name = f"{archive_name}/{sanitise(folder)}" if folder else archive_name
-            self._add_directory(f"{file.path}!/{folder or stem}", files, name)
+            has_segment = any(parse_file(base.removesuffix(HEADERS_SUFFIX)) for base in files)
+            inside = folder or (stem if has_segment else "")
+            self._add_directory(f"{file.path}!/{inside}".rstrip("/"), files, name)
 
     def _scan_text(self, file: ListedFile) -> bool:
         """Adds the dumps in a text as partitions. Returns False if the file is not recognised."""

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from jobs.collect import HEADERS_SUFFIX, MANIFEST
 from pipeline.errors import UsageError
-from pipeline.inputs import copies, disk_moves, input_check, metadata, remote
+from pipeline.inputs import backups, copies, disk_moves, input_check, metadata, remote
 from pipeline.inputs.input_scanner import InputScanner, ListedPartition, add_label
 from pipeline.inputs.inventory import (
     LOG,
@@ -56,7 +56,7 @@ def build_plan(inputs: Sequence[str], *, cluster_id: str | None = None) -> Plan:
     disk_moves.skip_stale_partitions(scanner, log_dirs, topic_ids, epochs)
     for path, copy in copies.assign_numbers(partitions, log_dirs, topic_ids).items():
         log_dirs[path] = replace(log_dirs[path], copy=copy)
-    _refuse_backups(scanner, log_dirs, topic_ids)
+    backups.refuse_backups(scanner, log_dirs, topic_ids)
     cluster_id = _choose_cluster_id(log_dirs.values(), cluster_id)
     replicas, files, sizes = [], [], [0] * len(inputs)
     for path, partition in scanner.partitions.items():
@@ -136,28 +136,6 @@ def _refuse_misnamed_folders(scanner: InputScanner) -> None:
     for path, partition in list(scanner.partitions.items()):
         if partition.source == LOG and path not in named and os.path.dirname(path) in log_dirs:
             scanner.refuse_folder(partition, "its name is not TOPIC-PARTITION")
-
-
-def _refuse_backups(
-    scanner: InputScanner, log_dirs: dict[str, LogDir], topic_ids: dict[str, str | None]
-) -> None:
-    """Refuses a folder like `orders-0-20261224`. As a topic of its own, it would raise false alarms.
-
-    The broker's checkpoint does not list such a folder. It lists a partition with the same topic id, whose name is the
-    beginning of the folder's name.
-    """
-    listed, unlisted = {}, []
-    for folder in scanner.partitions.values():
-        if (folder.topic, folder.partition) in log_dirs[folder.log_dir].high_watermarks:
-            listed[folder.log_dir, f"{folder.topic}-{folder.partition}"] = topic_ids[folder.path]
-        elif not folder.suffix:
-            unlisted.append(folder)
-    for folder in unlisted:
-        for number in re.finditer(r"-[0-9]+", folder.topic):
-            original = folder.topic[: number.end()]
-            if listed.get((folder.log_dir, original), "") == topic_ids[folder.path]:
-                scanner.refuse_folder(folder, "it is a second copy of a partition beside it")
-                break
 
 
 def _choose_cluster_id(log_dirs: Iterable[LogDir], configured_id: str | None) -> str:

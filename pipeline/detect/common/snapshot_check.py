@@ -28,7 +28,10 @@ _TRANSACTION = ("first_offset", "marker_offset", "is_transactional")
 
 
 def find_wrong_entries(facts: Facts, places: Mapping[int, LogPlace]) -> list[Row]:
-    """Returns the entries of replayed replicas that the log contradicts, each with the `difference` in words."""
+    """Returns the entries of replayed replicas that the log contradicts, each with the `difference` in words.
+
+    An entry `is_foreign` if its producer has no batch before the snapshot.
+    """
     snapshots = defaultdict(list)
     for file in facts.plan.files:
         is_checked = file.kind == "snapshot" and file.replica_id in places
@@ -59,8 +62,8 @@ def find_wrong_entries(facts: Facts, places: Mapping[int, LogPlace]) -> list[Row
     )
 
 
-def _count_snapshots(ends: SnapshotOffsets, replica_ids: Longs, offsets: Longs) -> Longs:
-    """Counts for each offset the snapshots of its replica that were taken before it was written."""
+def count_boundaries(ends: SnapshotOffsets, replica_ids: Longs, offsets: Longs) -> Longs:
+    """Counts for each offset the boundaries of its replica, such as snapshots, that lie at or below it."""
     counts = np.empty_like(offsets)
     for rows in group_row_numbers(replica_ids):
         counts[rows] = np.searchsorted(ends[replica_ids[rows[0]]], offsets[rows], "right")
@@ -71,7 +74,7 @@ def _keep_last_batches(ends: SnapshotOffsets, piece: pa.Table) -> pa.Table:
     """Keeps each producer's last data batch and last marker between two snapshots. Null becomes -1."""
     columns = piece.select([*PRODUCER_KEY, "is_control", "base_offset"])
     replica_ids, producer_ids, is_control, offsets = to_arrays(columns).values()
-    keys = [_count_snapshots(ends, replica_ids, offsets), is_control, producer_ids, replica_ids]
+    keys = [count_boundaries(ends, replica_ids, offsets), is_control, producer_ids, replica_ids]
     order = np.lexsort([offsets, *keys])
     is_last = np.append(np.any([np.diff(key[order]) != 0 for key in keys], axis=0), True)
     return pa.table(to_arrays(piece.take(order[is_last])))
@@ -80,7 +83,7 @@ def _keep_last_batches(ends: SnapshotOffsets, piece: pa.Table) -> pa.Table:
 def _keep_open_at_snapshots(ends: SnapshotOffsets, piece: pa.Table) -> pa.Table:
     columns = to_arrays(piece)
     at_start, at_marker = (
-        _count_snapshots(ends, columns["replica_id"], columns[name])
+        count_boundaries(ends, columns["replica_id"], columns[name])
         for name in ("first_offset", "marker_offset")
     )
     return piece.filter((at_start < at_marker) | (columns["marker_offset"] == NONE))
@@ -105,7 +108,7 @@ def _check_producer(
         transaction = find_last_before(transactions, "first_offset", end)
         difference = _compare_batches(entry, data, marker, start)
         if difference := difference or _compare_transaction(entry, transaction, start):
-            yield entry | {"difference": difference}
+            yield entry | {"difference": difference, "is_foreign": not data and not marker}
 
 
 def _compare_batches(
