@@ -16,7 +16,7 @@ from typing import Any
 from pipeline.inputs.inventory import LOG, TEXT, Plan
 from pipeline.text import format_count
 from pipeline.wire.altered import is_altered
-from pipeline.wire.batch import is_not_judged
+from pipeline.wire.batch import is_not_judged, is_read_failure
 from pipeline.wire.dump_text.reader import EDITED, ELIDED, NO_LOG, OTHER_TOOL
 from schemas.gold import CERTAINTIES
 
@@ -33,12 +33,15 @@ def describe_unread(plan: Plan, unreadable: Iterable[dict[str, Any]] = ()) -> li
     """
     altered: dict[str, set[str]] = defaultdict(set)
     not_judged: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+    failures = set()
     for row in unreadable:
         if is_altered(row["reason"]):
             altered[row["explanation"]].add(row["file"])
         elif is_not_judged(row["reason"]):
             not_judged[row["reason"]][row["file"]].append(row["explanation"])
-    others = []
+        elif is_read_failure(row["reason"]):
+            failures.add(f"{row['file']} could not be read: {row['explanation']}")
+    others = sorted(failures)
     for skipped in plan.unread:
         if is_altered(skipped.reason):
             altered[skipped.detail].add(skipped.name)

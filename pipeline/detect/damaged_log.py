@@ -10,12 +10,14 @@ Rule: Every batch is checked, and the files beside the log are compared with it.
 * `gap_between_segments`: A segment is missing between two others, although the topic was never compacted.
 * `index_mismatch`: An entry of `.index` points into a batch, or at a batch after its offset.
 * `timeindex_mismatch`: An entry of `.timeindex` differs from the largest timestamp of its batch.
-* `snapshot_mismatch`: The batches before a `.snapshot` contradict one of its entries.
+* `snapshot_mismatch`: The batches before a `.snapshot` contradict one of its entries. It is info if the file may be
+  left of a deleted topic: it is not at the log's end, and no segment begins at it or the log lacks its producer.
 * `leader_epoch_mismatch`: The log begins a leader epoch that `leader-epoch-checkpoint` lacks or begins later.
 
 Normal: In a copy of a running or killed broker, the newest segment may have a torn or zeroed tail, and the other files
 may be older or newer than their log. While the copy is taken, the cleaner may merge segments and retention may remove
-them. What brokers of different versions write differently is accepted.
+them. What brokers of different versions write differently is accepted. A file that the audit could not read, or that
+changed meanwhile, is no finding: the verdict is unknown.
 
 Refuted by: Another copy of the same file that is not damaged.
 """
@@ -46,14 +48,14 @@ from pipeline.ingest.segment_stats import NOTHING
 from pipeline.replay.index_check import IndexProblem
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.text import plural
-from pipeline.wire.batch import is_damage
+from pipeline.wire.batch import is_damage, is_read_failure
 from schemas.codes import INTERNAL_TOPICS
 
 CODE = "damaged_log"
 CLASSES = {
     ("major", "proven"): {
         "crc": "a batch whose checksum is wrong",
-        "unreadable": "bytes that do not form a batch, or a file that cannot be read",
+        "unreadable": "bytes that do not form a batch",
     },
     ("info, or major", "proven"): {
         "torn_tail": "the last batch is cut; info in the newest segment",
@@ -79,6 +81,16 @@ _ADVICE = {
     + REPLAY_PRODUCERS,
     "leader_epoch_mismatch": f"Followers may truncate at the wrong offset. {REBUILD_LEADER_EPOCHS}",
 }
+_WRONG_SNAPSHOT = {
+    "explanation": "Producer {producer_id}: {difference}. A broker that starts from this snapshot refuses or accepts "
+    "the wrong batches."
+}
+_LEFTOVER_SNAPSHOT = {
+    "severity": "info",
+    "explanation": "Producer {producer_id}: {difference}. The file may be left over from an earlier copy, taken "
+    "before the topic was deleted or the log was truncated.",
+    "advice": "Copy the broker into an empty folder.",
+}
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -86,17 +98,25 @@ def find(facts: Facts) -> Iterator[Finding]:
     yield from map(_describe_damage, list_damage(facts))
     places = find_log_places(facts)
     yield from _check_files(facts, places)
+    yield from _check_snapshots(facts, places)
+
+
+def _check_snapshots(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator[Finding]:
+    """A broker keeps snapshots where segments begin and where it stopped (Kafka: `removeStraySnapshots`)."""
+    bases = {(segment["replica_id"], segment["base_offset"]) for segment in facts.segments}
     wrong_entries = find_wrong_entries(facts, places)
     for entries in group_rows(wrong_entries, "replica_id", "end_offset").values():
         entry = min(entries, key=itemgetter("producer_id"))
+        replica_id, offset = entry["replica_id"], entry["end_offset"]
+        is_stray = (replica_id, offset) not in bases or any(row["is_foreign"] for row in entries)
+        is_leftover = is_stray and offset < places[replica_id].log_end_offset
         yield _describe_mismatch(
-            places[entry["replica_id"]],
-            entry | {"offset": entry["end_offset"]},
+            places[replica_id],
+            entry | {"offset": offset},
             label="snapshot_mismatch",
             title="producer snapshot {offset} of {topic}-{partition} does not fit its log",
-            explanation="Producer {producer_id}: {difference}. A broker that starts from this snapshot refuses or "
-            "accepts the wrong batches.",
             producer_id=entry["producer_id"],
+            **(_LEFTOVER_SNAPSHOT if is_leftover else _WRONG_SNAPSHOT),
         )
 
 
@@ -122,7 +142,10 @@ def list_damage(facts: Facts) -> Iterator[Row]:
         if segment["size_bytes"]
     }
     altered = find_altered_dirs(facts.plan, facts.unreadable)
+    unread = {row["file"] for row in facts.unreadable if is_read_failure(row["reason"])}
     for row in facts.unreadable:
+        if row["file"] in unread:
+            continue
         # The verdict names files that were altered after the copy; nothing is wrong with their broker.
         if is_damage(row["reason"]) and replicas[row["replica_id"]].log_dir_path not in altered:
             base = bases.get(row["segment_id"])

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterator
 
 import pyarrow as pa
 
+from pipeline.errors import InputReadError
 from pipeline.ingest.chunk_rows import build_chunk_rows
 from pipeline.ingest.entry import Row, build_detail_batch, build_unreadable_row
 from pipeline.ingest.read_export import read_export_rows
@@ -33,7 +35,7 @@ _EXAMINED_DAMAGES = 16
 
 
 def read_task(task: Task, *, headers_only: bool = False) -> Iterator[pa.RecordBatch]:
-    """Yields the rows of one file. Whatever cannot be read becomes a row too, never an exception.
+    """Yields the rows of one file. Whatever cannot be read becomes a row too, unless an object store fails.
 
     Each batch has rows of one kind. A log gives its content in file order, then one scan row, then its damage. For
     `headers_only`, see `build_chunk_rows`.
@@ -42,7 +44,15 @@ def read_task(task: Task, *, headers_only: bool = False) -> Iterator[pa.RecordBa
         return read_text_rows(task, headers_only)
     if files.get_kind(task.path) == files.EXPORT:
         return read_export_rows(task)
-    return _read_log(task, headers_only) if task.kind == "log" else read_sidecar_rows(task)
+    return _read_binary(task, headers_only)
+
+
+def _read_binary(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
+    try:
+        yield from _read_log(task, headers_only) if task.kind == "log" else read_sidecar_rows(task)
+    except InputReadError as error:
+        name = posixpath.join(posixpath.dirname(task.name), posixpath.basename(error.path))
+        raise error.name_file(name) from None
 
 
 def scan_part(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
@@ -55,10 +65,10 @@ def scan_part(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
 
 
 def _read_log(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
-    stats = SegmentStats(task.topic, task.start, _read_indexes(task))
+    unreadable: list[Row] = []
+    stats = SegmentStats(task.topic, task.start, _read_indexes(task, unreadable))
     if task.snapshot is not None:
         stats.feature_levels += _read_snapshot_levels(*task.snapshot)
-    unreadable: list[Row] = []
 
     def note(damage: Damage) -> None:
         unreadable.append(_build_damage_row(task, damage, stats))
@@ -112,12 +122,18 @@ def _scan_unless_altered(task: Task, file: files.Opened) -> Iterator[Chunk | Dam
     yield from pieces
 
 
-def _read_indexes(task: Task) -> Iterator[IndexEntries]:
+def _read_indexes(task: Task, unreadable: list[Row]) -> Iterator[IndexEntries]:
     for kind, path in task.indexes:
         try:
             data = files.read_bounded(path)
-        except (OSError, WireError):
-            continue  # A broker rebuilds an index that it cannot read.
+        except (FileNotFoundError, WireError):
+            continue  # A broker rebuilds an index that is missing or malformed.
+        except OSError as error:
+            name = posixpath.join(posixpath.dirname(task.name), f"{task.base_offset:020d}.{kind}")
+            reason, detail = files.describe_error(error)
+            if not task.start:
+                unreadable.append(build_unreadable_row(name, f"sidecar_{reason}", detail))
+            continue
         if find_cause_in_sidecar(data) is None:
             yield read_index(kind, data, task.base_offset)
 

@@ -11,7 +11,8 @@ import re
 
 from pyarrow import ArrowException, fs
 
-from pipeline.errors import UsageError
+from pipeline.errors import StorageError, UsageError
+from pipeline.storage import store
 from pipeline.storage.files import REMOTE, encode_place, open_file_system
 from pipeline.storage.store import is_remote as is_remote
 from pipeline.text import redact, sanitise
@@ -31,6 +32,7 @@ def list_files(url: str) -> list[RemoteFile]:
 
     Raises:
         UsageError: The address cannot be listed, is empty, or holds too many files. The message holds no secret.
+        StorageError: The storage is overloaded.
     """
     address = sanitise(redact(url))
     scheme = url.split("://", 1)[0]
@@ -46,6 +48,9 @@ def list_files(url: str) -> list[RemoteFile]:
         if not entries:
             entries = [system.get_file_info(root)]
     except (ArrowException, OSError) as error:
+        cause = store.find_cause(str(error))
+        if cause in (store.THROTTLED, store.SERVER_ERROR, store.TIMED_OUT):
+            raise StorageError(f"input {address}: {cause}") from None
         raise UsageError(f"input {address}: {_explain_error(str(error))}") from None
     files = [entry for entry in entries if entry.type == fs.FileType.File]
     if not files:

@@ -35,7 +35,7 @@ from pipeline.silver.views import DERIVED
 from pipeline.storage import stored, tables
 from pipeline.text import sanitise
 from pipeline.wire.altered import ALTERED
-from pipeline.wire.batch import is_damage
+from pipeline.wire.batch import is_damage, is_read_failure
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 from schemas.table import Table
@@ -63,10 +63,13 @@ def prepare_run(
         for row in ingested.unreadable
         if not row["is_tail"]
         and not row["reason"].startswith("sidecar")
-        and is_damage(row["reason"])
+        and (is_damage(row["reason"]) or is_read_failure(row["reason"]))
     }
-    altered = {row["replica_id"] for row in ingested.unreadable if row["reason"] == ALTERED}
-    whole = [segment for segment in ingested.segments if segment["replica_id"] not in altered]
+    # What the audit itself lost of a log must not look like something that the broker lacks.
+    unusable = {
+        row["replica_id"] for row in ingested.unreadable if row["reason"] in (ALTERED, "io")
+    }
+    whole = [segment for segment in ingested.segments if segment["replica_id"] not in unusable]
     facts = collect_replica_facts(plan, whole, damaged)
     counts = {
         copy: read_ranges.count_partitions(

@@ -51,12 +51,22 @@ def list_record_tasks(
 
 
 def read_chunks(task: Task) -> Iterator[Chunk]:
-    """Yields the readable batches. The first pass reports damage; a caller that needs every batch counts them."""
+    """Yields the readable batches. The first pass reports damage; a caller that needs every batch counts them.
+
+    Raises:
+        OSError: The file is still there, but can no longer be read.
+    """
     try:
         with open_input(task.path) as file:
-            yield from (piece for piece in scan_part(task, file) if isinstance(piece, Chunk))
-    except OSError:
+            for piece in scan_part(task, file):
+                if isinstance(piece, Chunk):
+                    yield piece
+                elif piece.reason == "io":
+                    raise OSError(None, piece.detail)
+    except FileNotFoundError:
         return
+    except OSError as error:
+        raise OSError(f"{task.name} could not be read a second time: {error.strerror}") from None
 
 
 def hash_in_spark(

@@ -2,6 +2,9 @@
 
 A file is named by its place, a text that travels to the tasks. A plain path is a local file. Other places begin with a
 kind and a NUL, which no path contains. A compressed file is read forwards through a window of bounded size.
+
+A failure that may pass is retried. After that, a local or removed file raises `OSError`, which becomes a row. Any other
+failure of an object store raises `InputReadError`, which fails the task, because the next file would fare no better.
 """
 
 from __future__ import annotations
@@ -9,16 +12,20 @@ from __future__ import annotations
 import errno
 import gzip
 import os
+import re
+import time
 import zipfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import lru_cache
-from typing import IO, Protocol, cast
+from functools import lru_cache, partial
+from typing import IO, Protocol, TypeVar, cast
 
 from pyarrow import ArrowException, fs
 
-from pipeline.storage.store import normalise
+from pipeline.errors import InputReadError
+from pipeline.storage import store
+from pipeline.text import sanitise
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import DEFAULT_LIMITS, MIB, describe_excess
 
@@ -28,6 +35,10 @@ UNPACK_ERRORS = (EOFError, zlib.error, gzip.BadGzipFile, zipfile.BadZipFile, Not
 _DAMAGED = "the archive is damaged here"
 _WINDOW_BYTES = 32 * MIB
 _STEP_BYTES = 4 * MIB
+_PASSING_ERRORS = (errno.EIO, errno.EAGAIN, errno.ESTALE, errno.ETIMEDOUT, errno.EBUSY)
+_LOCAL_PAUSES_S = (0.05, 0.2)
+_REMOTE_PAUSES_S = (0.5, 2.0, 5.0)
+_Result = TypeVar("_Result")
 
 
 class Opened(Protocol):
@@ -73,17 +84,17 @@ def open_input(path: str) -> Iterator[Opened]:
     """Opens a file. Raises `OSError` if it cannot be read or is not what its place says."""
     kind = get_kind(path)
     if kind is None:
-        with open(path, "rb", buffering=0) as stream:
+        with _open_local(path) as stream:
             yield _Local(stream.fileno(), 0, None)
         return
     if kind == REMOTE:
         _, _, address, key = path.split(MARK)
-        with _convert_remote_errors(), open_file_system(address)[0].open_input_file(key) as source:
-            yield _Remote(source)
+        with _request(lambda: open_file_system(address)[0].open_input_file(key), key) as source:
+            yield _Remote(source, key)
         return
     _, offset, size, _, archive = path.split(MARK)
     if kind in (TAR, TEXT):
-        with open(archive, "rb", buffering=0) as stream:
+        with _open_local(archive) as stream:
             yield _Local(stream.fileno(), int(offset), int(size))
     elif kind == TAR_GZ:
         unpacked = _open_gzip(archive, _read_version(archive))
@@ -91,6 +102,10 @@ def open_input(path: str) -> Iterator[Opened]:
     else:
         with _open_member(archive, int(offset)) as member:
             yield _Forward(member, 0, int(size))
+
+
+def _open_local(path: str) -> IO[bytes]:
+    return _retry_locally(partial(open, path, "rb", buffering=0))
 
 
 def _open_member(archive: str, number: int) -> IO[bytes]:
@@ -136,20 +151,20 @@ class _Local:
 
     def read_at(self, position: int, length: int) -> bytes:
         length = max(min(length, self.size - position), 0)
-        return os.pread(self._descriptor, length, self._start + position)
+        return _retry_locally(lambda: os.pread(self._descriptor, length, self._start + position))
 
 
 class _Remote:
     version = None
 
-    def __init__(self, source: fs.NativeFile) -> None:
+    def __init__(self, source: fs.NativeFile, key: str) -> None:
+        self._key = key
         self._source = source
         self.size = source.size()
 
     def read_at(self, position: int, length: int) -> bytes:
-        with _convert_remote_errors():
-            length = max(min(length, self.size - position), 0)
-            return cast(bytes, self._source.read_at(length, position))
+        length = max(min(length, self.size - position), 0)
+        return cast(bytes, _request(lambda: self._source.read_at(length, position), self._key))
 
 
 class _Forward:
@@ -204,16 +219,35 @@ def _open_zip(path: str, _version: object) -> zipfile.ZipFile:
 @lru_cache(maxsize=8)
 def open_file_system(address: str) -> tuple[fs.FileSystem, str]:
     """Returns the file system of an address and the path in it. An unknown scheme is an `ArrowException`."""
-    system, path = fs.FileSystem.from_uri(normalise(address))
+    system, path = fs.FileSystem.from_uri(store.normalise(address))
+    # An address cannot set timeouts, so the client is made again. Its pickled options lack some of TLS.
+    if system.type_name == "s3" and not re.search("[?&]tls_(verify|ca_dir)", address):
+        rebuild, (options,) = system.__reduce__()
+        system = rebuild(options | store.make_s3_limits())
     return system, path
 
 
-@contextmanager
-def _convert_remote_errors() -> Iterator[None]:
-    """Converts Arrow's errors to `OSError` and drops their text, which may hold a secret or a private path."""
-    try:
-        yield
-    except (ArrowException, OSError) as error:
-        number = getattr(error, "errno", None)
-        why = os.strerror(number) if number else "the request to the remote storage failed"
-        raise OSError(number, why) from None
+def _retry_locally(read: Callable[[], _Result]) -> _Result:
+    for pause_s in _LOCAL_PAUSES_S:
+        try:
+            return read()
+        except OSError as error:
+            if error.errno not in _PASSING_ERRORS:
+                raise
+        time.sleep(pause_s)
+    return read()
+
+
+def _request(send: Callable[[], _Result], key: str) -> _Result:
+    """Retries for longer than the client does, and drops Arrow's text, which may hold a secret or a private path."""
+    pauses_s = list(_REMOTE_PAUSES_S)
+    while True:
+        try:
+            return send()
+        except FileNotFoundError:
+            raise OSError(errno.ENOENT, os.strerror(errno.ENOENT)) from None
+        except (ArrowException, OSError) as error:
+            cause = store.find_cause(str(error)) or "the request to the remote storage failed"
+        if not pauses_s or cause == store.TIMED_OUT:
+            raise InputReadError(cause, sanitise(key))
+        time.sleep(pauses_s.pop(0))

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from pipeline.errors import StorageError, UsageError
@@ -30,11 +30,17 @@ SCHEMES = ("s3", "gs", "abfs", "abfss", "hdfs")
 ATTEMPTS = 5
 """How often a request to S3 is sent before the run gives up."""
 _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]+://")
+THROTTLED = "the storage is throttling requests or unavailable (503 SlowDown): try again later"
+SERVER_ERROR = "the storage answers with a server error: try again later"
+TIMED_OUT = "the storage does not answer before the timeout: check AWS_ENDPOINT_URL and the network"
 _CAUSES = {
     r"NO_SUCH_BUCKET|NoSuchBucket": "there is no such bucket: create it, or check its name",
     r"ACCESS_DENIED|AccessDenied|ACCESS_KEY|AccessKey|SIGNATURE_|SignatureDoes|ExpiredToken|403 Forbidden": (
         "access was refused: check the credentials (AWS_ACCESS_KEY_ID, AWS_PROFILE) and their rights"
     ),
+    r"SLOW_DOWN|SlowDown|THROTTLING|SERVICE_UNAVAILABLE|status (429|503)|503 Service": THROTTLED,
+    r"INTERNAL_FAILURE|InternalError|status 5\d\d": SERVER_ERROR,
+    r"REQUEST_TIMEOUT|curlCode: 28": TIMED_OUT,
     r"NETWORK_CONNECTION|error sending request": (
         "the storage does not answer: check AWS_ENDPOINT_URL, AWS_REGION and the network"
     ),
@@ -120,11 +126,17 @@ def _connect_s3(settings: frozenset[tuple[str, str]]) -> fs.S3FileSystem:
     return fs.S3FileSystem(
         endpoint_override=_get_endpoint(),
         region=variables.get("AWS_REGION") or variables.get("AWS_DEFAULT_REGION"),
-        retry_strategy=fs.AwsDefaultS3RetryStrategy(ATTEMPTS),
-        connect_timeout=10,
-        request_timeout=30,
         allow_delayed_open=True,
+        **make_s3_limits(),
     )
+
+
+def make_s3_limits() -> dict[str, Any]:
+    """Returns the retries and the timeouts in seconds of every S3 client, for inputs and outputs."""
+    from pyarrow import fs
+
+    retries = fs.AwsDefaultS3RetryStrategy(ATTEMPTS)
+    return {"retry_strategy": retries, "connect_timeout": 10, "request_timeout": 30}
 
 
 def _get_endpoint() -> str | None:
@@ -145,8 +157,12 @@ def make_delta_options(address: str) -> dict[str, str]:
 def describe_failure(address: str, error: Exception) -> StorageError:
     """Turns an error of a storage library into one line that says what to check."""
     text = " ".join(re.sub(r"\x1b\[[0-9;]*m", "", str(error)).split())
-    cause = next((cause for sign, cause in _CAUSES.items() if re.search(sign, text)), text[:400])
-    return StorageError(sanitise(f"{address}: {cause}"))
+    return StorageError(sanitise(f"{address}: {find_cause(text) or text[:400]}"))
+
+
+def find_cause(text: str) -> str | None:
+    """Explains a known error of a storage library, without repeating any of its text."""
+    return next((cause for sign, cause in _CAUSES.items() if re.search(sign, text)), None)
 
 
 @contextmanager

@@ -33,9 +33,14 @@ def is_not_judged(reason: str) -> bool:
     return reason.removeprefix("sidecar_") in NOT_JUDGED
 
 
+def is_read_failure(reason: str) -> bool:
+    """Whether the audit could not read a file, or not in one state. That says nothing about the broker's file."""
+    return reason.removeprefix("sidecar_") in ("io", "changed")
+
+
 def is_damage(reason: str) -> bool:
     """Whether this reason for unread bytes points to damage on the broker."""
-    return reason != PASSED_OVER and not is_not_judged(reason)
+    return reason != PASSED_OVER and not is_not_judged(reason) and not is_read_failure(reason)
 
 
 class Batch(NamedTuple):

@@ -67,7 +67,7 @@ def scan(
             yield from scanner.step()
     except OSError as error:
         rest = scanner.end - scanner.position
-        yield Damage(scanner.position, rest, "io", type(error).__name__)
+        yield Damage(scanner.position, rest, "io", error.strerror or type(error).__name__)
         return
     if size > limits.max_segment_bytes and scanner.end == limits.max_segment_bytes:
         rest = size - limits.max_segment_bytes

@@ -1,13 +1,16 @@
 """Log directories in S3, against a local server; what cannot be used ends with one clear line."""
 
 import socket
+import time
 
 import pytest
+from moto.server import DomainDispatcherApplication
 
-from pipeline.errors import UsageError
+from pipeline.errors import StorageError, UsageError
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.report.completeness import find_gaps
+from pipeline.storage import files, store
 from pipeline.storage.files import open_input
 from tests import harness, s3_server
 from tests.recordings import recording
@@ -94,13 +97,71 @@ def test_bad_credentials_in_the_address_or_the_environment(bucket, endpoint, log
     check_refusal(address, "access was refused: check credentials")
 
 
-def test_credentials_that_expire_after_the_listing_give_unreadable_rows(bucket, monkeypatch):
-    task = max(list_tasks(build_plan([bucket]), ["log"]), key=lambda task: task.size)
-    monkeypatch.setattr(moto_settings, "INITIAL_NO_AUTH_ACTION_COUNT", 0)
-    rows = read_tasks(task)
-    assert list_reasons(rows) == ["io"]
-    assert SECRET not in str(rows)
-    assert KEY not in str(rows)
+@pytest.fixture
+def answer_with(monkeypatch):
+    """Makes the server answer the next GET requests with an error, after a delay. The client gives up sooner."""
+    serve = DomainDispatcherApplication.__call__
+    monkeypatch.setattr(files, "_REMOTE_PAUSES_S", (0, 0))
+    monkeypatch.setattr(store, "ATTEMPTS", 1)
+    files.open_file_system.cache_clear()
+
+    def install(status, count=100, delay_s=0):
+        failures = iter(range(count))
+
+        def answer(server, request, respond):
+            if request["REQUEST_METHOD"] != "GET" or next(failures, None) is None:
+                return serve(server, request, respond)
+            time.sleep(delay_s)
+            respond(status, [("Content-Type", "application/xml")])
+            return [f"<Error><Code>{status[4:]}</Code><Message>{SECRET}</Message></Error>".encode()]
+
+        monkeypatch.setattr(DomainDispatcherApplication, "__call__", answer)
+
+    yield install
+    files.open_file_system.cache_clear()
+
+
+@pytest.fixture(scope="module")
+def task(bucket):
+    largest = max(list_tasks(build_plan([bucket]), ["log"]), key=lambda task: task.size)
+    return largest._replace(indexes=(), snapshot=None)
+
+
+@pytest.mark.parametrize(
+    ("status", "cause"),
+    [
+        ("403 AccessDenied", "refused"),
+        ("503 SlowDown", "throttling"),
+        ("500 InternalError", "server error"),
+    ],
+)
+def test_a_failing_read_is_retried_and_then_ends_the_run(task, answer_with, status, cause):
+    answer_with(status, count=2)
+    assert list_reasons(read_tasks(task)) == []
+    answer_with(status)
+    with pytest.raises(StorageError, match=f"{task.name} .*{cause}") as raised:
+        read_tasks(task)
+    assert SECRET not in str(raised.value)
+
+
+def test_a_throttled_listing_is_no_usage_error(bucket, answer_with):
+    answer_with("503 SlowDown")
+    with pytest.raises(StorageError, match="throttling"):
+        build_plan([bucket])
+
+
+@pytest.mark.full
+def test_an_input_has_the_timeout_of_an_output(task, answer_with, monkeypatch):
+    answer_with("403 AccessDenied", count=1, delay_s=8)
+    monkeypatch.setattr(files, "_REMOTE_PAUSES_S", ())
+    with pytest.raises(StorageError, match="refused"):
+        read_tasks(task)
+    limits = store.make_s3_limits() | {"request_timeout": 1}
+    monkeypatch.setattr(store, "make_s3_limits", lambda: limits)
+    files.open_file_system.cache_clear()
+    answer_with("403 AccessDenied", delay_s=8)
+    with pytest.raises(StorageError, match="timeout"):
+        read_tasks(task)
 
 
 def test_the_explanation_for_a_removed_object_does_not_hold_its_path(bucket):

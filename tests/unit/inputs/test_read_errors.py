@@ -1,0 +1,77 @@
+"""A sound file that the audit cannot read is no finding, and the run cannot pass."""
+
+import errno
+import os
+import shutil
+from unittest import mock
+
+import pytest
+
+from pipeline.coverage_report import list_doubts
+from pipeline.storage import files
+from tests import harness
+from tests.recordings import recording
+
+
+def refuse(path):
+    """Permission bits do not bind root."""
+
+    def open_others(name, *arguments, **options):
+        if name == str(path):
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return open(name, *arguments, **options)
+
+    return mock.patch.object(files, "open", open_others, create=True)
+
+
+def list_alarms(audit):
+    return {
+        (row["code"], row["topic"], row["partition"], row["first_offset"])
+        for row in audit.findings
+        if row["severity"] in ("critical", "major")
+    }
+
+
+@pytest.mark.parametrize(
+    "name", ["04a", *(pytest.param(name, marks=pytest.mark.full) for name in ("10a", "26a"))]
+)
+def test_one_file_of_each_kind_and_topic_is_refused(name):
+    logs = recording(name) / "logs"
+    expected = list_alarms(harness.read(logs))
+    paths = sorted(logs.rglob("*"), key=lambda path: (path.stat().st_size, path))
+    largest = {
+        (path.parent.name.rpartition("-")[0], path.suffix or path.name): path
+        for path in paths
+        if path.is_file() and path.stat().st_size and "__cluster_metadata" not in str(path)
+        if path.suffix not in (".checkpoint", ".deleted")
+    }
+    for path in largest.values():
+        with refuse(path):
+            audit = harness.read(logs)
+            assert list_alarms(audit) <= expected, path
+            doubt = f"{path.relative_to(logs)} could not be read: Permission denied"
+            assert doubt in list_doubts(audit)
+
+
+def test_a_failure_that_passes_leaves_no_trace(monkeypatch):
+    pread, failures = os.pread, [OSError(errno.EIO, "Input/output error")] * 2
+
+    def fail_twice(*arguments):
+        if failures:
+            raise failures.pop()
+        return pread(*arguments)
+
+    monkeypatch.setattr(os, "pread", fail_twice)
+    assert list_doubts(harness.read(recording("04a") / "logs")) == failures == []
+
+
+def test_a_file_that_changes_during_the_audit_is_not_damaged(tmp_path, monkeypatch):
+    shutil.copytree(recording("04a") / "logs", tmp_path, dirs_exist_ok=True)
+    plan = harness.build_plan([str(tmp_path)])
+    file = next(file for file in plan.files if file.kind == "log" and file.topic[0] != "_")
+    with open(file.path, "ab") as stream:
+        stream.write(b"x" * 100)
+    monkeypatch.setattr(harness, "build_plan", lambda *_, **__: plan)
+    audit = harness.read(tmp_path)
+    assert "damaged_log" not in {row["code"] for row in audit.findings}
+    assert f"{file.name} could not be read: changed during read" in list_doubts(audit)
