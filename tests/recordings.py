@@ -8,6 +8,8 @@ import pytest
 
 _HERE = Path(__file__).resolve().parent
 _PLACES = (_HERE / "recordings", _HERE.parent.parent / "shared" / "recordings")
+_OPTIONAL = ("10c", "20b", "25a", "40b", "46b", "48a", "50a")
+"""Tests name these as further cases, and the repository does not hold them."""
 
 
 def all_recordings() -> list[Path]:
@@ -22,10 +24,12 @@ def all_recordings() -> list[Path]:
 
 
 def recording(name: str) -> Path:
-    """Returns the folder of a recording by name or number ("15a"). Skips the test if there is none."""
+    """Returns the folder of a recording by name or number ("15a"). An unknown one fails the test."""
     for folder in all_recordings():
         if folder.name == name or folder.name.split("-")[0] == name:
             return folder
     reason = f"recording {name} is neither in tests/recordings nor beside the repository"
+    if name not in _OPTIONAL:
+        pytest.fail(reason)
     print(reason)
     pytest.skip(reason)
