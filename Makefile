@@ -15,9 +15,9 @@ export PYTHONDONTWRITEBYTECODE := 1
 .PHONY: setup test test-fast test-full fuzz reliability lint format notebooks docs
 
 setup:
-	@for python in "$${PYTHON_FOR_SETUP:-python3}" python3.13 python3.12 python3.11; do \
-	  "$$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && \
-	  exec "$$python" -m jobs.set_up --dev; done; echo "Python 3.11 or newer is needed" >&2; exit 2
+	@for python in "$${PYTHON_FOR_SETUP:-python3}" python3.14 python3.13 python3.12 python3.11; do \
+	  "$$python" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null && \
+	  exec "$$python" -m jobs.set_up --dev; done; echo "Python 3.11 to 3.14 is needed" >&2; exit 2
 
 test: setup
 	$(PYTEST) -rsfE -m "not full"

@@ -16,8 +16,10 @@ from zipimport import zipimporter
 
 def main() -> int:
     """Run the command line and return its exit code."""
-    if sys.version_info < (3, 11):  # noqa: UP036 - pip has not checked the Python of a cluster
-        return _refuse(f"Python 3.11 or newer is needed, and {sys.executable} is older")
+    if not (3, 11) <= sys.version_info < (3, 15):  # pip has not checked the Python of a cluster.
+        return _refuse(
+            f"Python 3.11 to 3.14 is needed, and {sys.executable} is {sys.version.split()[0]}"
+        )
     package = find_spec("jobs")
     if package is None:
         return _refuse(

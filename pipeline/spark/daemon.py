@@ -31,7 +31,8 @@ def main() -> None:
     sys.path[:] = drop_archives(original_path)
     if find_spec("pyspark") is None or find_spec("py4j") is None:
         sys.path[:] = original_path
-    for name in PRELOADED:
+    # macOS ends a forked process if its parent has used system frameworks, as NumPy and Arrow do.
+    for name in PRELOADED if sys.platform == "linux" else ():
         import_module(name)
     from pyspark import daemon
 

@@ -236,9 +236,15 @@ def _fake_java(folder: Path, banner: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "banner", ['openjdk version "11.0.2"', 'java version "1.8.0_292"', "no such thing"]
+    "banner",
+    [
+        'openjdk version "11.0.2"',
+        'java version "1.8.0_292"',
+        'openjdk version "26-ea"',
+        "no such thing",
+    ],
 )
-def test_an_old_java_is_replaced_by_the_bundled_one_or_is_2(
+def test_an_unfit_java_is_replaced_by_the_bundled_one_or_is_2(
     capsys: Capture, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, banner: str
 ) -> None:
     _fake_java(tmp_path, banner)
@@ -248,7 +254,7 @@ def test_an_old_java_is_replaced_by_the_bundled_one_or_is_2(
     code, printed = _run_cli(capsys, "--output", str(tmp_path / "out"))
     assert not (tmp_path / "out").exists()
     assert code == 2
-    assert printed.startswith("error: Java 17 or newer is needed")
+    assert printed.startswith("error: Java 17 to 25 is needed")
     assert printed.count("\n") == 1
 
 

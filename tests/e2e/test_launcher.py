@@ -31,14 +31,18 @@ def _path_without_java(folder: Path) -> str:
     return str(folder)
 
 
-def test_an_old_python_is_2_and_one_line(tmp_path: Path) -> None:
+@pytest.mark.parametrize("minor", [10, 15])
+def test_an_unfit_python_is_2_unless_another_fits(tmp_path: Path, minor: int) -> None:
     launcher = copy_checkout(tmp_path / "checkout") / "spark-submit.sh"
     path = _path_without_java(tmp_path / "bin")
-    write_script(tmp_path / "bin" / "python3", "exit 1")
+    program = f'exec "{sys.executable}" -c "import sys; sys.version_info = (3, {minor}, 0); $2"'
+    write_script(tmp_path / "bin" / "python3", program)
     done = run_command(launcher, PATH=path)
     assert done.returncode == 2
-    assert done.stderr.startswith("error: Python 3.11 or newer is needed")
+    assert done.stderr.startswith("error: Python 3.11 to 3.14 is needed")
     assert done.stderr.count("\n") == 1
+    write_script(tmp_path / "bin" / "python3.12", 'echo "3.12 $*"')
+    assert run_command(launcher, PATH=path).stdout == "3.12 -P -m jobs.set_up\n"
 
 
 def test_a_later_start_without_java_finds_the_bundled_one(launcher: Path, tmp_path: Path) -> None:
