@@ -23,7 +23,7 @@ from deltalake.exceptions import CommitFailedError, DeltaError
 from deltalake.transaction import AddAction, create_table_with_add_actions
 
 from pipeline.errors import OutputConflict
-from pipeline.storage import store
+from pipeline.storage import delta_environment, store
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import KIND, RUN, File, with_run
 from schemas.table import Table
@@ -77,10 +77,16 @@ def is_table(folder: str) -> bool:
 
 
 @contextmanager
-def open_table(folder: str) -> Iterator[DeltaTable]:
+def open_table(folder: str, *, will_commit: bool = False) -> Iterator[DeltaTable]:
     """Opens the newest version of a table; what fails in the block is raised as `StorageError`."""
     with reach_table(folder) as address:
-        yield DeltaTable(address, storage_options=store.make_delta_options(folder))
+        yield DeltaTable(address, storage_options=_choose_options(folder, will_commit))
+
+
+def _choose_options(folder: str, will_commit: bool) -> dict[str, str]:
+    if will_commit and not store.is_remote(folder):
+        return delta_environment.choose_commit_options(folder)
+    return store.make_delta_options(folder)
 
 
 @contextmanager
@@ -92,7 +98,8 @@ def reach_table(folder: str) -> Iterator[str]:
     """
     try:
         if store.is_remote(folder):
-            yield folder
+            with delta_environment.hide_unrelated_variables():
+                yield folder
         elif not _MISREAD_IN_PATHS.search(path := os.path.realpath(folder)):
             yield path
         else:
@@ -185,7 +192,7 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
     with _lock:
         _begin_change(folder)
         if is_table(folder):
-            with open_table(folder) as delta:
+            with open_table(folder, will_commit=True) as delta:
                 _check_layout(delta, folder)
                 grown = _grow_schema(delta.schema(), schema, folder)
                 if delta.metadata().configuration.get(_INDEXED_COLUMNS) == "0":  # formats 1 and 2
@@ -202,7 +209,7 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
                     partition_by=partition_by,
                     description=table.doc,
                     configuration=_PROPERTIES,
-                    storage_options=store.make_delta_options(folder),
+                    storage_options=_choose_options(folder, will_commit=True),
                 )
         call_hook("after", table)
 
@@ -222,7 +229,7 @@ def remove_runs(folder: str, runs: Collection[str]) -> None:
     with _lock:
         if any(file.partition[RUN] in runs for file in list_files(folder) or ()):
             _begin_change(folder)
-            with open_table(folder) as delta:
+            with open_table(folder, will_commit=True) as delta:
                 _overwrite(delta, delta.schema(), sorted(runs), [])
 
 
@@ -268,7 +275,7 @@ def _grow_schema(stored: Schema, declared: Schema, folder: str) -> Schema:
 def vacuum(folder: str) -> None:
     """Removes the files that no version within the table's retention (seven days by default) needs."""
     store.check_guards()
-    with open_table(folder) as delta:
+    with open_table(folder, will_commit=True) as delta:
         # A full vacuum also removes what killed tasks left. It is not trusted with files of deletion vectors.
         delta.vacuum(dry_run=False, full=not _has_deletion_vectors(delta))
     if not store.is_remote(folder):
