@@ -2,6 +2,7 @@
 
 import json
 import os
+import runpy
 import shutil
 import subprocess
 import threading
@@ -21,9 +22,8 @@ def chat():
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self):
-            messages.append(
-                json.loads(self.rfile.read(int(self.headers["Content-Length"])))["text"]
-            )
+            body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            messages.append(body.get("text", body))
             self.send_response(200 if self.path == "/hook" else 403)
             self.end_headers()
 
@@ -107,6 +107,17 @@ def test_a_night_that_passes_is_silent_and_keeps_no_copy(tmp_path, chat):
     process = run_night(tmp_path, chat[0], 'test -f "$2/log-dir-1/meta.properties"')
     assert (process.returncode, process.stdout, process.stderr, chat[1]) == (0, "", "", [])
     assert not list((tmp_path / "copies").iterdir())
+
+
+def test_teams_gets_an_adaptive_card(tmp_path, chat):
+    run_night(tmp_path, f"{chat[0]}\nWEBHOOK_FORMAT=teams", "exit 2")
+    (attachment,) = chat[1][0]["attachments"]
+    assert attachment["contentType"] == "application/vnd.microsoft.card.adaptive"
+    assert attachment["content"]["type"] == "AdaptiveCard"
+    assert "did not finish" in str(attachment["content"]["body"])
+    build_body = runpy.run_path(SCRIPTS / "notify.py")["build_body"]
+    for host in ("x.westeurope.logic.azure.com:443", "x.environment.api.powerplatform.com"):
+        assert build_body("text", f"https://{host}/workflows")["type"] == "message"
 
 
 def test_a_copy_that_fails_is_reported_and_not_audited(tmp_path, chat):

@@ -11,6 +11,9 @@ rules:
   - apiGroups: [""]
     resources: [pods, services, configmaps, persistentvolumeclaims]
     verbs: [create, get, list, watch, update, patch, delete, deletecollection]
+  - apiGroups: [networking.k8s.io]  # Spark 4.2 makes a network policy for each application.
+    resources: [networkpolicies]
+    verbs: [create, get, patch, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

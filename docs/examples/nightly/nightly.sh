@@ -30,7 +30,7 @@ if ((code == 0)); then
     rm -rf -- "$copy" "$copy.started"
 else
     ((code == 1 || code == 3)) || summary=""
-    WEBHOOK_URL="${WEBHOOK_URL:-}" python3 "$here/notify.py" --pages "${PAGES_URL:-$OUTPUT}" \
-        --otherwise "$problem" <<<"$summary"
+    WEBHOOK_URL="${WEBHOOK_URL:-}" WEBHOOK_FORMAT="${WEBHOOK_FORMAT:-}" python3 "$here/notify.py" \
+        --pages "${PAGES_URL:-$OUTPUT}" --otherwise "$problem" <<<"$summary"
 fi
 exit "$code"

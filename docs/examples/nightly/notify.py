@@ -7,11 +7,14 @@ import argparse
 import html
 import json
 import os
+import re
 import sys
 from http.client import HTTPException
 from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
+
+TEAMS = re.compile(r"(?i)https://[^/]*\.(logic\.azure|api\.powerplatform|webhook\.office)\.com[:/]")
 
 
 def describe_run(summary: dict[str, Any], pages: str) -> str:
@@ -32,9 +35,35 @@ def describe_run(summary: dict[str, Any], pages: str) -> str:
     return "\n".join([*lines, f"{pages.rstrip('/')}/runs/{summary['run_id']}/report.html"])
 
 
+def build_body(message: str, url: str) -> dict[str, Any]:
+    """A workflow of Microsoft Teams accepts a plain text too, but then posts nothing: it needs an Adaptive Card."""
+    style = os.environ.get("WEBHOOK_FORMAT") or ("teams" if TEAMS.match(url) else "text")
+    if style == "text":
+        return {"text": html.escape(message, quote=False)}
+    if style != "teams":
+        sys.exit(
+            "notify.py: the message was not delivered: WEBHOOK_FORMAT is neither text nor teams"
+        )
+    lines = message.splitlines()
+    card = {
+        "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+        "type": "AdaptiveCard",
+        "version": "1.2",
+        # Unlike a TextBlock, a TextRun is not read as Markdown.
+        "body": [
+            {"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": line}]}
+            for line in lines
+        ],
+    }
+    if lines[-1].startswith(("https://", "http://")):
+        card["actions"] = [{"type": "Action.OpenUrl", "title": "Open the report", "url": lines[-1]}]
+    attachment = {"contentType": "application/vnd.microsoft.card.adaptive", "content": card}
+    return {"type": "message", "attachments": [attachment]}
+
+
 def post(message: str, url: str) -> None:
     """Exits with 1 when the chat did not take the message. The address is a secret and is never printed."""
-    body = json.dumps({"text": html.escape(message, quote=False)}).encode()
+    body = json.dumps(build_body(message, url)).encode()
     try:
         with urlopen(
             Request(url, body, {"Content-Type": "application/json"}), timeout=30
