@@ -4,7 +4,7 @@
 # producer_id and finding_id (at least 12 characters). topic, transactional_id and group_id are shell patterns.
 #
 #   - code: zombie_write
-#     scope: {class: tv1_window, topic: "audit-*"}
+#     scope: {class: after_fence, topic: "audit-*"}
 #     reason: known since the upgrade, consumers deduplicate (TICKET-812)
 #     owner: payments
 #     expires: 2027-01-31            # the last day on which it applies, in UTC

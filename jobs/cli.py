@@ -127,13 +127,17 @@ _add_job("report", "Write a run's page, junit.xml and summary.md again.", SELECT
 
 @cli.command("doctor")
 @click.option("--input", "inputs", multiple=True, metavar="PATH", help="A copy to check.")
-@_OUTPUT
-def _run_doctor(inputs: tuple[str, ...], output: str) -> int:
+@click.option("--output", metavar="DIR", help="The output to check.  [default: ./audit-output]")
+@click.option("--conf", metavar="FILE", help="A file of settings.  [default: conf/audit.yaml]")
+def _run_doctor(conf: str | None, **values: Any) -> int:
     """Check the installation, and whether a copy is complete.
 
-    It checks Java, Python, Spark, JARs, disk space and the lock of the output.
+    It checks the settings, Java, Python, Spark, JARs, disk space and the lock of the output.
     """
-    return doctor.run(inputs, output)
+    config = job.load_config({name: value for name, value in values.items() if value}, conf)
+    if conf:
+        print(f"ok     settings {sanitise(conf)}")
+    return doctor.run(config.inputs, config.output)
 
 
 @cli.command("collect", add_help_option=False, context_settings={"ignore_unknown_options": True})

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from jobs import explain, lock, self_check
 from jobs.progress import StageCallback, show_progress
+from pipeline.detector_pages import describe_unknown_class
 from pipeline.errors import AuditError, UsageError
 from pipeline.installation import CONF
 from pipeline.settings.config import Config, load
@@ -44,7 +45,14 @@ def load_config(overrides: dict[str, Any], conf: str | None) -> Config:
     """Loads a file of settings, or the bundled one, and applies the overrides of the command line."""
     overrides.setdefault("now_ms", time.time_ns() // 1_000_000)
     path = os.path.expanduser(conf) if conf else str(DEFAULTS)
-    return load(path, overrides, list(explain.PAGES))
+    config = load(path, overrides, list(explain.PAGES))
+    for entry in config.suppressions:
+        if mistake := describe_unknown_class(entry.code, entry.scope.class_):
+            print(
+                f"warning: the suppression in line {entry.line} can match nothing: {mistake}",
+                file=sys.stderr,
+            )
+    return config
 
 
 def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:

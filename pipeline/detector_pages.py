@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from importlib.resources import files
 from typing import Any, NamedTuple
 
+from pipeline.text import sanitise, suggest_nearest
+
 
 class FindingClass(NamedTuple):
     """One class of a detector. It names several severities if the circumstances decide."""
@@ -55,3 +57,13 @@ CLASSES = {
     )
     for code, module in _DECLARATIONS.items()
 }
+
+
+def describe_unknown_class(code: str, name: str | None) -> str:
+    """Says that a detector has no class of this name. The text is empty if it has one."""
+    names = [finding_class.name for finding_class in CLASSES.get(code, ())]
+    if name is None or not names or name in names:
+        return ""
+    return sanitise(
+        f"{code} has no class {name!r}{suggest_nearest(name, names) or ', only ' + ', '.join(names)}"
+    )

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from types import MappingProxyType
 from typing import Any
 
+from pipeline.detector_pages import describe_unknown_class
 from pipeline.findings import Finding
 from pipeline.settings.patterns import find_unmatched, fits, suggest
 from pipeline.settings.sections import Gate
@@ -112,4 +113,4 @@ def _explain_unused(suppression: Suppression, findings: Iterable[Finding]) -> st
         unmatched = find_unmatched(scope[name], values)
         if unmatched is not None and (hint := suggest(unmatched, values)):
             return f"{name} {sanitise(unmatched)}{hint}"
-    return ""
+    return describe_unknown_class(suppression.code, suppression.scope.class_)

@@ -9,7 +9,7 @@ from typing import Any, get_args
 from pydantic import BaseModel, ConfigDict, ValidationError, model_validator
 
 from pipeline.settings.values import EMPTY
-from pipeline.settings.yaml_file import Blank, YamlFile
+from pipeline.settings.yaml_file import Blank, YamlFile, describe_missing_space
 from pipeline.text import sanitise, suggest_nearest
 
 _MESSAGES = {
@@ -74,6 +74,8 @@ def describe_mistake(
     mistake = error.errors()[0]
     keys = mistake["loc"]
     name, place = ".".join(map(str, keys)), file.locate(*keys)
+    if file.odd_space and name not in overrides:
+        return file.odd_space
     if mistake["type"] == "extra_forbidden":
         return sanitise(f"{place}unknown setting {name}{_suggest_setting(model, keys)}")
     if name in overrides:
@@ -82,7 +84,20 @@ def describe_mistake(
     elif mistake["type"] == "value_error" and any(key.startswith(f"{name}.") for key in overrides):
         place = ""
     message = _MESSAGES.get(mistake["type"], "{msg}, not {input!r:.80}").format(**mistake)
+    if message == EMPTY and _is_required(model, keys):
+        message = "it is empty, and it is required: write a value"
+    elif mistake["type"] == "model_type" or name.endswith(".counts"):
+        message = describe_missing_space(mistake["input"]) or message
     return sanitise(f"{place}{name}: {message}")
+
+
+def _is_required(model: type[BaseModel], keys: tuple[int | str, ...]) -> bool:
+    wanted = ".".join(key for key in keys if isinstance(key, str))
+    return any(
+        field.is_required() and f"{section.replace('[]', '')}.{field.alias or name}" == wanted
+        for section, inner in list_sections(model)
+        for name, field in inner.model_fields.items()
+    )
 
 
 def _suggest_setting(model: type[BaseModel], keys: tuple[int | str, ...]) -> str:

@@ -6,6 +6,8 @@ decides instead (`pipeline.settings.values`).
 
 from __future__ import annotations
 
+import re
+import unicodedata
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -16,6 +18,11 @@ from pipeline.text import sanitise
 
 MAX_BYTES = 1 << 20
 _NULL = "tag:yaml.org,2002:null"
+_ODD_SPACE = re.compile(
+    r"(?:^[ -]*|(?:^|[{,]) *(?:- +)?\w[\w.-]*(?::|(?=.:)))([\xa0\u2000-\u200b\u202f\u3000])",
+    re.ASCII,
+)
+"""Web pages and chats put such characters around keys. YAML takes them for letters."""
 
 
 class Blank(str):
@@ -54,11 +61,15 @@ _HINTS = {
 
 
 class YamlFile(NamedTuple):
-    """A file that was read. `lines` has the line of each dotted key, in which list entries count from 0."""
+    """A file that was read. `lines` has the line of each dotted key, in which list entries count from 0.
+
+    `odd_space` describes an invisible character beside a key, which is the likely cause if the file is refused.
+    """
 
     path: str
     values: dict[str, Any]
     lines: dict[str, int]
+    odd_space: str = ""
 
     def locate(self, *keys: int | str) -> str:
         """Returns `file:line: ` for a key or the nearest key that encloses it, or nothing if there is none."""
@@ -73,12 +84,13 @@ def read(path: str) -> YamlFile:
     Raises:
         ConfigError: The file is unreadable or too large, is not a YAML mapping, or sets a key twice.
     """
-    shown = sanitise(path)
+    shown, odd_space = sanitise(path), ""
     try:
         with Path(path).open("rb") as file:
             text = file.read(MAX_BYTES + 1)
         if len(text) > MAX_BYTES:
             raise ConfigError(f"{shown}: larger than {MAX_BYTES} bytes")
+        odd_space = _describe_odd_space(text.decode("utf-8"), shown)
         loader = _Loader(text.decode("utf-8"))
         node = loader.get_single_node()
         lines = _map_key_lines(node, "", shown)
@@ -92,16 +104,34 @@ def read(path: str) -> YamlFile:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         problem = error.problem or "not YAML"
         hint = next((f"; {hint}" for words, hint in _HINTS.items() if words in problem), "")
-        raise ConfigError(f"{shown}:{line}: {sanitise(problem)}{hint}") from None
+        raise ConfigError(odd_space or f"{shown}:{line}: {sanitise(problem)}{hint}") from None
     except yaml.YAMLError as error:
         raise ConfigError(f"{shown}: {sanitise(str(error).splitlines()[0])}") from None
     if values is None or isinstance(values, Blank):
         values = {}
     if not isinstance(values, dict) or not all(isinstance(key, str) for key in values):
         raise ConfigError(
-            f"{shown}: a mapping of settings is expected, each as NAME: VALUE with a space after the colon"
+            odd_space
+            or f"{shown}: a mapping of settings is expected, each as NAME: VALUE with a space after the colon"
         )
-    return YamlFile(path, values, lines)
+    return YamlFile(path, values, lines, odd_space)
+
+
+def _describe_odd_space(text: str, shown: str) -> str:
+    for number, line in enumerate(text.split("\n"), 1):
+        if match := _ODD_SPACE.search(line.partition("#")[0]):
+            name = f"{unicodedata.name(match[1]).lower()} (U+{ord(match[1]):04X})"
+            return (
+                f"{shown}:{number}: column {match.end()} holds a {name}; type a plain space there"
+            )
+    return ""
+
+
+def describe_missing_space(text: object) -> str:
+    """Explains a text such as `a:48` where a key and its value are expected. It is empty for any other."""
+    if isinstance(text, str) and (match := re.match(r"([\w.-]+):(?!//)(\S+)", text)):
+        return sanitise(f"a space is missing after the colon: write {match[1]}: {match[2]}")
+    return ""
 
 
 def _map_key_lines(node: yaml.Node | None, prefix: str, shown: str) -> dict[str, int]:
@@ -114,6 +144,8 @@ def _map_key_lines(node: yaml.Node | None, prefix: str, shown: str) -> dict[str,
         for key, value in node.value:
             name = f"{prefix}{key.value}"
             line = key.start_mark.line + 1
+            if value.value == "" and (mistake := describe_missing_space(key.value)):
+                raise ConfigError(f"{shown}:{line}: {mistake}")
             if name in lines_by_key:
                 raise ConfigError(
                     f"{shown}:{line}: {sanitise(name)} is set twice, first in line {lines_by_key[name]}"

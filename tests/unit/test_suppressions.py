@@ -96,7 +96,7 @@ def test_an_entry_applies_to_the_end_of_its_day_and_never_without_a_clock():
 _GOOD = """\
 suppressions:
   - code: zombie_write
-    scope: {class: tv1_window, topic: "audit-*"}
+    scope: {class: after_fence, topic: "audit-*"}
     reason: known since the upgrade
     owner: payments
     expires: 2027-01-31
@@ -107,7 +107,7 @@ def test_a_file_is_read_with_its_lines(tmp_path):
     file = tmp_path / "s.yaml"
     file.write_text(_GOOD)
     (suppression,) = load_suppressions(str(file), CODES)
-    assert (suppression.code, suppression.scope.class_) == ("zombie_write", "tv1_window")
+    assert (suppression.code, suppression.scope.class_) == ("zombie_write", "after_fence")
     assert suppression.line == 2
     assert suppress([], [suppression], NOW)[1][0]["expires"] == "2027-01-31"
 
@@ -116,16 +116,18 @@ def test_a_file_is_read_with_its_lines(tmp_path):
     ("wrong", "right", "message"),
     [
         ("", "    reason: known since the upgrade\n", ":2: reason: "),
-        ("    reason: ' '\n", "    reason: known since the upgrade\n", ":4: reason: "),
+        ("    reason: ' '\n", "    reason: known since the upgrade\n", ":4: reason: it is empty, and it is required"),
+        ("reason:", "reason: known since the upgrade", ":4: reason: it is empty, and it is required"),
+        ("owner:\xa0payments", "owner: payments", ":5: column 11 holds a no-break space"),
         ("", "    expires: 2027-01-31\n", ":2: expires: "),
         ("    expires: soon\n", "    expires: 2027-01-31\n", ":6: expires: not a date"),
         ("    expires: [2027-01-31]\n", "    expires: 2027-01-31\n", ":6: expires: a date is expected"),
-        ("{topic: }", '{class: tv1_window, topic: "audit-*"}', ":3: scope.topic: it is empty"),
-        ("{topic: null}", '{class: tv1_window, topic: "audit-*"}', ":3: scope: an empty scope"),
+        ("{topic: }", '{class: after_fence, topic: "audit-*"}', ":3: scope.topic: it is empty"),
+        ("{topic: null}", '{class: after_fence, topic: "audit-*"}', ":3: scope: an empty scope"),
         ("", "    owner: payments\n", ":2: owner: "),
-        ("{}", '{class: tv1_window, topic: "audit-*"}', ":3: scope: an empty scope"),
-        ("{topik: a}", '{class: tv1_window, topic: "audit-*"}', "unknown setting scope.topik (did you mean 'topic'?)"),
-        ("{finding_id: abc}", '{class: tv1_window, topic: "audit-*"}', ":3: scope.finding_id: "),
+        ("{}", '{class: after_fence, topic: "audit-*"}', ":3: scope: an empty scope"),
+        ("{topik: a}", '{class: after_fence, topic: "audit-*"}', "unknown setting scope.topik (did you mean 'topic'?)"),
+        ("{finding_id: abc}", '{class: after_fence, topic: "audit-*"}', ":3: scope.finding_id: "),
         ("zombi_write", "zombie_write", ":2: code: no detector 'zombi_write' (did you mean 'zombie_write'?)"),
         ("suppression:", "suppressions:", ":1: unknown setting suppression"),
         ("    line: 4\n    owner: o\n", "    owner: payments\n", "unknown setting line"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import string
 from collections.abc import Iterable
@@ -61,7 +62,8 @@ def fill(template: str, row: Row) -> str:
     """Puts the values of a row into a text.
 
     `{topic}` is the value of that column, or `none`. `{count:batch|batches}` adds the word that fits the number.
-    `{topic:shell}` is a word of a command that people paste: it is quoted wherever a shell would act on it.
+    `{topic:shell}` is a word of a command that people paste: it is quoted wherever a shell would act on it. A value
+    with a leading dash is joined to its option by `=`, because Kafka's tools would take it for another option.
     """
     parts = []
     for literal, name, form, _ in string.Formatter().parse(template):
@@ -69,6 +71,8 @@ def fill(template: str, row: Row) -> str:
         if name:
             value = "none" if row[name] is None else str(row[name])
             if form == "shell":
+                if value.startswith("-"):
+                    parts[-1] = re.sub(r"(--[a-z-]+) \Z", r"\1=", literal)
                 value = shlex.quote(value)
             elif form:
                 value += " " + form.split("|")[row[name] != 1]
