@@ -11,7 +11,9 @@ from collections.abc import Mapping
 from operator import itemgetter
 
 from pipeline.detect import BY_CODE
+from pipeline.detect.common.detector import Ending
 from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.silver.joins import Query
 
 
 def find_resolved(
@@ -23,6 +25,9 @@ def find_resolved(
         ending = BY_CODE[code].ending if attempts.get(code, "unknown detector") is None else None
         if ending is None:
             continue
+        if ending.is_later:
+            resolved.update(_find_followed(facts, ending, findings))
+            continue
         waiting = group_rows(
             (finding for finding in findings if ending.label in (None, finding["class"])),
             *ending.key,
@@ -33,3 +38,16 @@ def find_resolved(
             key = itemgetter(*ending.key, ending.offset)(row)
             resolved.update(finding["finding_id"] for finding in waiting[key])
     return resolved
+
+
+def _find_followed(facts: Facts, ending: Ending, findings: list[Row]) -> list[str]:
+    """Returns the ids of the findings that any later row ends."""
+    only = {name: {finding[name] for finding in findings} - {None} for name in ending.key}
+    query = Query(ending.table, (*ending.key, ending.offset), ending.is_ended, only)
+    waiting = group_rows(findings, *ending.key)
+    return [
+        finding["finding_id"]
+        for row in facts.summarise(query, ending.key, max=[ending.offset])
+        for finding in waiting[itemgetter(*ending.key)(row)]
+        if finding["first_offset"] < row[f"{ending.offset}_max"]
+    ]

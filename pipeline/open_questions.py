@@ -23,51 +23,17 @@ from pipeline.silver.run import Run
 from pipeline.storage import stored
 from pipeline.text import format_count, plural
 from schemas import silver
-from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
+from schemas.codes import INTERNAL_TOPICS
 
 
 def list_questions(run: Run, earlier: Sequence[dict[str, Any]], as_of_ms: int | None) -> list[str]:
     """Returns one sentence for each open question. `earlier` holds the completed runs, oldest first."""
     patience_ms = run.config.marker_grace_ms + run.config.clock_skew_ms
-    unowned = _describe_unowned(run, patience_ms)
     incomplete = _describe_incomplete(run, None if as_of_ms is None else as_of_ms - patience_ms)
     return [
-        *limit_doubts(unowned, "partitions with open transactions"),
         *limit_doubts(incomplete, "absent partitions of incomplete transactions"),
         *_describe_lost_brokers(run, earlier),
     ]
-
-
-def _describe_unowned(run: Run, patience_ms: int) -> Iterator[str]:
-    """Names the open transactions whose coordinator partition was not copied.
-
-    A copy of running brokers nearly always ends with open transactions. There, a transaction counts only if its
-    partition continued for longer than a marker may take.
-    """
-    facts = run.to_facts()
-    rows = facts.read_rows(
-        silver.PARTITION_TXN,
-        ("replica_id", "first_offset", "after_ms"),
-        copy=[
-            copy
-            for copy, coordinators in run.coverage.everything.items()
-            if not coordinators.is_read
-        ],
-        judgement=("owner_not_copied", "owner_not_copied_late"),
-    )
-    first_offsets: dict[str, int] = {}
-    for row in rows:
-        replica = facts.replica_by_id[row["replica_id"]]
-        since_ms, until_ms = row["after_ms"], replica.read_until_ms
-        is_young = None not in (since_ms, until_ms) and until_ms - since_ms <= patience_ms
-        if replica.is_one_instant or not is_young:
-            name, offset = f"{replica.topic}-{replica.partition}", row["first_offset"]
-            first_offsets[name] = min(offset, first_offsets.get(name, offset))
-    for name, offset in sorted(first_offsets.items()):
-        yield (
-            f"a transaction is open in {name} from offset {offset} on, and the partition of {TXN_TOPIC} that knows "
-            "whether anybody will end it is not in the copy"
-        )
 
 
 def _describe_incomplete(run: Run, before_ms: int | None) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """Finds where partitions ended in earlier copies of the cluster: in other copies of the input, and in earlier runs.
 
 Whatever an earlier copy holds was written before that copy was finished. This dates an open transaction that no later
-record follows.
+record follows. And the later copy began after that, which stands in for `--copy-started`.
 """
 
 from __future__ import annotations
@@ -38,6 +38,18 @@ class CopyEnds(NamedTuple):
         ]
         return EarlierEnd(max(ends), self.copied_ms) if ends else None
 
+    def find_unrenewed(self, later: Sequence[ReplicaFacts], beyond_ms: int) -> set[int | None]:
+        """Returns the brokers that may not have been copied anew: none of their logs reaches a time, or one shrank."""
+        renewed = {log.broker_id for log in later if (log.read_until_ms or 0) >= beyond_ms}
+        return ({log.broker_id for log in later} - renewed) | {
+            log.broker_id
+            for log in later
+            for before in self.replicas.get((log.topic, log.topic_id, log.partition), ())
+            if before.broker_id == log.broker_id
+            and before.log_end_offset > log.log_end_offset
+            and (before.max_leader_epoch or 0) >= (log.max_leader_epoch or 0)
+        }
+
     def is_before(self, other: CopyEnds) -> bool:
         """Returns whether this copy is certainly older. Unless some log grew, it may be a part of the same files."""
         if self.copied_ms >= other.copied_ms:
@@ -70,14 +82,28 @@ def read_stored_ends(
 
 
 def find_earlier_copies(
-    facts: Iterable[ReplicaFacts], stored_copies: Sequence[CopyEnds]
+    facts: Iterable[ReplicaFacts], stored_copies: Sequence[CopyEnds], patience_ms: int
 ) -> dict[int, CopyEnds | None]:
-    """Returns an older copy for each copy of the input. Those of the same input are preferred."""
+    """Returns an older copy for each copy of the input. The newest that is clearly older is preferred."""
     copies = _group_by_copy(facts)
     candidates = [*copies.values(), *stored_copies]
     return {
-        number: next((other for other in candidates if other.is_before(copy)), None)
+        number: max(
+            (other for other in candidates if other.is_before(copy)),
+            key=lambda other: (other.copied_ms + patience_ms <= copy.copied_ms, other.copied_ms),
+            default=None,
+        )
         for number, copy in copies.items()
+    }
+
+
+def find_outdated_copies(facts: Iterable[ReplicaFacts], started_ms: int | None) -> set[int]:
+    """Returns the copies that end before `--copy-started` and before another copy, whose start that time is."""
+    copies = _group_by_copy(facts)
+    return {
+        number
+        for number, copy in copies.items()
+        if copy.copied_ms < (started_ms or 0) and any(map(copy.is_before, copies.values()))
     }
 
 

@@ -10,7 +10,8 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from pipeline.coverage.earlier_copies import CopyEnds, find_earlier_copies
+from pipeline.coverage.current_replicas import MANY_PARTITIONS, CurrentReplicas
+from pipeline.coverage.earlier_copies import CopyEnds, find_earlier_copies, find_outdated_copies
 from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
 from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.replay.coordinator.activity import CoordinatorActivity
@@ -28,17 +29,16 @@ from pipeline.replay.version_bounds import LONG_SCAN_MS
 from pipeline.settings.config import Config
 from schemas.codes import TXN_TOPIC
 
-MANY_PARTITIONS = 10
-"""One broker of several holds so many consecutive partitions only if it holds all."""
-
 
 def count_partitions(plan: Plan, copy: int, topic: str, configured: int | None) -> int | None:
-    """Returns the number of partitions of an internal topic, as configured or as stopped brokers list them.
+    """Returns the number of partitions of an internal topic, from settings, metadata log or stopped brokers.
 
     The checkpoint of a running broker proves no number, because it may be older than some of the partitions.
     """
     if configured is not None:
         return configured
+    if copy in plan.histories and (count := plan.histories[copy].count_partitions(topic)):
+        return count
     if not any(log_dir.is_clean_shutdown for log_dir in plan.log_dirs if log_dir.copy == copy):
         return None
     return _count_listed_partitions(plan, copy, topic)
@@ -118,13 +118,25 @@ def compute_coverage(
         as_of_ms=config.as_of_ms,
     )
     coverage = Coverage({}, {}, {}, tolerances)
-    earlier_copies = find_earlier_copies(facts, earlier)
+    earlier_copies = find_earlier_copies(facts, earlier, tolerances.patience_ms)
+    outdated = find_outdated_copies(facts, config.copy_started_ms)
+    undated = config.model_copy(update={"copy_started_ms": None})
     for copy in sorted({log_dir.copy for log_dir in plan.log_dirs}):
         log_dirs = {log_dir.path: log_dir for log_dir in plan.log_dirs if log_dir.copy == copy}
         replicas = [replica for replica in facts if replica.copy == copy]
-        empty_until = _find_empty_until(log_dirs, replicas)
+        settings = undated if copy in outdated else config
+        current = CurrentReplicas(plan, copy, replicas, tolerances.patience_ms)
+        empty_until = {
+            partition: min(
+                max(until_ms, settings.copy_started_ms or NEVER),
+                current.find_listed_until_ms(TXN_TOPIC, partition),
+            )
+            for partition, until_ms in _find_empty_until(log_dirs, replicas).items()
+        }
         coordinators = {}
-        for replica, log in _cover_logs(log_dirs, replicas, earlier_copies.get(copy), config):
+        for replica, log in _cover_logs(
+            log_dirs, replicas, current, earlier_copies.get(copy), settings
+        ):
             coverage.partitions[copy, replica.topic, replica.partition] = log
             if replica.topic == TXN_TOPIC:
                 epochs = activities.get(replica.replica_id, {})
@@ -142,6 +154,7 @@ def compute_coverage(
 def _cover_logs(
     log_dirs: dict[str, LogDir],
     replicas: list[ReplicaFacts],
+    current: CurrentReplicas,
     earlier: CopyEnds | None,
     config: Config,
 ) -> Iterator[tuple[ReplicaFacts, PartitionCoverage]]:
@@ -154,32 +167,60 @@ def _cover_logs(
     stamps_by_broker = {broker: tuple(sorted(times)) for broker, times in newest_times.items()}
     has_stopped_broker = any(log_dir.is_clean_shutdown for log_dir in log_dirs.values())
     quiet_since = _find_quiet_since(log_dirs, replicas)
+    patience_ms = config.marker_grace_ms + config.clock_skew_ms
+    newest_ms = max((stamps[-1] for stamps in stamps_by_broker.values()), default=NEVER)
+    taken_ms = config.copy_started_ms or newest_ms
+    # What was copied anew after an earlier copy was read beyond all events of that one.
+    beyond_ms = earlier.copied_ms + patience_ms if earlier else NEVER
+    unrenewed = earlier.find_unrenewed(replicas, beyond_ms) if earlier else ()
     for replica in replicas:
         if not replica.is_replayed:
             continue
         log_dir, stamps = log_dirs[replica.log_dir], stamps_by_broker.get(replica.broker_id, ())
         broker_until_ms = stamps[-1] if stamps else NEVER
-        is_final = log_dir.is_clean_shutdown and not is_unlisted(
-            log_dir, replica.topic, replica.partition
+        current_ms = current.find_until_ms(replica)
+        is_final = (
+            log_dir.is_clean_shutdown
+            and not is_unlisted(log_dir, replica.topic, replica.partition)
+            and current_ms > NEVER
         )
-        if replica.is_one_instant:
+        is_one_instant = replica.is_one_instant and is_final and current_ms >= broker_until_ms
+        until_ms = NEVER if replica.read_until_ms is None else replica.read_until_ms
+        if is_one_instant:
             until_ms = ALWAYS
         elif is_final and replica.log_end_offset >= (replica.high_watermark or 0):
-            until_ms = broker_until_ms  # After a clean stop, all files of a broker end together.
-        else:
-            until_ms = NEVER if replica.read_until_ms is None else replica.read_until_ms
+            # After a clean stop, all files of a broker end together.
+            until_ms = max(until_ms, min(broker_until_ms, current_ms))
+        copied_ms = max(
+            min(config.copy_started_ms or NEVER, current_ms),
+            min(beyond_ms, current.find_until_ms(replica, unrenewed)),
+        )
         log = PartitionCoverage(
             history_start_offset=replica.history_start_offset,
             read_until_ms=until_ms,
-            is_one_instant=replica.is_one_instant,
+            is_one_instant=is_one_instant,
             is_crash_image=has_stopped_broker and not log_dir.is_clean_shutdown,
             stamps=stamps if is_final else (),
             may_end_early=_may_end_early(replica, config),
             broker_until_ms=broker_until_ms,
             earlier=None if earlier is None else earlier.find_end(replica),
             quiet_since_ms=quiet_since.get(replica.replica_id),
+            # A log that ends below its own high watermark is older than the checkpoint, by an unknown time.
+            copied_ms=NEVER if replica.may_end_early else copied_ms,
+            is_current=current_ms > NEVER and current_ms + patience_ms >= taken_ms,
+            seen_ms=_estimate_seen_ms(replica, config, newest_ms),
+            unbroken_offset=replica.unbroken_offset,
         )
         yield replica, log
+
+
+def _estimate_seen_ms(replica: ReplicaFacts, config: Config, newest_ms: int) -> int:
+    """A busy log was copied just after its last batch. A quiet one probably stayed as it is until the copy ended."""
+    if config.copy_started_ms is not None:
+        return min(config.copy_started_ms, newest_ms)
+    if replica.high_watermark == replica.log_end_offset:
+        return newest_ms
+    return min(max(replica.read_until_ms or NEVER, replica.last_timestamp_ms or NEVER), newest_ms)
 
 
 def _may_end_early(replica: ReplicaFacts, config: Config) -> bool:
@@ -206,12 +247,14 @@ def _cover_coordinator(
     settled_ms = compute_certain_until(log.read_until_ms, times, log.stamps, tolerances.patience_ms)
     frontier_ms = ALWAYS if replica.frontier_ms is None else replica.frontier_ms
     return CoordinatorCoverage(
-        read_until_ms=read_ms,
+        read_until_ms=max(read_ms, log.copied_ms - tolerances.marker_grace_ms),
         frontier_ms=NEVER if replica.is_complete else frontier_ms,
         alive=epochs,
         is_read=not log.may_end_early,
-        settled_until_ms=max(settled_ms, empty_until.get(replica.partition, NEVER)),
+        settled_until_ms=max(settled_ms, log.copied_ms, empty_until.get(replica.partition, NEVER)),
         lacks_segment=replica.lacks_segment,
+        copied_ms=log.copied_ms,
+        is_current=log.is_current,
     )
 
 
@@ -236,6 +279,8 @@ def _merge_coordinators(
         is_read=is_read,
         settled_until_ms=min(settled.values(), default=ALWAYS),
         lacks_segment=any(log.lacks_segment for log in logs),
+        copied_ms=min((log.copied_ms for log in logs), default=NEVER),
+        is_current=all(log.is_current for log in logs),
     )
 
 

@@ -33,6 +33,7 @@ class ReplicaFacts(NamedTuple):
         may_end_early: The copy may lack the end of the log, or the log may be older than the others.
         last_timestamp_ms: The time of the last batch, whether a broker or a client set it.
         lacks_segment: A segment before the newest one is damaged, or missing although the cleaner did not remove it.
+        unbroken_offset: The files hold every batch from here on, also below the log start.
     """
 
     replica_id: int
@@ -60,6 +61,7 @@ class ReplicaFacts(NamedTuple):
     may_end_early: bool = False
     last_timestamp_ms: int | None = None
     lacks_segment: bool = False
+    unbroken_offset: int = 0
 
 
 def collect_replica_facts(
@@ -125,6 +127,7 @@ def _build_facts(
         may_end_early=END in missing or AHEAD in missing or is_unlisted(log_dir, *key),
         last_timestamp_ms=filled[-1].get("last_timestamp_ms") if filled else None,
         lacks_segment=bool(replica.lost_segments) or _lacks_segment(log, log_start, cleaner),
+        unbroken_offset=start,
     )
 
 

@@ -6,7 +6,9 @@ first offset, and the partition is not compacted (KIP-664).
 Rule: Transactional batches have no marker, and the coordinator's log shows that none will come. That log has to
 continue past the time at which the batches were written. This time is known from a later marker, the timestamp of an
 offset commit, LogAppendTime, or an earlier copy that holds the batches. In a quiet partition, a checkpoint that names
-both logs shows the order too. The owner is the transactional id that holds the producer id.
+both logs shows the order too. The owner is the transactional id that holds the producer id. The time of
+the copy counts only for a replica that is shown to have been in sync. Where the first batch is deleted, the newest
+producer snapshot and the batches after it decide, as they do for a broker.
 * `orphan_producer`: The producer id has no owner.
 * `not_in_transaction`: The owner's transaction does not list the partition, or it is complete.
 * `epoch_mismatch`: The owner has moved to a later epoch.
@@ -17,6 +19,7 @@ both logs shows the order too. The owner is the transactional id that holds the 
 
 Normal: A transaction may be open while its owner lists the partition and its deadline has not passed. A two-phase
 commit may be open for any time. Nothing is reported that may have been in flight while running brokers were copied.
+But if no transaction of the coordinator accounts for it, the verdict is unknown, with the step that decides it.
 
 Refuted by: The marker, or a record of `__transaction_state` that lists the partition at that time, in a file that was
 not copied or was copied too early.
@@ -25,7 +28,8 @@ not copied or was copied too early.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Any
 
@@ -35,10 +39,11 @@ from pipeline.detect.common.open_transactions import (
     ENDS_WITH_MARKER,
     LATE,
     SKIPPED_PARTITION,
+    UNDECIDED,
     add_deadlines,
+    choose_deciding_step,
     rate_open_transaction,
 )
-from pipeline.replay.coverage import NO_COORDINATOR, is_behind
 from pipeline.replay.markers.txn_judgement import (
     LAST_EPOCH,
     LOST_ABORT,
@@ -47,9 +52,9 @@ from pipeline.replay.markers.txn_judgement import (
     SUCCEEDED,
 )
 from pipeline.silver import broker_versions
-from pipeline.silver.facts import Facts, Row, group_rows, select_details
-from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
-from schemas import bronze, silver
+from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.text import format_count, sanitise
+from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 
 CODE = "hanging_transaction"
@@ -99,7 +104,10 @@ _OLD_ABORT = (
 )
 _CURRENT_EPOCH = "; if the broker refuses coordinator epoch 0, its log names the current one)"
 """The broker takes no epoch below that of the producer's last marker in the partition, which may not be in the copy."""
-_ON_OLD_BROKERS = " (on brokers older than 3.0 instead, with the tools of Kafka 3.9: "
+_ON_OLD_BROKERS = (
+    " (brokers older than 3.0 cannot list transactions: there wait for transaction.max.timeout.ms, and only if the "
+    "last stable offset has not moved, with the tools of Kafka 3.9: "
+)
 """Brokers before 3.0 came without the tool, those before 2.8 refuse the one of Kafka 4."""
 _CHECK_ON_OLD_BROKERS = (
     " (brokers older than 3.0 cannot describe it: there stop the producer of {transactional_id} first, wait until its "
@@ -109,6 +117,8 @@ _COST = (
     "An abort hides its {record_count:record|records} from read_committed consumers for good: have them sent again "
     "where they matter. "
 )
+_COST_OF_UNCOUNTED = _COST.replace("{record_count:record|records}", "records")
+_COST_OF_DELETED = "Its records are already deleted, so an abort hides none. "
 _COST_OF_COMMITS = (
     "An abort drops its offset commits, no record is lost: consumer group {groups} goes on from its last commit and "
     "reads again what follows, {places}. "
@@ -124,10 +134,7 @@ _COORDINATOR = (
     "CoordinatorId in the output of this command is that broker: kafka-transactions.sh --bootstrap-server "
     "<host:port> describe --transactional-id {transactional_id:shell}"
 )
-_DO_NOT_ABORT = (
-    "Do not abort: it could tear a live transaction. Copy every partition of __transaction_state "
-    "and audit again."
-)
+_DO_NOT_ABORT = "Do not abort: it could tear a live transaction. To decide, {step}."
 _NEXT_MARKER_DECIDES = (
     "The next marker of {transactional_id} in {topic}-{partition} decides them as well: a COMMIT shows them, an ABORT "
     "hides them for good. "
@@ -152,55 +159,107 @@ _KEEP_RUNNING = (
 _NEVER_SHOWN = (
     "These records were committed, and no marker will ever show them: {transactional_id} has another producer id now. "
     + _SAVE
-    + "Then end the transaction and have them sent again: "
+    + "Then end the transaction and have them sent again. Check: "
 )
 _NEVER_APPLIED = (
     "These offsets were committed, and no marker will ever apply them: {transactional_id} has another producer id now. "
-    "Set the group's offsets to the later ones before it starts, or it processes records twice. Run: "
+    "Set the group's offsets to the later ones before it starts, or it processes records twice. Check: "
 )
 _NEVER_ABORTED = (
     "These records were aborted, and no marker will come: "
-    "{transactional_id} has another producer id now. Run: "
+    "{transactional_id} has another producer id now. Check: "
 )
 _LOST_ABORT = (
     "These records were aborted. "
     + _NEXT_MARKER_DECIDES
-    + "Stop its application before it commits there, and end them first: "
+    + "Stop its application before it commits there, and end them first. Check: "
 )
 _EPOCH_EXHAUSTED = (
     "Restarting the coordinator does not help: brokers from 4.0.0 to 4.2.2 can neither end nor abort a transaction of "
     "epoch 32767 (KAFKA-20090), and may leave others open that are over their timeout. Upgrade all brokers to 4.3.0 or "
-    "later: the coordinator then aborts it, and its {record_count:record|records} have to be sent again. Where "
-    "consumers cannot wait for that, stop the application, give it another transactional.id, and run: "
+    "later: the coordinator then aborts it, and its records have to be sent again. Where "
+    "consumers cannot wait for that, stop the application, give it another transactional.id, and check: "
 )
 DESCRIBE_PRODUCERS = (3, 0)
 """First release whose brokers all answer DescribeProducers (KIP-664), with which an abort by offset begins."""
-_OWNED_STATUSES = ("ongoing", "in_flight", "ambiguous")
-"""Statuses of expected markers whose transaction may be open legally."""
-_DESCRIBE = (
-    "kafka-transactions.sh --bootstrap-server <host:port> describe --transactional-id "
-    "{transactional_id:shell}; only when it does not list {topic}-{partition}: "
+_LIST = "kafka-transactions.sh --bootstrap-server <host:port> list"
+_DESCRIBE = "kafka-transactions.sh --bootstrap-server <host:port> describe --transactional-id {transactional_id:shell}"
+_CHECK_OWNER = (
+    _DESCRIBE
+    + '; if it lists {topic}-{partition}, the transaction is alive: do not abort. "could not be found" means '
+    "that the id has expired; any other error proves nothing. Only if it does not list the partition, or has expired: "
 )
+_CHECK_NO_OWNER = (
+    _LIST
+    + "; if a row has ProducerId {producer_id}, the transaction may be alive: do not abort. An error, or an "
+    "offline partition of __transaction_state, proves nothing. Only if no row has it: "
+)
+_CHECK_UNNAMED_OWNER = (
+    _LIST
+    + "; describe the TransactionalId of the row with ProducerId {producer_id}, not the name in this report, "
+    'which "could not be found". If that lists the partition, the transaction is alive: do not abort. An error proves '
+    "nothing. Only if it does not list the partition, or there is no such row: "
+)
+"""A pseudonym or an escaped name would look like an id that has expired."""
+_CHECK_LAST_EPOCH = (
+    _DESCRIBE
+    + '; after an error ("could not be found" too), another state or another epoch, do not abort. Only if it '
+    "is still Ongoing with ProducerEpoch 32767: "
+)
+_WITHOUT_OWNER = ("orphan_producer", "not_in_transaction", "epoch_mismatch", "owner_not_copied")
+MAY_HANG = "may hang"
+"""Each doubt about an open transaction begins with these words."""
+_PLACES_NAMED = 20
 
 
 def find(facts: Facts) -> Iterator[Finding]:
-    """Yields partition transactions that were judged to hang, and those that only a snapshot still holds open."""
+    """Yields partition transactions that were judged to hang."""
     hanging = [row for row in facts.unusual_transactions if row["judgement"] in (*_WHY, LATE)]
     new_copies = broker_versions.find_copies_at_least(facts, DESCRIBE_PRODUCERS)
     committers = {row["producer_id"] for row in hanging if row["topic"] == OFFSETS_TOPIC}
     commits = facts.read_rows(silver.COMMITTED_OFFSET, outcome=["pending"], producer_id=committers)
     pending = group_rows(commits, "copy", "offsets_partition", "producer_id")
     for row in add_deadlines(facts, hanging):
-        cost = _explain_cost(row, pending[row["copy"], row["partition"], row["producer_id"]])
-        yield _describe_hanging(row | {"cost": cost, "finds_offset": row["copy"] in new_copies})
-    for row in _find_snapshot_only(facts):
-        yield _describe_snapshot_only(row | {"finds_offset": row["copy"] in new_copies})
+        yield describe_hanging(
+            row,
+            pending[row["copy"], row["partition"], row["producer_id"]],
+            finds_offset=row["copy"] in new_copies,
+            is_redacted=facts.config.redact,
+        )
 
 
-def _explain_cost(row: Row, commits: list[Row]) -> str:
+def _list_undecided(facts: Facts) -> Iterator[str]:
+    """Names the open transactions that may hang, with one sentence for each step that decides some.
+
+    Of several copies of a partition the newest counts, because it shows what became of the others' transactions.
+    """
+    newest_ms: dict[int, int] = defaultdict(int)
+    for replica in facts.replicas:
+        newest_ms[replica.copy] = max(newest_ms[replica.copy], replica.read_until_ms or 0)
+    replayed = [replica for replica in facts.replicas if replica.is_replayed]
+    replayed.sort(key=lambda replica: (newest_ms[replica.copy], replica.copy))
+    newest = {(replica.topic, replica.partition): replica for replica in replayed}
+    by_step = defaultdict(set)
+    for row in facts.unusual_transactions:
+        if row["judgement"] in UNDECIDED:
+            topic, partition, offset = place = row["topic"], row["partition"], row["first_offset"]
+            log = newest[topic, partition]
+            if log.copy == row["copy"] or log.log_end_offset <= offset:
+                by_step[choose_deciding_step(facts, row)].add(place)
+    for step, places in sorted(by_step.items()):
+        names = ", ".join("{}-{}@{}".format(*place) for place in sorted(places)[:_PLACES_NAMED])
+        more = f" and {len(places) - _PLACES_NAMED:,} more" if len(places) > _PLACES_NAMED else ""
+        yield (
+            f"{MAY_HANG}: {names}{more} ({format_count(len(places), 'open transaction')} that no copied coordinator "
+            f"accounts for). To decide, {step}"
+        )
+
+
+def _explain_cost(row: Row, commits: Sequence[Row]) -> str:
     """Says what an abort costs: records, or in `__consumer_offsets` what the groups read again."""
     if row["topic"] != OFFSETS_TOPIC:
-        return fill(_COST, row)
+        uncounted = {None: _COST_OF_UNCOUNTED, 0: _COST_OF_DELETED}
+        return uncounted.get(row["record_count"]) or fill(_COST, row)
     names = [commit[column] for commit in commits for column in ("group_id", "topic")]
     if not names or not all(map(_PLAIN_NAME.fullmatch, names)):
         return _COST_OF_UNNAMED_COMMITS
@@ -219,18 +278,40 @@ def _explain_cost(row: Row, commits: list[Row]) -> str:
     )
 
 
-def _describe_hanging(row: Row) -> Finding:
+def describe_hanging(
+    row: Row, commits: Sequence[Row] = (), *, finds_offset: bool = True, is_redacted: bool = False
+) -> Finding:
+    """Makes the finding about an open row of `silver.partition_txn` with the texts of `add_deadlines`.
+
+    Args:
+        row: Its counts are None if they are unknown.
+        commits: Its pending rows of `silver.committed_offset`.
+        finds_offset: All brokers can find a transaction by its first offset.
+        is_redacted: The transactional id is a pseudonym.
+    """
     label = "owner_not_copied" if row["judgement"] == LATE else row["judgement"]
+    shown = (
+        "snapshot_only" if row["batch_count"] == 0 and row["judgement"] in _WITHOUT_OWNER else label
+    )
+    name = row["transactional_id"] or ""
     row = row | pick(row, producer_epoch="max_epoch", coordinator_epoch="coordinator_epoch_before")
+    row |= {"cost": _explain_cost(row, commits), "finds_offset": finds_offset, "why": _WHY[shown]}
+    row["has_true_id"] = bool(name) and not is_redacted and sanitise(name) == name
+    size = (
+        "{batch_count:batch|batches}, {record_count:record|records},"
+        if row["batch_count"]
+        else "records"
+    )
     return describe(
-        row | {"why": _WHY[label]},
-        label=label,
+        row,
+        label=shown,
         severity=rate_open_transaction(row["judgement"])[0],
+        certainty="consistent_with" if label == "owner_not_copied" else "proven",
         title="open transaction pins {topic}-{partition} at offset {first_offset}: {why}",
         explanation="Producer {producer_id} epoch {max_epoch} (transactional id {transactional_id}) wrote "
-        "{batch_count:batch|batches}, {record_count:record|records}, from offset {first_offset} on, and no marker "
-        "ends them: {why} ({reason}). read_committed consumers get nothing from "
-        "offset {first_offset} on. {deadline}",
+        + size
+        + " from offset {first_offset} on, and no marker ends them: {why} ({reason}). read_committed consumers get "
+        "nothing from offset {first_offset} on. {deadline}",
         advice=("{rescue} " if row["rescue"] else "") + _choose_advice(row, label),
         refuted_by="a __transaction_state record that lists the partition at that time, or the marker itself, in a "
         "file that was not copied or was copied earlier",
@@ -253,21 +334,23 @@ def _choose_abort(row: Row, otherwise: str = _ON_OLD_BROKERS) -> str:
 def _choose_advice(row: Row, label: str) -> str:
     """Chooses the template of the advice, by the reason of the judgement or else by the class."""
     is_offsets = row["topic"] == OFFSETS_TOPIC
-    abort, checked_abort = _choose_abort(row), _DESCRIBE + _choose_abort(row, _CHECK_ON_OLD_BROKERS)
+    check = _CHECK_OWNER if row["has_true_id"] else _CHECK_UNNAMED_OWNER
+    abort_owned = check + _choose_abort(row, _CHECK_ON_OLD_BROKERS)
+    abort_unowned = _CHECK_NO_OWNER + _choose_abort(row)
     never_ended = "{cost}" + _NEVER_APPLIED if is_offsets else _NEVER_SHOWN
     by_reason = {
         LOST_COMMIT: _KEEP_COMMITTED + ("" if is_offsets else _SAVE) + _KEEP_RUNNING,
-        LOST_COMMIT + SUCCEEDED: never_ended + abort,
-        LOST_ABORT: _LOST_ABORT + checked_abort,
-        LOST_ABORT + SUCCEEDED: _NEVER_ABORTED + abort,
-        LAST_EPOCH: _EPOCH_EXHAUSTED + _ABORT,
+        LOST_COMMIT + SUCCEEDED: never_ended + abort_unowned,
+        LOST_ABORT: _LOST_ABORT + abort_owned,
+        LOST_ABORT + SUCCEEDED: _NEVER_ABORTED + abort_unowned,
+        LAST_EPOCH: _EPOCH_EXHAUSTED + _CHECK_LAST_EPOCH + _ABORT,
     }
     by_class = {
-        "orphan_producer": "{cost}Run: " + abort,
-        "not_in_transaction": "{cost}First: " + checked_abort,
+        "orphan_producer": "{cost}First: " + abort_unowned,
+        "not_in_transaction": "{cost}First: " + abort_owned,
         "owner_not_copied": _DO_NOT_ABORT,
         "epoch_mismatch": "{cost}End the old client first: it is a zombie, and find-hanging misses it while the id "
-        "lists this partition. Then: " + checked_abort,
+        "lists this partition. Then: " + abort_owned,
         "prepare_stuck": "Do not abort by hand: the outcome is decided. Bring the partition's leader back, then "
         "restart the broker that leads the coordinator's partition: it resends the markers on loading. "
         + _COORDINATOR,
@@ -277,64 +360,6 @@ def _choose_advice(row: Row, label: str) -> str:
     if (row["reason"] or "").endswith(MAYBE_COMMITTED):
         return (_MAYBE_APPLIED if is_offsets else _MAYBE_COMMITTED) + by_class[label]
     return by_reason.get(row["reason"]) or by_class[label]
-
-
-def _find_snapshot_only(facts: Facts) -> list[Row]:
-    """Finds transactions that the snapshot at the log end holds open below the log start, and that nobody owns."""
-    segments, coverage = group_rows(facts.segments, "replica_id"), facts.coverage
-    log_ranges = {}
-    for replica in facts.replicas:
-        starts = {segment["first_offset"] for segment in segments[replica.replica_id]} - {None}
-        log_start = max(min(starts, default=replica.log_end_offset), replica.log_start_offset or 0)
-        if replica.is_replayed and log_start > 0:
-            log_ranges[replica.replica_id] = log_start, replica.log_end_offset
-
-    def is_open_below_start(entry: Row) -> bool:
-        start, end = log_ranges[entry["replica_id"]]
-        first_offset = entry["current_txn_first_offset"]
-        return first_offset is not None and first_offset < start and entry["end_offset"] == end
-
-    columns = ("replica_id", "end_offset", *SnapshotEntry._fields)
-    candidates = select_details(
-        bronze.SIDECAR, columns, log_ranges, is_open_below_start, entry_kind="producer_snapshot"
-    )
-    entries = facts.read_table(candidates).to_pylist()
-    for entry in entries:
-        replica = facts.replica_by_id[entry["replica_id"]]
-        entry |= replica._asdict() | pick(entry, first_offset="current_txn_first_offset")
-        # A coordinator that was not read beyond the end of the replica may own the transaction.
-        entry["is_judged"] = is_behind(
-            replica.read_until_ms,
-            coverage.partitions[replica.copy, replica.topic, replica.partition],
-            coverage.everything.get(replica.copy, NO_COORDINATOR),
-            coverage.tolerances,
-        )
-    key = ("copy", "topic", "partition", "producer_id")
-    producer_ids = {entry["producer_id"] for entry in entries}
-    owned = facts.read_rows(
-        silver.TRANSACTION_PARTITION, key, status=_OWNED_STATUSES, producer_id=producer_ids
-    )
-    explained = group_rows(
-        [*owned, *(row for row in facts.unusual_transactions if row["is_open"])], *key
-    )
-    return [entry for entry in entries if itemgetter(*key)(entry) not in explained]
-
-
-def _describe_snapshot_only(row: Row) -> Finding:
-    return describe(
-        row,
-        label="snapshot_only",
-        severity="critical" if row["is_judged"] else "info",
-        certainty="proven" if row["is_judged"] else "consistent_with",
-        title="only a producer snapshot holds a transaction of {topic}-{partition} open",
-        explanation="The snapshot at offset {end_offset} holds a transaction of producer {producer_id} open "
-        "since offset {current_txn_first_offset}, which the log no longer has. The LSO is clamped to the "
-        "log start; consumers see nothing newer.",
-        advice=_choose_abort(row) if row["is_judged"] else _DO_NOT_ABORT,
-        refuted_by="a transaction of its owner that lists the partition; a batch or marker of this "
-        "producer at or above the log start",
-        **pick(row, "topic", "partition", "producer_id", "producer_epoch", "first_offset"),
-    )
 
 
 def _get_cause_key(finding: Row) -> tuple[Any, ...] | None:
@@ -352,6 +377,7 @@ DETECTOR = Detector(
     ending=ENDS_WITH_MARKER,
     not_in_id=("class", "transactional_id"),
     cause_rank=0,
+    doubts={"open transactions that may hang": _list_undecided},
     get_cause_key=_get_cause_key,
     kafka_issues={"prepare_stuck": (6052, 9749, 9777, 16352, 17877)},
 )

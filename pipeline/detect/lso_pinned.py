@@ -75,8 +75,13 @@ def find(facts: Facts) -> Iterator[Finding]:
     rows.sort(key=itemgetter("first_offset"))
     by_replica = group_rows(add_deadlines(facts, rows), "replica_id")
     # DeleteRecords or retention may have passed the beginning of the transaction.
+    segments = group_rows(facts.segments, "replica_id")
     stable_offsets = {
-        key: max(oldest["first_offset"], facts.replica_by_id[key].log_start_offset or 0)
+        key: max(
+            oldest["first_offset"],
+            facts.replica_by_id[key].log_start_offset or 0,
+            min(segment["base_offset"] for segment in segments[key]),
+        )
         for key, (oldest, *_) in by_replica.items()
     }
     records, sizes = _measure_waiting(facts, stable_offsets)
@@ -147,7 +152,8 @@ def _describe_pin(facts: Facts, row: Row, lso: int) -> Finding:
     severity, certainty = rate_open_transaction(row["judgement"])
     since_ms = row["after_ms"] if row["first_append_ms"] is None else row["first_append_ms"]
     until_ms = replica.read_until_ms or 0
-    if not (replica.may_end_early or replica.is_one_instant):
+    log = facts.coverage.partitions[replica.copy, replica.topic, replica.partition]
+    if log.is_current and not (replica.may_end_early or replica.is_one_instant):
         until_ms = max(until_ms, facts.config.copy_started_ms or 0)
     title, *sentences = _explain_wait(row, lso, replica.log_end_offset)
     if since_ms is not None and until_ms > since_ms:
@@ -164,13 +170,16 @@ def _describe_pin(facts: Facts, row: Row, lso: int) -> Finding:
         sentences.append(
             f"Tiered storage copies no segment that reaches offset {lso}: these stay on the broker's disk."
         )
+    wait = (
+        f"Do not abort. It may hang; to decide, {row['step']}. {_UNTIL}" if row["step"] else _WAIT
+    )
     return Finding(
         label="pinned",
         severity=severity,
         certainty=certainty,
         title=title,
         explanation=" ".join(sentences),
-        advice=(row["rescue"] or _WAIT) if severity == "info" else _END_IT,
+        advice=(row["rescue"] or wait) if severity == "info" else _END_IT,
         producer_epoch=row["max_epoch"],
         last_offset=replica.log_end_offset - 1,
         first_timestamp_ms=since_ms,

@@ -46,7 +46,7 @@ from pipeline.detect.common.finding import (
     pick_marker,
 )
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
-from pipeline.replay.markers.torn import LATE_COPY, SKIPPED
+from pipeline.replay.markers.torn import ABORTED_BY_HAND, LATE_COPY, SKIPPED
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.silver.joins import Query
 from pipeline.text import format_count
@@ -180,7 +180,7 @@ def _describe_missing(row: Row) -> Finding:
 
 
 def _describe_marker(row: Row, label: str) -> Finding:
-    is_foreign = row["reason"] in (LATE_COPY, SKIPPED)
+    is_foreign = row["reason"] in (LATE_COPY, SKIPPED, ABORTED_BY_HAND)
     advice = _choose_foreign_advice(row, label) if is_foreign else _COMPARE
     explanation = (
         "{kind} marker of producer {producer_id} epoch {marker_epoch} at offset {marker_offset} of "
@@ -229,8 +229,9 @@ def _choose_foreign_advice(row: Row, label: str) -> str:
             action = "Let the application abort the rest, and send all of it again."
     if row["topic"] == OFFSETS_TOPIC:
         action = effect_on_groups + "check the committed offsets of this application's groups."
-    if row["reason"] == LATE_COPY:
-        return "The records at offsets {first_offset}..{last_offset}" + fate + action + _LATE
+    if row["reason"] != SKIPPED:
+        cause = _LATE if row["reason"] == LATE_COPY else " " + _COMPARE
+        return "The records at offsets {first_offset}..{last_offset}" + fate + action + cause
     records = "The records of that transaction, from offset {first_offset} on,"
     return f"{records}{fate}{action} {SKIPPED_PARTITION}"
 

@@ -13,6 +13,7 @@ import numpy as np
 from pipeline.replay.columns import Longs
 from pipeline.replay.coordinator.activity import CoordinatorActivity, compute_known_until_ms
 from pipeline.replay.version_bounds import LONG_SCAN_MS
+from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 
 NEVER = -(2**62)
 """A time before every event: history is complete."""
@@ -36,10 +37,9 @@ class Tolerances(NamedTuple):
         """Grace plus clock skew: how much later a file has to reach before an absence in it counts."""
         return self.marker_grace_ms + self.clock_skew_ms
 
-    def was_read_beyond(self, event_ms: int, read_until_ms: int) -> bool:
-        """Whether a file was read so far, or copied so late, that it would hold what follows an event."""
-        copied_ms = NEVER if self.copy_started_ms is None else self.copy_started_ms
-        return event_ms + self.patience_ms <= max(read_until_ms, copied_ms)
+    def was_read_beyond(self, event_ms: int, *until_ms: int) -> bool:
+        """Whether a file that reaches the latest of these times would hold what follows an event."""
+        return event_ms + self.patience_ms <= max(until_ms)
 
 
 class CoordinatorCoverage(NamedTuple):
@@ -54,6 +54,7 @@ class CoordinatorCoverage(NamedTuple):
         settled_until_ms: Like `read_until_ms`, for rules that need grace and clock skew to pass.
         lacks_segment: A segment before `frontier_ms` is missing or damaged. The cleaner keeps the last record of each
             id, but such a segment may have held it.
+        copied_ms: See `PartitionCoverage`, also for `is_current`.
     """
 
     read_until_ms: int
@@ -62,6 +63,8 @@ class CoordinatorCoverage(NamedTuple):
     is_read: bool
     settled_until_ms: int
     lacks_segment: bool = False
+    copied_ms: int = NEVER
+    is_current: bool = True
 
 
 class EarlierEnd(NamedTuple):
@@ -74,6 +77,22 @@ class EarlierEnd(NamedTuple):
 
     offset: int
     copied_ms: int
+
+
+class ProducerState(NamedTuple):
+    """What the brokers knew at an offset from which the log is unbroken.
+
+    Attributes:
+        entries: The producers whose open transaction begins below the complete history.
+        disputed: The first offsets of those that only some replicas hold open.
+    """
+
+    offset: int
+    entries: tuple[SnapshotEntry, ...] = ()
+    disputed: frozenset[int] = frozenset()
+
+    def holds_open(self, first_offset: int) -> bool:
+        return any(entry.current_txn_first_offset == first_offset for entry in self.entries)
 
 
 class PartitionCoverage(NamedTuple):
@@ -91,6 +110,11 @@ class PartitionCoverage(NamedTuple):
         earlier: Where it ended in an earlier copy, if that is known.
         quiet_since_ms: Its newest time by any clock, where a checkpoint shows that all of it was written before the
             copied logs of the coordinators end; else None.
+        copied_ms: A replica that was current at this time was copied after it, so it counts as read until then.
+        is_current: A copied replica is shown to have been in sync when the copy was taken.
+        seen_ms: The log was probably copied after this time. That is enough for a doubt, but not for a finding.
+        unbroken_offset: The files hold every batch from here on, also below the log start.
+        state: Its newest producer snapshot, if its history is cut.
     """
 
     history_start_offset: int
@@ -103,6 +127,11 @@ class PartitionCoverage(NamedTuple):
     broker_until_ms: int = NEVER
     earlier: EarlierEnd | None = None
     quiet_since_ms: int | None = None
+    copied_ms: int = NEVER
+    is_current: bool = True
+    seen_ms: int = NEVER
+    unbroken_offset: int = 0
+    state: ProducerState | None = None
 
 
 NOT_COPIED = PartitionCoverage(0, NEVER, False, False)
@@ -151,22 +180,3 @@ def compute_certain_until(
         times = np.sort(np.concatenate((times, np.array(stamps, np.int64))))
     proven_ms = compute_known_until_ms(times, margin_ms)
     return NEVER if proven_ms is None else min(until_ms, proven_ms)
-
-
-def is_behind(
-    until_ms: int | None,
-    partition: PartitionCoverage,
-    coordinator: CoordinatorCoverage,
-    tolerances: Tolerances,
-) -> bool:
-    """Whether all coordinators were read beyond `until_ms`, the latest time that a broker stamped in a partition.
-
-    If so, data in that partition that no coordinator lists have no owner.
-    """
-    if not coordinator.is_read:
-        return False
-    if partition.is_one_instant and coordinator.read_until_ms == ALWAYS:
-        return True
-    return (
-        until_ms is not None and coordinator.settled_until_ms >= until_ms + tolerances.patience_ms
-    )

@@ -274,7 +274,16 @@ class _TxnJudge:
             partition=partition.coverage,
             coordinator=partition.get_coordinator(txns.coordinator_partition[txn]),
             tolerances=partition.tolerances,
+            unmatched_ms=None if closing else self._find_unmatched_before(txn),
         )
+
+    def _find_unmatched_before(self, txn: int) -> int | None:
+        """Returns the time of the producer's previous marker, if that is newer than the copied coordinator log."""
+        txns, markers = self._partition.txns, self._partition.markers
+        if not txn or txns.producer_id[txn - 1] != txns.producer_id[txn]:
+            return None
+        marker = markers.offset.searchsorted(txns.marker_offset[txn - 1])
+        return to_optional(markers.ms[marker]) if self._alignments[marker] == "in_flight" else None
 
     def _describe_marker(self, marker: int) -> ClosingMarker:
         partition, row, alignment = self._partition, self._matches[marker], self._alignments[marker]

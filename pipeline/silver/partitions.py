@@ -19,13 +19,14 @@ import pyarrow.compute as pc
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.replay.columns import Longs
 from pipeline.replay.combined import number_combinations
-from pipeline.replay.coverage import Coverage, PartitionCoverage
+from pipeline.replay.coverage import NOT_COPIED, Coverage, PartitionCoverage
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
 from pipeline.silver import arrow_shuffle
 from pipeline.silver.alignment import judge_partition
 from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
 from pipeline.silver.joins import ShareReader
+from pipeline.silver.open_at_snapshot import read_producer_states, restore_open
 from pipeline.silver.run import Run, count_tasks, sum_by_replica
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
@@ -106,8 +107,9 @@ def plan_job(run: Run) -> Job:
         return Routed(expected, share_numbers[numbers], _EXPECTED_PLACE)
 
     shares = [_Share(group, {}) for group in groups]
+    states = read_producer_states(run.to_facts())
     for key, coverage in run.coverage.partitions.items():
-        shares[find_share(key)].coverage[key] = coverage
+        shares[find_share(key)].coverage[key] = coverage._replace(state=states.get(key))
     sources = [
         arrow_shuffle.route_by_replica(
             bronze.BATCH, INPUT, groups, run.ingested.keep_from, select_producers
@@ -160,15 +162,21 @@ def _judge_share(
             txns[name] = pa.repeat(pa.scalar(value, _PLACE.field(name).type), len(txns["is_open"]))
         return judge_partition(key, pa.table(txns), expected.pop(key, _NONE_EXPECTED), coverage)
 
+    def replay(replica: ReplicaFacts, batches: Iterable[Pack]) -> Iterator[pa.RecordBatch]:
+        key, is_offsets = _get_key(replica), replica.topic == OFFSETS_TOPIC
+        log = share.coverage[key]
+        txns = build_partition_txns(batches, log.history_start_offset, is_offsets, log)
+        return judge(key, replica.replica_id, txns)
+
+    without_batches = dict(enumerate(share.replicas))
     for place, place_packs in groupby(packs, attrgetter("place")):
         if place == _EXPECTED_PLACE:
             expected.update(_split_by_partition(place_packs))
-            continue
-        replica = share.replicas[place]
-        txns = build_partition_txns(
-            place_packs, replica.history_start_offset, replica.topic == OFFSETS_TOPIC
-        )
-        yield from judge(_get_key(replica), replica.replica_id, txns)
+        else:
+            yield from replay(without_batches.pop(place), place_packs)
+    for replica in without_batches.values():
+        if (state := share.coverage[_get_key(replica)].state) and state.entries:
+            yield from replay(replica, ())
     for key in sorted(expected):
         yield from judge(key, 0, NO_PARTITION_TXNS)
 
@@ -181,13 +189,18 @@ def _split_by_partition(packs: Iterable[Pack]) -> Iterator[tuple[Key, pa.Table]]
 
 
 def build_partition_txns(
-    packs: Iterable[Pack], history_start_offset: int, is_offsets: bool
+    packs: Iterable[Pack],
+    history_start_offset: int,
+    is_offsets: bool,
+    log: PartitionCoverage = NOT_COPIED,
 ) -> dict[str, pa.Array]:
     """Returns the columns of one replica's partition transactions, which are not judged yet."""
     builder = PartitionTransactionBuilder(history_start_offset, is_offsets)
     for batches in arrow_shuffle.merge_packs(packs):
         builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
-    arrays = builder.finish()
+    arrays = restore_open(
+        builder.finish(), log.state.entries if log.state else (), log.unbroken_offset
+    )
     txn_first, data_first = arrays.pop("txn_first_offset"), arrays.pop("data_first_offset")
     arrays["first_offset"] = np.where(txn_first != HIGH, txn_first, data_first)
     arrays["max_epoch_before"][arrays["max_epoch_before"] < 0] = LOW

@@ -35,6 +35,7 @@ class Ending(NamedTuple):
         key: Columns in which row and finding are equal.
         offset: The column of the row that equals the finding's `first_offset`.
         label: The class of findings that end this way; None for all classes.
+        is_later: That column is greater instead. This holds even if the finding's own offset was deleted.
     """
 
     table: Table
@@ -42,6 +43,7 @@ class Ending(NamedTuple):
     key: tuple[str, ...]
     offset: str
     label: str | None = None
+    is_later: bool = False
 
 
 class Cause(NamedTuple):

@@ -11,7 +11,8 @@ from pyarrow.compute import field
 from pipeline.detect.common.detector import Cause, Ending
 from pipeline.replay.application import FLINK, identify_application
 from pipeline.replay.coordinator.transaction_state import ONGOING
-from pipeline.replay.markers.txn_judgement import LAST_EPOCH
+from pipeline.replay.coverage import NO_COORDINATOR, NOT_COPIED
+from pipeline.replay.markers.txn_judgement import BROKEN_LOG, DISPUTED, LAST_EPOCH, UNACCOUNTED
 from pipeline.silver.facts import Facts, Row
 from pipeline.text import format_span
 from schemas import silver
@@ -27,11 +28,14 @@ HANGING = (
 """Judgements of `hanging_transaction` that are critical and proven."""
 LATE = "owner_not_copied_late"
 """Judgement of a transaction whose owner is not in the copy, and that is older than any timeout allows."""
+UNDECIDED = (UNACCOUNTED, "owner_not_copied", LATE)
+"""Judgements of a transaction that may hang. No run passes with one."""
 ENDS_WITH_MARKER = Ending(
     silver.PARTITION_TXN,
     field("marker_offset").is_valid(),
     key=("topic", "partition", "producer_id"),
-    offset="first_offset",
+    offset="marker_offset",
+    is_later=True,
 )
 SKIPPED_PARTITION = (
     "From 4.3.0 on (open in 4.4.0) a coordinator skips a partition that has no leader at that moment (KAFKA-20734): "
@@ -39,6 +43,7 @@ SKIPPED_PARTITION = (
 )
 _ONGOING = ("open", "past_deadline")
 """Judgements of a transaction that its coordinator holds open, so that its producer can still commit it."""
+_SECOND_COPY = "take a second copy at least a minute later and audit it into the same --output"
 _RESTORE = (
     "The transactional id looks like Flink's. If the job is down, first restore the job from its checkpoint; an abort "
     "loses these records if the checkpoint includes them."
@@ -64,10 +69,11 @@ INSIDE_HANGING_TRANSACTION = Cause(
 
 
 def add_deadlines(facts: Facts, rows: Sequence[Row]) -> list[Row]:
-    """Adds two texts to open rows of `silver.partition_txn`.
+    """Adds three texts to open rows of `silver.partition_txn`.
 
     `deadline` is a sentence for the explanation. `rescue` is advice that saves the records of a Flink job, which does
-    not send them again; it is empty unless a restored job could still commit them.
+    not send them again; it is empty unless a restored job could still commit them. `step` decides whether the
+    transaction hangs, and is empty if the copy does.
     """
     key = ("copy", "transactional_id", "producer_id")
     ongoing = facts.read_rows(
@@ -87,15 +93,43 @@ def add_deadlines(facts: Facts, rows: Sequence[Row]) -> list[Row]:
             row["transactional_id"] or "", facts.config.health.application_pattern
         )
         can_commit = is_ongoing and row["reason"] != LAST_EPOCH and row["topic"] != OFFSETS_TOPIC
-        deadline = _explain_deadline(
+        deadline = explain_deadline(
             row["judgement"], newest.get(itemgetter(*key)(row)) if is_ongoing else None
         )
         rescue = _RESTORE if can_commit and owner.framework == FLINK else ""
-        extended.append(row | {"deadline": deadline, "rescue": rescue})
+        step = choose_deciding_step(facts, row) if row["judgement"] in UNDECIDED else ""
+        extended.append(row | {"deadline": deadline, "rescue": rescue, "step": step})
     return extended
 
 
-def _explain_deadline(judgement: str | None, transaction: Row | None) -> str:
+def choose_deciding_step(facts: Facts, row: Row) -> str:
+    """Returns the one step that decides whether an open row of `silver.partition_txn` hangs."""
+    coverage, copy = facts.coverage, row["copy"]
+    log = coverage.partitions.get((copy, row["topic"], row["partition"]), NOT_COPIED)
+    everything = coverage.everything.get(copy, NO_COORDINATOR)
+    coordinator = coverage.coordinators.get((copy, row["coordinator_partition"]), everything)
+    if row["reason"] == BROKEN_LOG:
+        return "copy the whole folder of the partition and audit again"
+    if not coordinator.is_read or coordinator.lacks_segment:
+        return "copy every partition of __transaction_state, from all brokers, and audit again"
+    if not (coordinator.is_current and log.is_current):
+        return "copy all brokers, with __cluster_metadata, and audit again, because a copied replica may be out of sync"
+    earlier, was_read_beyond = log.earlier, coverage.tolerances.was_read_beyond
+    was_seen_twice = (
+        earlier is not None
+        and row["first_offset"] < earlier.offset
+        and was_read_beyond(earlier.copied_ms, min(coordinator.copied_ms, log.copied_ms))
+    )
+    if was_seen_twice or row["reason"] == DISPUTED:
+        return "ask the running cluster with the command `blocked`"
+    if facts.config.copy_started_ms is not None:
+        return _SECOND_COPY
+    if row["after_ms"] is not None and was_read_beyond(row["after_ms"], log.seen_ms):
+        return "audit this copy again with --copy-started and the time at which copying began"
+    return _SECOND_COPY + (" with --copy-started" if earlier else "")
+
+
+def explain_deadline(judgement: str | None, transaction: Row | None) -> str:
     if judgement in HANGING and judgement not in _ONGOING:
         return "It has no deadline: no timeout will end it."
     if transaction is not None and transaction["txn_timeout_ms"] == TWO_PHASE_TIMEOUT_MS:

@@ -31,9 +31,6 @@ def find_provable_markers(
     markers, skew_ms = alignment.markers, alignment.skew_ms
     is_provable = is_evidence.copy()
     unproven = alignment.find_unexplained(is_evidence)
-    if tolerances.copy_started_ms is not None:
-        is_recent = markers.ms + tolerances.patience_ms > tolerances.copy_started_ms
-        unproven = unproven[(is_recent | is_set_back(markers.ms, skew_ms))[unproven]]
     for partition in set(markers.coordinator_partition[unproven].tolist()):
         coordinator = get_coordinator(partition)
         if coordinator.read_until_ms == ALWAYS:
@@ -43,7 +40,9 @@ def find_provable_markers(
         completed = matched[alignment.expected.end_ms[alignment.matches[matched]] != OPEN_END]
         last_certain = find_last_certain(alignment, alignment.matches[completed])
         proven_until = -1 if last_certain is None else completed[last_certain]
-        for marker in unproven[is_same_coordinator[unproven] & (unproven > proven_until)]:
+        is_recent = markers.ms + tolerances.patience_ms > coordinator.copied_ms
+        needs_proof = is_same_coordinator & (is_recent | is_set_back(markers.ms, skew_ms))
+        for marker in unproven[needs_proof[unproven] & (unproven > proven_until)]:
             count_before = np.searchsorted(completed, marker)
             is_provable[marker] = count_before > 0 and _has_written_past(
                 coordinator, alignment, marker, completed[count_before - 1]

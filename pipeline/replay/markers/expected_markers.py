@@ -165,6 +165,8 @@ class MarkerJudge(NamedTuple):
         in the partition has to confirm it, which works only if the event's clock was not set back.
         """
         was_read_beyond = self.tolerances.was_read_beyond
+        if was_read_beyond(event_ms, self.partition.copied_ms):
+            return True
         if not was_read_beyond(event_ms, self.partition.read_until_ms):
             return False
         if self.partition.read_until_ms == ALWAYS or self.partition.stamps or activity is None:

@@ -85,7 +85,7 @@ class Partition:
         self._get_transactional_id, self._all_coverage = get_transactional_id, coverage
         self.coverage = coverage.partitions.get(key, NOT_COPIED)
         self.tolerances = coverage.tolerances
-        if self.coverage.may_end_early:
+        if self.coverage.may_end_early or not self.coverage.is_current:
             self.tolerances = self.tolerances._replace(copy_started_ms=None)
         ended = np.flatnonzero(txns.marker_offset != NONE)
         self.txn_of_marker = order = ended[np.argsort(txns.marker_offset[ended], kind="stable")]
@@ -130,8 +130,9 @@ class Partition:
 
         next_marker = np.searchsorted(offsets, txns.first_offset)
         is_stamped &= txns.is_open > 0
+        has_first_batch = txns.first_offset >= coverage.unbroken_offset
         self.before_ms = np.where(
-            is_stamped, txns.first_append_ms, take_or_none(times, next_marker - 1)
+            is_stamped & has_first_batch, txns.first_append_ms, take_or_none(times, next_marker - 1)
         )
         after_ms = np.append(times, OPEN_END)[next_marker]
         np.minimum(after_ms, txns.first_append_ms, out=after_ms, where=is_stamped)

@@ -7,26 +7,34 @@ A marker ends all open records of its producer in the partition, whichever trans
   it, because its epoch is the producer's present one (KAFKA-19446, KIP-1228).
 * The transaction's own marker never came, because its coordinator took a partition without a leader for a deleted one
   (KAFKA-20734). Its records wait for the producer's next marker.
+
+An operator's abort of a live transaction does the same. The coordinator does not learn of it, and commits the rest.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from pipeline.replay.columns import Longs, group_row_numbers
-from pipeline.replay.markers.alignment import COMMIT
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
+from pipeline.replay.markers.alignment import ABORT, COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 from pipeline.replay.markers.intervals import NONE
 from pipeline.replay.markers.partition import Partition
 
 LATE_COPY = "the marker before it was sent again and came late"
 SKIPPED = "its own marker never came, and the next one of its producer ended its records"
+ABORTED_BY_HAND = (
+    "the coordinator did not send this ABORT, and committed the transaction afterwards"
+)
 _SURPLUS = ("resent", "unexpected", "torn")
 """Alignments of markers that no transaction of the coordinator needs."""
+_UNNEEDED = (*_SURPLUS, "manual_abort", "in_flight")
+"""Alignments that an operator's ABORT may have got."""
 
 
 class ForeignMarker(NamedTuple):
@@ -60,7 +68,46 @@ def find_foreign_markers(
         rows = partition.select_by_producer(producer_ids[markers[0]])
         foreign += _find_late_copies(partition, rows, markers[is_surplus[markers]])
         foreign += _find_skipped(partition, rows, markers, alignments)
-    return foreign
+    known = {found.marker for found in foreign}
+    by_hand = _find_aborted_by_hand(partition, alignments, ends_records)
+    return foreign + [found for found in by_hand if found.marker not in known]
+
+
+def _find_aborted_by_hand(
+    partition: Partition, alignments: NDArray[np.object_], ends_records: Mask
+) -> Iterator[ForeignMarker]:
+    """Finds ABORT markers of no transaction that came after a transaction began, and before its COMMIT marker.
+
+    The coordinator's log holds that whole transaction, so it need not go on after it.
+    """
+    txns, markers, expected = partition.txns, partition.markers, partition.expected
+    get_offset = expected.transaction_offset.item
+    aborts = np.flatnonzero(ends_records & (markers.type == ABORT))
+    for marker in aborts[np.isin(alignments[aborts], _UNNEEDED)].tolist():
+        # The partition transactions of a producer follow each other.
+        txn, producer_id = partition.txn_of_marker[marker] + 1, markers.producer_id[marker]
+        if txn == len(txns.producer_id) or txns.producer_id[txn] != producer_id:
+            continue
+        commit = markers.offset.searchsorted(txns.marker_offset[txn])
+        if txns.marker_type[txn] != COMMIT or alignments[commit] != "aligned":
+            continue
+        row = partition.alignment.matches[commit]
+        if (
+            expected.added_ms[row] == NONE
+            or expected.producer_epoch[row] != txns.max_epoch[txn - 1]
+        ):
+            continue
+        rows = partition.select_by_producer(producer_id)
+        before = rows[: bisect_left(rows, expected.transaction_offset[row], key=get_offset)][-1:]
+        if (partition.alignment.first_marker[before] < 0).any() and expected.outcome[
+            before
+        ] == ABORT:
+            continue  # It may be the marker of that transaction, on a clock that jumped.
+        earliest_ms, latest_ms = partition.get_coordinator_time(marker)
+        # A client commits only when its records are acknowledged. If the COMMIT ends none, the ABORT did.
+        is_empty = txns.first_offset[txn] == NONE and not partition.is_offsets
+        if expected.added_ms[row] <= (latest_ms if is_empty else earliest_ms):
+            yield ForeignMarker(marker, row, "torn", ABORTED_BY_HAND)
 
 
 def _find_late_copies(partition: Partition, rows: Longs, surplus: Longs) -> Iterator[ForeignMarker]:

@@ -1,7 +1,7 @@
 """Judges a partition transaction: who owns it if it is open, and whether it was written outside a transaction.
 
 A record that is present is proof; a missing one rarely is. What cannot be judged is `in_flight` or `context`, which
-means neither clean nor faulty.
+means neither clean nor faulty. Open records that may hang are `unaccounted`, and no run passes with them.
 """
 
 from __future__ import annotations
@@ -34,7 +34,15 @@ LAST_EPOCH = f"it was begun at the last producer epoch, {MAX_EPOCH}"
 Their coordinator has no epoch left to fence it with (Kafka: `TransactionMetadata.prepareFenceProducerEpoch`,
 KAFKA-20090).
 """
-_NOT_FAR_ENOUGH = "files do not reach far enough beyond it"
+UNACCOUNTED = "unaccounted"
+"""No transaction of the coordinator explains why the records are open, but the copy does not prove that they hang."""
+DISPUTED = "only some replicas of the partition still hold it open"
+BROKEN_LOG = "a later part of the partition, which may hold its marker, is missing"
+_NOT_FAR_ENOUGH = (
+    "no transaction lists it, but it may have begun after the copied coordinator log ends"
+)
+_CUT = "begins below the partition's complete history"
+_OLDER_FILE = "the coordinator's file is older than the data"
 
 
 class OwnerState(NamedTuple):
@@ -89,6 +97,7 @@ class PartitionTransaction(NamedTuple):
         marker: None if the records are open.
         transactions: Transactions of its producer that list the partition, in log order.
         coordinator: The coverage of the owner's coordinator partition; without an owner, of all together.
+        unmatched_ms: The time of the producer's previous marker, if the copied coordinator log ends before it.
     """
 
     first_offset: int
@@ -105,14 +114,33 @@ class PartitionTransaction(NamedTuple):
     partition: PartitionCoverage
     coordinator: CoordinatorCoverage
     tolerances: Tolerances
+    unmatched_ms: int | None = None
 
     def judge(self) -> Judgement:
         """Returns the columns of `silver.partition_txn` that classify it."""
-        if self.first_offset < self.partition.history_start_offset:
-            label = None if self.marker else "context"
-            return Judgement(label, "begins below the partition's complete history")
+        if self._is_cut():
+            return Judgement(None, _CUT) if self.marker else self._judge_cut()
         result = self._judge_closed(self.marker) if self.marker else self._judge_open()
         return result._replace(zombie="after_fence") if self._is_zombie() else result
+
+    def _is_cut(self) -> bool:
+        return self.first_offset < self.partition.history_start_offset
+
+    def _judge_cut(self) -> Judgement:
+        """It is still open if a later snapshot says so, or without one, if no batch after it is missing."""
+        state = self.partition.state
+        if state is not None and self.first_offset < state.offset:
+            if not state.holds_open(self.first_offset):
+                return Judgement("context", _CUT)
+        elif self.first_offset < self.partition.unbroken_offset:
+            return Judgement(UNACCOUNTED, BROKEN_LOG)
+        label, reason, *_ = self._judge_open()
+        if label == "in_flight" or (label == "open" and not self.coordinator.is_current):
+            # Without the markers before it, nothing shows that the listed transaction is its own.
+            return Judgement(UNACCOUNTED, f"its first batch is deleted; {reason}")
+        if label != "open" and state is not None and self.first_offset in state.disputed:
+            return Judgement(UNACCOUNTED, DISPUTED)
+        return Judgement(label, reason)
 
     def _is_zombie(self) -> bool:
         """Whether it has two epochs, or the marker of a later epoch closed it.
@@ -174,7 +202,10 @@ class PartitionTransaction(NamedTuple):
                     # Either it has its marker and does not own these records, or no marker will come for them.
                     doubtful_outcomes.add(expected.outcome)
                     continue
-            return self._judge_listed(expected)
+            result = self._judge_listed(expected)
+            if result.judgement in ("open", "in_flight") and (doubt := self._doubt(expected)):
+                return Judgement(UNACCOUNTED, doubt)
+            return result
         owner_ms = (self.owner.append_ms if self.owner else None) or NEVER
         is_owner_recent = self.owner is not None and owner_ms >= self.coordinator.frontier_ms
         if self.coordinator.lacks_segment and not is_owner_recent and not self._is_history_known():
@@ -185,6 +216,25 @@ class PartitionTransaction(NamedTuple):
             if self.owner
             else self._judge_unowned()
         )
+
+    def _doubt(self, expected: ExpectedMarker) -> str | None:
+        """Says why a transaction that lists the partition does not explain that the records are still open."""
+        tolerances = self.tolerances
+        seen_ms = min(self.partition.seen_ms, tolerances.as_of_ms or ALWAYS)
+        if expected.state != ONGOING:
+            decided_ms = expected.complete_ms or expected.prepare_ms or ALWAYS
+            is_due = expected.status == "missing" or tolerances.was_read_beyond(decided_ms, seen_ms)
+            return (
+                "its transaction was decided long before, but no marker follows" if is_due else None
+            )
+        listed_ms = expected.listed_ms or ALWAYS
+        if (self.unmatched_ms or NEVER) > listed_ms - tolerances.clock_skew_ms:
+            return _OLDER_FILE
+        if self._is_one_instant() or expected.txn_timeout_ms == TWO_PHASE_TIMEOUT_MS:
+            return None
+        aborted_ms = listed_ms + expected.txn_timeout_ms + tolerances.abort_scan_ms
+        is_due = tolerances.was_read_beyond(aborted_ms, seen_ms)
+        return "the transaction that lists it should have timed out" if is_due else None
 
     def _judge_listed(self, expected: ExpectedMarker) -> Judgement:
         if expected.state == ONGOING:
@@ -231,7 +281,7 @@ class PartitionTransaction(NamedTuple):
             return self._judge_not_copied("its coordinator partition is not in the copy")
         is_older = owner.producer_epoch is not None and owner.producer_epoch < self.max_epoch
         if owner.is_current and is_older:
-            return Judgement("in_flight", "the coordinator's file is older than the data")
+            return Judgement(UNACCOUNTED, _OLDER_FILE)
         # A log that is complete from offset 0 holds every transaction of a past epoch. That needs no clock.
         if not (owner.is_past(self.max_epoch) and self.coordinator.frontier_ms == NEVER):
             if not self._would_show_owner():
@@ -258,10 +308,10 @@ class PartitionTransaction(NamedTuple):
         return Judgement("orphan_producer", "no transactional id holds the producer id")
 
     def _judge_undecided(self, reason: str) -> Judgement:
-        """It is in flight, unless it is open for longer than allowed. Then the owner's log was copied too early."""
+        """It may have just begun, unless it is open for longer than allowed."""
         result = self._judge_not_copied(reason)
         is_late = result.judgement == "owner_not_copied_late"
-        return result if is_late else Judgement("in_flight", reason)
+        return result if is_late else Judgement(UNACCOUNTED, reason)
 
     def _judge_not_copied(self, reason: str) -> Judgement:
         seen_open_ms = max(self.last_ms or NEVER, self.tolerances.copy_started_ms or NEVER)
@@ -283,7 +333,7 @@ class PartitionTransaction(NamedTuple):
             return True
         if self.after_ms is None:
             # The checkpoint's order is the proof. The time may be a client's, so it can only hold the finding back.
-            quiet_ms = partition.quiet_since_ms
+            quiet_ms = partition.quiet_since_ms if self.coordinator.is_current else None
             return quiet_ms is not None and was_read_beyond(quiet_ms, settled_ms)
         earlier = partition.earlier
         if (
@@ -292,7 +342,13 @@ class PartitionTransaction(NamedTuple):
             and was_read_beyond(earlier.copied_ms, settled_ms)
         ):
             return True
-        broker_ms = max(partition.read_until_ms, partition.broker_until_ms)
+        copied_ms = self.coordinator.copied_ms
+        if self._is_cut() and self.tolerances.copy_started_ms is not None:
+            # The oldest marker that is left came long after the first batch, so it needs no grace.
+            started_ms = min(copied_ms, self.tolerances.copy_started_ms)
+            if self.after_ms + self.tolerances.clock_skew_ms < started_ms:
+                return True
+        broker_ms = max(partition.read_until_ms, partition.broker_until_ms, copied_ms)
         return was_read_beyond(self.after_ms, min(broker_ms, settled_ms))
 
     def _may_be_cleaned(self, owner_ms: int | None) -> bool:
@@ -317,7 +373,8 @@ class PartitionTransaction(NamedTuple):
         return self.partition.is_one_instant and self.coordinator.read_until_ms == ALWAYS
 
     def _is_partition_read_beyond(self, event_ms: int) -> bool:
-        return self.tolerances.was_read_beyond(event_ms, self.partition.read_until_ms)
+        log = self.partition
+        return self.tolerances.was_read_beyond(event_ms, log.read_until_ms, log.copied_ms)
 
 
 def _may_own(expected: ExpectedMarker, producer_epoch: int) -> bool:

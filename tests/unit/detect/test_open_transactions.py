@@ -8,7 +8,7 @@ import pytest
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.open_transactions import add_deadlines
 from pipeline.findings import run_detector
-from pipeline.replay.markers.txn_judgement import LAST_EPOCH
+from pipeline.replay.markers.txn_judgement import LAST_EPOCH, LOST_ABORT, LOST_COMMIT, SUCCEEDED
 from pipeline.report.advice import extract_commands
 from pipeline.settings.config import Config
 from schemas import silver
@@ -63,7 +63,7 @@ def test_a_two_phase_commit_has_no_deadline(tmp_path):
     ],
 )
 def test_no_restore_is_advised_where_it_cannot_commit(judgement, reason, deadline):
-    row = {"copy": 0, "topic": "orders", "transactional_id": "sink-0-1", "producer_id": 1}
+    row = make_transaction(transactional_id="sink-0-1")
     (row,) = add_deadlines(make_facts(), [row | {"judgement": judgement, "reason": reason}])
     assert row["deadline"].startswith(deadline)
     assert not row["rescue"]
@@ -173,6 +173,7 @@ def test_records_and_bytes_that_wait(lso, records, size_bytes):
 
 TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
 DESCRIBE = f"{TOOL} describe --transactional-id payments-1"
+LIST = f"{TOOL} list"
 ABORT = f"{TOOL} abort --topic orders --partition 0 --start-offset 5"
 OLD_ABORT = f"{TOOL} abort --topic orders --partition 0 --producer-id 7 --producer-epoch 1 --coordinator-epoch"
 LOG_NAMES_IT = "if the broker refuses coordinator epoch 0, its log names the current one"
@@ -181,6 +182,7 @@ LOG_NAMES_IT = "if the broker refuses coordinator epoch 0, its log names the cur
 def make_transaction(**values):
     owner = {"producer_id": 7, "max_epoch": 1, "transactional_id": "payments-1"}
     plain = {"topic": "orders", "first_offset": 5, "judgement": "orphan_producer"}
+    plain |= {"batch_count": 1, "record_count": 2}
     return stored_output.row(silver.PARTITION_TXN, **owner | plain | values)
 
 
@@ -195,38 +197,55 @@ def advise(kafka_version=None, commits=(), **values):
 @pytest.mark.parametrize("judgement", ["not_in_transaction", "epoch_mismatch", "orphan_producer"])
 def test_old_brokers_get_another_check_than_describe(judgement):
     new, old = advise("3.0.0", judgement=judgement), advise(judgement=judgement)
-    first = [] if judgement == "orphan_producer" else [DESCRIBE]
+    first = [LIST] if judgement == "orphan_producer" else [DESCRIBE]
     assert extract_commands(new) == [*first, ABORT]
     assert extract_commands(old) == [*first, ABORT, f"{OLD_ABORT} 0"]
     check = "cannot describe it: there stop the producer of payments-1 first"
     assert check not in new["advice"]
-    assert (check in old["advice"]) == bool(first)
+    assert (check in old["advice"]) == (DESCRIBE in first)
     assert (LOG_NAMES_IT in new["advice"], LOG_NAMES_IT in old["advice"]) == (False, True)
 
 
 def test_old_brokers_get_the_epoch_of_the_last_marker():
     """They refuse a lower one."""
     finding = advise(coordinator_epoch_before=6)
-    assert extract_commands(finding) == [ABORT, f"{OLD_ABORT} 6"]
+    assert extract_commands(finding) == [LIST, ABORT, f"{OLD_ABORT} 6"]
     assert LOG_NAMES_IT not in finding["advice"]
 
 
-@pytest.mark.parametrize(("epoch", "printed"), [(6, 6), (-1, 0)])
+@pytest.mark.parametrize(("epoch", "printed"), [(6, 6), (None, 0)])
 def test_a_transaction_without_batches_is_ended_on_old_brokers_too(epoch, printed):
-    entry = make_transaction() | {"producer_epoch": 1, "coordinator_epoch": epoch}
-    entry |= {
-        "current_txn_first_offset": 5,
-        "end_offset": 9,
-        "is_judged": True,
-        "finds_offset": False,
-    }
-    finding = {
-        "transactional_id": None,
-        "group_id": None,
-        **hanging_transaction._describe_snapshot_only(entry).columns,
-    }
-    assert extract_commands(finding) == [ABORT, f"{OLD_ABORT} {printed}"]
-    assert (LOG_NAMES_IT in finding["advice"]) == (epoch < 0)
+    finding = advise(batch_count=0, record_count=0, coordinator_epoch_before=epoch)
+    assert finding["class"] == "snapshot_only"
+    assert extract_commands(finding) == [LIST, ABORT, f"{OLD_ABORT} {printed}"]
+    assert (LOG_NAMES_IT in finding["advice"]) == (epoch is None)
+
+
+@pytest.mark.parametrize(
+    ("reason", "check"),
+    [
+        (None, DESCRIBE),
+        (LOST_ABORT, DESCRIBE),
+        (LAST_EPOCH, DESCRIBE),
+        (LOST_ABORT + SUCCEEDED, LIST),
+        (LOST_COMMIT + SUCCEEDED, LIST),
+    ],
+)
+def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(reason, check):
+    finding = advise("3.0.0", judgement="not_in_transaction", reason=reason)
+    assert extract_commands(finding) == [check, ABORT]
+    between = finding["advice"].partition(check)[2].partition(ABORT)[0]
+    assert "do not abort" in between
+    assert ("could not be found" in between) == (check == DESCRIBE)
+
+
+@pytest.mark.parametrize(("name", "is_redacted"), [("id-5f3a", True), ("pay\x1bments", False)])
+def test_a_name_that_the_broker_cannot_know_is_not_taken_for_expired(name, is_redacted):
+    row = make_transaction(judgement="not_in_transaction", transactional_id=name)
+    (row,) = add_deadlines(make_facts(), [row])
+    advice = hanging_transaction.describe_hanging(row, is_redacted=is_redacted).advice
+    assert LIST in advice
+    assert "--transactional-id" not in advice
 
 
 def make_commit(group_id, partition, committed, before):
@@ -260,4 +279,4 @@ def test_an_abort_of_offset_commits_names_group_and_offsets(commits, words):
     finding = advise("3.0.0", commits, topic=OFFSETS_TOPIC, partition=3)
     assert words in finding["advice"]
     assert "sent again" not in finding["advice"]
-    assert len(extract_commands(finding)) == 1
+    assert len(extract_commands(finding)) == 2

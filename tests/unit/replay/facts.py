@@ -70,6 +70,14 @@ def with_tolerances(**fields):
     return {"tolerances": Tolerances(**fields)}
 
 
+def with_copy_started(started_ms, until_ms=NOW):
+    """The coordinator's log ends earlier, and its replica was current."""
+    fields = {"read_until_ms": until_ms, "settled_until_ms": started_ms, "copied_ms": started_ms}
+    return {"coordinator": COORDINATOR._replace(**fields)} | with_tolerances(
+        copy_started_ms=started_ms
+    )
+
+
 def with_transaction(transaction, **fields):
     return {"transactions": [transaction._replace(**fields)]}
 

@@ -2,9 +2,10 @@
 
 import pytest
 
-from pipeline.replay.coverage import ALWAYS, NO_COORDINATOR, EarlierEnd, Tolerances
+from pipeline.replay.coverage import ALWAYS, NO_COORDINATOR, EarlierEnd, ProducerState, Tolerances
 from pipeline.replay.markers import txn_judgement
 from pipeline.replay.markers.txn_judgement import ClosingMarker, OwnerState, PartitionTransaction
+from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 from tests import builders
 from tests.unit.replay.facts import (
@@ -21,6 +22,7 @@ from tests.unit.replay.facts import (
     list_cases,
     with_activity,
     with_coordinator,
+    with_copy_started,
     with_partition,
     with_tolerances,
     with_transaction,
@@ -52,6 +54,10 @@ def with_earlier_copy(end_offset, copied_ms):
     return with_partition(read_until_ms=NOW, earlier=EarlierEnd(end_offset, copied_ms))
 
 
+def with_cut(state=None):
+    return with_partition(history_start_offset=20, unbroken_offset=20, state=state)
+
+
 def with_marker(transaction=None, alignment="aligned", ms=NOW, clock_error_ms=1_000):
     coordinator_time = (ms - clock_error_ms, ms + clock_error_ms)
     return {"marker": ClosingMarker(alignment, ms, coordinator_time, transaction)}
@@ -81,6 +87,7 @@ MARKER_CUT = with_transaction(COMPLETE, status="context")
 AMBIGUOUS = with_transaction(COMPLETE, status="ambiguous")
 BUMPED = PREPARED._replace(producer_epoch=1, prepare_epoch=1)
 PREPARING = with_owner(producer_epoch=1, state=builders.PREPARE_COMMIT)
+HELD = ProducerState(20, (SnapshotEntry(1, 0, 0, 10, 0, NOW, -1, 10),))
 
 WITHOUT_OWNER = {
     "orphan_producer": {
@@ -89,7 +96,7 @@ WITHOUT_OWNER = {
         "coordinators read just far enough": with_coordinator(ENOUGH),
         "nothing follows, but its broker goes on": QUIET,
         "the partition was read beyond what was cleaned": CLEANED,
-        "copied long after": with_coordinator(NOW) | with_tolerances(copy_started_ms=ENOUGH),
+        "copied long after": with_copy_started(ENOUGH),
         "an earlier copy held it": with_earlier_copy(11, NOW),
         "at the very end of a quiet partition": UNDATED | with_partition(quiet_since_ms=NOW),
         "cleaned before it began": QUIET | with_coordinator(frontier_ms=NOW - 1_600),
@@ -97,8 +104,18 @@ WITHOUT_OWNER = {
             frontier_ms=NOW - 1_600, lacks_segment=True
         ),
         "at the start of history": with_partition(history_start_offset=10),
+        "below the log start, but still in the file": with_partition(history_start_offset=11),
+        "deleted, and open in a snapshot": with_cut(HELD),
+        "deleted, and the oldest marker is recent": with_cut(HELD) | with_copy_started(NOW + 1_001),
     },
-    "in_flight": {
+    "unaccounted": {
+        "before a hole": with_cut(),
+        "open in the snapshots of some replicas": with_cut(HELD._replace(disputed={10})),
+        "copied long after, from a stale replica": with_coordinator(NOW)
+        | with_tolerances(copy_started_ms=LATE),
+        "quiet, but the coordinator's replica is stale": UNDATED
+        | with_partition(quiet_since_ms=NOW)
+        | with_coordinator(is_current=False),
         "coordinators not read far enough": with_coordinator(ENOUGH - 1),
         "partition not read far enough": with_partition(read_until_ms=ENOUGH - 1),
         "at the very end": UNDATED,
@@ -108,7 +125,7 @@ WITHOUT_OWNER = {
         "the earlier copy is too recent": with_earlier_copy(11, LATE),
         "the partition became quiet just now": UNDATED | with_partition(quiet_since_ms=LATE),
         "its broker does not go on": with_partition(read_until_ms=NOW, broker_until_ms=ENOUGH - 1),
-        "copied at once": with_coordinator(NOW) | with_tolerances(copy_started_ms=NOW + 1),
+        "copied at once": with_copy_started(NOW + 1),
     },
     "owner_not_copied": {
         "young": NOT_COPIED | {"last_ms": NOW + 5_000},
@@ -122,7 +139,7 @@ WITHOUT_OWNER = {
         "coordinators not read far enough": with_coordinator(NOW) | {"last_ms": OVERDUE},
         "copied late": NOT_COPIED | {"last_ms": None} | with_tolerances(copy_started_ms=OVERDUE),
     },
-    "context": {"below history": with_partition(history_start_offset=11)},
+    "context": {"ended according to a later snapshot": with_cut(ProducerState(20))},
 }
 WITH_OWNER = {
     "not_in_transaction outside=partition_not_added": {
@@ -168,19 +185,29 @@ WITH_OWNER = {
         | with_transaction(PREPARED, producer_epoch=2, added_ms=None),
         "prepared one epoch above": PREPARING | with_transaction(BUMPED),
     },
-    "in_flight": {
+    "unaccounted": {
         "coordinator not read far enough": SHORT_LOG,
         "cleaned since": CLEANED | with_owner(append_ms=None) | SHORT_PARTITION,
         "the coordinator's log is older than the data": SECOND_EPOCH,
         "after its transaction of version 0, undated": UNDATED,
         "fenced, short cleaned log": FENCED | with_coordinator(NOW + 9, frontier_ms=NOW - 1_600),
         "expired, short log": EXPIRED | SHORT_LOG,
+        "marker missing, undated": MISSING | UNDATED,
+        "complete long before the copy": with_transaction(COMPLETE) | with_partition(seen_ms=LATE),
+        "prepared long before the copy": with_transaction(PREPARED) | with_partition(seen_ms=LATE),
+        "an idle coordinator let the deadline pass": LISTED
+        | with_activity(NOW + 1)
+        | with_partition(seen_ms=LATE),
+        "a marker ended what the coordinator lists": LISTED
+        | with_activity(NOW + 1)
+        | {"unmatched_ms": NOW},
+    },
+    "in_flight": {
         "prepared just now": with_transaction(PREPARED),
         "one epoch above, its beginning cleaned": PREPARING
         | with_transaction(BUMPED, added_ms=None),
         "complete, partition copied too early": with_transaction(COMPLETE),
         "complete and fenced, partition copied too early": with_transaction(COMPLETE) | FENCED,
-        "marker missing, undated": MISSING | UNDATED,
         "in a transaction whose marker was cut": MARKER_CUT | QUIET | {"before_ms": NOW + 1_100},
         "ambiguous, and a marker may still come": AMBIGUOUS | with_partition(read_until_ms=ENOUGH),
     },
