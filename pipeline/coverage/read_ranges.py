@@ -195,18 +195,20 @@ def _cover_logs(
             min(config.copy_started_ms or NEVER, current_ms),
             min(beyond_ms, current.find_until_ms(replica, unrenewed)),
         )
+        may_end_early = _may_end_early(replica, config)
+        # Where other replicas exist, one that ends below its own high watermark is not shown to be current.
+        may_be_old = replica.may_end_early and (len(stamps_by_broker) > 1 or current_ms != ALWAYS)
         log = PartitionCoverage(
             history_start_offset=replica.history_start_offset,
             read_until_ms=until_ms,
             is_one_instant=is_one_instant,
             is_crash_image=has_stopped_broker and not log_dir.is_clean_shutdown,
             stamps=stamps if is_final else (),
-            may_end_early=_may_end_early(replica, config),
+            may_end_early=may_end_early,
             broker_until_ms=broker_until_ms,
             earlier=None if earlier is None else earlier.find_end(replica),
             quiet_since_ms=quiet_since.get(replica.replica_id),
-            # A log that ends below its own high watermark is older than the checkpoint, by an unknown time.
-            copied_ms=NEVER if replica.may_end_early else copied_ms,
+            copied_ms=NEVER if may_end_early or may_be_old else copied_ms,
             is_current=current_ms > NEVER and current_ms + patience_ms >= taken_ms,
             seen_ms=_estimate_seen_ms(replica, config, newest_ms),
             unbroken_offset=replica.unbroken_offset,

@@ -55,9 +55,28 @@ _EXPIRY = {
     "transactional.id.expiration.ms": 10000,
     "transaction.remove.expired.transaction.cleanup.interval.ms": 2000,
 }
-_WITH_MARKERS = ("orders", "busy", "unknown-busy", "twice", "aged-out", "head-gone", "purged", "legal-busy", "legal-follower")  # fmt: skip
+_WITH_MARKERS = (
+    "orders",
+    "busy",
+    "unknown-busy",
+    "twice",
+    "aged-out",
+    "head-gone",
+    "purged",
+    "legal-busy",
+    "legal-follower",
+)
 _WITH_PLAIN = ("orders", "plain", "expired", "compacted", "aged-out")
-_QUIET = ("archive", "scratch", "quiet", "unknown-quiet", "zombie", "backfill", "legal-quiet", "legal-backfill")  # fmt: skip
+_QUIET = (
+    "archive",
+    "scratch",
+    "quiet",
+    "unknown-quiet",
+    "zombie",
+    "backfill",
+    "legal-quiet",
+    "legal-backfill",
+)
 TOPICS = sorted({*_WITH_MARKERS, *_WITH_PLAIN, *_QUIET})
 _TOPIC_SETTINGS = {
     "compacted": {"cleanup.policy": "compact", "segment.ms": "5000"},

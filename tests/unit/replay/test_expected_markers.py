@@ -22,7 +22,6 @@ from tests.unit.replay.facts import (
     with_activity,
     with_coordinator,
     with_partition,
-    with_tolerances,
     with_transaction,
 )
 
@@ -44,7 +43,7 @@ COMPLETE_CASES = {
         "files of one instant": STOPPED,
         "partition read just far enough": with_partition(read_until_ms=AFTER_COMPLETE),
         "a later decision has its marker": ENDED | SHORT | {"newest_marked": Decision(13, NOW)},
-        "copied long after": SHORT | with_tolerances(copy_started_ms=AFTER_COMPLETE),
+        "copied long after": with_partition(read_until_ms=NOW, copied_ms=AFTER_COMPLETE),
         "an older marker shows that the partition existed": {"history_from_ms": NOW - 1_001},
         "data of its epoch show it under version 2": YOUNG | VERSION_2 | {"has_epoch_data": True},
         "an earlier transaction shows it": YOUNG | {"kept_ms": NOW - 1},
@@ -93,7 +92,7 @@ PREPARED_CASES = {
         "it lists no other partition": SHORT | {"expected": PREPARED._replace(partition_count=1)},
         "partition read just far enough": with_partition(read_until_ms=AFTER_PREPARE),
         "a much later decision has its marker": SHORT | {"newest_marked": Decision(90, LATE)},
-        "copied long after": SHORT | with_tolerances(copy_started_ms=AFTER_PREPARE),
+        "copied long after": with_partition(read_until_ms=NOW, copied_ms=AFTER_PREPARE),
         "its broker died": with_partition(read_until_ms=NOW, is_crash_image=True),
         "the next coordinator does not end it either": with_failover(LATE),
     },
