@@ -69,6 +69,8 @@ def _describe_file(url: str, root: str, info: fs.FileInfo) -> RemoteFile:
 
 def _explain_error(message: str) -> str:
     """Returns advice for an error of the storage. The error's own text is not shown, because it may hold secrets."""
+    if store.find_cause(message) == store.UNTRUSTED:
+        return store.UNTRUSTED
     if re.search("NO_SUCH_BUCKET|NoSuchBucket|404", message):
         return "there is no such bucket or folder"
     if re.search("(?i)access.?key|denied|forbidden|credential|signature|token", message):

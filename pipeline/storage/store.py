@@ -33,7 +33,12 @@ _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]+://")
 THROTTLED = "the storage is throttling requests or unavailable (503 SlowDown): try again later"
 SERVER_ERROR = "the storage answers with a server error: try again later"
 TIMED_OUT = "the storage does not answer before the timeout: check AWS_ENDPOINT_URL and the network"
+UNTRUSTED = (
+    "the storage's certificate was refused: check its host name and dates; for a private authority set "
+    "SSL_CERT_FILE (AWS_CA_BUNDLE is not read)"
+)
 _CAUSES = {
+    r"curlCode: (51|60|77)\b|invalid peer certificate": UNTRUSTED,
     r"NO_SUCH_BUCKET|NoSuchBucket": "there is no such bucket: create it, or check its name",
     r"ACCESS_DENIED|AccessDenied|ACCESS_KEY|AccessKey|SIGNATURE_|SignatureDoes|ExpiredToken|403 Forbidden": (
         "access was refused: check the credentials (AWS_ACCESS_KEY_ID, AWS_PROFILE) and their rights"

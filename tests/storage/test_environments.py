@@ -2,17 +2,23 @@
 
 import os
 import shutil
+import ssl
 import subprocess
 import sys
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
 from jobs import lock
+from pipeline.errors import AuditError
+from pipeline.inputs.plan import build_plan
 from pipeline.installation import ROOT
-from pipeline.storage import commits, stored
+from pipeline.storage import commits, store, stored
 from schemas import cluster
 from tests import s3_server
-from tests.storage.servers import make_bucket, start_proxy, use_server
+from tests.lab.secured import write_stores
+from tests.storage.servers import HOST, make_bucket, start_proxy, use_server
 
 pytestmark = pytest.mark.slow
 ROW = (0, 1, 2, False, 1, 0, 999)
@@ -33,6 +39,25 @@ def test_unrelated_variables_do_not_reach_the_store(monkeypatch):
     assert b"_delta_log" in b"".join(sent)
     assert b"unrelated" not in b"".join(sent)
     assert subprocess.check_output(["printenv", "TOKEN"]) == b"unrelated\n"
+
+
+def test_a_refused_certificate_is_named(tmp_path, monkeypatch):
+    write_stores(tmp_path, "store")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "store-trust.pem", tmp_path / "store.key")
+    with HTTPServer((HOST, 0), BaseHTTPRequestHandler) as server:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        endpoint = f"{HOST}:{server.server_port}"
+        use_server(endpoint, monkeypatch)
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"https://{endpoint}")
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            with pytest.raises(AuditError, match=r"certificate was refused.*SSL_CERT_FILE"):
+                store.check_writable("s3://audits/out")
+            with pytest.raises(AuditError, match="certificate was refused"):
+                build_plan([f"s3://copies/night?endpoint_override={endpoint}&region=us-east-1"])
+        finally:
+            server.shutdown()
 
 
 def test_tables_are_written_without_hard_links(tmp_path):
