@@ -13,6 +13,7 @@ import numpy as np
 from pipeline.coverage.current_replicas import MANY_PARTITIONS, CurrentReplicas
 from pipeline.coverage.earlier_copies import CopyEnds, find_earlier_copies, find_outdated_copies
 from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
+from pipeline.coverage.visits import add_visits
 from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import (
@@ -148,6 +149,7 @@ def compute_coverage(
             # Even a running broker lists them all, because they are created together before the first transaction.
             count = _count_listed_partitions(plan, copy, TXN_TOPIC)
         coverage.everything[copy] = _merge_coordinators(count, coordinators, empty_until)
+    add_visits(plan, coverage)
     return coverage
 
 

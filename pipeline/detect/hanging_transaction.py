@@ -33,6 +33,7 @@ from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Any
 
+from pipeline.coverage.visits import find_visits
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite, describe, fill, pick, pick_transaction
 from pipeline.detect.common.open_transactions import (
@@ -44,6 +45,7 @@ from pipeline.detect.common.open_transactions import (
     choose_deciding_step,
     rate_open_transaction,
 )
+from pipeline.detect.common.visited import list_unreplayed, list_visit_doubts
 from pipeline.replay.markers.txn_judgement import (
     LAST_EPOCH,
     LOST_ABORT,
@@ -51,6 +53,7 @@ from pipeline.replay.markers.txn_judgement import (
     MAYBE_COMMITTED,
     SUCCEEDED,
 )
+from pipeline.replay.markers.visit_judgement import LISTED_LATER, OUTCOME_UNKNOWN
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.text import format_count, sanitise
@@ -148,6 +151,16 @@ _MAYBE_APPLIED = (
     "These offsets may have been committed: the copy does not show that every commit of {transactional_id} got its "
     "marker here. If they were, the group processes records twice after an abort. "
 )
+_OUTCOME_UNKNOWN = (
+    "The cluster's present state cannot show whether these records were committed and only their marker was lost; a "
+    "whole audit with the history in __transaction_state can. "
+)
+_SAVE_IF_WANTED = "If they matter, save them first with a read_uncommitted consumer. "
+_LISTED_LATER = (
+    "Do not abort: {transactional_id} has a live transaction in this partition, which an abort could tear. "
+    + _NEXT_MARKER_DECIDES
+    + "End the old client if it still runs."
+)
 _KEEP_COMMITTED = (
     "Do not abort by hand: these records were committed, an abort hides them for good. "
     + _NEXT_MARKER_DECIDES
@@ -219,11 +232,14 @@ def find(facts: Facts) -> Iterator[Finding]:
     committers = {row["producer_id"] for row in hanging if row["topic"] == OFFSETS_TOPIC}
     commits = facts.read_rows(silver.COMMITTED_OFFSET, outcome=["pending"], producer_id=committers)
     pending = group_rows(commits, "copy", "offsets_partition", "producer_id")
-    for row in add_deadlines(facts, hanging):
+    # Brokers that have answered a visit know DescribeProducers.
+    visited = {copy for copy, visit in find_visits(facts.plan).items() if visit.examined}
+    unreplayed = [row for row in list_unreplayed(facts) if row["judgement"] in _WHY]
+    for row in add_deadlines(facts, hanging) + unreplayed:
         yield describe_hanging(
             row,
             pending[row["copy"], row["partition"], row["producer_id"]],
-            finds_offset=row["copy"] in new_copies,
+            finds_offset=row["copy"] in {*new_copies, *visited},
             is_redacted=facts.config.redact,
         )
 
@@ -343,6 +359,7 @@ def _choose_advice(row: Row, label: str) -> str:
         LOST_COMMIT + SUCCEEDED: never_ended + abort_unowned,
         LOST_ABORT: _LOST_ABORT + abort_owned,
         LOST_ABORT + SUCCEEDED: _NEVER_ABORTED + abort_unowned,
+        LISTED_LATER: _LISTED_LATER,
         LAST_EPOCH: _EPOCH_EXHAUSTED + _CHECK_LAST_EPOCH + _ABORT,
     }
     by_class = {
@@ -359,6 +376,9 @@ def _choose_advice(row: Row, label: str) -> str:
     }
     if (row["reason"] or "").endswith(MAYBE_COMMITTED):
         return (_MAYBE_APPLIED if is_offsets else _MAYBE_COMMITTED) + by_class[label]
+    if (row["reason"] or "").endswith(OUTCOME_UNKNOWN):
+        can_save = not is_offsets and row["batch_count"] != 0
+        return _OUTCOME_UNKNOWN + (_SAVE_IF_WANTED if can_save else "") + by_class[label]
     return by_reason.get(row["reason"]) or by_class[label]
 
 
@@ -377,7 +397,10 @@ DETECTOR = Detector(
     ending=ENDS_WITH_MARKER,
     not_in_id=("class", "transactional_id"),
     cause_rank=0,
-    doubts={"open transactions that may hang": _list_undecided},
+    doubts={
+        "open transactions that may hang": _list_undecided,
+        "answers that the cluster did not give": list_visit_doubts,
+    },
     get_cause_key=_get_cause_key,
     kafka_issues={"prepare_stuck": (6052, 9749, 9777, 16352, 17877)},
 )

@@ -47,9 +47,7 @@ _WAIT = (
     "Nothing yet: the transaction is not known to have passed its timeout. Wait for its deadline "
     "(transaction.timeout.ms) and audit a later copy. "
 ) + _UNTIL
-_END_IT = (
-    "End the transaction as its finding hanging_transaction of the same offset says. " + _UNTIL
-)
+END_IT = "End the transaction as its finding hanging_transaction of the same offset says. " + _UNTIL
 _BATCH = ("base_offset", "last_offset", "records_count", "is_control", "position", "segment_id")
 _OFFSETS_BEHIND = field("last_offset") - pc.max_element_wise(field("base_offset"), field("lso")) + 1
 """Of a batch that reaches across the last stable offset, only the later part counts."""
@@ -125,10 +123,9 @@ def _measure_waiting(
     return records, sizes
 
 
-def _explain_wait(row: Row, lso: int, log_end_offset: int) -> tuple[str, str]:
-    """Returns the title, and a sentence on the records that consumers do not get or groups cannot fetch."""
+def introduce_pin(row: Row, lso: int, log_end_offset: int) -> tuple[str, str]:
+    """Returns the title, and the beginning of a sentence on who holds the last stable offset."""
     name = f"{row['topic']}-{row['partition']}"
-    size = "" if row["bytes"] is None else f" and {format_count(row['bytes'], 'byte')}"
     holder = (
         f"Producer {row['producer_id']} (transactional id {row['transactional_id'] or 'none'}) holds the last stable "
         f"offset at {lso}, the log ends at {log_end_offset}"
@@ -136,13 +133,22 @@ def _explain_wait(row: Row, lso: int, log_end_offset: int) -> tuple[str, str]:
     if lso > row["first_offset"]:
         holder += f" (its transaction began at {row['first_offset']}, the log starts at {lso})"
     if row["topic"] == OFFSETS_TOPIC:
+        return f"an open transaction holds the last stable offset of {name} at {lso}", holder
+    return f"read_committed consumers of {name} wait at offset {lso}", holder
+
+
+def _explain_wait(row: Row, lso: int, log_end_offset: int) -> tuple[str, str]:
+    """Returns the title, and a sentence on the records that consumers do not get or groups cannot fetch."""
+    title, holder = introduce_pin(row, lso, log_end_offset)
+    size = "" if row["bytes"] is None else f" and {format_count(row['bytes'], 'byte')}"
+    if row["topic"] == OFFSETS_TOPIC:
         return (
-            f"an open transaction holds the last stable offset of {name} at {lso}",
+            title,
             f"{holder}: {format_count(row['records'], 'offset commit')}{size} lie there. Offsets that are pending "
             "in it cannot be fetched with requireStable.",
         )
     return (
-        f"read_committed consumers of {name} wait at offset {lso}",
+        title,
         f"{holder}: {format_count(row['records'], 'record')}{size} cannot be seen by read_committed consumers.",
     )
 
@@ -179,7 +185,7 @@ def _describe_pin(facts: Facts, row: Row, lso: int) -> Finding:
         certainty=certainty,
         title=title,
         explanation=" ".join(sentences),
-        advice=(row["rescue"] or wait) if severity == "info" else _END_IT,
+        advice=(row["rescue"] or wait) if severity == "info" else END_IT,
         producer_epoch=row["max_epoch"],
         last_offset=replica.log_end_offset - 1,
         first_timestamp_ms=since_ms,

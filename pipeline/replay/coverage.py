@@ -14,6 +14,7 @@ from pipeline.replay.columns import Longs
 from pipeline.replay.coordinator.activity import CoordinatorActivity, compute_known_until_ms
 from pipeline.replay.version_bounds import LONG_SCAN_MS
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
+from pipeline.wire.sidecars.visit_file import OpenTransaction
 
 NEVER = -(2**62)
 """A time before every event: history is complete."""
@@ -95,6 +96,19 @@ class ProducerState(NamedTuple):
         return any(entry.current_txn_first_offset == first_offset for entry in self.entries)
 
 
+class PartitionVisit(NamedTuple):
+    """What the running cluster said while a partition was fetched. All else below `end_offset` had ended by then."""
+
+    end_offset: int
+    open_transactions: tuple[OpenTransaction, ...]
+    transaction_version: int
+
+    def find_open(self, producer_id: int, offset: int) -> OpenTransaction | None:
+        """Returns the open transaction to which a producer's batch belongs."""
+        own = (txn for txn in self.open_transactions if txn.producer_id == producer_id)
+        return next((txn for txn in own if txn.first_offset <= offset), None)
+
+
 class PartitionCoverage(NamedTuple):
     """The replica that stands for a data partition.
 
@@ -132,6 +146,7 @@ class PartitionCoverage(NamedTuple):
     seen_ms: int = NEVER
     unbroken_offset: int = 0
     state: ProducerState | None = None
+    visit: PartitionVisit | None = None
 
 
 NOT_COPIED = PartitionCoverage(0, NEVER, False, False)

@@ -36,6 +36,7 @@ from pipeline.replay.markers.txn_judgement import (
     PartitionTransaction,
 )
 from pipeline.replay.markers.unmatched_markers import UnmatchedMarker
+from pipeline.replay.markers.visit_judgement import judge_with_visit
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_longs
 from schemas import silver
@@ -153,7 +154,8 @@ class _TxnJudge:
             is_unusual |= txns.first_append_ms != NONE
         judgements = np.full((len(Judgement._fields), len(self._rows)), None)
         for txn in np.flatnonzero(is_unusual & (txns.is_transactional > 0)).tolist():
-            judgements[:, txn] = self._describe_txn(txn, marker_of[txn]).judge()
+            described = self._describe_txn(txn, marker_of[txn])
+            judgements[:, txn] = judge_with_visit(described, txns.producer_id[txn])
         columns: dict[str, Any] = dict(zip(Judgement._fields, judgements, strict=True))
         for foreign in foreign_markers:
             columns["reason"][partition.txn_of_marker[foreign.marker]] = foreign.reason

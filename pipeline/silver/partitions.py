@@ -109,7 +109,9 @@ def plan_job(run: Run) -> Job:
     shares = [_Share(group, {}) for group in groups]
     states = read_producer_states(run.to_facts())
     for key, coverage in run.coverage.partitions.items():
-        shares[find_share(key)].coverage[key] = coverage._replace(state=states.get(key))
+        shares[find_share(key)].coverage[key] = coverage._replace(
+            state=states.get(key, coverage.state)
+        )
     sources = [
         arrow_shuffle.route_by_replica(
             bronze.BATCH, INPUT, groups, run.ingested.keep_from, select_producers

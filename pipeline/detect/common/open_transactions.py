@@ -13,8 +13,10 @@ from pipeline.replay.application import FLINK, identify_application
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.replay.coverage import NO_COORDINATOR, NOT_COPIED
 from pipeline.replay.markers.txn_judgement import BROKEN_LOG, DISPUTED, LAST_EPOCH, UNACCOUNTED
+from pipeline.replay.markers.visit_judgement import LISTED_LATER
 from pipeline.silver.facts import Facts, Row
 from pipeline.text import format_span
+from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 
@@ -88,18 +90,36 @@ def add_deadlines(facts: Facts, rows: Sequence[Row]) -> list[Row]:
     }
     extended = []
     for row in rows:
-        is_ongoing = row["judgement"] in _ONGOING
-        owner = identify_application(
-            row["transactional_id"] or "", facts.config.health.application_pattern
-        )
-        can_commit = is_ongoing and row["reason"] != LAST_EPOCH and row["topic"] != OFFSETS_TOPIC
-        deadline = explain_deadline(
-            row["judgement"], newest.get(itemgetter(*key)(row)) if is_ongoing else None
-        )
-        rescue = _RESTORE if can_commit and owner.framework == FLINK else ""
+        seen, times = _find_visited(facts, row), None
+        if row["judgement"] in _ONGOING:
+            times = get_times(seen) or newest.get(itemgetter(*key)(row))
+        named = row
+        if seen and seen.owner:
+            named = row | {"transactional_id": seen.owner.transactional_id}
+        deadline = explain_deadline(row["judgement"], times, row["reason"])
+        rescue = advise_rescue(named, facts.config.health.application_pattern)
         step = choose_deciding_step(facts, row) if row["judgement"] in UNDECIDED else ""
-        extended.append(row | {"deadline": deadline, "rescue": rescue, "step": step})
+        extended.append(named | {"deadline": deadline, "rescue": rescue, "step": step})
     return extended
+
+
+def _find_visited(facts: Facts, row: Row) -> OpenTransaction | None:
+    log = facts.coverage.partitions.get((row["copy"], row["topic"], row["partition"]), NOT_COPIED)
+    return log.visit.find_open(row["producer_id"], row["first_offset"]) if log.visit else None
+
+
+def get_times(seen: OpenTransaction | None) -> Row | None:
+    """Returns what `explain_deadline` needs of a transaction that was seen on the running cluster."""
+    owner = seen.owner if seen else None
+    return {"start_ms": owner.start_ms, "txn_timeout_ms": owner.timeout_ms} if owner else None
+
+
+def advise_rescue(row: Row, application_pattern: str | None) -> str:
+    """Returns `rescue` of `add_deadlines`."""
+    owner = identify_application(row["transactional_id"] or "", application_pattern)
+    is_ongoing = row["judgement"] in _ONGOING
+    can_commit = is_ongoing and row["reason"] != LAST_EPOCH and row["topic"] != OFFSETS_TOPIC
+    return _RESTORE if can_commit and owner.framework == FLINK else ""
 
 
 def choose_deciding_step(facts: Facts, row: Row) -> str:
@@ -108,6 +128,8 @@ def choose_deciding_step(facts: Facts, row: Row) -> str:
     log = coverage.partitions.get((copy, row["topic"], row["partition"]), NOT_COPIED)
     everything = coverage.everything.get(copy, NO_COORDINATOR)
     coordinator = coverage.coordinators.get((copy, row["coordinator_partition"]), everything)
+    if (seen := _find_visited(facts, row)) and seen.doubt:
+        return f"fetch again when this is resolved: {seen.doubt}"
     if row["reason"] == BROKEN_LOG:
         return "copy the whole folder of the partition and audit again"
     if not coordinator.is_read or coordinator.lacks_segment:
@@ -129,7 +151,9 @@ def choose_deciding_step(facts: Facts, row: Row) -> str:
     return _SECOND_COPY + (" with --copy-started" if earlier else "")
 
 
-def explain_deadline(judgement: str | None, transaction: Row | None) -> str:
+def explain_deadline(judgement: str | None, transaction: Row | None, reason: str | None) -> str:
+    if reason == LISTED_LATER:
+        return "The marker of that later transaction will end it."
     if judgement in HANGING and judgement not in _ONGOING:
         return "It has no deadline: no timeout will end it."
     if transaction is not None and transaction["txn_timeout_ms"] == TWO_PHASE_TIMEOUT_MS:

@@ -1,0 +1,44 @@
+"""Adds the visit of a fetched copy to the coverage of its partitions."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from pipeline.inputs.inventory import Plan
+from pipeline.replay.coverage import Coverage, PartitionVisit, ProducerState
+from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
+from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
+
+
+def find_visits(plan: Plan) -> dict[int, Visit]:
+    """Returns the visit of each copy whose brokers all come from one fetch."""
+    visits = {log_dir.copy: log_dir.visit for log_dir in plan.log_dirs}
+    mixed = {log_dir.copy for log_dir in plan.log_dirs if log_dir.visit != visits[log_dir.copy]}
+    return {copy: visit for copy, visit in visits.items() if visit and copy not in mixed}
+
+
+def add_visits(plan: Plan, coverage: Coverage) -> None:
+    """A fetched copy has no producer snapshots, so the visit also says what is open below the complete history."""
+    visits, open_by_partition = find_visits(plan), defaultdict(list)
+    for copy, visit in visits.items():
+        for txn in visit.open_transactions:
+            open_by_partition[copy, txn.topic, txn.partition].append(txn)
+    for key, log in coverage.partitions.items():
+        copy, topic, partition = key
+        if copy in visits and partition in visits[copy].examined.get(topic, ()):
+            end_offset, txns = visits[copy].examined[topic][partition], open_by_partition[key]
+            cut = [txn for txn in txns if txn.first_offset < log.history_start_offset]
+            coverage.partitions[key] = log._replace(
+                visit=PartitionVisit(end_offset, tuple(txns), visits[copy].transaction_version),
+                state=ProducerState(end_offset, tuple(map(_build_entry, cut))),
+            )
+
+
+def _build_entry(txn: OpenTransaction) -> SnapshotEntry:
+    unknown = SnapshotEntry._make([-1] * len(SnapshotEntry._fields))
+    return unknown._replace(
+        producer_id=txn.producer_id,
+        producer_epoch=txn.producer_epoch,
+        coordinator_epoch=txn.coordinator_epoch,
+        current_txn_first_offset=txn.first_offset,
+    )

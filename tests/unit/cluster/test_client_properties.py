@@ -1,0 +1,121 @@
+"""client.properties and addresses are checked without a network, and no message shows a secret."""
+
+import json
+import pickle
+import re
+
+import pytest
+
+from pipeline.cluster import client
+from pipeline.cluster.connection import Address, load_connection
+from pipeline.errors import UsageError
+from pipeline.installation import ROOT
+from tests.lab.secured import KEY_PASSWORD, PASSWORD, write_stores
+
+PLAIN = (
+    "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=a.Module required "
+)
+KEYS = f"security.protocol=SSL\nssl.keystore.password={PASSWORD}\nssl.keystore.location="
+TRUST = "security.protocol=SSL\nssl.truststore.location="
+
+
+@pytest.fixture(scope="module")
+def stores(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("stores")
+    write_stores(folder, "me")
+    (folder / "cut.jks").write_bytes((folder / "me.jks").read_bytes()[:40])
+    return folder
+
+
+@pytest.fixture
+def load(stores, monkeypatch):
+    monkeypatch.chdir(stores)
+
+    def load_text(text):
+        (stores / "client.properties").write_text(text)
+        return load_connection("kafka:9092", "client.properties")
+
+    return load_text
+
+
+@pytest.mark.parametrize(
+    ("written", "password"),
+    [('"a b;c=d"', "a b;c=d"), ("'a\"b'", 'a"b'), (r'"a\\"b\\\\"', 'a"b\\'), ("bare", "bare"), ('"${a:b}"', "${a:b}")],
+)  # fmt: skip
+def test_jaas_quoting(load, written, password):
+    sasl = load(f"{PLAIN}\\\r\n  username = me password={written} ; \r\n").sasl
+    assert sasl.options == {"username": "me", "password": password}
+
+
+def test_config_providers(load, stores, monkeypatch):
+    monkeypatch.setenv("KAFKA_USER", "me")
+    (stores / "secrets").write_text(f"key={PASSWORD}")
+    connection = load(
+        PLAIN + 'username="${env:KAFKA_USER}" password="${file:secrets:key}";\n'
+        "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n"
+        "config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider"
+    )
+    assert connection.sasl.options == {"username": "me", "password": PASSWORD}
+    assert PASSWORD not in repr(connection)
+
+
+def test_stores_travel_with_the_connection(load):
+    connection = load(f"{TRUST}me-trust.jks\n{KEYS}me.jks\nssl.key.password={KEY_PASSWORD}")
+    assert (
+        pickle.loads(pickle.dumps(connection)).tls.build_context().cert_store_stats()["x509"] == 1
+    )
+    assert "BEGIN" not in repr(connection)
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        (f'{PLAIN}password="{PASSWORD}";', "no username"),
+        (f'{PLAIN}username=me password="{PASSWORD};', "has to look like"),
+        (f"x=\\u{PASSWORD}", "backslash"),
+        ("security.protocol=TLS", "one of PLAINTEXT"),
+        ("security.protocol=SASL_SSL\nsasl.mechanism=GSSAPI", "one of PLAIN,"),
+        ("security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER", "token.endpoint.url"),
+        ("request.timeout.ms=soon", "milliseconds"),
+        (f"{TRUST}absent.jks", "No such file"),
+        (f"{TRUST}cut.jks", "cannot be opened"),
+        (f"{TRUST}me-trust.jks\nssl.truststore.password={PASSWORD}x", "ssl.truststore.password"),
+        (f"{TRUST}me-trust.p12\nssl.truststore.password={PASSWORD}x", "ssl.truststore.password"),
+        (f"{KEYS}me.jks", "ssl.key.password"),
+        (f"{KEYS}me.pem", "ssl.key.password"),
+        (f"{KEYS}me.key", "no certificate"),
+        (f"{KEYS}me-trust.p12", "no private key"),
+    ],
+)
+def test_a_mistake_is_named_without_its_secret(load, text, words):
+    with pytest.raises(UsageError, match=f"^client.properties: .*{words}") as raised:
+        load(text)
+    assert PASSWORD not in str(raised.value)
+
+
+def test_addresses():
+    connection = load_connection("SSL://a:1, [::1]:2", None, ["a:1=b:3,a=c"])
+    assert connection.bootstrap_server == "a:1,[::1]:2"
+    mapped = [connection.map_address(Address(*pair)) for pair in (("a", 1), ("a", 5), ("d", 1))]
+    assert mapped == [("b", 3), ("c", 5), ("d", 1)]
+    for wrong in ("kafka", "kafka:99999", "a:1;b:2", ",", f"me:{PASSWORD}@kafka:9092"):
+        with pytest.raises(UsageError, match="--bootstrap-server") as raised:
+            load_connection(wrong)
+        assert PASSWORD not in str(raised.value)
+
+
+def test_an_msk_login_is_signed_for_the_region_of_the_broker(load, monkeypatch, tmp_path):
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "none"))
+    monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "none"))
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "testing")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", PASSWORD)
+    sasl = load("security.protocol=SASL_SSL\nsasl.mechanism=AWS_MSK_IAM").sasl
+    message = client._start_mechanism(sasl, "b-1.kafka.eu-west-1.amazonaws.com").auth_bytes()
+    assert "/eu-west-1/kafka-cluster/" in json.loads(message)["x-amz-credential"]
+
+
+def test_one_module_imports_kafka_python():
+    files = [file for package in ("jobs", "pipeline") for file in (ROOT / package).rglob("*.py")]
+    imports = re.compile(r"^\s*(from|import) kafka\b", re.MULTILINE)
+    assert [file.name for file in files if imports.search(file.read_text())] == ["client.py"]
