@@ -20,6 +20,7 @@ from pipeline.report.answers.questions import answer
 from pipeline.report.answers.timeouts import describe_timeouts
 from pipeline.settings.sections import Selection
 from pipeline.silver.transaction_times import count_open, sweep_windows
+from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits
 from tests.recordings import recording
 from tests.spark.audits import copy_side_by_side, run_audit
@@ -171,7 +172,7 @@ def test_spark_tasks_count_timeouts_and_open_transactions_alike(spark, flink, mo
     arguments = count_open, str(flink), summary["run_id"]
     levels = sweep_windows(*arguments)
     monkeypatch.setattr(workers, "is_distributed", bool)
-    with workers.use_spark(spark.sparkContext):
+    with workers.use_engine(SparkTasks(spark)):
         timeouts = describe_timeouts(copy, partial(is_selected, selection=Selection()))
         assert timeouts == summary["overview"]["timeouts"]
         assert np.array_equal(sweep_windows(*arguments), levels)

@@ -33,6 +33,9 @@ MARKER = "baseOffset: 21 producerId: 7 isTransactional: true isControl: true\n"
         ("orders-0 offset 6, 3 records", ["orders-0@6"], []),
         ("orders-0 offsets 3 to 9", ["orders-0@3", "orders-0@9"], ["the offsets between 3 and 9"]),
         ("orders-0 offset 1 200", ["orders-0"], ["offset 1 200"]),
+        ("is orders-0 offset\n> 6 lost?", ["orders-0@6"], []),
+        ("record 6 of orders-0, and orders-0:7", ["orders-0@7", "orders-0@6"], []),
+        ("Expiring 2 record(s) for orders-0:120000 ms", ["orders-0"], []),
         ("orders-0 offset 0x1f", ["orders-0"], ["offset 0x1f"]),
         ("orders-0 or orders-1, near offset 6", ["orders-0", "orders-1"], ["offset 6"]),
         (
@@ -77,7 +80,7 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
     copies = open_copies(stored_output.write(tmp_path, rows, summary()), summary(), [])
     (subject,) = list_questions(copies, read_text(copies, text))
     lines = answer_timeouts(copies, [subject]) + answer(copies, subject)
-    assert [line.label for line in lines if line.label != "Others"] == outcomes
+    assert [label for label in dict(lines) if label != "Others"] == outcomes
 
 
 @pytest.mark.parametrize(
@@ -109,6 +112,7 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
         ),
         (GROUPS + "billing a 0 11 12 1 - - -", "usually the last marker"),
         (GROUPS + "billing a 0 - 12 - - - -", "lacks the committed offset"),
+        (DESCRIBE, "no rows"),
         (DATA, "producer 7 from offset 20, open"),
         (DATA + MARKER + "| offset: 21 endTxnMarker: ABORT", "marker at offset 21 (ABORT)"),
         (DATA + "Dumping b-0/0.log\n" + MARKER, "producer 7 from offset 20, open"),

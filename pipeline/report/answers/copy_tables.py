@@ -120,13 +120,13 @@ class CopyTables:
         groups = self.group(table, Grouping([column]), **only).to_pydict()
         return Counter(dict(zip(groups[column], groups["count"])))
 
-    def read_group_records(self, columns: Sequence[str], **text: str) -> Iterator[Row]:
-        """Yields rows of `bronze.group_metadata`. Keywords name columns and the texts that they hold."""
+    def read_group_records(self, columns: Sequence[str], group_id: str) -> Iterator[Row]:
+        """Yields a group's rows of `bronze.group_metadata`."""
         logs = [
             row["replica_id"] for key, row in self.partitions.items() if key[0] == OFFSETS_TOPIC
         ]
         if logs:
-            query = select_details(bronze.GROUP_METADATA, columns, logs, **text)
+            query = select_details(bronze.GROUP_METADATA, columns, logs, group_id=group_id)
             for piece in stored.read_pieces(
                 query.table, *self._run, query.columns, query.only, query.where
             ):

@@ -38,23 +38,25 @@ _LOOSE_PARTITION = re.compile(
 )
 """Much else looks like this, so it counts only for a partition of the run."""
 _OFFSETS = re.compile(
-    rf"(?i)(?:offsets?(?: is| was| number)?[ =:\"'#]{{1,4}}|(?<=\d) ?@ ?){_NUMBER}"
+    rf"(?i)(?:offsets?(?: is| was| number)?[ =:\"'#]{{1,4}}|\brecord #?|(?<=\d) ?@ ?){_NUMBER}"
     rf"(?:(?:, |,? and | or | to | ?- ?|\.\.){_NUMBER}(?! ?(?:records?|messages?|times|ms)\b))*",
     re.ASCII,
 )
 _OFFSET_OF = re.compile(rf"(?i)offset {_NUMBER} (?:in|of|for partition) {_PARTITION}", re.ASCII)
+_TERSE_PLACE = re.compile(rf"{_PARTITION}[:#/]{_NUMBER}(?! ?ms\b)", re.ASCII)
+_WRAPPED_NUMBER = re.compile(r"\b(offsets?|epoch|partition) ?\r?\n[> ]*(?=\d+\b(?![-:/]))")
 _ANY_OFFSET = re.compile(r"(?i)offsets?[ =:\"'#]{1,4}(\d(?:[\w,.']| (?=\d{3}\b)){0,30})")
 _RANGE = re.compile(r"(\d{1,18})(?: to | ?- ?|\.\.)(\d{1,18})\b", re.ASCII)
 _PRODUCER = re.compile(
     r"(?i)\b(?:producer(?:[ _-]?id)?(?: set to)?|PID\{Id)[ =:\"]{1,4}(\d{1,18})\b", re.ASCII
 )
 _EPOCH = re.compile(
-    r"(?i)(?<!leader[ .-])(?<!coordinator )(?<!member )(?<!group )(?<!seen )(?<!current )(?<!\], )"
-    r"\b(?:producer_?)?epoch(?: of producer \d+ at offset \d+ in \S+)?(?: is| was)?[ =:\"]{1,4}(\d{1,5})\b",
+    r"(?i)(?<!leader[ .-])(?<!coordinator )(?<!member )(?<!group )(?<!seen )(?<!current )(?<!\], )(?<!empty, )"
+    r"\b(?:producer_?)?epoch(?:(?: of producer \d+)? at offset \d+ in \S+)?(?: is| was)?[ =:\"]{1,4}(\d{1,5})\b",
     re.ASCII,
 )
 """The epoch of a producer. After `], ` stands that of a leader, as in `LeaderAndEpoch{leader=Optional[1], epoch=5}`."""
-_PRODUCER_REFUSED = re.compile(r"(?i)producer(?:Id)? \d+ at offset")
+_PRODUCER_REFUSED = re.compile(r"(?i)producer(?:(?:Id)? \d+|'s epoch) at offset")
 _VALUE = r"(?:['\"]? ?[=:] ?| (?=['\"]))(?:'([^']+)'|\"([^\"]+)\"|([^\s,\]})'\"]+))"
 _TRANSACTIONAL_ID = re.compile(rf"(?i)\btransactional[._ -]?id{_VALUE}")
 _GROUP = re.compile(rf"(?i)\bgroup[._-]?id{_VALUE}")
@@ -185,7 +187,7 @@ def find_mentions(
     text: str, partitions: Collection[str] = (), ids: Collection[str] = ()
 ) -> Mentions:
     """Reads a pasted text. The partitions and transactional ids of a run are recognised without a label too."""
-    mentions, text = Mentions(), clean_text(text)
+    mentions, text = Mentions(), _WRAPPED_NUMBER.sub(r"\1 ", clean_text(text))
     lines: list[str] = []
     offsets: list[int] = []
     epochs: list[int] = []
@@ -204,7 +206,7 @@ def find_mentions(
         epochs += loose_epochs
         _add_line(mentions, line, places, writers)
     if not mentions.places:  # A form has topic and partition on lines of their own.
-        mentions.places = _find_partitions(_normalise(" ".join(lines)), partitions)
+        mentions.places = list(map("-".join, _TOPIC_AND_PARTITION.findall(" ".join(lines))))
     mentions.words = _list_words(text)
     if epochs and not mentions.transactional_ids:
         mentions.transactional_ids = [word for word in mentions.words if word in ids]
@@ -284,6 +286,11 @@ def _find_places(
     pairs += [
         (f"{topic}-{number}", _parse_offset(offset))
         for offset, topic, number in _OFFSET_OF.findall(line)
+    ]
+    pairs += [
+        (name, _parse_offset(offset))
+        for topic, number, offset in _TERSE_PLACE.findall(line)
+        if (name := f"{topic}-{number}") in known
     ]
     names = list(dict.fromkeys([*(name for name, _ in pairs), *_find_partitions(line, known)]))
     if _PRODUCER_REFUSED.search(line):

@@ -45,8 +45,9 @@ class _Reading(NamedTuple):
 
 
 def split_tables(text: str) -> Iterator[str | Cells]:
-    """Yields the cells of each row of a table, and all other lines but headings as they are."""
+    """Yields the cells of each row of a table, and other lines as they are. An empty table gives one empty row."""
     columns: list[str] = []
+    has_rows = False
     for line in text.splitlines():
         bare = line.strip("> |\t")
         words = bare.replace("|", " ").split()
@@ -60,7 +61,12 @@ def split_tables(text: str) -> Iterator[str | Cells]:
         for guess in _WITHOUT_HEADINGS:
             if not row and "state" in (guessed := _read_row(guess, words)):
                 row = guessed
+        if not row and any(map(str.isalnum, line)) and len(words) != len(columns):
+            columns = []
+        has_rows = has_rows or bool(row)
         yield row or line
+    if columns and not has_rows:
+        yield {}
 
 
 def _read_row(columns: Sequence[str], cells: Sequence[str]) -> Cells:
@@ -93,6 +99,12 @@ def describe_rows(rows: Sequence[Cells]) -> list[Line]:
 
 
 def _describe_row(row: Cells) -> _Reading:
+    if not row:
+        return _Reading(
+            0,
+            "The table has no rows. That does not rule out a hanging transaction: "
+            "tools leave out what their filters or your rights hide.",
+        )
     if "state" in row:
         return _describe_state(row)
     place = (
