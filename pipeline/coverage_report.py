@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import Any
 
+from pipeline.coverage import fetched_copies
 from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece
@@ -59,7 +60,8 @@ def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
 
 def list_doubts(facts: Facts) -> list[str]:
     """Returns the reasons why the verdict cannot be `passed`, even if nothing is found."""
-    reasons = []
+    notes, topics = fetched_copies.list_notes(facts.plan), facts.config.selection.topics
+    reasons = limit_doubts(fetched_copies.describe_failures(notes, topics), "failures of the fetch")
     not_read = describe_unread(facts.plan, facts.unreadable)
     missing = _select_missing_pieces(facts)
     if not facts.replicas:
@@ -182,6 +184,7 @@ def summarise_coverage(facts: Facts) -> dict[str, Any]:
         "missing_brokers": missing.brokers,
         "missing_partitions": len(missing.partitions),
         "missing_partitions_named": missing.partitions[:NAMED],
+        "fetched": list(fetched_copies.describe_fetch(fetched_copies.list_notes(facts.plan))),
         "short_logs": len(short_logs),
         "short_logs_named": short_logs[:NAMED],
         "is_one_instant": {replica.is_one_instant for replica in facts.replicas} == {True},

@@ -74,6 +74,14 @@ def format_count(count: int, singular: str, many: str = "") -> str:
     return f"{count:,} {plural(count, singular, many)}"
 
 
+def format_size(size_bytes: int) -> str:
+    """Formats a number of bytes in a suitable unit."""
+    for unit, size in (("TB", 10**12), ("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if size_bytes >= size:
+            return f"{format_figure(size_bytes / size)} {unit}"
+    return format_count(size_bytes, "byte")
+
+
 def format_span(milliseconds: float) -> str:
     """Formats a length of time in a suitable unit."""
     for unit, size in (("days", 86_400_000), ("h", 3_600_000), ("min", 60_000)):

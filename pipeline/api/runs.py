@@ -23,6 +23,7 @@ from pipeline.api.display import Answer, Rows, convert_rows, render
 from pipeline.errors import UsageError
 from pipeline.report import screen, terminal
 from pipeline.report.timeline.build import Timeline
+from pipeline.settings.config import Config
 from pipeline.storage import store, stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.text import sanitise, suggest_nearest
@@ -111,6 +112,12 @@ class Run:
             show_job.run(str(what), self.output, self._stored._replace(timelines=timelines))
         return Answer(text.getvalue(), timelines)
 
+    def assert_passed(self) -> None:
+        """Raises `AssertionError` with the terminal's summary if the verdict is failed or unknown."""
+        __tracebackhide__ = True  # pytest then shows the line of the test.
+        if self.verdict != Verdict.PASSED:
+            raise AssertionError(repr(self).strip())
+
     def __repr__(self) -> str:
         text, findings = io.StringIO(), self._stored.read_findings()
         result = SimpleNamespace(
@@ -146,6 +153,26 @@ def audit(
     Raises:
         AuditError: The audit could not finish. For wrong arguments or settings it is a `UsageError`.
     """
+    config = build_config(
+        *inputs,
+        bootstrap_servers=bootstrap_servers,
+        command_config=command_config,
+        output=output,
+        conf=conf,
+        settings=settings,
+    )
+    return run_audit(config, spark)
+
+
+def build_config(
+    *inputs: Place,
+    bootstrap_servers: str | list[str] | None,
+    command_config: Place | None,
+    output: Place | None,
+    conf: Place | None,
+    settings: Mapping[str, object] | None,
+) -> Config:
+    """Turns the arguments of `audit` into settings."""
     if bool(inputs) == bool(bootstrap_servers):
         raise UsageError("audit takes either the path of a copy or bootstrap_servers")
     if isinstance(bootstrap_servers, list):
@@ -160,7 +187,10 @@ def audit(
     if "output" not in overrides:
         overrides["output"] = folder = tempfile.mkdtemp(prefix="audit-output-")
         atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    config = audit_job.load_config(overrides | {"stage": "audit"}, _resolve(conf) if conf else None)
+    return audit_job.load_config(overrides | {"stage": "audit"}, _resolve(conf) if conf else None)
+
+
+def run_audit(config: Config, spark: SparkSession | None) -> Run:
     result = audit_job.execute(config, running=spark)
     return Run(_resolve(config.output), result.run_id, spark)
 

@@ -64,10 +64,15 @@ class CurrentReplicas:
 
     def find_listed_until_ms(self, topic: str, partition: int) -> int:
         """Returns the same for the brokers whose checkpoints list a partition, even without its folder."""
+        if any(
+            disk.fetch and disk.fetch.get_log(topic, partition) for disk in self._log_dirs.values()
+        ):
+            return ALWAYS
         return self._find(topic, partition, None, self._holders[topic][partition])
 
     def _is_from_leader(self, replica: ReplicaFacts) -> bool:
-        return self._folders[replica.replica_id].source == EXPORT
+        is_fetched = self._log_dirs[replica.log_dir].fetch is not None
+        return is_fetched or self._folders[replica.replica_id].source == EXPORT
 
     def _identify(self, replica: ReplicaFacts) -> Broker:
         return identify_broker(self._log_dirs[replica.log_dir])

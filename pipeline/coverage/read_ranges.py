@@ -12,6 +12,7 @@ import numpy as np
 
 from pipeline.coverage.current_replicas import MANY_PARTITIONS, CurrentReplicas
 from pipeline.coverage.earlier_copies import CopyEnds, find_earlier_copies, find_outdated_copies
+from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
 from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
 from pipeline.coverage.visits import add_visits
 from pipeline.inputs.inventory import LogDir, Plan
@@ -38,6 +39,8 @@ def count_partitions(plan: Plan, copy: int, topic: str, configured: int | None) 
     """
     if configured is not None:
         return configured
+    if count := find_partition_counts(list_notes(plan, copy)).get(topic):
+        return count
     if copy in plan.histories and (count := plan.histories[copy].count_partitions(topic)):
         return count
     if not any(log_dir.is_clean_shutdown for log_dir in plan.log_dirs if log_dir.copy == copy):
@@ -186,7 +189,9 @@ def _cover_logs(
             and not is_unlisted(log_dir, replica.topic, replica.partition)
             and current_ms > NEVER
         )
-        is_one_instant = replica.is_one_instant and is_final and current_ms >= broker_until_ms
+        is_one_instant = replica.is_one_instant and (
+            log_dir.fetch is not None or (is_final and current_ms >= broker_until_ms)
+        )
         until_ms = NEVER if replica.read_until_ms is None else replica.read_until_ms
         if is_one_instant:
             until_ms = ALWAYS

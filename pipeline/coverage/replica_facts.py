@@ -145,6 +145,9 @@ def _find_local_log_starts(plan: Plan, logs: dict[int, list[Row]]) -> dict[int, 
         log_start = log_dir.log_starts.get((replica.topic, replica.partition))
         if log_start is None or not log:
             continue
+        fetched = log_dir.fetch and log_dir.fetch.get_log(replica.topic, replica.partition)
+        if fetched and fetched.cut != "tiered":
+            continue
         epoch_start = replica.leader_epochs[0][1] if replica.leader_epochs else log_start
         if max(log_start, epoch_start) < log[0]["base_offset"]:
             candidates[replica.replica_id] = (replica.copy, replica.topic)
@@ -241,10 +244,24 @@ def _mark_one_instant(plan: Plan, facts: list[ReplicaFacts]) -> list[ReplicaFact
         and replica.high_watermark is not None
         and replica.high_watermark < replica.log_end_offset
     }
+    # A cluster whose coordinators wrote nothing during a fetch is as consistent as one that was stopped.
+    changing = {
+        disk.copy for disk in plan.log_dirs if not (disk.fetch and disk.fetch.are_coordinators_idle)
+    }
     return [
-        replica._replace(is_one_instant=replica in stopped and replica.copy not in outlived)
+        replica._replace(
+            is_one_instant=(replica in stopped and replica.copy not in outlived)
+            or (replica.copy not in changing and has_stood_still(plan, replica))
+        )
         for replica in facts
     ]
+
+
+def has_stood_still(plan: Plan, replica: ReplicaFacts) -> bool:
+    """Returns whether a log was fetched up to its end, and did not grow until the whole fetch was done."""
+    notes = plan.log_dir_by_path[replica.log_dir].fetch
+    fetched = notes and notes.get_log(replica.topic, replica.partition)
+    return bool(fetched and not fetched.has_grown and not replica.may_end_early)
 
 
 def set_frontiers(facts: list[ReplicaFacts], first_ms: dict[int, int | None]) -> list[ReplicaFacts]:

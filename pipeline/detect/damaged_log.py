@@ -30,6 +30,7 @@ from operator import itemgetter
 from typing import Any
 
 from pipeline.coverage.certainty_limits import find_altered_dirs
+from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.coverage.gaps import find_segment_gaps
 from pipeline.detect.common.broker_files import (
     FETCH_AGAIN,
@@ -321,6 +322,8 @@ def _count_damage(facts: Facts) -> Iterator[str]:
 
 
 def _explain_unjudged(facts: Facts) -> str | None:
+    if is_fetched(facts.plan):
+        return "judged except for indexes, snapshots and lost segments, which only the brokers' disks show"
     distrust = explain_distrust(facts)
     if not any(file.is_stripped and file.topic not in INTERNAL_TOPICS for file in facts.plan.files):
         return distrust

@@ -30,6 +30,7 @@ from operator import itemgetter
 
 from pyarrow.compute import field
 
+from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.coverage.missing_pieces import find_cut_txn_indexes
 from pipeline.detect.common.broker_files import (
     PRODUCER_KEY,
@@ -255,6 +256,9 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the .txnindex of the same segment in another copy that lists it right",
+    explain_skip=lambda facts: (
+        "needs the brokers' .txnindex files" if is_fetched(facts.plan) else None
+    ),
     explain_unjudged=_explain_unjudged,
     doubts={"missing transaction indexes": _describe_index_gaps},
     affects_reads=True,

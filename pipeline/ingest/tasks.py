@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -35,6 +35,7 @@ class Task(NamedTuple):
         snapshot: For the first part of `__cluster_metadata`, the path and offset of the oldest `.checkpoint`, which
             holds the state before the log.
         is_active: The copy has no newer segment of this log.
+        fetch_payloads: See `Plan.payload_readers`. Only the tasks that read records have it.
     """
 
     path: str
@@ -51,6 +52,7 @@ class Task(NamedTuple):
     snapshot: tuple[str, int] | None = None
     is_active: bool = True
     is_stripped: bool = False
+    fetch_payloads: Callable[[], Iterator[bytes]] | None = None
 
     @property
     def cost(self) -> int:

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
+from pipeline.inputs.fetch_notes import FetchNotes
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.manifest import Manifest
 from pipeline.replay.cluster_history import ClusterHistory
@@ -66,6 +68,11 @@ class LogDir:
     stop_epoch: int | None = None
     visit: Visit | None = None
     manifest: Manifest | None = None
+
+    @property
+    def fetch(self) -> FetchNotes | None:
+        """What `fetch` noted, if it wrote this directory."""
+        return self.manifest.fetch if self.manifest else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +156,7 @@ class Plan:
         unread: The files that should have been read but could not be. With any of them, no audit passes.
         input_bytes: The total size of `files` below each root.
         histories: What `__cluster_metadata` says, for each copy that has it.
+        payload_readers: In the audit of a running cluster, what fetches the whole batches of a file, by its path.
     """
 
     roots: tuple[str, ...]
@@ -160,6 +168,7 @@ class Plan:
     unread: tuple[Skipped, ...]
     input_bytes: tuple[int, ...] = ()
     histories: dict[int, ClusterHistory] = field(default_factory=dict)
+    payload_readers: dict[str, Callable[[], Iterator[bytes]]] = field(default_factory=dict)
 
     @cached_property
     def log_dir_by_path(self) -> dict[str, LogDir]:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from jobs.collect import MANIFEST
+from pipeline.inputs.fetch_notes import LOG_STATE
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import ListedFile, Skipped
 from pipeline.inputs.manifest import read_manifest
@@ -34,7 +35,7 @@ LOG_DIR_FILES = {
     ".lock",
     "bootstrap.checkpoint",
 }
-PARTITION_FILES = {PARTITION_METADATA, LEADER_EPOCHS, "quorum-state"}
+PARTITION_FILES = {PARTITION_METADATA, LEADER_EPOCHS, LOG_STATE, "quorum-state"}
 
 Files = Mapping[str, ListedFile]
 """The files of one directory, by name."""

@@ -52,6 +52,7 @@ def build_plan(inputs: Sequence[str], *, cluster_id: str | None = None) -> Plan:
         if partition.log_dir not in log_dirs:
             name = add_label(partition.label, partition.log_dir_name)
             log_dirs[partition.log_dir] = LogDir(partition.log_dir, name=name)
+    _skip_earlier_fetches(scanner, log_dirs)
     epochs = scanner.read_each(partitions, metadata.LEADER_EPOCHS)
     disk_moves.skip_stale_partitions(scanner, log_dirs, topic_ids, epochs)
     for path, copy in copies.assign_numbers(partitions, log_dirs, topic_ids).items():
@@ -138,6 +139,17 @@ def _refuse_misnamed_folders(scanner: InputScanner) -> None:
             scanner.refuse_folder(partition, "its name is not TOPIC-PARTITION")
 
 
+def _skip_earlier_fetches(scanner: InputScanner, log_dirs: dict[str, LogDir]) -> None:
+    """Skips the folders that the last fetch did not bring up to date. They would seem to lack markers."""
+    outdated = [
+        folder
+        for folder in scanner.partitions.values()
+        if (notes := log_dirs[folder.log_dir].fetch)
+        and not notes.get_log(folder.topic, folder.partition)
+    ]
+    scanner.skip_partitions(outdated, "that the last fetch did not complete", "not_replayed")
+
+
 def _choose_cluster_id(log_dirs: Iterable[LogDir], configured_id: str | None) -> str:
     ids = sorted({sanitise(log_dir.cluster_id) for log_dir in log_dirs if log_dir.cluster_id})
     if len(ids) > 1:
@@ -158,6 +170,8 @@ def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
     directories = (files for _, files in scanner.log_dirs.values())
     for path, contents in zip(scanner.log_dirs, read_metadata(directories, names, scanner.unread)):
         name, files = scanner.log_dirs[path]
+        if files.keys() == {".lock"}:
+            continue  # The root of a fetched copy has a lock too.
         is_stopped = CLEAN_SHUTDOWN in files
         if is_stopped and RECOVERY_POINTS not in files and HIGH_WATERMARKS not in files:
             is_stopped = False

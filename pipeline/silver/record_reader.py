@@ -21,6 +21,8 @@ from pipeline.inputs.inventory import Plan
 from pipeline.storage.arrow import to_arrow
 from pipeline.storage.files import open_input
 from pipeline.wire.arrays import Chunk
+from pipeline.wire.examine import read_from
+from pipeline.wire.scan import scan
 from schemas.codes import INTERNAL_TOPICS
 
 _HASH_KEY_BYTES = 32
@@ -44,6 +46,7 @@ def list_record_tasks(
         file for file in plan.files if file.replica_id in starts and file.replica_id in readable
     )
     tasks = list_tasks(replace(plan, files=files), ("log",), whole=whole)
+    tasks = [task._replace(fetch_payloads=plan.payload_readers.get(task.path)) for task in tasks]
     return tasks, {
         task.segment_id: max(starts[task.replica_id], keep_from.get(task.segment_id, 0))
         for task in tasks
@@ -56,6 +59,12 @@ def read_chunks(task: Task) -> Iterator[Chunk]:
     Raises:
         OSError: The file is still there, but can no longer be read.
     """
+    if task.fetch_payloads:
+        for data in task.fetch_payloads():
+            yield from (
+                piece for piece in scan(read_from(data), len(data)) if isinstance(piece, Chunk)
+            )
+        return
     try:
         with open_input(task.path) as file:
             for piece in scan_part(task, file):

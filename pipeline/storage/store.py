@@ -61,6 +61,7 @@ class Entry(NamedTuple):
     name: str
     is_folder: bool
     modified_ns: int
+    size_bytes: int
 
 
 def is_remote(address: str) -> bool:
@@ -213,7 +214,10 @@ def list_folder(folder: str) -> list[Entry]:
             infos = system.get_file_info(fs.FileSelector(path))
         except (FileNotFoundError, NotADirectoryError):
             return []
-    return sorted(Entry(info.base_name, not info.is_file, info.mtime_ns or 0) for info in infos)
+    return sorted(
+        Entry(info.base_name, not info.is_file, info.mtime_ns or 0, info.size or 0)
+        for info in infos
+    )
 
 
 def read_bytes(address: str) -> bytes:
@@ -296,6 +300,15 @@ def move_in(file: Path, address: str) -> None:
         file.unlink()
     else:
         shutil.move(file, normalise(address))
+
+
+def move_files(folder: str, target: str) -> None:
+    """Moves the files of a folder into another one of the same store, in the order of their names."""
+    check_guards()
+    with reach(target) as (system, path):
+        system.create_dir(path)
+        for entry in list_folder(folder):
+            system.move(locate(join(folder, entry.name))[1], f"{path}/{entry.name}")
 
 
 def touch(address: str, now_ms: int) -> None:

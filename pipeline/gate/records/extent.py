@@ -9,8 +9,9 @@ from dataclasses import dataclass, field
 
 import pyarrow.compute as pc
 
+from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
 from pipeline.coverage.missing_pieces import find_missing_pieces
-from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
+from pipeline.coverage.replica_facts import ReplicaFacts, has_stood_still, is_unlisted
 from pipeline.inputs.inventory import LOG
 from pipeline.settings.patterns import fits, suggest
 from pipeline.silver.joins import Query
@@ -26,7 +27,8 @@ class TopicExtent:
     Attributes:
         gaps: Why records may be missing from what is compared, each in one sentence.
         visible: For each replica to read, the offsets from its last hole to where a read_committed consumer stops.
-        is_final: The brokers were stopped cleanly, so no record was still on its way.
+        is_final: The brokers were stopped cleanly, or no topic of the rules grew during the fetch. So no record was
+            still on its way.
     """
 
     gaps: list[str]
@@ -46,7 +48,12 @@ def find_extents(run: Run) -> dict[str, TopicExtent]:
     if len({replica.copy for replica in run.facts if replica.topic in topics}) > 1:
         reason = "the input holds several copies of the cluster; audit one copy at a time"
         return {topic: TopicExtent([reason]) for topic in topics}
-    return {topic: copy.find_extent(topic) for topic in topics}
+    extents = {topic: copy.find_extent(topic) for topic in topics}
+    if list_notes(run.plan):
+        is_quiet = all(has_stood_still(run.plan, log) for log in run.facts if log.topic in topics)
+        for extent in extents.values():
+            extent.is_final = is_quiet
+    return extents
 
 
 class _Copy:
@@ -169,6 +176,8 @@ def _list_partitions(run: Run) -> dict[str, set[int]]:
     }
     for log_dir in run.plan.log_dirs:
         named.update(log_dir.high_watermarks)
+    for topic, count in find_partition_counts(list_notes(run.plan)).items():
+        named.update((topic, number) for number in range(count))
     patterns = ",".join(run.config.gate.records.topics)
     topics = {topic for topic, _ in named if fits(topic, patterns)}
     columns = ("topic", "partition")

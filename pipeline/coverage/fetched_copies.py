@@ -1,0 +1,95 @@
+"""Says what a fetched copy lacks, on purpose or not."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from pipeline.inputs.fetch_notes import Failure, FetchedLog, FetchNotes
+from pipeline.inputs.inventory import Plan
+from pipeline.settings.patterns import fits
+from pipeline.text import format_count, plural
+from schemas.codes import INTERNAL_TOPICS
+
+_NAMED = 5
+_REMOVED = "the folder of its broker is not in the copy"
+_CHANGES = {
+    "truncated": "truncated since the last fetch, so records that consumers could read are gone",
+    "re-created": "deleted and re-created since the last fetch",
+    "compacted": "compacted beyond the end of the last fetch",
+}
+
+
+def list_notes(plan: Plan, copy: int | None = None) -> list[FetchNotes]:
+    """Returns the notes of the fetched log directories, of one copy or of all."""
+    return [disk.fetch for disk in plan.log_dirs if disk.fetch and copy in (None, disk.copy)]
+
+
+def is_fetched(plan: Plan) -> bool:
+    """Whether the whole input came over the protocol."""
+    return 0 < len(list_notes(plan)) == len(plan.log_dirs)
+
+
+def find_partition_counts(notes: Sequence[FetchNotes]) -> dict[str, int]:
+    """Returns the number of partitions of each topic, as the cluster told it."""
+    return {topic: count for note in notes for topic, count in note.partition_counts.items()}
+
+
+def describe_failures(notes: Sequence[FetchNotes], topics: str | None = None) -> Iterator[str]:
+    """Yields one sentence for each cause. Of the user topics, only those that fit `topics` count."""
+    failures = {failure for note in notes for failure in note.failures}
+    known = {(failure.topic, failure.partition) for failure in failures}
+    known.update((topic, number) for topic, number, _ in _list_logs(notes))
+    failures.update(
+        Failure(topic=topic, partition=number, cause=_REMOVED)
+        for topic, count in find_partition_counts(notes).items()
+        for number in range(count)
+        if (topic, number) not in known
+    )
+    by_cause: dict[tuple[str, str], dict[str, list[int]]] = defaultdict(lambda: defaultdict(list))
+    for failure in failures:
+        if failure.topic in INTERNAL_TOPICS or fits(failure.topic, topics or "*"):
+            numbers = by_cause[failure.cause, failure.detail][failure.topic]
+            numbers += [] if failure.partition is None else [failure.partition]
+    for (cause, detail), partitions in sorted(by_cause.items()):
+        names = [_name_partitions(*item) for item in sorted(partitions.items())]
+        yield f"{_join(names)} could not be fetched: {cause}" + (f" ({detail})" if detail else "")
+
+
+def describe_fetch(notes: Sequence[FetchNotes]) -> Iterator[str]:
+    """Yields what was left out on purpose, and what had happened since the last fetch."""
+    if not (topics := find_partition_counts(notes)):
+        return
+    count = len(topics.keys() - INTERNAL_TOPICS)
+    patterns = ",".join(sorted({note.topics for note in notes if note.topics}))
+    fitting = f" and that {plural(count, 'fits', 'fit')} {patterns}" if patterns else ""
+    yield f"{format_count(count, 'topic')} that the user may describe{fitting}"
+    logs = sorted(_list_logs(notes), key=lambda entry: entry[:2])
+    for cut, words in (("since", "because of --since"), ("tiered", "without --tiered-storage")):
+        if names := [
+            f"{topic}-{number} before offset {log.start_offset}"
+            for topic, number, log in logs
+            if log.cut == cut
+        ]:
+            yield f"left out {words}: {_join(names)}"
+    for change, words in _CHANGES.items():
+        if names := [f"{topic}-{number}" for topic, number, log in logs if log.change == change]:
+            yield f"{_join(names)}: {words}; fetched anew"
+
+
+def _list_logs(notes: Sequence[FetchNotes]) -> Iterator[tuple[str, int, FetchedLog]]:
+    for note in notes:
+        for topic, logs in note.logs.items():
+            yield from ((topic, number, log) for number, log in logs.items())
+
+
+def _name_partitions(topic: str, numbers: list[int]) -> str:
+    if len(numbers) > 1:
+        return f"{len(numbers):,} partitions of {topic}"
+    return f"{topic}-{numbers[0]}" if numbers else topic
+
+
+def _join(names: list[str]) -> str:
+    names = list(dict.fromkeys(names))
+    rest = f" and {len(names) - _NAMED:,} more" if len(names) > _NAMED else ""
+    return ", ".join(names[:_NAMED]) + rest
