@@ -63,7 +63,7 @@ Start it with `PYTHONPATH=. .venv/bin/python FILE` in the project's folder. With
 
 The view of `silver.partition_txn` is `silver_partition_txn`, and so on. Views of gold and bronze hold all
 runs, told apart by `run_id` (bronze views have that column beside those below); views of silver hold
-the chosen run. Several logical tables share one physical table: read the views, not the folders.
+the chosen run. [Other engines](storage.md#other-engines) read the folders, without this package.
 
 Offsets are inclusive unless a name says otherwise, times are milliseconds since 1970 in UTC, and null
 means "does not apply" or "not known".

@@ -77,7 +77,9 @@ METRIC = Table(
     "of Prepare*: `transactions_prepared` (still without Complete*), `transactions_committed`, and "
     "`transactions_aborted`, which includes `transactions_timed_out` and `transactions_fenced`. `commit_latency` runs "
     "from Prepare* to Complete*, or to the end of the log. `marker_latency` runs from Prepare* to each marker, and "
-    "compares the clocks of two brokers. `epochs_burnt` counts the producer epochs that transactions used up in a day.",
+    "compares the clocks of two brokers. `epochs_burnt` counts the producer epochs that transactions used up in a day. "
+    "For `group_rebalances` and `group_lag`, `application` is the consumer group. Lag is summed over its partitions at "
+    "the end of the copy, and is absent unless all of them were copied.",
     (
         Column("run_id", "string", "Run that counted."),
         Column("copy", "int", "Copy of the cluster."),
@@ -91,7 +93,7 @@ METRIC = Table(
         Column("bucket_start_ms", "long", "Beginning of the hour or day, in UTC."),
         Column("bucket_ms", "long", "Its length: 3600000 or 86400000."),
         Column("value", "double", "The figure."),
-        Column("unit", "string", "transactions, epochs or ms."),
+        Column("unit", "string", "transactions, epochs, ms, rebalances or offsets."),
     ),
     ("run_id", "copy", "name", "application", "quantile", "bucket_start_ms"),
 )
