@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from pipeline.errors import AuditError, UsageError
 from pipeline.findings import Finding
 from pipeline.installation import get_launcher
-from pipeline.report import client_errors, finding_text, screen
+from pipeline.report import client_errors, finding_text, rule_text, screen
 from pipeline.report.advice import format_show_command
 from pipeline.report.answers import questions
 from pipeline.report.answers.copy_tables import CopyTables, open_copies
@@ -77,8 +77,8 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
 
     Args:
         question: At least six characters of a finding's id; `topic-partition@offset`, a partition, topic,
-            transactional id, application, producer id, group, detector or class; or a text that names some of
-            these. Empty lists all findings.
+            transactional id, application, producer id, group, detector, class or rule; or a text that names some
+            of these. Empty lists the rules that did not pass, and all findings.
         only: The one run to ask.
 
     Returns:
@@ -101,6 +101,9 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         return 0
     newest, target = runs[0], screen.make_console()
     findings, summary = newest.read_findings(), newest.read_summary()
+    if rule_text.print_named_rule(target, summary, question, newest.root):
+        return 0
+    rule_text.print_unmet_rules(target, summary, question, newest.root)
     if question:
         copies = open_copies(newest.root, summary, findings)
         is_answered = _show_answer(question, newest, copies, findings)

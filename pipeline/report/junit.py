@@ -41,10 +41,12 @@ def render_junit(
         case = _add_case(detectors, code, _judge_detector(summary, code, of_detector, limit))
         if summary["previous_run"] and (changes := _list_changes(code, findings)):
             case.system_out = _join_lines(shorten(changes, MAX_CHANGES))
-    for check in summary["expectations"]:
+    unmet = run_text.select_rules(summary, "failed", "unknown")
+    for check in [*unmet, *(check for check in summary["expectations"] if check not in unmet)]:
         _add_case(expectations, check["name"], _judge_expectation(check))
     root = JUnitXml(_NAME)
-    for suite in (detectors, expectations):
+    leads_with_rule = unmet and (unmet[0]["outcome"] == "failed" or not failing)
+    for suite in (expectations, detectors) if leads_with_rule else (detectors, expectations):
         for name, value in _list_properties(summary):
             suite.add_property(name, _join_lines([str(value)]))
         root.add_testsuite(suite)
@@ -121,8 +123,9 @@ def _judge_expectation(check: Row) -> FinalResult | None:
     if check["outcome"] == "not_asked":
         return Skipped(f"not asked: {promise}")
     if check["outcome"] != "failed":
-        result: FinalResult = Error(f"could not be judged: {promise}", name)
-    elif run_text.is_record_check(check):
+        reason = _join_lines(check["evidence"][:1]) if run_text.is_rule(check) else promise
+        result: FinalResult = Error(f"could not be judged: {reason}", name)
+    elif run_text.is_rule(check):
         result = Failure(_join_lines(check["evidence"][:1]), name)
     else:
         result = Failure(f"{promise}: {format_count(check['offences'], 'violation')}", name)

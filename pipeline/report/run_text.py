@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from pipeline.report.words import (
@@ -55,12 +55,18 @@ def _describe_excused(summary: Row) -> Iterator[str]:
 
 def _describe_failure(summary: Row) -> str:
     failing, effects = summary["gate"]["failing"], summary["gate"].get("effects", 0)
+    broken = Counter(check["name"].partition(".")[0] for check in select_rules(summary, "failed"))
+    reasons = []
+    if count := broken["records"]:
+        reasons.append(f"committed records break {format_count(count, 'rule')} of gate.records")
+    if count := broken["suites"]:
+        reasons.append(f"the tables break {format_count(count, 'expectation')} of gate.suites")
     if failing:
         text = f"{format_count(failing, 'finding')} {describe_threshold(summary)}"
         text += f", from {format_count(failing - effects, 'cause')}" if effects else ""
-        return "; ".join([text, *_describe_excused(summary)])
-    if rules := _select_record_checks(summary, "failed"):
-        return f"Committed records break {format_count(len(rules), 'rule')} of gate.records"
+        reasons += [text, *_describe_excused(summary)]
+    if text := "; ".join(reasons):
+        return text[0].upper() + text[1:]
     if {check["name"] for check in _select_checks(summary, "failed")} == {"gate.freshness"}:
         return "The copy is older than the settings allow"
     return "What was read and what the tables hold do not agree"
@@ -112,29 +118,51 @@ def _name_brokers(ids: list[int]) -> str:
     return f"{plural(len(ids), 'broker')} {join_numbers(ids)}" if ids else "broker unknown"
 
 
-def is_record_check(check: Row) -> bool:
-    """Whether an entry of the summary's `expectations` is a rule of `gate.records`."""
-    return bool(check["name"].startswith("records."))
+def is_rule(check: Row) -> bool:
+    """Whether an entry of the summary's `expectations` is of `gate.records` or `gate.suites`."""
+    return bool(check["name"].startswith(("records.", "suites.")))
+
+
+def select_rules(summary: Row, *outcomes: str) -> list[Row]:
+    """Returns the rules with these outcomes, in the order of the outcomes."""
+    return [check for name in outcomes for check in _select_checks(summary, name) if is_rule(check)]
+
+
+def list_rule_lines(summary: Row) -> list[Line]:
+    """Returns failed rules with their first place, then undecided ones. A run that passed lists its passed rules."""
+    outcomes = ("passed",) if summary["verdict"] == "passed" else ("failed", "unknown")
+    answers: dict[tuple[str, ...], str] = {}
+    for check in select_rules(summary, *outcomes):
+        is_suite, texts = check["name"].startswith("suites."), tuple(check["evidence"][:2])
+        if check["outcome"] == "unknown":
+            texts = (f"{check['name']} could not be judged: {texts[0]}",)
+        elif check["outcome"] == "passed" and is_suite:
+            texts = ("{1} passed on {2}.{3}".format(*check["name"].split(".")),)
+        answers[texts] = "Suite" if is_suite else "Records"
+    rest = mention_rest(len(answers) - MAX_NAMED, "report.html, under 'What the gate checked'")
+    return [
+        Line("" if number else label, text)
+        for texts, label in [*list(answers.items())[:MAX_NAMED], (rest, "")]
+        for number, text in enumerate(texts)
+    ]
 
 
 def list_record_answers(summary: Row) -> list[str]:
-    """Returns failed rules with their first place, then undecided ones. A run that passed lists its passed rules."""
-    answers = [tuple(check["evidence"][:2]) for check in _select_record_checks(summary, "failed")]
-    for check in _select_record_checks(summary, "unknown"):
-        answers.append((f"{check['name']} could not be judged: {check['evidence'][0]}",))
-    if summary["verdict"] == "passed":
-        answers = [tuple(check["evidence"]) for check in _select_record_checks(summary, "passed")]
-    answers = list(dict.fromkeys(answers))
-    rest = mention_rest(len(answers) - MAX_NAMED, "report.html, under 'What the gate checked'")
-    return [line for answer in answers[:MAX_NAMED] for line in answer] + rest
+    """Returns the texts of `list_rule_lines`."""
+    return [line.text for line in list_rule_lines(summary)]
+
+
+def list_doubts(summary: Row) -> list[str]:
+    """Returns all that could not be judged: expectations, and then parts of the input."""
+    checks = [check for check in list_unmet_expectations(summary) if check["outcome"] == "unknown"]
+    return [
+        *(": ".join([check["name"], *check["evidence"][:1]]) for check in checks),
+        *summary["could_not_judge"],
+    ]
 
 
 def _select_checks(summary: Row, *outcomes: str) -> list[Row]:
     return [check for check in summary.get("expectations", ()) if check["outcome"] in outcomes]
-
-
-def _select_record_checks(summary: Row, outcome: str) -> list[Row]:
-    return list(filter(is_record_check, _select_checks(summary, outcome)))
 
 
 def list_unmet_expectations(summary: Row) -> list[Row]:

@@ -16,6 +16,7 @@ from pipeline.report import run_text
 from pipeline.report.advice import format_show_command
 from pipeline.report.examples import format_reference, group_by_cause, sort_findings
 from pipeline.report.finding_text import print_list_entry
+from pipeline.report.rule_text import format_question
 from pipeline.report.screen import COLOURS, make_console, print_labelled, print_line, print_whole
 from pipeline.report.words import COMMAND, Line, Row, join_some, mention_rest, shorten
 from pipeline.storage import store
@@ -57,8 +58,7 @@ def render(result: Result, target: Console) -> None:
     if selection := run_text.describe_selection(summary):
         headline += f"; only {selection} was judged"
     print_line(target, f"{verdict}: {headline[0].lower()}{headline[1:]}", style)
-    for number, answer in enumerate(run_text.list_record_answers(summary)):
-        print_labelled(target, [("" if number else "Records", answer)])
+    print_labelled(target, run_text.list_rule_lines(summary))
     print_labelled(target, run_text.list_first_lines(summary))
     current = [row for row in sort_findings(result.examples) if row["status"] in CURRENT]
     faults = [row for row in current if row["severity"] != "info"]
@@ -70,10 +70,20 @@ def render(result: Result, target: Console) -> None:
         print_line(target, line, "dim")
     print_labelled(target, _list_last_lines(result))
     print_whole(target, f"Report    {result.output_dir}/report.html")
+    if summary.get("data_docs"):
+        print_whole(target, f"Data Docs {result.output_dir}/{summary['data_docs']}")
+    output, launcher = store.parent(store.parent(result.output_dir)), get_launcher()
+    rules = (
+        run_text.select_rules(summary, summary["verdict"]) if summary["verdict"] != "passed" else []
+    )
+    commands = [format_question(rule["name"], output) for rule in rules[:1]]
     if notable := faults or [row for row in current if row["code"] == lso_pinned.CODE]:
-        output, launcher = store.parent(store.parent(result.output_dir)), get_launcher()
-        print_whole(target, f"Next      {format_show_command(notable[0], output, launcher)}")
-        print_whole(target, f"          {launcher} explain {notable[0]['code']}")
+        commands += [
+            format_show_command(notable[0], output, launcher),
+            f"{launcher} explain {notable[0]['code']}",
+        ]
+    for number, command in enumerate(commands):
+        print_whole(target, f"{'' if number else 'Next':9} {command}")
     print_labelled(target, _list_steps_for_text(summary))
 
 
@@ -103,7 +113,7 @@ def _list_last_lines(result: Result) -> Iterator[Line]:
     if not_attempted := run_text.list_not_attempted(summary):
         yield Line("Not tried", "; ".join(not_attempted))
     for check in run_text.list_unmet_expectations(summary):
-        if not run_text.is_record_check(check):
+        if not run_text.is_rule(check):
             outcome = f"{check['name']} {check['outcome']}"
             yield Line("Gate", ": ".join([outcome, *check["evidence"][:1]]))
     yield from (Line("Suppress", text) for text in run_text.list_idle_suppressions(summary))

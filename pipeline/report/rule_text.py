@@ -1,0 +1,54 @@
+"""What `show` prints about the rules of `gate.records` and `gate.suites`."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+from rich.console import Console
+
+from pipeline.installation import get_launcher
+from pipeline.report import run_text
+from pipeline.report.screen import print_labelled, print_line, print_whole
+from pipeline.report.words import MAX_NAMED, Row
+
+_PLACE = re.compile(r"[\w.-]+-\d+@\d+")
+
+
+def format_question(question: str, output: str) -> str:
+    """Returns the shell command that asks `show`."""
+    return f"{get_launcher()} show {shlex.quote(question)} --output {shlex.quote(output)}"
+
+
+def print_named_rule(target: Console, summary: Row, name: str, output: str) -> bool:
+    """Prints a rule with all its examples. Returns whether the run has a rule of that name."""
+    for check in run_text.select_rules(summary, "failed", "unknown", "passed"):
+        if check["name"] == name:
+            _print_rule(target, check, check["evidence"][1:])
+            if place := _PLACE.search(" ".join(check["evidence"])):
+                print_whole(target, f"Next      {format_question(place[0], output)}")
+            return True
+    return False
+
+
+def print_unmet_rules(target: Console, summary: Row, question: str, output: str) -> None:
+    """Prints the rules that did not pass and name a topic, partition, record or producer; without a question, all."""
+    if len(question.split()) > 1:
+        return
+    subject = re.compile(
+        rf"(?<![\w.-]){re.escape(question)}(?:-\d+@\d+)?(?![\w.-])" if question else ""
+    )
+    for check in run_text.select_rules(summary, "failed", "unknown"):
+        if not question.isdecimal() and any(map(subject.search, check["evidence"])):
+            examples = list(filter(subject.search, check["evidence"][1:]))[:MAX_NAMED]
+            _print_rule(target, check, examples)
+            if len(examples) < len(check["evidence"]) - 1:
+                print_whole(target, f"More      {format_question(check['name'], output)}")
+            print_whole(target, "")
+
+
+def _print_rule(target: Console, check: Row, examples: list[str]) -> None:
+    answer = [*check["evidence"], check["promise"]][0]
+    print_labelled(target, [(check["outcome"].upper(), answer), ("Rule", check["name"])])
+    for example in examples:
+        print_line(target, example, prefix="        - ")
