@@ -126,7 +126,8 @@ def _read_summary(model: type[BaseModel]) -> str:
 
 def _read_meanings(model: type[BaseModel]) -> dict[str, str]:
     """Returns each setting's text under `Attributes:`."""
-    text = (model.__doc__ or "").partition("Attributes:")[2]
+    owners = [owner for owner in reversed(model.__mro__) if owner is not BaseModel]
+    text = "".join((owner.__doc__ or "").partition("Attributes:")[2] for owner in owners)
     attributes = re.findall(r"^        (\w+): (.*(?:\n {12}.*)*)", text, re.MULTILINE)
     return {name: _format_cell(words) for name, words in attributes}
 

@@ -203,6 +203,13 @@ POLICY: Options = (
         metavar="FILE",
         help="A file of accepted findings.  [default: the file that the settings name, conf/suppressions.yaml]",
     ),
+    click.option(
+        "--data-docs",
+        "gate__data_docs",
+        is_flag=True,
+        default=None,
+        help="Also write the Data Docs of Great Expectations.",
+    ),
 )
 
 PAGE: Options = (

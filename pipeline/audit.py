@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import sys
 import time
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any, Protocol
 
-from pyspark.sql import SparkSession
+from pyspark.sql import DataFrame, SparkSession
 
 from pipeline import coverage_report as coverage
 from pipeline import findings as finding_rows
@@ -16,26 +18,36 @@ from pipeline import lifecycle, workers
 from pipeline.detect import DETECTORS
 from pipeline.errors import InputReadError, UsageError
 from pipeline.gate.policy import suppress
+from pipeline.gate.records.formats import load_decoder
 from pipeline.gate.records.measure import measure_records
+from pipeline.gate.result import Validation
 from pipeline.ingest import bronze, redaction, segment_cache
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
 from pipeline.open_questions import find_lost_proofs, list_questions
-from pipeline.publish import AuditResult, conclude, write_files, write_result, write_summary
+from pipeline.publish import (
+    AuditResult,
+    build_run_row,
+    conclude,
+    write_files,
+    write_result,
+    write_summary,
+)
 from pipeline.report.causes import find_consequences
 from pipeline.report.latest import update_latest
 from pipeline.run_name import run_name
 from pipeline.selection import check, check_topics
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
-from pipeline.silver import build, metrics
+from pipeline.silver import build, metrics, views
 from pipeline.silver.run import Run
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import commits, expiry, store, stored, unfinished
+from pipeline.storage import commits, expiry, store, stored, tables, unfinished
 from pipeline.text import sanitise_command_line
 from pipeline.verdict import Verdict
 from pipeline.version import VERSION
 from schemas import gold
 from schemas.codes import INTERNAL_TOPICS
+from schemas.table import Table
 
 __all__ = ["VERSION", "AuditResult", "run"]
 
@@ -57,6 +69,7 @@ def run(spark: SparkSession, config: Config, progress: Progress = _ignore_progre
     Raises:
         UsageError: Input that cannot be used, or an output root of another cluster.
     """
+    _check_gate_files(config)
     with commits.remember_listings(), workers.use_engine(SparkTasks(spark)):
         try:
             return _run(spark, config, progress)
@@ -157,7 +170,38 @@ def _detect_and_judge(
     as_of_ms = summary["coverage"]["last_broker_ms"]
     summary["could_not_judge"] += list_questions(current_run, retained_runs, as_of_ms)
     summary["lost_proofs"] = find_lost_proofs(current_run, findings)
-    return conclude(summary, config, findings, suppressions)
+    judge = partial(conclude, summary, findings=findings, suppressions=suppressions)
+    if config.gate.suites:
+        summary["suites"] = _run_own_suites(current_run, judge)
+    return judge(config)
+
+
+def _check_gate_files(config: Config) -> None:
+    """Refuses a schema or suite that cannot be used, before anything is read."""
+    for entry in config.gate.records.formats:
+        load_decoder(entry)
+    if config.gate.suites:
+        from pipeline.gate import own_suites  # This import takes seconds.
+
+        own_suites.load_suites(config.gate.suites, is_redacted=config.redact)
+
+
+def _run_own_suites(current_run: Run, judge: Callable[[Config], AuditResult]) -> list[Validation]:
+    """The row of `gold.run` is not yet written, so a suite gets it with the verdict of all other checks."""
+    from pipeline.gate import own_suites
+
+    spark, config, run_id = current_run.spark, current_run.config, current_run.run_id
+
+    def read_table(table: Table) -> DataFrame:
+        if table is not gold.RUN:
+            return views.view(spark, table, config.output, run_id)
+        gate = config.gate.model_copy(update={"suites": (), "data_docs": False})
+        runs = stored.read_completed_runs(config.output)
+        last = max((row["sequence"] for row in runs if row["run_id"] != run_id), default=0)
+        row = build_run_row(judge(config.model_copy(update={"gate": gate})), last + 1)
+        return tables.make_local_frame(spark, [row], table.ddl())
+
+    return own_suites.run_suites(own_suites.load_suites(config.gate.suites), read_table)
 
 
 def _filter_plan_by_topics(plan: Plan, config: Config) -> Plan:

@@ -126,9 +126,10 @@ def conclude(
         records=facts.get("records"),
     )
     # This import takes seconds, so `jobs.run` starts it in the background.
-    from pipeline.gate import checkpoint
+    from pipeline.gate import checkpoint, data_docs, own_suites
 
     checks = checkpoint.judge(judged, config.gate)
+    checks += own_suites.judge_suites(config.gate.suites, facts.get("suites", ()))
     verdict = combine_outcomes(check.outcome for check in checks)
     summary = {
         **facts,
@@ -144,6 +145,10 @@ def conclude(
     }
     add_overview(summary, findings, config)
     directory = store.join(config.output, "runs", facts["run_id"])
+    if config.gate.data_docs or "data_docs" in facts:  # Pages of an earlier verdict must not stay.
+        summary["data_docs"] = data_docs.write_data_docs(
+            checks, directory, facts["run_id"], judged.as_of_ms or 0
+        )
     return AuditResult(facts["run_id"], verdict, verdict.exit_code, summary, shown, directory)
 
 
@@ -208,8 +213,14 @@ def write_summary(result: AuditResult) -> None:
 
 def write_result(result: AuditResult, output: str, sequence: int) -> None:
     """Writes the run's row and then `summary.json`."""
+    stored.replace_rows([build_run_row(result, sequence)], gold.RUN, output, result.run_id)
+    write_summary(result)
+
+
+def build_run_row(result: AuditResult, sequence: int) -> tuple[object, ...]:
+    """Returns the row of `gold.run`."""
     summary = result.summary
-    row = (
+    return (
         result.run_id,
         sequence,
         summary["cluster_id"] or UNKNOWN_CLUSTER,
@@ -219,5 +230,3 @@ def write_result(result: AuditResult, output: str, sequence: int) -> None:
         True,
         json.dumps(summary, sort_keys=True),
     )
-    stored.replace_rows([row], gold.RUN, output, result.run_id)
-    write_summary(result)

@@ -1,7 +1,10 @@
 """Judges a run's tables: Great Expectations suites over what the run wrote, and the policy on findings."""
 
+import os
 import sys
 from importlib.machinery import ModuleSpec
+
+os.environ.setdefault("GX_ANALYTICS_ENABLED", "false")
 
 # Great Expectations imports `pyspark.sql.connect`. That takes a main module without a file (`python -c`) for a run of
 # its own doctests and ends the process with exit code 0, which would read as "passed".

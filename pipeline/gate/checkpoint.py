@@ -5,14 +5,12 @@ An expectation that crashes, gives no result or has nothing to look at is unknow
 
 from __future__ import annotations
 
-import os
 from typing import Any
-
-os.environ.setdefault("GX_ANALYTICS_ENABLED", "false")
 
 import great_expectations as gx
 import pandas as pd
 from great_expectations.core.batch_definition import BatchDefinition
+from great_expectations.data_context import AbstractDataContext
 from great_expectations.data_context.types.base import (
     DataContextConfig,
     InMemoryStoreBackendDefaults,
@@ -22,13 +20,13 @@ from great_expectations.expectations import Expectation, ExpectColumnMaxToBeBetw
 from pipeline.gate.frames import Judged
 from pipeline.gate.profile import Profile, build_profile
 from pipeline.gate.records.suite import NumberExpectation, build_suite, describe_promise
-from pipeline.gate.result import EVIDENCE_SHOWN, Checked, Outcome
+from pipeline.gate.result import EVIDENCE_SHOWN, Checked, Outcome, Validation
 from pipeline.gate.suites import Expected, build_suites
 from pipeline.settings.record_rules import Count, RecordRule
 from pipeline.settings.sections import Gate
 from pipeline.text import sanitise
 
-_FORMAT = {"result_format": "SUMMARY", "partial_unexpected_count": EVIDENCE_SHOWN}
+RESULT_FORMAT = {"result_format": "SUMMARY", "partial_unexpected_count": EVIDENCE_SHOWN}
 _NOT_IN_EVIDENCE = ("what", "effect", "state", "age_ms")
 
 
@@ -39,17 +37,22 @@ def judge(run: Judged, gate: Gate) -> list[Checked]:
         profile = build_profile(run.output, run.run_id)
         source = _create_source()
     except Exception as error:
-        return [_make_unknown(expected, _describe_crash(error)) for expected in suites]
-    checks = [_check_records(source, rule, run) for rule in gate.records.rules]
+        return [_make_unknown(expected, describe_crash(error)) for expected in suites]
+    rules = gate.records.expand((run.records or {}).get("patterns", {}))
+    checks = [_check_records(source, rule, run) for rule in rules]
     return checks + [_check(source, expected, profile, run) for expected in suites]
 
 
-def _create_source() -> BatchDefinition[Any]:
+def create_context() -> AbstractDataContext:
     stores = InMemoryStoreBackendDefaults(init_temp_docs_sites=False)
     settings = DataContextConfig(store_backend_defaults=stores, analytics_enabled=False)
     context = gx.get_context(mode="ephemeral", project_config=settings)
     context.variables.progress_bars = {"globally": False}  # type: ignore[assignment]  # GX also accepts a mapping.
-    asset = context.data_sources.add_pandas("audit").add_dataframe_asset("frame")
+    return context
+
+
+def _create_source() -> BatchDefinition[Any]:
+    asset = create_context().data_sources.add_pandas("audit").add_dataframe_asset("frame")
     return asset.add_batch_definition_whole_dataframe("whole")
 
 
@@ -58,13 +61,20 @@ def _validate(
 ) -> dict[str, Any]:
     """Returns the result of an expectation, and raises any error that Great Expectations caught."""
     batch = source.get_batch({"dataframe": frame})
-    result: dict[str, Any] = batch.validate(expectation, result_format=_FORMAT).to_json_dict()
+    result: dict[str, Any] = batch.validate(expectation, result_format=RESULT_FORMAT).to_json_dict()
+    if crash := find_crash(result):
+        raise RuntimeError(crash)
+    return result
+
+
+def find_crash(result: Validation) -> str | None:
+    """Returns the message of an error that Great Expectations caught."""
     exception_info = result.get("exception_info") or {}
     # Each metric can have its own report.
     for report in (exception_info, *exception_info.values()):
         if isinstance(report, dict) and report.get("raised_exception"):
-            raise RuntimeError(report.get("exception_message") or "no message")
-    return result
+            return str(report.get("exception_message") or "no message")
+    return None
 
 
 def _check(
@@ -85,7 +95,7 @@ def _check(
         evidence = tuple(_describe_offence(rows[index]) for index in indexes)
         return Checked(expected.name, expected.promise, expected.on_failure, count, evidence)
     except Exception as error:
-        return _make_unknown(expected, _describe_crash(error))
+        return _make_unknown(expected, describe_crash(error))
 
 
 def _check_records(source: BatchDefinition[Any], rule: RecordRule, run: Judged) -> Checked:
@@ -99,15 +109,15 @@ def _check_records(source: BatchDefinition[Any], rule: RecordRule, run: Judged) 
     try:
         broken = [bound for bound in suite.bounds if not _is_within(source, bound)]
     except Exception as error:
-        return answer("unknown", 1, _describe_crash(error))
+        return answer("unknown", 1, describe_crash(error))
     if proven := [bound for bound in broken if not bound.doubts]:
         offences = 1 if isinstance(rule, Count) else sum(bound.value for bound in proven)
         headline = "; ".join(bound.failure for bound in proven)
         examples = [example for bound in proven for example in bound.examples]
         gaps = [f"not everything was compared: {doubt}" for doubt in suite.doubts]
-        return answer("failed", offences, headline, *examples, *gaps)
+        return answer("failed", offences, headline, *examples, *gaps, *suite.examples)
     if doubts := [*suite.doubts, *(f"{bound.failure}, but {bound.doubts[0]}" for bound in broken)]:
-        return answer("unknown", 1, *doubts)
+        return answer("unknown", 1, *doubts, *suite.examples)
     return answer("passed", 0, suite.success)
 
 
@@ -127,6 +137,6 @@ def _make_unknown(expected: Expected, reason: str) -> Checked:
     return Checked(expected.name, expected.promise, "unknown", 1, (reason,))
 
 
-def _describe_crash(error: Exception) -> str:
+def describe_crash(error: Exception) -> str:
     lines = str(error).strip().splitlines() or [""]
     return sanitise(f"it crashed: {type(error).__name__}: {lines[0][:300]}")

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, Literal, NamedTuple
 
 from pipeline.verdict import Verdict
 
 Outcome = Literal["passed", "failed", "unknown", "not_asked"]
 EVIDENCE_SHOWN = 20
+Validation = Mapping[str, Any]
+"""A result as Great Expectations writes it in JSON."""
 
 
 class Checked(NamedTuple):
@@ -19,6 +21,7 @@ class Checked(NamedTuple):
         outcome: `unknown` means that it could not be judged, or that it crashed.
         offences: How many rows or records do not meet it.
         evidence: The first of them, in words.
+        validation: The result of an expectation of the team's own suite.
     """
 
     name: str
@@ -26,10 +29,13 @@ class Checked(NamedTuple):
     outcome: Outcome
     offences: int = 0
     evidence: tuple[str, ...] = ()
+    validation: Validation | None = None
 
     def to_dict(self) -> dict[str, Any]:
         """Returns its entry in `summary.json`."""
-        return {**self._asdict(), "evidence": list(self.evidence)}
+        entry = {**self._asdict(), "evidence": list(self.evidence)}
+        del entry["validation"]
+        return entry
 
 
 def combine_outcomes(outcomes: Iterable[str]) -> Verdict:

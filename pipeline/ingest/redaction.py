@@ -23,6 +23,7 @@ from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits, split
+from pipeline.settings.record_rules import is_pattern
 from pipeline.storage import store
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 from schemas.codes import TXN_TOPIC
@@ -74,7 +75,7 @@ def redact_settings(config: Config, names: Pseudonyms, plan: Plan) -> Config:
     """Returns the settings that apply once names are pseudonyms.
 
     Raises:
-        UsageError: `--topics` matches a topic whose name is a pseudonym.
+        UsageError: `--topics` or a record rule matches a topic whose name is a pseudonym.
     """
     glob = config.selection.topics
     for topic in sorted({replica.topic for replica in plan.replicas}):
@@ -83,6 +84,15 @@ def redact_settings(config: Config, names: Pseudonyms, plan: Plan) -> Config:
                 "--topics matches a topic that Kafka Streams named after an application, and redact: true replaces "
                 "such names with pseudonyms. Leave out --topics or redact."
             )
+        records = config.gate.records
+        for pattern in filter(
+            is_pattern, [*records.topics, *(entry.topic for entry in records.formats)]
+        ):
+            if fits(topic, pattern) != fits(names.topic(topic), pattern):
+                raise UsageError(
+                    "a pattern in gate.records depends on the name of a topic that redact: true replaces with a "
+                    "pseudonym. Write the full names of Kafka Streams topics."
+                )
     redacted = redact_policy(config, names)
     health = config.health.model_copy(update={"application_pattern": None})
     return redacted.model_copy(update={"health": health})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 from collections.abc import Collection
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -135,6 +136,8 @@ def load(path: str | None, overrides: dict[str, Any], codes: Collection[str] = (
         ConfigError: A file cannot be read or holds a mistake. The message is one line and names the place.
     """
     file = yaml_file.YamlFile("", {}, {}) if path is None else yaml_file.read(path)
+    for keys in (("gate", "suites", "file"), ("gate", "records", "formats", "schema")):
+        _anchor_paths(file.values, keys, Path(file.path).parent)
     overrides = dict(overrides)
     suppression_file = _find_suppressions(file.values.pop("suppressions", None), file)
     suppression_file = _find_suppressions(overrides.pop("suppressions", None)) or suppression_file
@@ -149,6 +152,16 @@ def load(path: str | None, overrides: dict[str, Any], codes: Collection[str] = (
     if suppression_file is None:
         return config
     return config.model_copy(update={"suppressions": suppressions.load(suppression_file, codes)})
+
+
+def _anchor_paths(values: object, keys: tuple[str, ...], folder: Path) -> None:
+    """Lets the relative paths of a setting start at the folder of the settings."""
+    for entry in values if isinstance(values, list) else [values]:
+        value = entry.get(keys[0]) if isinstance(entry, dict) else None
+        if keys[1:]:
+            _anchor_paths(value, keys[1:], folder)
+        elif isinstance(value, str) and value.strip():
+            entry[keys[0]] = str(folder / os.path.expanduser(value))
 
 
 def _override(values: dict[str, Any], dotted_name: str, value: Any) -> None:

@@ -3,108 +3,308 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from typing import Annotated, Any, Literal, Self
+from collections.abc import Callable, Mapping, Sequence
+from typing import Annotated, Any, ClassVar, Literal, NamedTuple, Self
 
-from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    PlainSerializer,
+    PlainValidator,
+    model_validator,
+)
 
-from pipeline.settings.validation import Strict, WithoutBlanks
-from pipeline.settings.values import ANY_CASE, AS_LIST, Text, Whole
+from pipeline.settings.patterns import split
+from pipeline.settings.validation import WithoutBlanks
+from pipeline.settings.values import (
+    ANY_CASE,
+    AS_LIST,
+    FilePath,
+    Patterns,
+    Text,
+    Whole,
+    require_format,
+)
 from schemas.codes import INTERNAL_TOPICS
 
+Matches = Mapping[str, Sequence[str]]
+"""The topics of a copy that each pattern matches."""
+_PART = re.compile(r"record|(key|value)(\.[^.]+)*|header\..+")
+_PARTS = "key, value, record, value.FIELD, key.FIELD or header.NAME"
 
-def _check_topic(topic: str) -> str:
-    if not re.fullmatch(r"[A-Za-z0-9._-]{1,249}", topic):
-        raise ValueError(f"the full name of one topic is expected, not {topic!r}")
+
+def is_pattern(topic: str) -> bool:
+    return any(sign in topic for sign in "*?[")
+
+
+def _check_topic(topic: object) -> str:
+    if not isinstance(topic, str) or not re.fullmatch(r"[A-Za-z0-9._*?!\[\]-]{1,249}", topic):
+        raise ValueError(f"the name of a topic, or a pattern, is expected, not {topic!r}")
     if topic in INTERNAL_TOPICS:
         raise ValueError(f"{topic} is Kafka's own topic; name a topic of an application")
     return topic
 
 
+def _read_identity(value: object) -> str:
+    """Returns the parts of a record that identify an event, with commas between them."""
+    texts = value if isinstance(value, list | tuple) else [value]
+    if not all(isinstance(text, str) for text in texts):
+        raise ValueError(f"{_PARTS} is expected; for one side write to: {{topic: NAME, by: PART}}")
+    parts = []
+    for text in ",".join(texts).split(","):
+        place, dot, name = text.strip().partition(".")
+        parts.append(place.lower().replace("headers", "header") + dot + name)
+        if not _PART.fullmatch(parts[-1]):
+            raise ValueError(f"{_PARTS} is expected, not {text!r}")
+    return ",".join(parts)
+
+
+class Side(NamedTuple):
+    """A topic or pattern in `from` or `to`. `by` is empty if that of the rule applies."""
+
+    topic: str
+    by: str = ""
+
+
+def _read_side(value: object) -> Side:
+    if not isinstance(value, dict):
+        return Side(_check_topic(value))
+    if not {"topic"} <= value.keys() <= {"topic", "by"}:
+        raise ValueError("a topic is expected, or {topic: NAME, by: PART}")
+    return Side(_check_topic(value["topic"]), _read_identity(value["by"]) if "by" in value else "")
+
+
+def _dump_sides(sides: Sequence[Side]) -> object:
+    dumped = [side._asdict() if side.by else side.topic for side in sides]
+    return dumped if dumped[1:] else dumped[0]
+
+
+def _default_to(default: object, **constraints: Any) -> Any:
+    """Declares a setting that is stored, and changes the name of a run, only where it is used."""
+    return Field(default=default, exclude_if=lambda value: value == default, **constraints)
+
+
 Topic = Annotated[Text, AfterValidator(_check_topic)]
-Part = Annotated[Literal["key", "value", "record"], ANY_CASE]
+Identity = Annotated[str, BeforeValidator(_read_identity)]
+Sides = Annotated[
+    tuple[Annotated[Side, PlainValidator(_read_side)], ...],
+    Field(min_length=1),
+    AS_LIST,
+    PlainSerializer(_dump_sides),
+]
 
 
-class _Comparison(WithoutBlanks):
-    by: Part = "key"
+class _Rule(WithoutBlanks):
+    kind: ClassVar[str]
 
     @model_validator(mode="before")
     @classmethod
-    def _refuse_fields(cls, values: Any) -> Any:
-        if isinstance(values, dict) and ("field" in values or "." in str(values.get("by"))):
-            raise ValueError(
-                "fields of JSON, Avro or Protobuf cannot be compared yet; write by: key, value or record"
-            )
+    def _refuse_other_spellings(cls, values: Any) -> Any:
+        if isinstance(values, dict) and values.keys() & {"field", "fields", "header", "id"}:
+            raise ValueError(f"the id of an event is written as by: {_PARTS}")
         return values
 
+    def _build_name(self, topics: str) -> str:
+        """The name holds every setting that changes what is measured."""
+        options = self.model_dump(exclude={"topic", "sources", "targets"}, exclude_defaults=True)
+        words = [name if value is True else f"{name}_{value}" for name, value in options.items()]
+        return ":".join([f"records.{self.kind}.{topics}", *words])
+
+
+class _OfOneTopic(_Rule):
+    topic: Topic
+
     @property
-    def _suffix(self) -> str:
-        return "" if self.by == "key" else f":by_{self.by}"
+    def name(self) -> str:
+        return self._build_name(self.topic)
+
+    @property
+    def topics(self) -> tuple[str, ...]:
+        return (self.topic,)
+
+    def expand(self, matches: Matches) -> list[Self]:
+        """Returns a rule for each topic that is judged by itself."""
+        topics = matches.get(self.topic) or [self.topic]
+        return [self.model_copy(update={"topic": topic}) for topic in topics]
+
+    def rename_topics(self, rename: Callable[[str], str]) -> Self:
+        return self.model_copy(update={"topic": rename(self.topic)})
 
 
-class Unique(_Comparison):
-    """Nothing occurs twice in a topic. The short form is the name of the topic.
+class Unique(_OfOneTopic):
+    """No event occurs twice in a topic. The short form is the name of the topic.
 
     Attributes:
-        by: what is compared, byte by byte; `record` is key, value and headers.
-        topic: the topic, with all its partitions.
+        topic: the topic, or a pattern.
+        by: what identifies an event.
     """
 
-    topic: Topic
+    kind = "unique"
+    by: Identity = "key"
 
     @model_validator(mode="before")
     @classmethod
     def _read_topic(cls, values: Any) -> Any:
         return {"topic": values} if isinstance(values, str) else values
 
-    @property
-    def name(self) -> str:
-        return f"records.unique.{self.topic}{self._suffix}"
 
-    @property
-    def topics(self) -> tuple[str, ...]:
-        return (self.topic,)
-
-
-class SameKeys(_Comparison):
-    """Each key of one topic is in another exactly once, and no other key is.
+class Ordered(_OfOneTopic):
+    """A number or time never falls from one record of a key to the next.
 
     Attributes:
-        by: what is compared, byte by byte; `record` is key, value and headers.
-        source: the topic that the application reads.
-        topic: the topic that it writes.
+        topic: the topic, or a pattern.
+        by: the field or header that holds it.
+        per: what the records that have an order share.
+    """
+
+    kind = "ordered"
+    by: Annotated[Identity, require_format("[^,]+", "one field or header is expected")]
+    per: Identity = _default_to("key")
+
+
+class Flow(_Rule):
+    """Compares what an application read with what it wrote.
+
+    Attributes:
+        sources: the topics that the application reads.
+        targets: the topics that it writes.
+        by: what identifies an event.
+        tombstones: `ignore` if the application drops or adds tombstones on purpose.
+        deduplicates: the application writes an event only once, however often it reads it.
     """
 
     model_config = ConfigDict(serialize_by_alias=True)
 
-    source: Topic = Field(alias="from")
-    topic: Topic = Field(alias="to")
+    sources: Sides = Field(alias="from")
+    targets: Sides = Field(alias="to")
+    by: Identity = "key"
+    tombstones: Annotated[Literal["compare", "ignore"], ANY_CASE] = _default_to("compare")
+    deduplicates: bool = _default_to(False)
 
     @model_validator(mode="after")
-    def _refuse_one_topic(self) -> Self:
-        if self.source == self.topic:
-            raise ValueError("from and to are the same topic; for one topic write unique")
+    def _check_sides(self) -> Self:
+        if len(set(self.topics)) < len(self.topics):
+            raise ValueError("from and to name the same topic twice; for one topic write unique")
+        if len({identity.count(",") for identity in self.identities}) > 1:
+            raise ValueError("by needs the same number of parts for every topic")
         return self
 
     @property
     def name(self) -> str:
-        return f"records.same_keys.{self.source}:{self.topic}{self._suffix}"
+        source, target = (
+            "+".join(f"{topic}({by})" if by else topic for topic, by in sides)
+            for sides in (self.sources, self.targets)
+        )
+        return self._build_name(f"{source}:{target}")
 
     @property
     def topics(self) -> tuple[str, ...]:
-        return (self.source, self.topic)
+        return tuple(side.topic for side in (*self.sources, *self.targets))
+
+    @property
+    def identities(self) -> set[str]:
+        return {side.by or self.by for side in (*self.sources, *self.targets)}
+
+    @property
+    def bounds(self) -> tuple[int, int | None]:
+        """The least and the most records that the application writes for one that it reads."""
+        return 1, 1
+
+    def expand(self, matches: Matches) -> list[Self]:
+        """Returns this rule alone, because the topics of a side count together."""
+        return [self]
+
+    def rename_topics(self, rename: Callable[[str], str]) -> Self:
+        sources, targets = (
+            tuple(Side(rename(topic), by) for topic, by in sides)
+            for sides in (self.sources, self.targets)
+        )
+        return self.model_copy(update={"sources": sources, "targets": targets})
 
 
-class Count(WithoutBlanks):
+class SameKeys(Flow):
+    """Each event of the input is in the output exactly once, and no other is."""
+
+    kind = "same_keys"
+
+
+class Subset(Flow):
+    """Each event of the output is in the input, and none was doubled."""
+
+    kind = "subset"
+
+    @property
+    def bounds(self) -> tuple[int, int | None]:
+        return 0, 1
+
+
+class FanOut(Flow):
+    """Each event of the input is in every topic of the output, and no other is.
+
+    Attributes:
+        times: how many records of each topic an event becomes: `3`, `1..5` or `1..`.
+    """
+
+    kind = "fan_out"
+    times: Annotated[
+        str,
+        BeforeValidator(str),
+        require_format(r"\d{1,9}(\.\.\d{0,9})?", "a number or a range is expected: 3, 1..5 or 1.."),
+    ] = _default_to("1")
+
+    @model_validator(mode="after")
+    def _check_times(self) -> Self:
+        least, most = self.bounds
+        if most is not None and most < max(least, 1):
+            raise ValueError(f"times: {self.times} allows no record")
+        return self
+
+    @property
+    def bounds(self) -> tuple[int, int | None]:
+        numbers = self.times.split("..")
+        return int(numbers[0]), int(numbers[-1]) if numbers[-1] else None
+
+    def expand(self, matches: Matches) -> list[Self]:
+        """Returns a rule for each topic of the output."""
+        return [
+            self.model_copy(update={"targets": (Side(topic, by),)})
+            for pattern, by in self.targets
+            for topic in matches.get(pattern) or [pattern]
+        ]
+
+
+class SameOrder(Flow):
+    """The events of a key are in the output in the order of the input.
+
+    Attributes:
+        per: what the events that have an order share in the input.
+    """
+
+    kind = "same_order"
+    by: Identity = "value"
+    per: Identity = _default_to("key")
+
+    @model_validator(mode="after")
+    def _refuse_single_events(self) -> Self:
+        if any((side.by or self.by) == self.per for side in self.sources):
+            raise ValueError(
+                f"by has to tell apart the events of one {self.per}, as value.FIELD does"
+            )
+        return self
+
+
+class Count(_OfOneTopic):
     """How many records a topic holds. Short forms: `invoices: 40`, `invoices: {min: 1}`.
 
     Attributes:
-        topic: the topic, with all its partitions.
+        topic: the topic, or a pattern.
         min: the lowest number that passes.
         max: the highest number that passes.
     """
 
-    topic: Topic
+    kind = "counts"
     min: Whole | None = Field(default=None, ge=0)
     max: Whole | None = Field(default=None, ge=0)
 
@@ -119,10 +319,6 @@ class Count(WithoutBlanks):
     @property
     def name(self) -> str:
         return f"records.counts.{self.topic}"
-
-    @property
-    def topics(self) -> tuple[str, ...]:
-        return (self.topic,)
 
 
 def _read_counts(value: Any) -> list[Any]:
@@ -140,22 +336,83 @@ def _read_counts(value: Any) -> list[Any]:
     return rules
 
 
-RecordRule = Unique | SameKeys | Count
-"""Each rule has the `name` of its expectation, and the `topics` that it reads."""
+class Format(WithoutBlanks):
+    """Where the schemas of Avro or Protobuf records are. The first entry that matches applies; without one, JSON.
+
+    Attributes:
+        topic: the topics that it applies to.
+        part: whether it describes keys or values. None: both.
+        path: an `.avsc`, `.proto` or `.desc` file, or a folder of such files that are named by schema id.
+        registry: the address of a schema registry. The variable AUDIT_REGISTRY_AUTH may hold `USER:PASSWORD`.
+        message: the type of plain Protobuf records, if the file has several.
+        framing: whether Avro records with one schema file begin with a schema id (`confluent`).
+    """
+
+    topic: Patterns = "*"
+    part: Annotated[Literal["key", "value"] | None, ANY_CASE] = None
+    path: FilePath | None = Field(default=None, alias="schema")
+    registry: (
+        Annotated[
+            str,
+            require_format(
+                r"https?://[^@\s]+",
+                "write it as https://HOST:PORT; USER:PASSWORD belongs in the variable AUDIT_REGISTRY_AUTH",
+            ),
+        ]
+        | None
+    ) = None
+    message: Text | None = None
+    framing: Annotated[Literal["plain", "confluent"], ANY_CASE] = "plain"
+
+    @model_validator(mode="after")
+    def _require_one_source(self) -> Self:
+        if (self.path is None) == (self.registry is None):
+            raise ValueError("either schema or registry is expected; JSON needs no entry")
+        return self
+
+
+Comparison = Unique | Ordered | Flow
+RecordRule = Comparison | Count
+"""Each rule has the `name` of its expectation, and the `topics` or patterns that it reads."""
+
+
+def list_sides(rule: Comparison, matches: Matches) -> tuple[list[Side], list[Side]]:
+    """Returns the topics of a rule's input and output, each with its `by`. A rule on one topic has no input."""
+    if not isinstance(rule, Flow):
+        return [], [Side(rule.topic, rule.by)]
+
+    def resolve(sides: Sequence[Side]) -> list[Side]:
+        identities: dict[str, str] = {}
+        for pattern, by in sides:
+            for topic in matches.get(pattern) or [pattern]:
+                identities.setdefault(topic, by or rule.by)
+        return [Side(*pair) for pair in identities.items()]
+
+    return resolve(rule.sources), resolve(rule.targets)
 
 
 class RecordRules(WithoutBlanks):
     """Rules for the records that a read_committed consumer receives. See [lost or doubled records](records.md).
 
     Attributes:
-        unique: topics in which each key occurs once.
-        same_keys: pairs of topics that hold the same keys.
+        unique: topics in which each event occurs once.
+        same_keys: inputs and outputs that hold the same events.
+        subset: outputs that hold some events of their input.
+        fan_out: inputs whose events go to several topics, or become several records.
+        same_order: outputs that keep the order of their input.
+        ordered: topics in which a field never falls.
         counts: topics with their numbers of records.
+        formats: the schemas of Avro and Protobuf topics. They are not stored, and do not change the name of a run.
     """
 
     unique: Annotated[tuple[Unique, ...], AS_LIST] = ()
     same_keys: Annotated[tuple[SameKeys, ...], AS_LIST] = ()
+    subset: Annotated[tuple[Subset, ...], AS_LIST] = _default_to(())
+    fan_out: Annotated[tuple[FanOut, ...], AS_LIST] = _default_to(())
+    same_order: Annotated[tuple[SameOrder, ...], AS_LIST] = _default_to(())
+    ordered: Annotated[tuple[Ordered, ...], AS_LIST] = _default_to(())
     counts: Annotated[tuple[Count, ...], BeforeValidator(_read_counts)] = ()
+    formats: Annotated[tuple[Format, ...], AS_LIST] = Field(default=(), exclude=True)
 
     @model_validator(mode="after")
     def _refuse_repeated_rules(self) -> Self:
@@ -167,18 +424,33 @@ class RecordRules(WithoutBlanks):
 
     @property
     def rules(self) -> tuple[RecordRule, ...]:
-        return (*self.unique, *self.same_keys, *self.counts)
+        return tuple(rule for kind, rules in self if kind != "formats" for rule in rules)
 
     @property
     def topics(self) -> list[str]:
-        """The topics that any rule reads, sorted."""
+        """The topics and patterns that any rule reads, sorted."""
         return sorted({topic for rule in self.rules for topic in rule.topics})
 
-    def rename_topics(self, rename: Callable[[str], str]) -> RecordRules:
-        """Returns the same rules with other names for the topics."""
+    def expand(self, matches: Matches) -> list[RecordRule]:
+        """Returns the rules as they are judged. A rule that names a topic replaces the same rule for a pattern."""
+        expanded: dict[str, RecordRule] = {}
+        for written in self.rules:
+            for rule in written.expand(matches):
+                if rule == written or rule.name not in expanded:
+                    expanded[rule.name] = rule
+        return list(expanded.values())
 
-        def rename_in(rule: Strict) -> Strict:
-            topics = {field: rename(name) for field, name in rule if field in ("source", "topic")}
-            return rule.model_copy(update=topics)
+    def rename_topics(self, rename: Callable[[str], str]) -> RecordRules:
+        """Returns the same rules with other names for the topics. Patterns stay."""
+
+        def rename_exact(topics: str) -> str:
+            if all(is_pattern(name) or rename(name) == name for name in split(topics)):
+                return topics
+            return ",".join(name if is_pattern(name) else rename(name) for name in split(topics))
+
+        def rename_in(entry: RecordRule | Format) -> RecordRule | Format:
+            if isinstance(entry, Format):
+                return entry.model_copy(update={"topic": rename_exact(entry.topic)})
+            return entry.rename_topics(rename_exact)
 
         return self.model_copy(update={kind: tuple(map(rename_in, rules)) for kind, rules in self})

@@ -14,6 +14,7 @@ from pipeline.settings.values import (
     AS_LIST,
     DetectorCode,
     DetectorPatterns,
+    FilePath,
     Milliseconds,
     Patterns,
     Text,
@@ -21,7 +22,14 @@ from pipeline.settings.values import (
     WebAddress,
     Whole,
 )
+from pipeline.text import suggest_nearest
+from schemas import bronze, gold, silver
 
+TABLES = {
+    f"{table.layer}.{table.name}": table
+    for layer in (bronze, silver, gold)
+    for table in layer.TABLES
+}
 Severity = Literal["critical", "major", "minor", "info"]
 Certainty = Literal["proven", "proven_if_complete", "consistent_with", "suspicion"]
 
@@ -42,6 +50,25 @@ class Rule(WithoutBlanks):
     certainty: Annotated[Certainty | None, ANY_CASE] = None
 
 
+def _check_table(written: str) -> str:
+    name = written if "." in written else written.replace("_", ".", 1)
+    if name not in TABLES:
+        raise ValueError(f"no table {written!r}{suggest_nearest(name, list(TABLES))}")
+    return name
+
+
+class Suite(WithoutBlanks):
+    """A suite of Great Expectations that the rows of each run have to pass.
+
+    Attributes:
+        table: one of the [tables](tables.md), such as `silver.transaction`.
+        file: the suite's JSON file.
+    """
+
+    table: Annotated[Text, AfterValidator(_check_table)]
+    file: FilePath
+
+
 class Gate(Strict):
     """A run fails if a new or open finding reaches both thresholds and is not suppressed.
 
@@ -51,6 +78,8 @@ class Gate(Strict):
         require: the detectors that must be able to judge. None: those whose inputs are present.
         rules: exceptions by detector and topic.
         max_copy_age_ms: how old the newest time that a broker wrote may be. None: any age.
+        suites: your own suites of Great Expectations. They do not change the name of a run.
+        data_docs: write the Data Docs of Great Expectations into the run's folder.
     """
 
     severity: Annotated[Severity, ANY_CASE] = "major"
@@ -58,6 +87,8 @@ class Gate(Strict):
     require: Annotated[tuple[DetectorCode, ...] | None, AS_LIST] = None
     rules: Annotated[tuple[Rule, ...], AS_LIST] = ()
     max_copy_age_ms: Milliseconds | None = Field(default=None, ge=0)
+    suites: Annotated[tuple[Suite, ...], AS_LIST] = Field(default=(), exclude=True)
+    data_docs: bool = Field(default=False, exclude=True)
     records: RecordRules = Field(
         default=RecordRules(), exclude_if=lambda section: not section.rules
     )

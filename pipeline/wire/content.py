@@ -1,8 +1,8 @@
 """Hashes the keys, values and headers of users' records. Only these hashes leave the decoder.
 
 The hash is BLAKE2b with a key that is made for one run and never stored. So nobody can test likely contents against a
-hash, and the hashes of two runs cannot be compared. Both functions take a batch of message format 2 whose checksum is
-right, and raise `WireError` if its records cannot be read.
+hash, and the hashes of two runs cannot be compared. `hash_contents` takes a batch of message format 2 whose checksum is
+right, and raises `WireError` if its records cannot be read.
 """
 
 from __future__ import annotations
@@ -35,31 +35,6 @@ def hash_contents(batch: bytes, key: bytes) -> Iterator[Content]:
         if value:
             is_known = not is_append_time and 0 <= create_ms <= LATEST_MS
             yield Content(offset, create_ms if is_known else None, _hash(payload[start:end], key))
-
-
-class PartHashes(NamedTuple):
-    """Hashes of one record. A null key or value has none; `record_hash` covers key, value and headers."""
-
-    offset: int
-    is_tombstone: bool
-    key_hash: bytes | None
-    value_hash: bytes | None
-    record_hash: bytes
-
-
-def hash_parts(batch: bytes, hash_key: bytes) -> list[PartHashes]:
-    """Hashes the key, the value and the whole of every record."""
-    header, payload = open_batch(batch)
-    return [
-        PartHashes(
-            offset,
-            value is None,
-            None if key is None else _hash(key, hash_key),
-            None if value is None else _hash(value, hash_key),
-            _hash(payload[start:end], hash_key),
-        )
-        for offset, _, key, value, start, _, end in walk_records(header, payload)
-    ]
 
 
 def _hash(data: bytes, hash_key: bytes) -> bytes:

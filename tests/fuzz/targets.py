@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pipeline.ingest.record_rows import read_txn_rows
-from pipeline.wire import arrays, content, log_dir, record
+from pipeline.wire import arrays, content, log_dir, record, record_arrays
 from pipeline.wire.dump_text import reader
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import group_offsets, keyed, txn_state
@@ -47,11 +47,15 @@ def read_segment(data: bytes) -> None:
 
 
 def read_batch(data: bytes) -> None:
-    """Gives a batch to all three readers of records. Only the last one decides whether it counts as refused."""
+    """Gives a batch to all readers of records. Only the last one decides whether it counts as refused."""
     with suppress(WireError):
         record.read_control_marker(data, LIMITS)
     with suppress(WireError):
-        content.hash_parts(data, b"key")
+        list(content.hash_contents(data, b"key"))
+    for records in record_arrays.locate_records([(0, data)]):
+        for headers in records.list_headers():
+            with suppress(WireError):
+                record_arrays.find_header(headers, b"id")
     record.decode_records(data, LIMITS)
 
 

@@ -51,7 +51,7 @@ def test_cron_calls_a_script_of_the_repository() -> None:
 
 
 def test_the_rules_on_records_are_accepted(tmp_path: Path) -> None:
-    for word, count in (("unique: invoices", 3), ("unique: [", 7)):
+    for word, count in (("unique: invoices", 3), ("fan_out:", 8), ("formats:", 1), ("suites:", 0)):
         (tmp_path / "audit.yaml").write_text(_read_block("records.md", "yaml", word))
         assert len(load(str(tmp_path / "audit.yaml"), {}).gate.records.rules) == count
 

@@ -94,7 +94,8 @@ STOPPED = [
     ("unique.xcluded", "unknown", "--topics leaves it out"),
     ("same_keys.orders:retried", "passed", "each key of orders occurs once"),
     ("same_keys.orders:restarted", "failed", RESTARTED),
-    ("same_keys.spread:trimmed_twice", "failed", "the second one was repeated in spread too"),
+    ("same_keys.orders:trimmed_twice", "failed", "1 key occurs twice"),
+    ("same_keys.spread:trimmed_twice", "unknown", "complete only from offset 2"),
     (
         "same_keys.orders:other",
         "failed",

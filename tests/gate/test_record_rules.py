@@ -21,6 +21,12 @@ def load_gate(folder, line):
         ("unique: [a, {topic: a, by: Value}]", "unique.a unique.a:by_value"),
         ("same_keys: {from: orders, to: invoices}", "same_keys.orders:invoices"),
         ("same_keys: [{from: a, to: b}, {from: a, to: c}]", "same_keys.a:b same_keys.a:c"),
+        ("unique: {topic: a-*, by: [Value.Id, headers.x]}", "unique.a-*:by_value.Id,header.x"),
+        ("subset: {from: a, to: [b, {topic: c, by: value.id}]}", "subset.a:b+c(value.id)"),
+        (
+            "fan_out: {from: a, to: b, times: 2.., deduplicates: yes}",
+            "fan_out.a:b:deduplicates:times_2..",
+        ),
         ("counts: {a: 0, topic: {min: 1}}", "counts.a counts.topic"),
         ("counts: [{a: 4}, {topic: b, max: 2}]", "counts.a counts.b"),
     ],
@@ -36,11 +42,19 @@ def test_rules_are_read_and_survive_the_summary(tmp_path, line, names):
     [
         ("unique:", "it is empty"),
         ("uniqe: a", "did you mean 'unique'"),
-        ("unique: orders-*", "full name of one topic"),
+        ("unique: orders/1", "name of a topic, or a pattern"),
         ("unique: __consumer_offsets", "Kafka's own topic"),
         ("unique: [a, a]", "written twice"),
-        ("unique: {topic: a, field: id}", "JSON, Avro or Protobuf"),
-        ("unique: {topic: a, by: value.id}", "JSON, Avro or Protobuf"),
+        ("unique: {topic: a, field: id}", "value.FIELD"),
+        ("unique: {topic: a, by: id}", "value.FIELD.*not 'id'"),
+        ("same_keys: {from: a, to: b, by: {from: key}}", "for one side write"),
+        ("same_keys: {from: a, to: {topic: b, by: [key, value.n]}}", "same number of parts"),
+        ("same_keys: {from: a, to: {name: b}}", "a topic is expected"),
+        ("same_keys: {from: a, to: []}", "at least 1"),
+        ("fan_out: {from: a, to: b, times: 3..2}", "allows no record"),
+        ("same_order: {from: a, to: b, by: key}", "tell apart"),
+        ("formats: {topic: a}", "either schema or registry"),
+        ("formats: {registry: 'http://me:secret@127.0.0.1'}", "AUDIT_REGISTRY_AUTH$"),
         ("same_keys: {from: a}", "to: this setting is missing"),
         ("same_keys: {from: a, to: a}", "the same topic"),
         ("counts: a", "topics with their numbers"),
@@ -65,3 +79,13 @@ def test_a_suite_that_crashes_is_unknown(output, monkeypatch):
 
     monkeypatch.setattr(checkpoint, "_validate", lose_column)
     assert output.run("gate", conf=settings) == 3
+
+
+@pytest.mark.parametrize(("written", "exit_code"), [(50, 0), (10, 3)])
+def test_a_run_that_compared_only_sets_of_keys_hides_no_loss(output, written, exit_code):
+    whole = {"tombstones": 0, "without_key": 0, "gaps": [], "is_final": True}
+    topics = {"a": {"records": 50, **whole}, "b": {"records": written, **whole}}
+    output.write(records={"topics": topics, "comparisons": {"records.same_keys.a:b": {}}})
+    assert output.run("gate", conf="gate: {records: {same_keys: {from: a, to: b}}}") == exit_code
+    page = output.read("report.html")
+    assert ("Nothing leaves the verdict in doubt" in page) == (exit_code == 0)

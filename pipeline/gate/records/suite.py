@@ -6,14 +6,29 @@ brokers were stopped.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pipeline.settings.record_rules import Count, RecordRule, RecordRules, SameKeys, Unique
+from pipeline.settings.record_rules import (
+    Comparison,
+    Count,
+    Flow,
+    Ordered,
+    RecordRule,
+    RecordRules,
+    SameOrder,
+    Side,
+    Unique,
+    list_sides,
+)
 from pipeline.text import format_count, plural
 
 Measured = Mapping[str, Any]
 _NOT_MEASURED = "the audit of this run did not measure it; audit the logs again with these settings"
+_BY_ID = "by: value.FIELD, by: header.NAME or by: value"
+_ONLY_EQUAL_BYTES = (
+    "; a repeat with another time or trace id needs by: value.FIELD or by: header.NAME"
+)
 
 
 class NumberExpectation(NamedTuple):
@@ -39,20 +54,41 @@ class RecordSuite(NamedTuple):
     Attributes:
         doubts: Why the rule does not pass even when all numbers are within bounds.
         success: What to say when it passes.
+        examples: The places of the first records that the doubts are about.
     """
 
     bounds: Sequence[NumberExpectation]
     doubts: Sequence[str]
     success: str = ""
+    examples: Sequence[str] = ()
 
 
 def describe_promise(rule: RecordRule) -> str:
     """Describes what a rule expects. The name of the rule holds its topics."""
     if isinstance(rule, Count):
         return f"the number of committed records is {_describe_range(rule)}"
+    noun = _name_identity(rule)
     if isinstance(rule, Unique):
-        return f"each committed {rule.by} occurs once"
-    return f"each committed {rule.by} of the first topic is in the second exactly once, and no other is"
+        return f"each committed {noun} occurs once"
+    if isinstance(rule, Ordered):
+        return f"{rule.by} never falls within one {rule.per}"
+    if isinstance(rule, SameOrder):
+        return f"the events of one {rule.per} are in the order of the input"
+    return f"each committed {noun} of the input is in the output {_describe_times(rule)}, and no other is"
+
+
+def _name_identity(rule: Comparison) -> str:
+    identity, *others = rule.identities if isinstance(rule, Flow) else [rule.by]
+    return identity if identity.isalpha() and not others else "id"
+
+
+def _describe_times(rule: Flow) -> str:
+    least, most = rule.bounds
+    number = least if most is None else most
+    times = "once" if number == 1 else f"{number:,} times"
+    if most is None:
+        return f"at least {times}"
+    return times if least == most else f"{least:,} to {times}" if least else f"at most {times}"
 
 
 def build_suite(rule: RecordRule, measured: Measured) -> RecordSuite:
@@ -61,7 +97,7 @@ def build_suite(rule: RecordRule, measured: Measured) -> RecordSuite:
         if rule.topic in measured.get("topics", ()):
             return _build_count(rule, measured["topics"][rule.topic])
     elif rule.name in measured.get("comparisons", ()):
-        return _build_comparison(rule, measured["topics"], measured["comparisons"][rule.name])
+        return _Compared(rule, measured).build_suite()
     return RecordSuite([], [_NOT_MEASURED])
 
 
@@ -89,76 +125,196 @@ def _build_count(rule: Count, topic: Measured) -> RecordSuite:
     return RecordSuite(bounds, [] if rule.max is None and count else gaps, sentence)
 
 
-def _build_comparison(rule: Unique | SameKeys, topics: Measured, offences: Measured) -> RecordSuite:
-    gaps = {name: _list_gaps(name, topics[name], rule.by) for name in rule.topics}
-    doubts = [gap for name in rule.topics for gap in gaps[name]]
-    compared = {name: topics[name]["records"] - topics[name]["tombstones"] for name in rule.topics}
-    if not doubts and not any(compared.values()):
-        doubts = [
-            f"no committed record with a value is in {' or '.join(rule.topics)}, so nothing was compared"
-        ]
-    bounds = [_bound_repeats(rule, offences.get("repeated"))]
-    success = f"{rule.topic}: no {rule.by} occurs twice in {format_count(compared[rule.topic], 'committed record')}"
-    if isinstance(rule, SameKeys):
-        success = f"{rule.topic}: each {rule.by} of {rule.source} occurs once, and no other"
-        for kind, topic, other in (("missing", *rule.topics), ("extra", rule.topic, rule.source)):
-            offence = offences.get(kind, {"keys": 0, "examples": []})
-            count = offence["keys"]
-            keys = f"{format_count(count, rule.by)} of {topic} {plural(count, 'is', 'are')}"
-            places = [_describe_place(row["place"]) for row in offence["examples"]]
-            examples = [f"not in {other}: {place}" for place in places]
-            reasons = gaps[other] or _doubt_finality(topics[other])
-            bounds.append(NumberExpectation(count, f"{keys} not in {other}", examples, reasons))
-    return RecordSuite(bounds, doubts, success)
+class _Compared:
+    """Puts into words what was measured for a rule that compares records."""
 
-
-def _list_gaps(name: str, topic: Measured, part: str) -> list[str]:
-    gaps = list(topic["gaps"])
-    if part == "key" and topic["without_key"]:
-        records = format_count(topic["without_key"], "committed record")
-        gaps.append(
-            f"{name} has {records} without a key; write by: value or by: record in the rule"
+    def __init__(self, rule: Comparison, measured: Measured) -> None:
+        self.rule, self.noun = rule, _name_identity(rule)
+        self.topics, self.offences = measured["topics"], measured["comparisons"][rule.name]
+        self.sources, self.targets = list_sides(rule, measured.get("patterns", {}))
+        self.source, self.target = (
+            " + ".join(side.topic for side in sides)
+            for sides in (
+                (rule.sources, rule.targets) if isinstance(rule, Flow) else ((), self.targets)
+            )
         )
-    return gaps
+        self.has_only_sets = "patterns" not in measured
+        """An earlier version compared neither how often a key occurs in the input, nor tombstones."""
+
+    def build_suite(self) -> RecordSuite:
+        if both := {side.topic for side in self.sources} & {side.topic for side in self.targets}:
+            return RecordSuite([], [f"{min(both)} matches both from and to; narrow the pattern"])
+        doubts = [*self._list_gaps([*self.sources, *self.targets]), *self._list_blind_spots()]
+        needs_output = (
+            isinstance(self.rule, Flow)
+            and not isinstance(self.rule, SameOrder)
+            and self.rule.bounds[0]
+        )
+        sides = [*self.sources, *self.targets] if needs_output else self.targets
+        if not doubts and not self._count_values(sides):
+            topics = " or ".join(side.topic for side in sides)
+            doubts = [f"no committed record with a value is in {topics}, so nothing was compared"]
+        examples = [
+            f"no id: {_describe_place(row['place'])}: {row['remark']}"
+            for _, undecoded in sorted(self.offences.get("undecoded", {}).items())
+            for row in undecoded["examples"]
+        ]
+        examples += self._list_examples("spread", "in two partitions")
+        examples += self._list_examples("unmatched", f"not in {self.source}")
+        return RecordSuite(list(self._list_bounds()), doubts, self._describe_success(), examples)
+
+    def _count(self, kind: str, unit: str = "records") -> int:
+        return int(self.offences[kind][unit]) if kind in self.offences else 0
+
+    def _sum(self, sides: Sequence[Side], name: str) -> int:
+        return sum(self.topics[side.topic][name] for side in sides)
+
+    def _count_values(self, sides: Sequence[Side]) -> int:
+        return self._sum(sides, "records") - self._sum(sides, "tombstones")
+
+    def _list_examples(self, kind: str, label: str) -> list[str]:
+        return [
+            f"{label}: {' and '.join(map(_describe_place, filter(None, (row['other'], row['place']))))}"
+            for row in self.offences.get(kind, {}).get("examples", ())
+        ]
+
+    def _list_gaps(self, sides: Sequence[Side]) -> Iterator[str]:
+        for name, by in sides:
+            yield from self.topics[name]["gaps"]
+            if by == "key" and (count := self.topics[name]["without_key"]):
+                records = format_count(count, "committed record")
+                yield f"{name} has {records} without a key; write {_BY_ID} in the rule"
+            elif undecoded := self.offences.get("undecoded", {}).get(name):
+                first = undecoded["examples"][0]
+                yield (
+                    f"{format_count(undecoded['records'], 'record')} of {name} could not be decoded, "
+                    f"the first at {_name_place(first['place'])}: {first['remark']}"
+                )
+
+    def _doubt_absence(self, sides: Sequence[Side]) -> list[str]:
+        """Returns why a record that is not in these topics may have been written all the same."""
+        moving = [why for side in sides for why in _doubt_finality(self.topics[side.topic])]
+        return list(self._list_gaps(sides)) or moving
+
+    def _list_blind_spots(self) -> Iterator[str]:
+        """Yields what this rule cannot see in these records, with the rule that can."""
+        rule = self.rule
+        if keys := self._count("fewer", "keys") + self._count("ambiguous", "keys"):
+            text = f"{format_count(keys, self.noun)} {plural(keys, 'repeats', 'repeat')} in {self.source}"
+            if fewer := self._count("fewer"):
+                text += f", and {self.target} lacks {fewer:,} of the records with {plural(keys, 'it', 'them')}"
+            else:
+                text += ", so this rule cannot tell those events apart"
+            by_id = _BY_ID if self.noun == "key" else "by: value.FIELD or by: header.NAME"
+            yield (
+                f"{text}; write {rule.kind} with an id that each event has alone ({by_id}), "
+                "or deduplicates: true if the application drops repeats on purpose"
+            )
+        if isinstance(rule, Ordered | SameOrder) and self._count("spread"):
+            yield f"records of one {rule.per} are in several partitions of {self.target}, so they have no order"
+        if count := self._count("unmatched"):
+            records = format_count(count, "record")
+            yield f"the order of {records} of {self.target} is not known: {self.source} has no such {self.noun}"
+        if self.has_only_sets and self.sources and not self.offences:
+            numbers = ("records", "tombstones")
+            if any(
+                self._sum(self.sources, name) != self._sum(self.targets, name) for name in numbers
+            ):
+                yield f"the topics differ in their numbers of records or tombstones, and {_NOT_MEASURED}"
+
+    def _list_bounds(self) -> Iterator[NumberExpectation]:
+        rule, source, target = self.rule, self.source, self.target
+        if isinstance(rule, Ordered | SameOrder):
+            count = self._count("reordered")
+            records = f"{format_count(count, 'record')} {plural(count, 'is', 'are')}"
+            failure = f"{target}: {records} out of order within one {rule.per}"
+            yield NumberExpectation(
+                count, failure, self._list_examples("reordered", "out of order")
+            )
+            return
+        yield self._bound_repeats()
+        if not isinstance(rule, Flow):
+            return
+        for kind, topic, state, sides in (
+            ("missing", source, f"not in {target}", self.targets),
+            ("too_few", source, f"too rare in {target}", self.targets),
+            ("extra", target, f"not in {source}", self.sources),
+            ("missing_tombstone", source, f"not in {target}", self.targets),
+            ("extra_tombstone", target, f"not in {source}", self.sources),
+        ):
+            is_tombstone = kind.endswith("tombstone")
+            if count := self._count(kind, "records" if is_tombstone else "keys"):
+                subject = format_count(count, "tombstone" if is_tombstone else self.noun)
+                failure = f"{subject} of {topic} {plural(count, 'is', 'are')} {state}"
+                if is_tombstone:
+                    failure += " (if that is meant, write tombstones: ignore)"
+                elif kind == "too_few":
+                    failure += f" (expected {_describe_times(rule)} for each record)"
+                examples = self._list_examples(
+                    kind, f"tombstone {state}" if is_tombstone else state
+                )
+                yield NumberExpectation(count, failure, examples, self._doubt_absence(sides))
+
+    def _bound_repeats(self) -> NumberExpectation:
+        rule, offence = self.rule, self.offences.get("repeated")
+        if offence is None:
+            return NumberExpectation(0, "")
+        keys, repeats = offence["keys"], offence["records"]
+        how_often, which = ("twice", "second") if keys == repeats else ("more than once", "later")
+        doubts = []
+        if isinstance(rule, Flow):
+            if rule.bounds[1] != 1:
+                how_often, which = (
+                    f"more than {rule.bounds[1]} times for each record of {self.source}",
+                    "later",
+                )
+            elif offence["repeated_in_source"] and not (rule.deduplicates or self.has_only_sets):
+                how_often, which = f"more often than in {self.source}", "later"
+            if not rule.deduplicates and (
+                offence["repeated_in_source"] or self._count("ambiguous")
+            ):
+                doubts = self._doubt_absence(self.sources)
+
+        def describe_share(count: int) -> str:
+            share = "" if count == repeats else f"{count:,} of "
+            return f"; {share}the {which} {plural(repeats, 'one')} {plural(count, 'was', 'were')}"
+
+        text = f"{self.target}: {format_count(keys, self.noun)} {plural(keys, 'occurs', 'occur')} {how_often}"
+        if offence["after_restart"]:
+            writer = "their producers" if offence["has_other_restarts"] else offence["restarted_id"]
+            text += f"{describe_share(offence['after_restart'])} written after {writer} restarted"
+        elif offence["by_other_producer"]:
+            text += (
+                f"{describe_share(offence['by_other_producer'])} written under another producer id"
+            )
+        return NumberExpectation(
+            keys, text, self._list_examples("repeated", f"the same {self.noun}"), doubts
+        )
+
+    def _describe_success(self) -> str:
+        rule, records = (
+            self.rule,
+            format_count(self._count_values(self.targets), "committed record"),
+        )
+        if isinstance(rule, Unique):
+            limit = "" if rule.by not in ("value", "record") else _ONLY_EQUAL_BYTES
+            return f"{self.target}: no {self.noun} occurs twice in {records}{limit}"
+        if isinstance(rule, Ordered | SameOrder):
+            return f"{self.target}: {describe_promise(rule)}, in {records}"
+        return f"{self.target}: each {self.noun} of {self.source} occurs {_describe_times(rule)}, and no other"
 
 
 def _doubt_finality(topic: Measured) -> list[str]:
     if topic["is_final"]:
         return []
     return [
-        "records may have been on their way: stop all brokers cleanly and together before the copy"
+        "records may have been on their way: let the application finish before a fetch, "
+        "or stop all brokers cleanly and together before a copy"
     ]
 
 
-def _bound_repeats(rule: Unique | SameKeys, offence: Measured | None) -> NumberExpectation:
-    if offence is None:
-        return NumberExpectation(0, "")
-    keys, repeats = offence["keys"], offence["records"]
-    how_often, which = ("twice", "second") if keys == repeats else ("more than once", "later")
-
-    def describe_share(count: int) -> str:
-        share = "" if count == repeats else f"{count:,} of "
-        return f"{share}the {which} {plural(repeats, 'one')} {plural(count, 'was', 'were')}"
-
-    sentence = (
-        f"{rule.topic}: {format_count(keys, rule.by)} {plural(keys, 'occurs', 'occur')} {how_often}"
-    )
-    if isinstance(rule, SameKeys) and offence["repeated_in_source"]:
-        sentence += (
-            f"; {describe_share(offence['repeated_in_source'])} repeated in {rule.source} too"
-        )
-    elif offence["after_restart"]:
-        writer = "their producers" if offence["has_other_restarts"] else offence["restarted_id"]
-        sentence += f"; {describe_share(offence['after_restart'])} written after {writer} restarted"
-    elif offence["by_other_producer"]:
-        sentence += (
-            f"; {describe_share(offence['by_other_producer'])} written under another producer id"
-        )
-    examples = [
-        f"the same {rule.by}: {_describe_place(row['other'])} and {_describe_place(row['place'])}"
-        for row in offence["examples"]
-    ]
-    return NumberExpectation(keys, sentence, examples)
+def _name_place(place: Measured) -> str:
+    return f"{place['topic']}-{place['partition']}@{place['offset']}"
 
 
 def _describe_place(place: Measured) -> str:
@@ -169,7 +325,7 @@ def _describe_place(place: Measured) -> str:
     if place["marker_offset"] is not None:
         owner = "" if place["transactional_id"] is None else f" of {place['transactional_id']}"
         transaction = f"transaction{owner} committed at offset {place['marker_offset']}"
-    return f"{place['topic']}-{place['partition']}@{place['offset']} ({writer}, {transaction})"
+    return f"{_name_place(place)} ({writer}, {transaction})"
 
 
 def _describe_range(rule: Count) -> str:

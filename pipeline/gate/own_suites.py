@@ -1,0 +1,203 @@
+"""Runs a team's own suites of Great Expectations on the tables of a run, in Spark.
+
+The results are kept in the summary, so that `gate` needs no Spark to count them again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from great_expectations import ExpectationSuite
+from great_expectations.expectations.expectation_configuration import ExpectationConfiguration
+
+from pipeline.errors import ConfigError
+from pipeline.gate.checkpoint import RESULT_FORMAT, create_context, describe_crash, find_crash
+from pipeline.gate.result import Checked, Outcome, Validation
+from pipeline.settings.sections import TABLES, Suite
+from pipeline.text import format_count, sanitise
+from schemas.table import Table
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+_COLUMN_ARGUMENTS = ("column", "column_A", "column_B", "column_list")
+_TEXT_ARGUMENTS = re.compile(r"regex|pattern|value_(pairs_)?set|query|row_condition")
+_PSEUDONYMS = re.compile(r"(transactional|group|member|client|instance)_id|host|application")
+_MAX_QUOTED = 200
+
+
+class LoadedSuite(NamedTuple):
+    """A suite whose expectations have the name of their test case in `meta`. `digest` changes with file and table."""
+
+    table: str
+    digest: str
+    suite: ExpectationSuite
+
+
+def load_suites(settings: Sequence[Suite], *, is_redacted: bool = False) -> list[LoadedSuite]:
+    """Reads files as Great Expectations 1 or 0.18 writes them. Raises `ConfigError`."""
+    create_context()  # A suite belongs to the current context.
+    names: Counter[str] = Counter()
+    return [_load_suite(entry, names, is_redacted) for entry in settings]
+
+
+def _load_suite(entry: Suite, names: Counter[str], is_redacted: bool) -> LoadedSuite:
+    place = entry.file
+    try:
+        content = Path(entry.file).read_bytes()
+        document = json.loads(content)
+        if not isinstance(document, dict) or not document.get("expectations"):
+            raise ValueError("a suite with at least one entry in 'expectations' is expected")
+        title = document.get("name") or document.get("expectation_suite_name") or "suite"
+        title = "suites.{}.{}".format(re.sub(r"[^\w-]+", "_", title)[:80], entry.table)
+        expectations = []
+        for number, written in enumerate(document["expectations"], 1):
+            place = f"{entry.file}: expectation {number}"
+            kind, arguments = (
+                written.get("type") or written.get("expectation_type"),
+                written.get("kwargs", {}),
+            )
+            if is_redacted and _compares_names(arguments):
+                raise ValueError(
+                    "with redact: true, ids are pseudonyms and cannot be compared with texts"
+                )
+            name = ":".join([f"{title}.{kind}", *_list_columns(arguments)])
+            names[name] += 1
+            meta = {"name": name if names[name] == 1 else f"{name}:{names[name]}"}
+            arguments = {key: value for key, value in arguments.items() if key != "result_format"}
+            configuration = ExpectationConfiguration(
+                kind, arguments, meta=meta, description=written.get("description")
+            )
+            expectations.append(configuration.to_domain_obj())
+        suite = ExpectationSuite(title, expectations, document.get("suite_parameters"))
+    except Exception as error:  # The library has no common class for mistakes in a suite.
+        reason = getattr(error, "strerror", None) or " ".join(str(error).split())[:300]
+        raise ConfigError(sanitise(f"gate.suites: {place}: {reason}")) from None
+    return LoadedSuite(
+        entry.table, hashlib.sha256(entry.table.encode() + content).hexdigest(), suite
+    )
+
+
+def _list_columns(arguments: Mapping[str, Any]) -> Iterator[str]:
+    for value in filter(None, map(arguments.get, _COLUMN_ARGUMENTS)):
+        yield from value if isinstance(value, list) else [value]
+
+
+def _compares_names(arguments: Mapping[str, Any]) -> bool:
+    has_texts = any(value and _TEXT_ARGUMENTS.search(name) for name, value in arguments.items())
+    return has_texts and bool(_PSEUDONYMS.search(json.dumps(arguments)))
+
+
+def run_suites(
+    suites: Sequence[LoadedSuite], read_table: Callable[[Table], DataFrame]
+) -> list[Validation]:
+    """Returns `suites` for the summary: the name and digest of each, with its `results` or the reason for none."""
+    source = create_context().data_sources.add_spark("audit", persist=False)
+    entries: list[Validation] = []
+    for number, (table, digest, suite) in enumerate(suites):
+        entry: dict[str, object] = {"name": suite.name, "digest": digest}
+        rows = read_table(TABLES[table])
+        try:
+            whole = source.add_dataframe_asset(str(number)).add_batch_definition_whole_dataframe(
+                table
+            )
+            validated = whole.get_batch({"dataframe": rows}).validate(
+                suite, result_format=RESULT_FORMAT, expectation_parameters=suite.suite_parameters
+            )
+            results = {
+                result["expectation_config"]["meta"]["name"]: _drop_varying_parts(result)
+                for result in validated.to_json_dict()["results"]
+            }
+            entry["results"] = [results[(each.meta or {})["name"]] for each in suite.expectations]
+        except Exception as error:
+            entry["reason"] = describe_crash(error)
+        entries.append(entry)
+    return entries
+
+
+def _drop_varying_parts(result: Validation) -> Validation:
+    """Leaves out stack traces and ids, and cuts the lists that grow with a table."""
+    configuration, crash = result["expectation_config"], find_crash(result)
+    arguments = {key: value for key, value in configuration["kwargs"].items() if key != "batch_id"}
+    return {
+        "success": result["success"],
+        "expectation_config": {
+            "type": configuration["type"],
+            "kwargs": arguments,
+            "meta": configuration["meta"],
+            "description": configuration.get("description"),
+        },
+        "result": {
+            key: value[:_MAX_QUOTED] if isinstance(value, list) else value
+            for key, value in result["result"].items()
+            if key != "details"
+        },
+        "exception_info": {
+            "raised_exception": bool(crash),
+            "exception_message": crash and crash.strip().partition("\n")[0][:300],
+            "exception_traceback": None,
+        },
+    }
+
+
+def judge_suites(settings: Sequence[Suite], stored: Sequence[Validation]) -> list[Checked]:
+    """Returns a check for each expectation. Settings without suites keep those of the audit."""
+    checks, entries = [], list(stored)
+    if settings:
+        unused = list(stored)
+        entries = []
+        for _, digest, suite in load_suites(settings):
+            reason = "the audit of this run did not run this file; audit the logs again with these settings"
+            same = [entry for entry in stored if entry["digest"] == digest]
+            entries.append(same[0] if same else {"name": suite.name, "reason": reason})
+            unused = [entry for entry in unused if entry["name"] != suite.name]
+        promise = "the audit had this suite, these settings do not"
+        checks += [Checked(entry["name"], promise, "not_asked") for entry in unused]
+    for entry in entries:
+        if "reason" in entry:
+            checks.append(
+                Checked(entry["name"], "the suite passes", "unknown", 1, (entry["reason"],))
+            )
+        checks += map(_judge_result, entry.get("results", ()))
+    return checks
+
+
+def _judge_result(validation: Validation) -> Checked:
+    configuration, result = validation["expectation_config"], validation["result"]
+    name = sanitise(configuration["meta"]["name"])
+    arguments = ", ".join(
+        f"{key} {_quote(value)}" for key, value in sorted(configuration["kwargs"].items())
+    )
+    promise = sanitise(
+        configuration["description"] or f"{configuration['type'].replace('_', ' ')}: {arguments}"
+    )
+
+    def answer(outcome: Outcome, offences: int, *lines: str) -> Checked:
+        return Checked(name, promise, outcome, offences, tuple(map(sanitise, lines)), validation)
+
+    if crash := find_crash(validation):
+        return answer("unknown", 1, crash)
+    if validation["success"] is True:
+        return answer("passed", 0)
+    count, values = result.get("unexpected_count"), result.get("partial_unexpected_list")
+    if count and "element_count" in result:
+        rows = f"{count:,} of {format_count(result['element_count'], 'row')}"
+        found = f"not met by {rows}"
+    elif "observed_value" in result and result["observed_value"] is None and not values:
+        return answer("unknown", 1, "the table has no value to judge")
+    else:
+        found = f"found {_quote(values or result.get('observed_value'))}"
+    table = ".".join(name.split(".")[2:4])
+    examples = dict.fromkeys(f"unexpected: {_quote(value)}" for value in values or ())
+    return answer("failed", count or 1, f"{table}: {promise}; {found}", *examples)
+
+
+def _quote(value: object) -> str:
+    text = json.dumps(value, ensure_ascii=False, sort_keys=True)
+    return text if len(text) <= _MAX_QUOTED else f"{text[:_MAX_QUOTED]}..."

@@ -1,0 +1,296 @@
+"""Decodes keys and values with libraries, by schemas from files or from a registry.
+
+A Confluent-framed record begins with a zero byte and a schema id of four bytes. For Protobuf, the indexes of the
+message in its file follow. Neither JSON nor Protobuf can begin with a zero byte, so only Avro is ambiguous.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, NamedTuple
+from urllib.parse import quote
+
+from pydantic_core import from_json
+
+from pipeline.errors import ConfigError
+from pipeline.settings.record_rules import Format
+from pipeline.text import sanitise
+from pipeline.wire.cursor import read_varint
+from pipeline.wire.errors import WireError
+
+AUTH_VARIABLE = "AUDIT_REGISTRY_AUTH"
+_FRAME_BYTES = 5
+_TIMEOUT_S = 10
+_MAX_UNKNOWN_IDS = 20
+"""Records that only look framed have any id. After so many, a task stops asking the registry."""
+_SUFFIXES = (".avsc", ".proto", ".desc", ".json")
+
+Decode = Callable[[bytes], object]
+
+
+class Undecodable(Exception):
+    """Says why a record has no id. The message never holds a part of the record, a path or an address."""
+
+
+def decode_json(data: bytes) -> object:
+    try:
+        return from_json(data[_FRAME_BYTES:] if data[:1] == b"\0" else data, cache_strings="keys")
+    except ValueError:
+        raise Undecodable("not JSON; Avro and Protobuf need gate.records.formats") from None
+
+
+class JsonSchema:
+    """JSON needs no schema to be decoded."""
+
+    def build_decoder(self, settings: Format, is_framed: bool) -> Decode:
+        return decode_json
+
+
+class AvroSchema(NamedTuple):
+    """The texts of the schemas that a schema refers to, and then its own."""
+
+    texts: Sequence[str]
+
+    def build_decoder(self, settings: Format, is_framed: bool) -> Decode:
+        import fastavro
+
+        named: dict[str, Any] = {}
+        try:
+            *_, schema = (fastavro.parse_schema(json.loads(text), named) for text in self.texts)
+        except Exception as error:
+            raise ValueError(f"not an Avro schema: {error}") from None
+
+        def decode(data: bytes) -> object:
+            stream = io.BytesIO(data)
+            if is_framed:
+                _read_schema_id(data)
+                stream.seek(_FRAME_BYTES)
+            try:
+                decoded = fastavro.schemaless_reader(stream, schema)
+                if stream.tell() != len(data):
+                    raise ValueError("bytes are left")
+            except Exception:  # The library raises whatever the wrong bytes lead to.
+                may_be_framed = not is_framed and data[:1] == b"\0"
+                hint = "; if it begins with a schema id, write framing: confluent"
+                raise Undecodable(f"not Avro of its schema{hint * may_be_framed}") from None
+            return decoded
+
+        return decode
+
+
+class ProtobufSchema(NamedTuple):
+    """A `FileDescriptorSet` whose last file is the schema."""
+
+    descriptors: bytes
+
+    def build_decoder(self, settings: Format, is_framed: bool) -> Decode:
+        from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+        from google.protobuf.message import DecodeError
+
+        pool = descriptor_pool.DescriptorPool()
+        try:
+            files = descriptor_pb2.FileDescriptorSet.FromString(self.descriptors).file
+            *_, file = (pool.AddSerializedFile(file.SerializeToString()) for file in files)
+        except (DecodeError, TypeError, ValueError) as error:
+            raise ValueError(f"not a descriptor set with its imports: {error}") from None
+        types = list(file.message_types_by_name.values())
+        plain_type = types[0] if len(types) == 1 else None
+        if (name := settings.message) and not is_framed:
+            try:
+                plain_type = file.message_types_by_name.get(name) or pool.FindMessageTypeByName(
+                    name
+                )
+            except KeyError:
+                raise ValueError(f"it has no message {name}") from None
+
+        def find_type(data: bytes) -> tuple[Any, int]:
+            if data[:1] != b"\0":
+                if plain_type is None:
+                    raise Undecodable("its schema has several messages; name one with message:")
+                return plain_type, 0
+            depth, at = read_varint(data, _FRAME_BYTES)
+            message_type, candidates = types[0], types
+            for _ in range(depth):
+                index, at = read_varint(data, at)
+                message_type = candidates[index]
+                candidates = message_type.nested_types
+            return message_type, at
+
+        def decode(data: bytes) -> object:
+            try:
+                message_type, at = find_type(data)
+                return message_factory.GetMessageClass(message_type).FromString(data[at:])
+            except (DecodeError, WireError, IndexError):
+                raise Undecodable("not Protobuf of its schema") from None
+
+        return decode
+
+
+Schema = JsonSchema | AvroSchema | ProtobufSchema
+
+
+@dataclass
+class Decoder:
+    """Decodes by one entry of `formats`. The driver reads its files, so that tasks need none.
+
+    Attributes:
+        schemas: By schema id. A single file applies to all records, and has the id None.
+        auth: `USER:PASSWORD` for the registry.
+    """
+
+    settings: Format
+    schemas: Mapping[int | None, Schema]
+    auth: str = field(default="", repr=False)
+    _decoders: dict[int | None, Decode] = field(default_factory=dict)
+    _failures: dict[int | None, str] = field(default_factory=dict)
+    _outage: str = ""
+
+    def decode(self, data: bytes) -> object:
+        """Returns a mapping or a Protobuf message. Raises `Undecodable`."""
+        if None in self.schemas:
+            schema_id = None
+        elif data[:1] == b"{":
+            return decode_json(data)
+        else:
+            schema_id = _read_schema_id(data)
+        if schema_id not in self._decoders:
+            self._add_decoder(schema_id)
+        return self._decoders[schema_id](data)
+
+    def _add_decoder(self, schema_id: int | None) -> None:
+        if schema_id in self._failures:
+            raise Undecodable(self._failures[schema_id])
+        if schema_id not in self.schemas and len(self._failures) >= _MAX_UNKNOWN_IDS:
+            raise Undecodable("too many schema ids are unknown")
+        is_framed = schema_id is not None or self.settings.framing == "confluent"
+        try:
+            schema = self.schemas.get(schema_id) or self._fetch_schema(schema_id)
+            self._decoders[schema_id] = schema.build_decoder(self.settings, is_framed)
+        except ValueError as error:
+            self._failures[schema_id] = f"schema {schema_id}: {error}"[:300]
+            raise Undecodable(self._failures[schema_id]) from None
+
+    def _fetch_schema(self, schema_id: int | None) -> Schema:
+        if self.settings.registry is None:
+            raise ValueError("the folder of schemas has no file of that number")
+        texts: dict[str, str] = {}
+
+        def add(name: str, path: str) -> str:
+            answer = self._ask_registry(path)
+            texts[name] = ""  # ends a circle of references
+            for reference in answer.get("references") or ():
+                if reference["name"] not in texts:
+                    subject = quote(reference["subject"], safe="")
+                    add(reference["name"], f"subjects/{subject}/versions/{reference['version']:d}")
+            del texts[name]
+            texts[name] = answer["schema"]
+            return str(answer.get("schemaType", "AVRO"))
+
+        try:
+            kind = add(f"{schema_id}.proto", f"schemas/ids/{schema_id}")
+        except (AttributeError, KeyError, TypeError):
+            raise ValueError("the answer of the registry is not a schema") from None
+        if kind == "PROTOBUF":
+            return _compile_texts(tuple(texts.items()))
+        return AvroSchema(list(texts.values())) if kind == "AVRO" else JsonSchema()
+
+    def _ask_registry(self, path: str) -> Any:
+        import requests
+
+        if self._outage:
+            raise ValueError(self._outage)
+        user, _, password = self.auth.partition(":")
+        try:
+            answer = requests.get(
+                f"{str(self.settings.registry).rstrip('/')}/{path}",
+                auth=(user.encode(), password.encode()) if self.auth else None,
+                timeout=_TIMEOUT_S,
+                allow_redirects=False,
+            )
+            if answer.status_code == requests.codes.ok:
+                return answer.json()
+        except requests.RequestException as error:
+            self._outage = f"the registry cannot be read ({type(error).__name__})"
+            raise ValueError(self._outage) from None
+        hint = f"; check {AUTH_VARIABLE}" if answer.status_code in (401, 403) else ""
+        raise ValueError(f"the registry answers HTTP {answer.status_code}{hint}")
+
+
+def load_decoder(settings: Format) -> Decoder:
+    """Reads the files of an entry. Raises `ConfigError` if one is missing or is no schema."""
+    if settings.path is None:
+        return Decoder(settings, {}, os.environ.get(AUTH_VARIABLE, ""))
+    file = Path(settings.path)
+    files: dict[int | None, Path] = {None: file}
+    schemas = {}
+    try:
+        if file.is_dir():
+            files = {
+                int(path.stem): path
+                for path in sorted(file.iterdir())
+                if path.stem.isdecimal() and path.suffix in _SUFFIXES
+            }
+        if not files:
+            raise ValueError("no file in this folder is named by a schema id, as 1.avsc is")
+        for schema_id, file in files.items():
+            schemas[schema_id] = _read_schema(file)
+            schemas[schema_id].build_decoder(settings, is_framed=schema_id is not None)
+    except (OSError, ValueError) as error:
+        reason = getattr(error, "strerror", None) or error
+        raise ConfigError(sanitise(f"gate.records.formats: {file}: {reason}")) from None
+    return Decoder(settings, schemas)
+
+
+def _read_schema(file: Path) -> Schema:
+    content = file.read_bytes()
+    match file.suffix:
+        case ".avsc":
+            return AvroSchema([content.decode("utf-8-sig")])
+        case ".proto":
+            # Imports start at the root of a tree of sources, which is any folder above.
+            return _compile(file.name, list(file.absolute().parents))
+        case ".desc":
+            return ProtobufSchema(content)
+        case ".json":
+            return JsonSchema()
+    raise ValueError(f"the name of a schema ends in {', '.join(_SUFFIXES)}")
+
+
+def _read_schema_id(data: bytes) -> int:
+    if len(data) < _FRAME_BYTES or data[0]:
+        raise Undecodable("it does not begin with a schema id")
+    return int.from_bytes(data[1:_FRAME_BYTES])
+
+
+@lru_cache(maxsize=64)
+def _compile_texts(texts: tuple[tuple[str, str], ...]) -> ProtobufSchema:
+    with tempfile.TemporaryDirectory() as folder:
+        for name, text in texts:
+            if Path(name).is_absolute() or ".." in Path(name).parts:
+                raise ValueError("the name of a reference leads out of its folder")
+            Path(folder, name).parent.mkdir(parents=True, exist_ok=True)
+            Path(folder, name).write_text(text, encoding="utf-8")
+        return _compile(texts[-1][0], [Path(folder)])
+
+
+def _compile(name: str, roots: Sequence[Path]) -> ProtobufSchema:
+    with tempfile.NamedTemporaryFile() as output:
+        command = [sys.executable, "-P", "-m", "grpc_tools.protoc", "--include_imports", "-I."]
+        command += [*(f"-I{root}" for root in roots[1:]), f"-o{output.name}", f"./{name}"]
+        done = subprocess.run(command, cwd=roots[0], capture_output=True, text=True, check=False)
+        if done.returncode:
+            mistake = re.search(r"^\S+\.proto:.*", done.stderr, re.MULTILINE)
+            raise ValueError(
+                mistake[0] if mistake else f"protoc ended with exit code {done.returncode}"
+            )
+        return ProtobufSchema(output.read())

@@ -1,0 +1,308 @@
+"""Events as teams write them, and a team's own suite. All cases share one audit."""
+
+import html
+import json
+import re
+import shlex
+import shutil
+from pathlib import Path
+
+import junitparser
+import pytest
+
+from jobs import cli
+from pipeline import audit
+from pipeline.report import terminal
+from pipeline.settings.config import load
+from pipeline.settings.sections import TABLES
+from tests import builders
+from tests.builders import ABORT, COMMIT, Rec, batch, marker
+from tests.gate.test_record_formats import ORDER, PROTO, encode_avro, encode_proto, frame
+from tests.gate.test_record_gate import APPLICATION, write_restart
+from tests.log_layout import LogDir
+
+pytestmark = pytest.mark.spark
+PAGE = Path(__file__).parents[2] / "docs" / "records.md"
+
+# `a1` is the event with the id 1 under the key a, `a-` is a tombstone, and a bar begins the next partition.
+TOPICS = {
+    "in": "a1 a2 a3 | b4 b5",
+    "all": "b4 a1 b5 a2 a3",
+    "firsts": "a1 b4",
+    "rest": "a2 a3 b5",
+    "cancelled": "a1 a1 a3 b4 b5",
+    "more": "a1 a2 a3 a3 b4 b5",
+    "invented": "a1 c9",
+    "swapped": "a1 a3 a2 b4 b5",
+    "scattered": "a1 | a2",
+    "pairs": "a1 a1 b4 b4",
+    "lines": "a1 a1 a1 b4",
+    "users": "a1 b4 a-",
+    "mirror": "b4 a1 a-",
+    "undeleted": "a- a1 b4",
+    "nulls": "a- b-",
+    "back": "a1 b4 a- a2",
+    "part-eu": "a1 a2 a3",
+    "part-us": "b4 b5",
+    "cleaned": "a1 b2 c-",
+    "none": "",
+}
+ID = "by: value.id"
+CASES = [
+    ("same_keys: from: in, to: firsts", "unknown", "2 keys repeat in in, and firsts lacks 3 of"),
+    ("same_keys: from: in, to: all", "unknown", "by: value.FIELD"),
+    ("same_keys: from: in, to: cancelled", "unknown", "cannot tell those events apart"),
+    ("same_keys: from: in, to: more", "failed", "1 key occurs more often than in in"),
+    ("same_keys: from: in, to: firsts, deduplicates: true", "passed", "each key of in occurs once"),
+    ("same_keys: from: in, to: rest, deduplicates: true", "failed", "1 key occurs twice"),
+    ("same_keys: from: in, to: firsts, by: value", "failed", "3 values of in are not in firsts"),
+    (f"same_keys: from: in, to: all, {ID}", "passed", "each id of in occurs once"),
+    (f"same_keys: from: in, to: cancelled, {ID}", "failed", "1 id occurs twice; 1 id of in is not"),
+    ("same_keys: from: in, to: all, by: [key, header.id]", "passed", "occurs once"),
+    ("same_keys: from: users, to: mirror", "passed", "occurs once"),
+    (f"same_keys: from: users, to: mirror, {ID}", "passed", "occurs once"),
+    ("same_keys: from: users, to: firsts, by: record", "failed", "1 tombstone of users is not in"),
+    (f"same_keys: from: firsts, to: users, {ID}", "failed", "1 tombstone of users is not in"),
+    ("same_keys: from: users, to: firsts, tombstones: ignore", "passed", "occurs once"),
+    (
+        "same_keys: from: users, to: nulls",
+        "failed",
+        "2 keys of users are not in nulls; 1 tombstone",
+    ),
+    ("same_keys: from: back, to: users", "failed", "1 key of back is too rare in users"),
+    (f"same_keys: from: in, to: [firsts, rest], {ID}", "passed", "firsts + rest: each id"),
+    (f"same_keys: from: in, to: [all, none], {ID}", "passed", "occurs once"),
+    (f"same_keys: from: in, to: [all, firsts], {ID}", "failed", "2 ids occur twice"),
+    (f"same_keys: from: in, to: [firsts, absent], {ID}", "unknown", "has no topic absent"),
+    (f"same_keys: from: part-*, to: all, {ID}", "passed", "each id of part-*"),
+    (f"same_keys: from: part-*, to: part-eu, {ID}", "unknown", "part-eu matches both"),
+    (f"same_keys: from: in, to: {{topic: avro, by: value.order.id}}, {ID}", "passed", "once"),
+    (
+        "same_keys: from: {topic: in, by: header.id}, to: proto, by: value.id",
+        "failed",
+        "1 id of in",
+    ),
+    (f"same_keys: from: in, to: retried, {ID}", "failed", "1 id of in is not in retried"),
+    (
+        f"same_keys: from: firsts, to: poisoned, {ID}",
+        "unknown",
+        "the first at poisoned-0@1: not JSON",
+    ),
+    (f"unique: topic: poisoned, {ID}", "unknown", "2 records of poisoned could not be decoded"),
+    ("unique: topic: in, by: header.other", "unknown", "it has no header.other"),
+    ("unique: topic: cleaned", "passed", "in 2 committed records"),
+    ("unique: topic: absent-*", "unknown", "has no topic absent-*"),
+    (f"subset: from: in, to: firsts, {ID}", "passed", "at most once"),
+    ("subset: from: users, to: firsts", "passed", "at most once"),
+    (f"subset: from: in, to: invented, {ID}", "failed", "1 id of invented is not in in"),
+    (f"subset: from: in, to: pairs, {ID}", "failed", "2 ids occur twice"),
+    ("subset: from: in, to: pairs", "unknown", "2 keys repeat in in"),
+    (f"subset: from: in, to: none, {ID}", "unknown", "nothing was compared"),
+    ("fan_out: from: firsts, to: pairs, times: 2", "passed", "occurs 2 times"),
+    (
+        "fan_out: from: firsts, to: lines, times: 2",
+        "failed",
+        "of firsts; 1 key of firsts is too rare",
+    ),
+    ("fan_out: from: firsts, to: lines, times: 1..", "passed", "at least once"),
+    ("fan_out: from: firsts, to: part-eu, times: 1..", "failed", "1 key of firsts is not in"),
+    (f"same_order: from: in, to: all, {ID}", "passed", "in the order of the input"),
+    (f"same_order: from: in, to: [firsts, rest], {ID}", "passed", "in the order of the input"),
+    (f"same_order: from: in, to: swapped, {ID}", "failed", "1 record is out of order"),
+    ("same_order: from: users, to: undeleted", "failed", "1 record is out of order"),
+    ("same_order: from: in, to: scattered", "unknown", "several partitions"),
+    ("same_order: from: in, to: invented", "unknown", "in has no such value"),
+    ("same_order: from: pairs, to: firsts", "unknown", "2 values repeat in pairs"),
+    (f"ordered: topic: all, {ID}", "passed", "value.id never falls within one key"),
+    (f"ordered: topic: back, {ID}", "passed", "never falls"),
+    ("ordered: topic: swapped, by: header.id", "failed", "1 record is out of order"),
+    ("ordered: topic: all, by: key", "unknown", "not a whole number"),
+]
+SPLIT = [f"fan_out: from: in, to: [all, rest], {ID}", "counts: part-*: 3"]
+SUITE = [
+    ("expect_table_row_count_to_equal", {"value": 2}),
+    ("expect_column_values_to_match_regex", {"column": "transactional_id", "regex": "^pay-.*$"}),
+    ("expect_column_values_to_not_be_null", {"column": "absent"}),
+    ("expect_column_max_to_be_between", {"column": "producer_id", "max_value": 3}),
+]
+
+
+def make_events(text, encode=lambda number: b'{"id": %d}' % number):
+    return [
+        Rec(key.encode(), None)
+        if number == "-"
+        else Rec(key.encode(), encode(int(number)), headers=(("id", number.encode()),))
+        for key, number in text.split()
+    ]
+
+
+def write_logs(folder):
+    broker = LogDir(folder)
+    write_restart(broker)
+    for topic, partitions in TOPICS.items():
+        horizon = builders.NOW_MS if topic == "cleaned" else None
+        for number, text in enumerate(partitions.split("|")):
+            batches = [batch(0, make_events(text), delete_horizon_ms=horizon)] if text else []
+            broker.segment(topic, number, batches)
+    broker.cleaner_offsets["cleaned", 0] = 3
+    for topic, records in {
+        "avro": make_events(TOPICS["all"], lambda number: frame(1, encode_avro(str(number)))),
+        "proto": make_events("a1 a2 a3 b4", lambda number: encode_proto(str(number))),
+        "poisoned": [*make_events("a1"), Rec(b"b", b"{"), Rec(b"b", b"{}")],
+    }.items():
+        broker.segment(topic, 0, [batch(0, records, codec=builders.GZIP)])
+    # The event 5 is only in an aborted transaction, which spans two segments and encloses a committed one.
+    aborted, committed = ({"producer_id": number, "producer_epoch": 0} for number in (1, 2))
+    for offset, text, writer in (
+        (0, "a1", aborted),
+        (1, "a1 a2 a3 b4", committed),
+        (5, "b5", aborted),
+    ):
+        records = make_events(text)
+        data = batch(offset, records, transactional=True, base_sequence=offset // 5, **writer)
+        broker.segment("retried", 0, [data])
+    broker.segment("retried", 0, [marker(6, COMMIT, **committed), marker(7, ABORT, **aborted)])
+    broker.finish()
+
+
+def write_settings(file, rules, more=""):
+    kinds = {}
+    for kind, _, rule in (text.partition(": ") for text in rules):
+        kinds.setdefault(kind, []).append(f"{{{rule}}}")
+    lines = [f"    {kind}: [{', '.join(entries)}]\n" for kind, entries in kinds.items()]
+    file.write_text(f"gate:\n  records:\n{''.join(lines)}{more}")
+    return str(file)
+
+
+def write_suite(file, expectations):
+    entries = [{"type": kind, "kwargs": arguments} for kind, arguments in expectations]
+    file.write_text(json.dumps({"name": "team", "expectations": entries}))
+
+
+@pytest.fixture(scope="module")
+def run(spark, tmp_path_factory):
+    root = tmp_path_factory.mktemp("events")
+    write_logs(root / "logs")
+    (root / "1.avsc").write_text(json.dumps(ORDER))
+    (root / "shop.proto").write_text(PROTO)
+    write_suite(root / "suite.json", SUITE)
+    formats = [
+        "formats: topic: avro, schema: .",
+        "formats: topic: pro*, schema: shop.proto, message: Order",
+    ]
+    more = "  suites: {table: silver.transaction, file: suite.json}\n  data_docs: true"
+    file = write_settings(root / "audit.yaml", [case[0] for case in CASES] + SPLIT + formats, more)
+    return audit.run(spark, load(file, {"inputs": str(root / "logs"), "output": str(root / "out")}))
+
+
+@pytest.fixture
+def checks(run):
+    return {check["name"]: check for check in run.summary["expectations"]}
+
+
+@pytest.mark.parametrize(("text", "outcome", "words"), CASES, ids=[case[0] for case in CASES])
+def test_rules_on_events(checks, tmp_path, text, outcome, words):
+    (rule,) = load(write_settings(tmp_path / "audit.yaml", [text]), {}).gate.records.rules
+    assert checks[rule.name]["outcome"] == outcome, checks[rule.name]
+    assert words in checks[rule.name]["evidence"][0]
+
+
+def test_each_topic_of_a_fan_out_or_pattern_is_a_case(checks):
+    names = [
+        "fan_out.in:all:by_value.id",
+        "fan_out.in:rest:by_value.id",
+        "counts.part-eu",
+        "counts.part-us",
+    ]
+    assert [checks[f"records.{name}"]["outcome"] for name in names] == ["passed", "failed"] * 2
+
+
+def test_offences_are_located(checks):
+    for name, places in {
+        "same_keys.in:cancelled": "cancelled-0@0 cancelled-0@1 in-0@1",
+        "same_keys.in:retried": "in-1@1",
+        "same_order.in:swapped": "swapped-0@1 swapped-0@2",
+        "unique.poisoned": "poisoned-0@1 poisoned-0@2",
+    }.items():
+        examples = " ".join(checks[f"records.{name}:by_value.id"]["evidence"][1:])
+        assert re.findall(r"\S+@\d+", examples) == places.split()
+
+
+def test_reports_lead_with_a_broken_rule(run, capsys):
+    folder, broken = Path(run.output_dir), "more: 1 key occurs more often than in in"
+    first_case = next(iter(next(iter(junitparser.JUnitXml.fromfile(str(folder / "junit.xml"))))))
+    assert first_case.result[0].message == broken
+    page = (folder / "report.html").read_text()
+    assert broken in page.partition("</li>")[0]
+    assert "data is lost, duplicated" not in page
+    terminal.show(run, "text")
+    _, *command = shlex.split(re.search(r"^Next +(.*)", capsys.readouterr().out, re.M)[1])
+    output = ["--output", str(folder.parents[1])]
+    for arguments in (
+        command,
+        ["show", *output],
+        ["show", "more", *output],
+        ["show", "more-0@3", *output],
+    ):
+        assert cli.run(arguments) == 0
+        assert capsys.readouterr().out.startswith(f"FAILED    {broken}")
+
+
+def test_a_teams_suite_is_in_junit_and_data_docs(run):
+    folder = Path(run.output_dir)
+    suites = junitparser.JUnitXml.fromfile(str(folder / "junit.xml"))
+    regex, highest, absent, count = (
+        case for suite in suites for case in suite if case.name.startswith("suites.team.")
+    )
+    assert (regex.is_failure, absent.is_error, count.is_passed) == (True, True, True)
+    assert "not met by 2 of 2 rows" in regex.result[0].message
+    assert highest.result[0].message.endswith("found 7")
+    pages = "".join(file.read_text() for file in (folder / "data_docs").rglob("*.html"))
+    assert "records.unique.cleaned" in pages
+    assert APPLICATION not in pages
+    assert APPLICATION in html.unescape(pages)
+
+
+def test_gate_keeps_a_suite_and_does_not_pass_a_changed_one(run, tmp_path, capsys):
+    output = shutil.copytree(Path(run.output_dir).parents[1], tmp_path / "out")
+    write_suite(tmp_path / "suite.json", SUITE[:1])
+    for more, exit_code, words in (
+        ("  suites: {table: silver.transaction, file: suite.json}", 3, "did not run this file"),
+        ("", 1, "FAILED: the tables break 2 expectations of gate.suites"),
+    ):
+        file = write_settings(
+            tmp_path / "audit.yaml", ["counts: in: 5"], f"  rules: {{severity: none}}\n{more}"
+        )
+        assert cli.run(["gate", "--output", str(output), "--conf", file]) == exit_code
+        assert words in " ".join(capsys.readouterr().out.split())
+
+
+def test_the_page_explains_only_words_that_are_printed(checks):
+    tables = PAGE.read_text().partition("## What the answers mean")[2]
+    printed = json.dumps(checks) + "".join(
+        file.read_text() for file in (PAGE.parents[1] / "pipeline/gate/records").glob("*.py")
+    )
+    phrases = re.findall("`(.+?)`", " ".join(re.findall(r"^\| (.+?) \|", tables, re.M)))
+    assert phrases
+    assert [phrase for phrase in phrases if phrase not in printed] == []
+
+
+@pytest.mark.full
+def test_a_suite_runs_on_every_table(spark, tmp_path):
+    broker = LogDir(tmp_path / "logs")
+    write_restart(broker)
+    broker.finish()
+    suites = []
+    for name, table in TABLES.items():
+        columns = ("expect_table_columns_to_match_ordered_list", {"column_list": table.names})
+        least = int(name in ("bronze.batch", "silver.lso", "gold.run", "gold.metric"))
+        write_suite(
+            tmp_path / name,
+            [columns, ("expect_table_row_count_to_be_between", {"min_value": least})],
+        )
+        suites.append({"table": name, "file": str(tmp_path / name)})
+    places = {"inputs": str(tmp_path / "logs"), "output": str(tmp_path / "out")}
+    summary = audit.run(spark, load(None, {**places, "gate.suites": suites})).summary
+    own = [check for check in summary["expectations"] if check["name"].startswith("suites.")]
+    assert [check for check in own if check["outcome"] != "passed"] == []
+    assert len(own) == 2 * len(TABLES)

@@ -1,0 +1,193 @@
+"""From the bytes of a batch to the id of an event, without Spark."""
+
+import base64
+import io
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import fastavro
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from pipeline.errors import ConfigError
+from pipeline.gate.own_suites import load_suites
+from pipeline.gate.records.formats import AUTH_VARIABLE, decode_json, load_decoder
+from pipeline.gate.records.identity import Identities
+from pipeline.settings.record_rules import Format
+from pipeline.settings.sections import Suite
+from pipeline.wire.record_arrays import find_header, locate_records
+from tests.builders import Rec, batch
+
+INNER = {"type": "record", "name": "Id", "fields": [{"name": "id", "type": ["null", "string"]}]}
+ORDER = {"type": "record", "name": "Order", "fields": [{"name": "order", "type": INNER}]}
+PROTO = """syntax = "proto3"; package shop; import "google/protobuf/timestamp.proto";
+message Order { string id = 1; google.protobuf.Timestamp at = 2; }
+message Invoice { message Line { Order order = 1; } }"""
+REFERENCE = [{"name": "shop/shop.proto", "subject": "shop/shop.proto", "version": 1}]
+REGISTRY = {
+    "/schemas/ids/1": {
+        "schema": json.dumps(ORDER | {"fields": [{"name": "order", "type": "Id"}]}),
+        "references": [{"name": "Id", "subject": "id", "version": 2}],
+    },
+    "/subjects/id/versions/2": {"schema": json.dumps(INNER)},
+    "/schemas/ids/2": {
+        "schemaType": "PROTOBUF",
+        "schema": 'syntax = "proto3"; import "shop/shop.proto"; message Paid { shop.Order order = 1; }',
+        "references": REFERENCE,
+    },
+    "/subjects/shop%2Fshop.proto/versions/1": {"schemaType": "PROTOBUF", "schema": PROTO},
+    "/schemas/ids/3": {"schemaType": "JSON", "schema": "{}"},
+}
+
+
+def frame(schema_id, data):
+    return b"\0" + schema_id.to_bytes(4) + data
+
+
+def encode_avro(text):
+    stream = io.BytesIO()
+    fastavro.schemaless_writer(stream, ORDER, {"order": {"id": text}})
+    return stream.getvalue()
+
+
+def encode_proto(text, depth=1):
+    data = text.encode()
+    for _ in range(depth):
+        data = bytes([0x0A, len(data)]) + data
+    return data
+
+
+def read_ids(values, by="value.order.id", **entry):
+    """Returns for each value whether its id is 7, or why it has none."""
+    decode = load_decoder(Format.model_validate(entry)).decode if entry else decode_json
+    (records,) = locate_records([(0, batch(0, [Rec(b"7", value) for value in values]))])
+    ids = Identities(records, {"value": decode}, b"secret")
+    hashes, reasons = ids.hash(by)
+    is_equal = (hashes == ids.hash("key").values).all(axis=1).tolist()
+    return [reasons.get(row, answer) for row, answer in enumerate(is_equal)]
+
+
+PARTS = st.none() | st.binary(max_size=9) | st.sampled_from([56, 64, 8185, 9000]).map(bytes)
+HEADERS = st.lists(st.tuples(st.sampled_from(["id", "idx"]), PARTS), max_size=3).map(tuple)
+
+
+@settings(derandomize=True, deadline=None, database=None, max_examples=60)
+@given(
+    st.lists(st.builds(Rec, PARTS, PARTS, st.integers(0, 2**62), HEADERS, st.none()), min_size=1)
+)
+def test_records_are_located_as_they_were_written(written):
+    too_long_key = batch(0, [Rec(b"key")]).replace(b"\x06key", b"\x7ekey")
+    (records,) = locate_records(enumerate([too_long_key, batch(0, written), b"torn"]))
+    assert records.list_keys() == [record.key for record in written]
+    assert records.list_values() == [record.value for record in written]
+    assert records.offset_delta.tolist() == list(range(len(written)))
+    headers = [find_header(data, b"id") for data in records.list_headers()]
+    assert headers == [dict(record.headers).get("id") for record in written]
+
+
+def test_ids_in_json():
+    answers = {
+        b'{"id": 7}': True,
+        b'{"id": "7"}': True,
+        frame(9, b'{"id": 7.0}'): True,
+        b'{"id": 70.0}': False,
+        b'{"id": null}': "it has no value.id",
+        b"[7]": "it has no value.id",
+        b'{"id": ""}': "value.id is empty",
+        b'{"id": {}}': "value.id is not one text or exact number",
+        b"[" * 100_000: "not JSON; Avro and Protobuf need gate.records.formats",
+    }
+    assert read_ids(answers, "value.id") == list(answers.values())
+    assert read_ids([b"[1, 7]", b"[7]"], "value.1") == [True, "it has no value.1"]
+
+
+def test_ids_in_avro(tmp_path):
+    file, plain = tmp_path / "1.avsc", encode_avro("7")
+    file.write_text(json.dumps(ORDER))
+    assert read_ids([plain, encode_avro(None), plain[:-1], frame(1, plain)], schema=str(file)) == [
+        True,
+        "it has no value.order.id",
+        "not Avro of its schema",
+        "not Avro of its schema; if it begins with a schema id, write framing: confluent",
+    ]
+    assert read_ids([frame(5, plain)], schema=str(file), framing="confluent") == [True]
+    assert read_ids([frame(1, plain), frame(5, plain), plain], schema=str(tmp_path)) == [
+        True,
+        "schema 5: the folder of schemas has no file of that number",
+        "it does not begin with a schema id",
+    ]
+
+
+def test_ids_in_protobuf(tmp_path):
+    file, line = tmp_path / "shop.proto", encode_proto("7", depth=2)
+    file.write_text(PROTO)
+    values = [line, frame(1, b"\x04\x02\x00" + line), b"", line[:-1]]
+    assert read_ids(values, schema=str(file), message="shop.Invoice.Line") == [
+        True,
+        True,
+        "it has no value.order.id",
+        "not Protobuf of its schema",
+    ]
+
+
+def test_schemas_from_a_registry(monkeypatch):
+    asked = []
+
+    class Registry(BaseHTTPRequestHandler):
+        def do_GET(self):
+            asked.append(self.path)
+            is_known = (
+                self.headers["Authorization"] == "Basic " + base64.b64encode(b"me:a:b").decode()
+            )
+            self.send_response((200 if self.path in REGISTRY else 404) if is_known else 401)
+            self.end_headers()
+            self.wfile.write(json.dumps(REGISTRY.get(self.path)).encode())
+
+    payloads = [encode_avro("7"), b"\0" + encode_proto("7", depth=2), b'{"order": {"id": 7}}', b""]
+    values = [frame(number, data) for number, data in enumerate(payloads, 1)]
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    with HTTPServer(("127.0.0.1", 0), Registry) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        address = f"http://127.0.0.1:{server.server_port}"
+        monkeypatch.setenv(AUTH_VARIABLE, "me:a:b")
+        expected = [True, True, True, "schema 4: the registry answers HTTP 404"]
+        assert read_ids(values * 2, registry=address) == expected * 2
+        assert len(asked) == len(set(asked))
+        monkeypatch.setenv(AUTH_VARIABLE, "me:wrong")
+        assert read_ids(values, registry=address)[0].endswith(f"401; check {AUTH_VARIABLE}")
+        server.shutdown()
+        monkeypatch.setattr("pipeline.gate.records.formats._TIMEOUT_S", 0.05)
+        assert "the registry cannot be read" in read_ids(values, registry=address)[0]
+
+
+@pytest.mark.parametrize(
+    ("name", "words"),
+    [
+        ("a.avsc", "not an Avro"),
+        ("a.proto", "a.proto:1:1"),
+        ("a.desc", "descriptor"),
+        ("a", "ends in"),
+    ],
+)
+def test_a_file_that_is_no_schema_is_refused(tmp_path, name, words):
+    (tmp_path / name).write_text("nonsense")
+    with pytest.raises(ConfigError, match=f"{name}: .*{words}"):
+        load_decoder(Format(schema=str(tmp_path / name)))
+
+
+@pytest.mark.parametrize(
+    ("expectations", "words"),
+    [
+        ("[", "line 1 column"),
+        ("[]", "at least one"),
+        ('[{"type": "expect_nothing"}]', "expectation 1: .*expect_nothing"),
+        ('[{"expectation_type": "expect_column_to_exist"}]', "expectation 1: .*column"),
+        ('[{"type": "x", "kwargs": {"column": "group_id", "regex": "a"}}]', "pseudonyms"),
+    ],
+)
+def test_a_suite_that_cannot_run_is_refused(tmp_path, expectations, words):
+    (tmp_path / "a.json").write_text(f'{{"expectations": {expectations}}}')
+    with pytest.raises(ConfigError, match=f"a.json: .*{words}"):
+        load_suites([Suite(table="gold.finding", file=str(tmp_path / "a.json"))], is_redacted=True)
