@@ -30,10 +30,10 @@ Every run writes Delta tables below its output. A question in SQL is asked in th
 `audit-output/self-check` is the output of the bundled sample:
 
 ```
-.venv/bin/python -m docs.ask audit-output/self-check "select code, severity, title from gold_finding"
+./spark-submit.sh sql --output audit-output/self-check "select code, severity, title from gold_finding"
 ```
 
-[Seventeen questions](sql.md) are ready and have numbers: `docs.ask OUTPUT 3`. In Python, one call registers all
+[Seventeen questions](sql.md) are ready and have numbers: `sql 3`. In Python, one call registers all
 tables as views:
 
 ```python

@@ -625,6 +625,7 @@ class _SourceFile:
         self._throttle, self._window, self._origin = throttle, b"", 0
         self._modes = []  # the flags of the file and of the call
         if sys.platform == "linux":
+            is_sealed |= time.time() - self.status.st_mtime > 60  # O_DIRECT flushes dirty pages.
             self._modes = [(0, _RWF_DONTCACHE), (os.O_DIRECT, 0)][: 1 + is_sealed]
 
     def close(self) -> None:
@@ -806,7 +807,7 @@ _LOG_DIR_LINES = {
 }
 _PARTITION_LINES = {
     "partition.metadata": rb"version: [0-9]{1,9}|topic_id: [\w-]{22}",
-    "leader-epoch-checkpoint": rb"[0-9]{1,10}( -?[0-9]{1,19})?",
+    "leader-epoch-checkpoint": rb"-?[0-9]{1,10}( -?[0-9]{1,19})?",
 }
 
 

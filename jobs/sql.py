@@ -7,7 +7,7 @@ import re
 import shutil
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
@@ -113,10 +113,27 @@ def explain_errors() -> Iterator[None]:
         logger.disabled = was_disabled
 
 
+@contextmanager
+def allow_parameters(spark: SparkSession) -> Iterator[None]:
+    """Lets Spark bind `:name` after parsing. With Delta's parser in a session, it would otherwise stay unbound."""
+    name = "spark.sql.legacy.parameterSubstitution.constantsOnly"
+    before = spark.conf.get(name, None) or "false"
+    spark.conf.set(name, "true")
+    try:
+        yield
+    finally:
+        spark.conf.set(name, before)
+
+
+def select_used(query: str, values: Mapping[str, object]) -> dict[str, object]:
+    """Returns the values that a query names. Commands such as CREATE VIEW take none."""
+    return {name: value for name, value in values.items() if f":{name}" in query}
+
+
 def collect_cells(spark: SparkSession, query: str, **values: str) -> list[list[str]]:
     """Returns the names of the columns, then the rows as texts."""
-    with explain_errors():
-        frame = spark.sql(query, values)
+    with explain_errors(), allow_parameters(spark):
+        frame = spark.sql(query, select_used(query, values))
         return [list(map(format_cell, row)) for row in (frame.columns, *frame.collect())]
 
 

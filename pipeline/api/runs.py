@@ -101,9 +101,10 @@ class Run:
         run; bronze and gold views hold all runs of the output.
         """
         text = sql_job.resolve_question(str(query))
+        values = sql_job.select_used(text, {"run_id": self.run_id, **values})
         arguments = {name: _to_plain(value) for name, value in values.items()}
-        with sql_job.explain_errors():
-            return _collect(self.spark.sql(text, {"run_id": self.run_id, **arguments}))
+        with sql_job.explain_errors(), sql_job.allow_parameters(self.spark):
+            return _collect(self.spark.sql(text, arguments))
 
     def show(self, what: str | int = "") -> Answer:
         """Answers as the job `show` does: for `orders-3@1200`, a partition, an id, a group, a finding or a text."""

@@ -114,7 +114,7 @@ def test_a_docstring_without_a_part_is_refused() -> None:
 def test_pages_about_tables_begin_with_how_to_query_them(name: str) -> None:
     first = re.search(r"^```\w*\n(.*?)^```", (DOCS / name).read_text(encoding="utf-8"), re.M | re.S)
     assert first is not None
-    assert re.search(r"(spark-submit\.sh|kafka-transaction-audit) sql |-m docs\.ask ", first[1])
+    assert re.search(r"(spark-submit\.sh|kafka-transaction-audit) sql ", first[1])
 
 
 def test_ci_jobs_do_not_judge_the_build_before() -> None:

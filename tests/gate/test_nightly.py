@@ -48,6 +48,7 @@ def run_night(folder, url, audit, source=BROKER):
     settings = (SCRIPTS / "nightly.conf").read_text() + (
         f"LOG_DIRS=('{source}')\nCOPIES='{folder}/copies'\nOUTPUT='{folder}/out'\n"
         f"SETTINGS='{ROOT}/conf/audit.yaml'\nWEBHOOK_URL={url}\n"
+        f"COLLECT_INTO='{folder}/collected'\n"
     )
     if audit is not None:
         write_program(folder / "audit", audit)
@@ -104,7 +105,7 @@ def test_a_partition_may_vanish_but_not_be_unreadable(tmp_path, change, exit_cod
 
 
 def test_a_night_that_passes_is_silent_and_keeps_no_copy(tmp_path, chat):
-    process = run_night(tmp_path, chat[0], 'test -f "$2/log-dir-1/meta.properties"')
+    process = run_night(tmp_path, chat[0], 'test -f "$2/broker-1/copy.json"')
     assert (process.returncode, process.stdout, process.stderr, chat[1]) == (0, "", "", [])
     assert not list((tmp_path / "copies").iterdir())
 
@@ -118,6 +119,13 @@ def test_teams_gets_an_adaptive_card(tmp_path, chat):
     build_body = runpy.run_path(SCRIPTS / "notify.py")["build_body"]
     for host in ("x.westeurope.logic.azure.com:443", "x.environment.api.powerplatform.com"):
         assert build_body("text", f"https://{host}/workflows")["type"] == "message"
+
+
+def test_settings_without_a_folder_to_collect_into_copy_whole_logs(tmp_path, chat):
+    assert run_night(tmp_path, chat[0], 'test -d "$2/log-dir-1"').returncode == 1
+    with (tmp_path / "nightly.conf").open("a") as settings:
+        settings.write(f"unset COLLECT_INTO\nCOPIES='{tmp_path}/whole'\n")
+    assert run_script(tmp_path, "nightly.sh", tmp_path / "nightly.conf").returncode == 0
 
 
 def test_a_copy_that_fails_is_reported_and_not_audited(tmp_path, chat):
@@ -143,4 +151,4 @@ def test_a_whole_night(tmp_path, chat):
     assert message.startswith("Kafka transaction audit: FAILED\n")
     assert "hanging_transaction/" in message
     assert Path(message.splitlines()[-1]).is_file()
-    assert list((tmp_path / "copies").glob("*/log-dir-1"))
+    assert list((tmp_path / "copies").glob("*/broker-1"))
