@@ -6,6 +6,7 @@ import json
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 from typing import Any, Protocol
@@ -148,8 +149,10 @@ def _detect_and_judge(
 
     begin_stage("detecting")
     unmet_needs = coverage.find_unmet_needs(facts)
-    with metrics.write_in_background(current_run):
+    with ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(metrics.write_metrics, current_run)
         detected = finding_rows.detect(facts, unmet_needs)
+        writing.result()
     findings = finding_rows.assign_statuses(
         detected,
         _read_previous_findings(config.output, earlier_runs),

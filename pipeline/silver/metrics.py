@@ -5,177 +5,118 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Container, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from functools import partial
-from typing import NamedTuple
+from collections.abc import Iterator
 
-import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
-from pyarrow.compute import field
+from pyspark.sql import DataFrame
 
 from pipeline.replay.application import identify_application
-from pipeline.silver import transaction_times
+from pipeline.silver.group_metrics import compute_group_metrics
 from pipeline.silver.run import Run
-from pipeline.silver.transaction_times import DAY_MS, HOUR_MS, IS_WAITING, QUANTILES, round_down
-from pipeline.storage import stored
-from pipeline.storage.grouping import (
-    Grouping,
-    Prepare,
-    compute_percentiles,
-    make_grouper,
-    sort_rows,
-    split_rows,
-)
-from schemas import gold, silver
+from pipeline.silver.transaction_times import DAY_MS, HOUR_MS, QUANTILES
+from pipeline.storage import stored, tables
+from schemas import bronze, gold, silver
+from schemas.codes import TXN_TOPIC
 
 MAX_APPLICATIONS = 200
 """The busiest applications have figures of their own. All others are counted as `OTHER`."""
 OTHER = "(other)"
-_KEYS = ("copy", "application", "bucket_start_ms")
 
-
-class Metric(NamedTuple):
-    """A row of `gold.metric` without its run."""
-
-    copy: int
-    name: str
-    application: str
-    quantile: int | None
-    bucket_start_ms: int
-    bucket_ms: int
-    value: float
-    unit: str
-
-
-def _count_by_hour(where: pc.Expression, time: str = "prepare_ms") -> Grouping:
-    hour = round_down(field(time), HOUR_MS)
-    return Grouping(_KEYS, where & hour.is_valid(), {"bucket_start_ms": hour})
-
-
-def _count_by_latency(latency_ms: pc.Expression) -> Grouping:
-    hour = round_down(field("prepare_ms"), HOUR_MS)
-    computed = {"bucket_start_ms": hour, "latency_ms": latency_ms}
-    return Grouping((*_KEYS, "latency_ms"), latency_ms.is_valid(), computed)
-
-
-_COUNTS = {
-    "transactions_begun": _count_by_hour(pc.scalar(True), "ongoing_ms"),
-    "transactions_prepared": _count_by_hour(IS_WAITING),
-    "transactions_committed": _count_by_hour(~IS_WAITING & (field("outcome") == 1)),
-    "transactions_aborted": _count_by_hour(~IS_WAITING & (field("outcome") == 0)),
-    "transactions_timed_out": _count_by_hour(~IS_WAITING & (field("cause") == "timeout")),
-    "transactions_fenced": _count_by_hour(~IS_WAITING & (field("cause") == "fence")),
-}
-_BURNT = field("prepare_epoch") - field("producer_epoch")
-_EPOCHS = Grouping(
-    _KEYS,
-    field("prepare_ms").is_valid() & (_BURNT > 0),
-    {"bucket_start_ms": round_down(field("prepare_ms"), DAY_MS), "burnt": _BURNT},
-    sum=["burnt"],
+_METRICS = f"""
+WITH application AS (
+    SELECT /*+ BROADCAST(busiest) */ transactional_id, application
+    FROM {{ids}} LEFT SEMI JOIN (
+        SELECT application FROM {{ids}} GROUP BY application ORDER BY sum(count) DESC, application LIMIT {{limit}}
+    ) AS busiest USING (application)
+), txn AS (
+    SELECT /*+ BROADCAST(log) */ txn.*,
+        coalesce(ongoing_ms, if(start_ms >= 0, start_ms, NULL)) AS begin_ms,
+        CASE WHEN NOT is_ended AND prepare_ms IS NOT NULL AND read_until_ms IS NOT NULL
+                THEN greatest(try_subtract(read_until_ms, prepare_ms), 0)
+            WHEN prepare_leader_epoch <=> complete_leader_epoch THEN try_subtract(complete_ms, prepare_ms)
+        END AS latency_ms
+    FROM {{transactions}} AS txn LEFT JOIN {{replicas}} AS log
+        ON log.copy = txn.copy AND log.partition = coordinator_partition AND topic = '{TXN_TOPIC}' AND is_replayed
+), event AS (
+    SELECT copy, transactional_id, stack(7,
+        'transactions_begun', ongoing_ms, 1L,
+        CASE WHEN NOT is_ended THEN 'transactions_prepared' WHEN outcome = 1 THEN 'transactions_committed'
+            WHEN outcome = 0 THEN 'transactions_aborted' END, prepare_ms, 1L,
+        CASE WHEN is_ended AND cause = 'timeout' THEN 'transactions_timed_out'
+            WHEN is_ended AND cause = 'fence' THEN 'transactions_fenced' END, prepare_ms, 1L,
+        if(prepare_epoch > producer_epoch, 'epochs_burnt', NULL), prepare_ms, bigint(prepare_epoch - producer_epoch),
+        'commit_latency', prepare_ms, latency_ms,
+        'transactions_ongoing', begin_ms, 1L,
+        if(is_ended AND begin_ms IS NOT NULL, 'transactions_ongoing', NULL),
+            greatest(begin_ms, prepare_ms, complete_ms), -1L
+    ) AS (name, time_ms, amount) FROM txn
+    UNION ALL
+    SELECT copy, transactional_id, 'marker_latency', prepare_ms, try_subtract(marker_ms, prepare_ms) FROM {{markers}}
+), histogram AS (
+    -- Only begins and ends keep their exact time.
+    SELECT copy, coalesce(application, '{OTHER}') AS application, name, amount, count(*) AS count,
+        time_ms - time_ms % decode(name, 'transactions_ongoing', 1, 'epochs_burnt', {DAY_MS}, {HOUR_MS}) AS time_ms
+    FROM event LEFT JOIN application USING (transactional_id)
+    WHERE name IS NOT NULL AND time_ms IS NOT NULL AND amount IS NOT NULL GROUP BY ALL
+), with_level AS (
+    -- Within one millisecond the ends come first. The level of an end is the one before it.
+    SELECT *, sum(sign(amount) * count) OVER (
+        PARTITION BY copy, application, name ORDER BY time_ms, amount ROWS UNBOUNDED PRECEDING
+    ) + if(amount < 0, count, 0) AS level
+    FROM histogram
+), bucket AS (
+    SELECT copy, application, name, time_ms - time_ms % {HOUR_MS} AS bucket_start_ms,
+        sum(double(amount) * count) AS total, max(level) AS peak,
+        percentile(amount, array{tuple(quantile / 100 for quantile in QUANTILES)}, count) AS percentiles
+    FROM with_level GROUP BY ALL
 )
-_COLUMNS = ("transactional_id", "cause", "outcome", "producer_epoch", "prepare_epoch")
+SELECT copy, name, application, quantile, bucket_start_ms,
+    bigint(if(name = 'epochs_burnt', {DAY_MS}, {HOUR_MS})) AS bucket_ms,
+    coalesce(percentiles[position], if(name = 'transactions_ongoing', peak, total)) AS value,
+    CASE WHEN quantile IS NOT NULL THEN 'ms' WHEN name = 'epochs_burnt' THEN 'epochs' ELSE 'transactions' END AS unit
+FROM bucket LATERAL VIEW OUTER posexplode(if(endswith(name, 'latency'), array{QUANTILES}, NULL)) AS position, quantile
+"""
 
 
-@contextmanager
-def write_in_background(run: Run) -> Iterator[None]:
-    """Replaces the run's rows of `gold.metric` while the block runs. An error is raised when the block is done."""
-
-    def write() -> None:
-        metrics = compute_metrics(run.output, run.run_id, run.config.health.application_pattern)
-        rows = [(run.run_id, *metric) for metric in metrics]
-        stored.replace_rows(rows, gold.METRIC, run.output, run.run_id)
-
-    with ThreadPoolExecutor(1) as pool:
-        writing = pool.submit(write)
-        yield
-        writing.result()
-
-
-def compute_metrics(output: str, run_id: str, pattern: str | None) -> Iterator[Metric]:
-    """Yields all figures of a run. The pattern is the setting `health.application_pattern`."""
-    group = make_grouper(output, run_id)
-    (applications,) = group(
-        silver.TRANSACTION,
-        ["transactional_id"],
-        Grouping(["application"]),
-        prepare=partial(_add_application, pattern, None),
+def write_metrics(run: Run) -> None:
+    """Replaces the run's rows of `gold.metric`."""
+    replicas = run.silver(silver.REPLICA)
+    rows = compute_metrics(
+        run.silver(silver.TRANSACTION),
+        run.silver(silver.TRANSACTION_PARTITION),
+        replicas,
+        run.config.health.application_pattern,
     )
-    busiest = sort_rows(applications, "-count")["application"][:MAX_APPLICATIONS]
-    add_application = partial(_add_application, pattern, set(busiest.to_pylist()))
-    add_log_ends = transaction_times.load_log_ends(output, run_id)
-    *counts, epochs, commit_latencies = group(
-        silver.TRANSACTION,
-        (*transaction_times.TIME_COLUMNS, *_COLUMNS),
-        *_COUNTS.values(),
-        _EPOCHS,
-        _count_by_latency(transaction_times.LATENCY_MS),
-        prepare=lambda rows: add_application(add_log_ends(rows)),
+    sources = silver.COMMITTED_OFFSET, bronze.GROUP_METADATA
+    if any(stored.list_files(table, run.output, run.run_id) for table in sources):
+        commits, group_records = run.silver(sources[0]), run.bronze(sources[1])
+        rows = rows.unionByName(compute_group_metrics(replicas, commits, group_records))
+    tables.replace(rows, gold.METRIC, run.output, run.run_id)
+
+
+def compute_metrics(
+    transactions: DataFrame, markers: DataFrame, replicas: DataFrame, pattern: str | None
+) -> DataFrame:
+    """Returns the figures of transactions, in the columns of `gold.metric` without `run_id`.
+
+    The frames are one run of `silver.transaction`, `silver.transaction_partition` and `silver.replica`. The pattern is
+    the setting `health.application_pattern`.
+    """
+
+    def add_application(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        for batch in batches:
+            names = [identify_application(name, pattern).name for name in batch[0].to_pylist()]
+            yield batch.append_column("application", pa.array(names, pa.string()))
+
+    counts = transactions.groupBy("transactional_id").count()
+    ids = counts.mapInArrow(
+        add_application, "transactional_id string, count bigint, application string"
     )
-    for name, rows in zip(_COUNTS, counts, strict=True):
-        yield from _list_totals(name, rows, "count", HOUR_MS, "transactions")
-    yield from _list_totals("epochs_burnt", epochs, "burnt_sum", DAY_MS, "epochs")
-    yield from _list_quantiles("commit_latency", commit_latencies)
-
-    (marker_latencies,) = group(
-        silver.TRANSACTION_PARTITION,
-        ("copy", "transactional_id", "prepare_ms", "marker_ms"),
-        _count_by_latency(pc.subtract(field("marker_ms"), field("prepare_ms"))),
-        prepare=add_application,
+    return transactions.sparkSession.sql(
+        _METRICS,
+        ids=ids,
+        transactions=transactions,
+        markers=markers,
+        replicas=replicas,
+        limit=MAX_APPLICATIONS,
     )
-    yield from _list_quantiles("marker_latency", marker_latencies)
-
-    peaks: Counter[tuple[int, str, int]] = Counter()
-    for window_peaks in transaction_times.sweep_windows(
-        partial(_find_peaks, add_application), output, run_id, ("copy", "transactional_id")
-    ):
-        for key, peak in window_peaks.items():
-            peaks[key] = max(peaks[key], peak)
-    for (copy, application, hour), peak in peaks.items():
-        name = "transactions_ongoing"
-        yield Metric(copy, name, application, None, hour, HOUR_MS, float(peak), "transactions")
-
-
-def _add_application(
-    pattern: str | None, busiest: Container[str] | None, rows: pa.Table
-) -> pa.Table:
-    """Replaces the column `transactional_id` by `application`."""
-    ids = rows["transactional_id"].combine_chunks().dictionary_encode()
-    names = [identify_application(name, pattern).name for name in ids.dictionary.to_pylist()]
-    if busiest is not None:
-        names = [name if name in busiest else OTHER for name in names]
-    applications = pa.array(names, pa.string()).take(ids.indices)
-    return rows.drop_columns("transactional_id").append_column("application", applications)
-
-
-def _list_totals(
-    name: str, rows: pa.Table, column: str, bucket_ms: int, unit: str
-) -> Iterator[Metric]:
-    for row in rows.to_pylist():
-        copy, application, start_ms = (row[key] for key in _KEYS)
-        yield Metric(copy, name, application, None, start_ms, bucket_ms, float(row[column]), unit)
-
-
-def _list_quantiles(name: str, histograms: pa.Table) -> Iterator[Metric]:
-    for (copy, application, hour), histogram in split_rows(histograms, *_KEYS):
-        values = compute_percentiles(histogram, "latency_ms", QUANTILES)
-        for quantile, value in zip(QUANTILES, values, strict=True):
-            yield Metric(copy, name, application, quantile, hour, HOUR_MS, value, "ms")
-
-
-def _find_peaks(
-    add_application: Prepare, transactions: pa.Table, window: range
-) -> dict[tuple[int, str, int], int]:
-    """Returns the most transactions that were open at once, by copy, application and hour."""
-    transactions = sort_rows(add_application(transactions), "copy", "application")
-    peaks = {}
-    for (copy, application), rows in split_rows(transactions, "copy", "application"):
-        times, before, after = transaction_times.count_open(rows, window)
-        hours, starts = np.unique(times // HOUR_MS * HOUR_MS, return_index=True)
-        highest = np.maximum.reduceat(np.maximum(before, after), starts)
-        for hour, peak in zip(hours.tolist(), highest.tolist(), strict=True):
-            peaks[copy, application, hour] = peak
-    return peaks

@@ -48,6 +48,7 @@ TEMP_BYTES = 16 << 20
 _SETTINGS = {
     "spark.app.name": "kafka-transaction-audit",
     "spark.ui.enabled": "false",
+    "spark.python.sql.dataFrameDebugging.enabled": "false",
     "spark.sql.session.timeZone": "UTC",
     "spark.sql.execution.arrow.pyspark.enabled": "true",
     "spark.sql.execution.arrow.maxRecordsPerBatch": "50000",
@@ -124,8 +125,9 @@ def build(
             "spark.default.parallelism": cores,
         }
     if input_bytes < PLANNED_ONCE_BYTES:
-        # Planning again after every shuffle would take most of the time of a small run.
+        # Planning again after every shuffle, and compiling each stage, would take most of the time of a small run.
         settings["spark.sql.adaptive.enabled"] = "false"
+        settings["spark.sql.codegen.wholeStage"] = "false"
     # The user's settings are not repeated: at DEBUG, Spark logs the settings of a session, including secrets.
     own: dict[str, Any] = {k: v for k, v in settings.items() if not conf.contains(k)}
     if jars:

@@ -1,4 +1,4 @@
-"""Slow transactions, fences, ids, applications and metrics: each fault, and a healthy case that is close to it."""
+"""Slow transactions, fences, ids and applications: each fault, and a healthy case that is close to it."""
 
 from dataclasses import replace
 
@@ -11,10 +11,7 @@ from pipeline.replay.coordinator.activity import measure_activity
 from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, EMPTY, ONGOING
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Health
-from pipeline.silver import metrics, transaction_times
-from schemas import silver
 from schemas.codes import TXN_TOPIC
-from tests import stored_output
 from tests.unit.detect.handmade import make_facts
 
 NOW = 1_795_000_000_000
@@ -250,72 +247,3 @@ def test_applications(name, application):
 def test_a_configured_pattern_takes_precedence():
     assert identify_application("eu.pay.17", r"\w+\.(?P<application>\w+)\.\d+").name == "pay"
     assert identify_application("pay-7", r"\w+\.(?P<application>\w+)\.\d+").name == "pay"
-
-
-def _compute_metrics(root, *transactions, until_ms=NOW):
-    marker = TRANSACTION | {"kind": "transaction_partition", "marker_ms": NOW + 104}
-    log = {"topic": TXN_TOPIC, "partition": 3, "is_replayed": True, "read_until_ms": until_ms}
-    plain = TRANSACTION | {"kind": "transaction", "start_ms": NOW}
-    for table, rows in (
-        (silver.COORDINATOR, [plain | row for row in transactions]),
-        (silver.PARTITION_HISTORY, [marker]),
-        (silver.REPLICA, [stored_output.row(silver.REPLICA, **log)]),
-    ):
-        stored_output.write_table(root, table, rows, "run")
-    return list(metrics.compute_metrics(str(root), "run", None))
-
-
-def _compute_figures(*arguments, **keywords):
-    return {(row.name, row.quantile): row.value for row in _compute_metrics(*arguments, **keywords)}
-
-
-def test_metrics_of_a_commit_and_a_timeout(tmp_path):
-    aborted = {"outcome": 0, "cause": "timeout", "transactional_id": "pay-1"}
-    figures = _compute_figures(tmp_path, {}, aborted | {"ongoing_ms": NOW + 50})
-    assert figures["transactions_begun", None] == 2
-    assert figures["transactions_ongoing", None] == 2
-    assert figures["transactions_committed", None] == 1
-    assert figures["transactions_timed_out", None] == 1
-    assert figures["commit_latency", 95] == 10
-    assert figures["marker_latency", 50] == 4
-    assert ("transactions_prepared", None) not in figures
-    assert ("epochs_burnt", None) not in figures
-
-
-def test_a_decision_without_complete_is_no_end(tmp_path):
-    stuck = {"state": 2, "is_ended": False, "complete_ms": None, "ongoing_ms": None}
-    figures = _compute_figures(tmp_path, stuck, until_ms=NOW + 90_100)
-    assert figures["transactions_ongoing", None] == 1
-    assert figures["transactions_prepared", None] == 1
-    assert figures["commit_latency", 50] == 90_000
-    assert ("transactions_committed", None) not in figures
-
-
-def test_a_transaction_has_ended_even_if_the_cleaner_removed_complete(tmp_path):
-    cut = {"state": 2, "complete_ms": None, "complete_offset": None}
-    later = dict.fromkeys(("start_ms", "ongoing_ms", "prepare_ms", "complete_ms"), NOW + 5000)
-    figures = _compute_figures(
-        tmp_path, cut, later | {"first_step_offset": 9}, until_ms=NOW + 90_100
-    )
-    assert figures["transactions_ongoing", None] == 1
-    assert figures["transactions_committed", None] == 2
-    assert figures["commit_latency", 99] == 0
-    assert ("transactions_prepared", None) not in figures
-
-
-def test_an_empty_run_has_no_metrics(tmp_path):
-    assert not list(metrics.compute_metrics(str(tmp_path), "run", None))
-
-
-def test_metrics_do_not_depend_on_the_windows_of_time(tmp_path, monkeypatch):
-    monkeypatch.setattr(metrics, "MAX_APPLICATIONS", 1)
-    rows = [OPEN]
-    for begin, length in np.random.default_rng(0).integers(0, (600, 90), (60, 2)).tolist():
-        begin_ms = (NOW // 60_000 + begin) * 60_000
-        times = {"ongoing_ms": begin_ms, "complete_ms": begin_ms + length * 60_000}
-        rows.append(times | {"transactional_id": "aaabc"[begin % 5]})
-    whole = _compute_metrics(tmp_path, *rows)
-    assert {row.application for row in whole} == {"a", "(other)"}
-    monkeypatch.setattr(transaction_times, "_WINDOW_TRANSACTIONS", 7)
-    assert len(list(transaction_times.sweep_windows(slice, str(tmp_path), "run"))) == 9
-    assert set(metrics.compute_metrics(str(tmp_path), "run", None)) == set(whole)

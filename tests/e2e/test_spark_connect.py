@@ -1,0 +1,50 @@
+"""The audit gives the same findings in a session of Spark Connect. That needs a process of its own."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from pipeline.installation import ROOT
+from pipeline.settings.config import Config
+from tests import harness
+from tests.recordings import recording
+from tests.score import read_findings
+
+PROGRAM = """
+import sys
+from pyspark.sql import SparkSession
+from jobs import cli
+from pipeline import catalog
+from pipeline.spark.tasks import SparkTasks
+
+spark = SparkSession.builder.remote("local[2]").config(map={
+    "spark.connect.grpc.binding.address": "127.0.0.1",
+    "spark.ui.enabled": "false",
+    "spark.sql.shuffle.partitions": "2",
+}).getOrCreate()
+assert cli.run(["--input", sys.argv[1], "--output", "out", "--run-id", "night", "--conf", "audit.yaml"]) == 1
+assert SparkTasks(spark).shuffle(lambda n: [(n % 2, n)], [1, 2, 3], lambda parts: [sum(parts)]) == [2, 4]
+catalog.open_tables(spark, "out")
+assert spark.sql("SELECT * FROM silver_lso WHERE pinned_to_offset IS NULL").count() == 4
+"""
+
+
+@pytest.mark.spark
+@pytest.mark.full
+def test_an_audit_through_spark_connect(tmp_path):
+    logs = recording("06") / "logs"
+    (tmp_path / "audit.yaml").write_text("{deep: true, gate: {records: {unique: [h-topic]}}}")
+    variables = {
+        "PYTHONPATH": str(ROOT),
+        "SPARK_LOCAL_IP": "127.0.0.1",
+        "PYSPARK_SUBMIT_ARGS": "pyspark-shell",
+    }
+    command = [sys.executable, "-c", PROGRAM, str(logs)]
+    subprocess.run(command, cwd=tmp_path, env=os.environ | variables, check=True)
+    findings = read_findings(tmp_path / "out" / "runs" / "night")
+    expected = harness.find(logs, Config(deep=True))
+    assert [{name: row[name] for name in expected[0] if name in row} for row in findings] == [
+        {name: row[name] for name in row if name in findings[0]} for row in expected
+    ]
