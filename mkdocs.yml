@@ -30,6 +30,7 @@ nav:
   - Start: index.md
   - Installing: install.md
   - Concepts: concepts.md
+  - A running cluster: fetch.md
   - Taking a copy: copying.md
   - The format of copies: copy-format.md
   - Inputs: inputs.md

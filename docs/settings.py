@@ -50,7 +50,7 @@ error: own.yaml:2: unknown setting gate.severty (did you mean 'severity'?)
 ```
 
 `./spark-submit.sh --help` lists the options. Everything after `--spark` goes to spark-submit: [clusters](cluster.md).
-All settings influence the name of a run except `inputs`, `output`, `run_id`, `keep_runs`, `now_ms`, `stage`,
+All settings influence the name of a run except `inputs`, `cluster`, `output`, `run_id`, `keep_runs`, `now_ms`, `stage`,
 `report`, `max_examples`, `read_all` and `redact_key_file`.
 """
 _TAIL = """\
@@ -109,6 +109,7 @@ def _collect_options() -> dict[str, click.Option]:
     """Returns the option that overrides each setting. Dots in its name are written as `__`."""
     options_by_setting: dict[str, click.Option] = {}
     groups = (options.READING, options.SELECTION, options.POLICY, options.PAGE, options.COMMON)
+    groups += (options.CONNECTION, options.FETCHING, options.COPY)
     for decorate in (decorator for group in groups for decorator in group):
 
         def command() -> None:

@@ -10,7 +10,20 @@ import click
 
 from jobs import doctor, explain, set_up
 from jobs import run as job
-from jobs.options import COMMON, PAGE, POLICY, READING, SELECTION, Options, refuse_empty
+from jobs.options import (
+    COMMON,
+    CONNECTION,
+    COPY,
+    FETCH_ALONE,
+    FETCHING,
+    JOB,
+    PAGE,
+    POLICY,
+    READING,
+    SELECTION,
+    Options,
+    refuse_empty,
+)
 from pipeline.errors import AuditError
 from pipeline.installation import PROGRAM
 from pipeline.text import sanitise, suggest_nearest
@@ -92,23 +105,26 @@ class Jobs(click.Group):
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 def cli() -> None:
-    """Audit copied Kafka log directories: duplicates, zombies, hanging transactions, torn markers.
+    """Audit a Kafka cluster or its copied logs: duplicates, zombies, hanging transactions, torn markers.
 
-    The default job is audit. Without --input, it audits the bundled sample.
+    The default job is audit. Without --input or --bootstrap-server, it audits the bundled sample.
 
     Exit codes: 0 passed, 1 findings, 2 wrong usage, 3 could not tell, 4 could not finish.
     """
 
 
+def _name_settings(values: dict[str, Any]) -> dict[str, Any]:
+    """Returns the options that were given. The parameter `gate__severity` sets `gate.severity`."""
+    return {
+        key.replace("__", "."): value for key, value in values.items() if value not in (None, ())
+    }
+
+
 def _add_job(name: str, description: str, options: Options) -> None:
-    """Adds a job whose options override settings: the parameter `gate__severity` sets `gate.severity`."""
+    """Adds a job whose options override settings."""
 
     def command(conf: str | None, style: str, wait: float, **values: Any) -> int:
-        overrides = {
-            key.replace("__", "."): value
-            for key, value in values.items()
-            if value not in (None, ())
-        }
+        overrides = _name_settings(values)
         spark = click.get_current_context().obj
         if name in _AUDIT_JOBS:
             return job.run(job.load_config(overrides | {"stage": name}, conf), style, wait, spark)
@@ -120,9 +136,26 @@ def _add_job(name: str, description: str, options: Options) -> None:
 
 
 for _name, _description in _AUDIT_JOBS.items():
-    _add_job(_name, _description, READING + SELECTION + POLICY)
+    _add_job(_name, _description, READING + CONNECTION + FETCHING + COPY + SELECTION + POLICY)
 _add_job("gate", "Judge a finished run again, without reading the logs.", SELECTION + POLICY)
 _add_job("report", "Write a run's page, junit.xml and summary.md again.", SELECTION)
+
+
+def _fetch(conf: str | None, style: str, wait: float, **values: Any) -> int:
+    """Copy a running cluster without user data, for a later audit.
+
+    Into an earlier copy, it fetches only what is new. Exit code 3 means that the copy is incomplete.
+    """
+    config = job.load_config(_name_settings(values), conf)
+
+    from jobs import fetch  # It imports Arrow, which --help should not wait for.
+
+    return fetch.run(config, style, wait)
+
+
+for _option in reversed(CONNECTION + FETCH_ALONE + FETCHING + JOB):
+    _option(_fetch)
+cli.command("fetch")(_fetch)
 
 
 @cli.command("doctor")

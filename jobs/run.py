@@ -63,7 +63,7 @@ def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
         wait_s: How long to wait for another run on the same output.
         spark: Options for spark-submit.
     """
-    is_sample = not config.inputs
+    is_sample = not config.inputs and config.cluster.bootstrap_server is None
     result = execute(config, wait_s, spark, is_sample=is_sample)
     _show(result, style)
     return self_check.compute_exit_code(result) if is_sample else result.exit_code
@@ -86,11 +86,14 @@ def execute(
             input_check.check(path)
     _check_output(config)
     _check_copy_time(config)
+    _check_cluster(config)
     if running is None and not _has_spark():
         java.find()
     if is_sample:
         config = self_check.configure(config)
-    with lock.hold(config.output, wait_s):
+    with lock.hold(config.output, wait_s), ExitStack() as stack:
+        if config.cluster.bootstrap_server and config.cluster.copy_folder:
+            stack.enter_context(lock.hold(config.cluster.copy_folder, wait_s))
         return _audit(config, running or spark)
 
 
@@ -132,6 +135,16 @@ def _check_spark(spark: Sequence[str]) -> None:
         raise UsageError(
             "Spark is running already, so options after --spark cannot apply: set them where it is started"
         )
+
+
+def _check_cluster(config: Config) -> None:
+    """Finds a wrong address or login before Spark starts."""
+    if config.cluster.bootstrap_server is not None:
+        from pipeline.cluster import fetch_input
+
+        fetch_input.check_cluster(config)
+    elif not config.inputs and config.cluster.model_dump(exclude_defaults=True):
+        raise UsageError("the options for a running cluster need --bootstrap-server HOST:PORT")
 
 
 def _check_copy_time(config: Config) -> None:

@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from typing import Any, Protocol
@@ -16,6 +17,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pipeline import coverage_report as coverage
 from pipeline import findings as finding_rows
 from pipeline import lifecycle, workers
+from pipeline.coverage.fetched_copies import list_notes
 from pipeline.detect import DETECTORS
 from pipeline.errors import InputReadError, UsageError
 from pipeline.gate.keys import count_distinct_keys
@@ -24,6 +26,7 @@ from pipeline.gate.records.formats import load_decoder
 from pipeline.gate.records.measure import measure_records
 from pipeline.gate.result import Validation
 from pipeline.ingest import bronze, redaction, segment_cache
+from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
 from pipeline.open_questions import find_lost_proofs, list_questions
 from pipeline.publish import (
@@ -34,6 +37,7 @@ from pipeline.publish import (
     write_result,
     write_summary,
 )
+from pipeline.report.advice import fill_address
 from pipeline.report.causes import find_consequences
 from pipeline.report.latest import update_latest
 from pipeline.run_name import run_name
@@ -74,12 +78,15 @@ def run(spark: SparkSession, config: Config, progress: Progress = _ignore_progre
     _check_gate_files(config)
     with commits.remember_listings(), workers.use_engine(SparkTasks(spark)):
         try:
-            return _run(spark, config, progress)
+            with ExitStack() as cleanup:
+                return _run(spark, config, progress, cleanup)
         except InputReadError as error:
             raise (error if config.redact else error.name_file(error.path)) from None
 
 
-def _run(spark: SparkSession, config: Config, progress: Progress) -> AuditResult:
+def _run(
+    spark: SparkSession, config: Config, progress: Progress, cleanup: ExitStack
+) -> AuditResult:
     started = time.monotonic()
     laps: dict[str, float] = {}
 
@@ -87,15 +94,26 @@ def _run(spark: SparkSession, config: Config, progress: Progress) -> AuditResult
         laps[name] = round(time.monotonic() - started, 1)
         progress(name, size_bytes)
 
-    begin_stage("finding files")
-    plan = _filter_plan_by_topics(build_plan(config.inputs, cluster_id=config.cluster_id), config)
+    history = stored.read_completed_runs(config.output)
+    if config.cluster.bootstrap_server is None:
+        begin_stage("finding files")
+        plan = build_plan(config.inputs, cluster_id=config.cluster_id)
+    else:
+        from pipeline.cluster import fetch_input  # Kafka's protocol is slow to import.
+
+        _check_same_cluster(history, fetch_input.check_cluster(config))
+        redaction.claim(config.output, config.redact)
+        plan = cleanup.enter_context(
+            fetch_input.fetch_input(config, count_cores(spark), begin_stage)
+        )
+    plan = _filter_plan_by_topics(plan, config)
     redacting = redaction.prepare_redaction(config, plan)
     if redacting is not None:
         config = redaction.redact_settings(config, redacting.names, plan)
         plan = redaction.redact_plan(plan, redacting.names)
-    history = stored.read_completed_runs(config.output)
-    _check_same_cluster(history, plan)
-    redaction.claim(config.output, redacting)
+    if plan.replicas:
+        _check_same_cluster(history, plan.cluster_id)
+    redaction.claim(config.output, config.redact)
     comparable = redaction.find_comparable_runs(history, redacting)
     redaction_facts = {} if redacting is None else {"redaction": redacting.summarise()}
     run_id = config.run_id or run_name(plan, config)
@@ -161,6 +179,9 @@ def _detect_and_judge(
     )
 
     begin_stage("writing findings")
+    if config.cluster.bootstrap_server and not config.redact:
+        address = current_run.plan.roots[0]
+        findings = [fill_address(row, address, config.cluster.command_config) for row in findings]
     findings, suppressions = suppress(
         findings, config.suppressions, config.now_ms, find_consequences(findings)
     )
@@ -218,7 +239,10 @@ def _filter_plan_by_topics(plan: Plan, config: Config) -> Plan:
         UsageError: See `pipeline.selection.check_topics`.
     """
     patterns = config.selection.topics
-    check_topics(config.selection, config.gate, {replica.topic for replica in plan.replicas})
+    refused = {failure.topic for notes in list_notes(plan) for failure in notes.failures}
+    check_topics(
+        config.selection, config.gate, {replica.topic for replica in plan.replicas} | refused
+    )
     if patterns is None:
         return plan
     files = tuple(
@@ -263,16 +287,16 @@ def _conclude_partial_run(
     return result
 
 
-def _check_same_cluster(history: list[dict[str, Any]], plan: Plan) -> None:
+def _check_same_cluster(history: list[dict[str, Any]], cluster_id: str) -> None:
     """Refuse an input of another cluster. Runs without a cluster id, such as pasted texts, bind no output.
 
     Raises:
         UsageError: The output is of another cluster.
     """
     cluster_ids = {row["cluster_id"] for row in history} - {UNKNOWN_CLUSTER}
-    if cluster_ids and plan.replicas and plan.cluster_id not in cluster_ids:
+    if cluster_ids and cluster_id not in cluster_ids:
         raise UsageError(
-            f"the output root belongs to cluster {sorted(cluster_ids)[0]}, the input to {plan.cluster_id}: "
+            f"the output root belongs to cluster {sorted(cluster_ids)[0]}, the input to {cluster_id}: "
             "use another --output"
         )
 

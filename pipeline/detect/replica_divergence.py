@@ -26,6 +26,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
+from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.elections import UncleanElection, find_unclean_elections
 from pipeline.detect.common.finding import Finding, cite, describe, fill, format_offsets, pick
@@ -349,6 +350,8 @@ def _has_pair(facts: Facts) -> bool:
 
 
 def _explain_skip(facts: Facts) -> str | None:
+    if is_fetched(facts.plan) and not _has_pair(facts):
+        return f"{_NEEDS_PAIR}: --all-replicas"
     states = (state for history in facts.plan.histories.values() for state in history.partitions)
     return (
         None

@@ -148,7 +148,7 @@ def redact_policy_for_rejudge(config: Config, summary: dict[str, Any]) -> Config
     return redacted
 
 
-def claim(output: str, redaction: Redaction | None) -> None:
+def claim(output: str, is_redacted: bool) -> None:
     """Records whether an output root holds names or pseudonyms, before any table is written.
 
     They cannot share a root, because a finding of an earlier run is written again with its names. Runs that stop early
@@ -158,7 +158,7 @@ def claim(output: str, redaction: Redaction | None) -> None:
         UsageError: The output root holds the other kind.
     """
     note = store.join(output, NOTE)
-    wanted = AS_THEY_ARE if redaction is None else PSEUDONYMS
+    wanted = PSEUDONYMS if is_redacted else AS_THEY_ARE
     if not store.exists(note):
         store.write_bytes(note, wanted.encode())
     noted = store.read_text(note)
@@ -228,8 +228,12 @@ def _redact_log_dir(log_dir: LogDir, names: Pseudonyms) -> LogDir:
     def redact_offsets(checkpoint: Offsets) -> Offsets:
         return {(names.topic(topic), number): end for (topic, number), end in checkpoint.items()}
 
+    manifest = log_dir.manifest
+    if manifest and manifest.fetch:
+        manifest = manifest.model_copy(update={"fetch": manifest.fetch.redact(names.topic)})
     return replace(
         log_dir,
+        manifest=manifest,
         path=names.path(log_dir.path),
         name=names.path(log_dir.name),
         high_watermarks=redact_offsets(log_dir.high_watermarks),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pipeline.findings import Finding
 from pipeline.installation import LAUNCHER
@@ -63,3 +63,15 @@ def _trim(words: str) -> str:
     """Removes the punctuation that separated words from a command. Matching parentheses stay."""
     words = words.lstrip(" ;.)").rstrip(" ;.(")
     return words if words.count("(") == words.count(")") else words.strip("()")
+
+
+def fill_address(finding: Row, bootstrap_server: str, command_config: str | None) -> dict[str, Any]:
+    """Puts a cluster's address into the commands, unless an id holds the placeholder's text itself."""
+    options = ["--bootstrap-server", bootstrap_server]
+    options += ["--command-config", command_config] if command_config else []
+    advice = finding["advice"]
+    if advice and not any(
+        ANY_CLUSTER in (finding[name] or "") for name in ("transactional_id", "group_id")
+    ):
+        advice = advice.replace(ANY_CLUSTER, shlex.join(options))
+    return {**finding, "advice": advice}

@@ -216,6 +216,7 @@ def describe_coverage(summary: Row) -> Iterator[Line]:
     for count_key, names_key, kind in _NOT_READ:
         if count := coverage.get(count_key):
             yield Line("Not read", f"{kind}: {join_some(coverage[names_key], total=count)}")
+    yield from (Line("Fetched", text) for text in coverage.get("fetched", ()))
     if "redaction" in summary:
         yield Line("Names", summary["redaction"]["text"])
 

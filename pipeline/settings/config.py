@@ -13,7 +13,7 @@ from pydantic import Field, ValidationError
 
 from pipeline.errors import ConfigError
 from pipeline.settings import secret, suppressions, yaml_file
-from pipeline.settings.sections import Gate, Health, Report, Selection
+from pipeline.settings.sections import Cluster, Gate, Health, Report, Selection
 from pipeline.settings.suppressions import Suppression
 from pipeline.settings.validation import Strict, describe_mistake
 from pipeline.settings.values import (
@@ -40,6 +40,7 @@ RunId = Annotated[
 ]
 _NOT_IN_FINGERPRINT = {
     "inputs",
+    "cluster",
     "output",
     "run_id",
     "keep_runs",
@@ -105,6 +106,7 @@ class Config(Strict):
     late_buffer_ms: Milliseconds = Field(default=300_000, ge=0)
     abort_scan_ms: Milliseconds | None = Field(default=None, ge=0)
     transaction_state_partitions: Whole | None = Field(default=None, ge=1)
+    cluster: Cluster = Cluster()
     gate: Gate = Gate()
     suppressions: tuple[Suppression, ...] = ()
     report: Report = Report()

@@ -1,4 +1,4 @@
-"""The sections `gate`, `report`, `health` and `selection` of the settings."""
+"""The sections `cluster`, `gate`, `report`, `health` and `selection` of the settings."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from pipeline.settings.validation import Strict, WithoutBlanks
 from pipeline.settings.values import (
     ANY_CASE,
     AS_LIST,
+    Bytes,
     DetectorCode,
     DetectorPatterns,
     FilePath,
@@ -32,6 +33,30 @@ TABLES = {
 }
 Severity = Literal["critical", "major", "minor", "info"]
 Certainty = Literal["proven", "proven_if_complete", "consistent_with", "suspicion"]
+
+
+class Cluster(Strict):
+    """A running cluster to audit in place of `inputs`.
+
+    Attributes:
+        bootstrap_server: brokers as HOST:PORT, separated by commas.
+        command_config: the client.properties that Kafka's own tools take.
+        map_address: pairs of ADVERTISED=REACHABLE, for brokers that are reached at another address.
+        max_bytes_per_second: the limit for all connections together, such as 50M. None: only the brokers' quotas.
+        payloads: store the keys, values and headers of records too.
+        tiered_storage: also fetch what is only in tiered storage.
+        all_replicas: also fetch the followers that are in sync, to compare them with their leaders.
+        copy_folder: where an audit keeps what it fetched. None: `fetched` in the output; with `redact`, nowhere.
+    """
+
+    bootstrap_server: Text | None = None
+    command_config: FilePath | None = None
+    map_address: Annotated[tuple[Text, ...], AS_LIST] = ()
+    max_bytes_per_second: Bytes | None = Field(default=None, ge=1)
+    payloads: bool = False
+    tiered_storage: bool = False
+    all_replicas: bool = False
+    copy_folder: FilePath | None = None
 
 
 class Rule(WithoutBlanks):

@@ -118,7 +118,10 @@ def _explain_beyond_end(copy: CopyTables, replica: Row, offset: int) -> Line:
     if replica["is_damaged"]:
         return Line("UNKNOWN", f"{beyond} The log is damaged and may have been longer.")
     if replica["is_one_instant"]:
-        return Line("UNWRITTEN", f"{beyond} The copied brokers did not have it when they stopped.")
+        return Line(
+            "UNWRITTEN",
+            f"{beyond} The copied brokers did not have it when they stopped or were fetched.",
+        )
     return Line("UNKNOWN", f"{beyond} It was never written, or it is newer than this copy.")
 
 

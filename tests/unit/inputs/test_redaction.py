@@ -101,7 +101,7 @@ def test_runs_with_another_key_are_not_comparable():
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_names_and_pseudonyms_never_share_an_output(tmp_path, order):
-    first, second = [None, Redaction(NAMES, is_given=True)][::order]
+    first, second = [False, True][::order]
     redaction.claim(str(tmp_path), first)
     redaction.claim(str(tmp_path), first)
     with pytest.raises(UsageError, match="use another --output"):

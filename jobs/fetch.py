@@ -1,0 +1,58 @@
+"""The job `fetch`: keeps a copy of a running cluster for a later audit. It needs no JVM."""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+from jobs import lock
+from jobs.progress import show_progress
+from pipeline.cluster.fetch import FetchProgress, FetchResult, fetch_cluster
+from pipeline.cluster.fetch_folder import CopyFolder
+from pipeline.coverage.fetched_copies import describe_failures, describe_fetch
+from pipeline.errors import AuditError, UsageError
+from pipeline.installation import PROGRAM
+from pipeline.settings.config import Config
+from pipeline.storage import store
+from pipeline.text import format_count, format_size, sanitise
+
+INCOMPLETE = 3
+
+
+def run(config: Config, style: str, wait_s: float) -> int:
+    """Returns 0 for a complete copy, and 3 if a partition or a part of the visit is missing."""
+    if config.cluster.bootstrap_server is None:
+        raise UsageError("fetch needs --bootstrap-server HOST:PORT")
+    root, progress = config.output, FetchProgress()
+    try:
+        CopyFolder(root)  # It refuses a foreign folder before the lock writes into it.
+        with (
+            lock.hold(root, wait_s),
+            show_progress(lambda: (progress.done_offsets, progress.total_offsets)) as begin_stage,
+        ):
+            progress.begin_stage = begin_stage
+            result = fetch_cluster(config, store.normalise(root), progress)
+    except OSError as error:
+        raise AuditError(f"{root} cannot be written: {error.strerror or error}") from None
+    missing = [*describe_failures(result.notes), *result.visit.doubts]
+    _show(result, root, missing, style)
+    return INCOMPLETE if missing else 0
+
+
+def _show(result: FetchResult, root: str, missing: list[str], style: str) -> None:
+    partitions = len({log.task.partition.key for log in result.logs})
+    stored_bytes = sum(file.size_bytes for log in result.logs for file in log.state.segments)
+    notes = list(describe_fetch(result.notes))
+    if style == "json":
+        sizes = {"fetched_bytes": result.fetched_bytes, "stored_bytes": stored_bytes}
+        fields = {"output": root, "partitions": partitions, **sizes}
+        print(json.dumps(fields | {"notes": notes, "missing": missing}, indent=2))
+        return
+    lines = [
+        f"{'INCOMPLETE' if missing else 'COMPLETE'}: fetched {format_size(result.fetched_bytes)}; the copy holds "
+        f"{format_count(partitions, 'partition')} in {format_size(stored_bytes)}",
+        *(f"Missing   {text}" for text in missing),
+        *(f"Fetched   {text}" for text in notes),
+        f"Next      {PROGRAM} --input {shlex.quote(root)}",
+    ]
+    print("\n".join(map(sanitise, lines)))

@@ -1,0 +1,240 @@
+"""Fetches a running cluster into a copy, or brings an earlier copy up to date. Begin to read here."""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import NamedTuple
+
+from jobs.collect import MANIFEST
+from pipeline import workers
+from pipeline.cluster.client import Client
+from pipeline.cluster.connection import Address, Connection, load_connection
+from pipeline.cluster.fetch_batches import NO_READ, BatchReader
+from pipeline.cluster.fetch_folder import CopyFolder
+from pipeline.cluster.fetch_log import LogCopy, LogTask, fetch_log, read_log_copy
+from pipeline.cluster.fetch_plan import Planner
+from pipeline.cluster.messages import LATEST, TopicPartition
+from pipeline.errors import StorageError
+from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes
+from pipeline.settings.config import Config
+from pipeline.storage import store
+from pipeline.text import format_count, format_size, format_span
+from pipeline.wire.limits import MIB
+from pipeline.wire.sidecars.visit_file import Visit
+from schemas.codes import TXN_TOPIC
+
+QUIET_S = 2.0
+"""Records count as lost only if their topics did not grow for at least this long."""
+_THREADS = 4
+_SHARE_BYTES = 256 * MIB
+_RATE_PER_SHARE = 32 * MIB
+"""One connection reaches this rate. A limit is divided among so few shares that each can use its part."""
+_LOG_COST_BYTES, _GUESSED_RECORD_BYTES = MIB, 500
+
+
+class Source(NamedTuple):
+    """What a task needs to read from the cluster."""
+
+    connection: Connection
+    brokers: Mapping[int, Address]
+    bytes_per_second: float | None
+
+    def divide_rate(self, count: int) -> Source:
+        return self._replace(
+            bytes_per_second=self.bytes_per_second and self.bytes_per_second / count
+        )
+
+
+class FetchResult(NamedTuple):
+    """`logs` are the replicas that are up to date, and `notes` what was written for each broker."""
+
+    source: Source
+    logs: list[LogCopy]
+    notes: list[FetchNotes]
+    visit: Visit
+    fetched_bytes: int
+
+
+class FetchProgress:
+    """Counts offsets for a display. Only threads of this process report them, not Spark's tasks."""
+
+    def __init__(self, begin_stage: Callable[[str, int], None] = lambda stage, size: None) -> None:
+        self.begin_stage = begin_stage
+        self.done_offsets = self.total_offsets = 0
+        self.is_cancelled = False
+        self._lock = threading.Lock()
+
+    def add(self, offset_count: int) -> None:
+        if self.is_cancelled:
+            raise KeyboardInterrupt
+        with self._lock:
+            self.done_offsets += offset_count
+
+
+def connect(config: Config) -> Client:
+    """Returns a client for the section `cluster` of the settings. It uses no network yet."""
+    settings = config.cluster
+    return Client(
+        load_connection(
+            settings.bootstrap_server or "", settings.command_config, settings.map_address
+        )
+    )
+
+
+def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = None) -> FetchResult:
+    """Fetches into a folder or address, whose lock the caller holds. During an audit, Spark's tasks do the reading.
+
+    A partition that cannot be read is a failure in the notes, not an error.
+    """
+    progress = progress or FetchProgress()
+    folder = CopyFolder(root)
+    with connect(config) as client:
+        started_ms = time.time_ns() // 1_000_000
+        planner = Planner(client, config, folder.topics)
+        metadata = planner.metadata
+        folder.check_cluster(metadata.cluster_id)
+        tasks, visit = planner.plan()
+        noted_at = time.monotonic()
+        brokers = {*metadata.brokers, *(task.broker for task in tasks)}
+        folder.begin(brokers, metadata.cluster_id, started_ms)
+        folder.remove_deleted(dict.fromkeys(planner.absent_topics, 0) | planner.partition_counts)
+        folder.follow_leaders(tasks)
+
+        source = Source(client.connection, metadata.brokers, config.cluster.max_bytes_per_second)
+        costs = _announce_size(planner, root, tasks, source, progress)
+        fetch = partial(_fetch_logs, source, root, costs, progress)
+        logs = fetch([task for task in tasks if task.partition.topic != TXN_TOPIC])
+        # The coordinators come last, so that they know every transaction of the other logs.
+        client.close()  # Brokers drop a connection that was idle for long.
+        ends = planner.list_offsets([key for key in costs if key.topic == TXN_TOPIC], LATEST)
+        logs += fetch(
+            [
+                task._replace(end_offset=ends[key])
+                for task in tasks
+                if (key := task.partition.key) in ends
+            ]
+        )
+
+        if config.cluster.payloads or config.gate.records.rules:
+            time.sleep(max(noted_at + QUIET_S - time.monotonic(), 0))
+        client.close()
+        last_ends = planner.ask_leaders(costs, LATEST)
+    _share_refusals(logs)
+    notes = _note_cluster(config, planner, logs)
+    # If this machine's clock is ahead, markers that came after the noted ends would look as if they never came.
+    started_ms = min([started_ms, *(log.first_new_ms for log in logs if log.first_new_ms)])
+    period_ms = started_ms, time.time_ns() // 1_000_000
+    complete, all_notes = [log for log in logs if not log.failure], []
+    for broker in sorted(folder.brokers):
+        own_logs = [log for log in complete if log.task.broker == broker]
+        all_notes.append(notes.model_copy(update={"logs": _note_logs(own_logs, last_ends)}))
+        folder.finish(broker, own_logs, all_notes[-1], visit, period_ms)
+    return FetchResult(source, complete, all_notes, visit, sum(log.fetched_bytes for log in logs))
+
+
+def _announce_size(
+    planner: Planner, root: str, tasks: Sequence[LogTask], source: Source, progress: FetchProgress
+) -> dict[TopicPartition, int]:
+    """Says how much there is to fetch, and returns the cost of each partition in bytes."""
+    with ThreadPoolExecutor(8 * _THREADS if store.is_remote(root) else 1) as pool:
+        logs = list(pool.map(partial(read_log_copy, root), tasks))
+    counts = [log.task.end_offset - log.next_offset for log in logs]
+    progress.total_offsets = sum(counts)
+    keys = [task.partition.key for task in tasks]
+    extent = f"{format_count(sum(counts), 'offset')} of {format_count(len(set(keys)), 'partition')}"
+    if (sizes := planner.estimate_bytes(logs)) is None:
+        progress.begin_stage(f"fetching {extent} (their size needs Describe on the cluster)", 0)
+        sizes = [count * _GUESSED_RECORD_BYTES for count in counts]
+    else:
+        if source.bytes_per_second:
+            extent += (
+                f", {format_span(1000 * sum(sizes) / source.bytes_per_second)} at the given rate"
+            )
+        progress.begin_stage(f"fetching about {format_size(sum(sizes))}: {extent}", sum(sizes))
+    return {key: size + _LOG_COST_BYTES for key, size in zip(keys, sizes, strict=True)}
+
+
+def _fetch_logs(
+    source: Source,
+    root: str,
+    costs: Mapping[TopicPartition, int],
+    progress: FetchProgress,
+    tasks: Sequence[LogTask],
+) -> list[LogCopy]:
+    task_costs = [costs[task.partition.key] for task in tasks]
+    count = max(_THREADS, sum(task_costs) // _SHARE_BYTES)
+    if source.bytes_per_second:
+        count = math.ceil(source.bytes_per_second / _RATE_PER_SHARE)
+    shares = workers.balance(tasks, task_costs, count)
+    fetch = partial(_fetch_share, source.divide_rate(len(shares) or 1), root)
+    # An empty share is added, because a single one would stay in the driver.
+    if workers.is_distributed(padded := [*shares, []]):
+        return [log for logs in workers.run_tasks(fetch, padded) for log in logs]
+    with ThreadPoolExecutor(count if source.bytes_per_second else _THREADS) as pool:
+        try:
+            return [
+                log for logs in pool.map(partial(fetch, progress=progress), shares) for log in logs
+            ]
+        except BaseException:
+            progress.is_cancelled = True  # Otherwise the other threads would go on to their ends.
+            raise
+
+
+def _fetch_share(
+    source: Source, root: str, tasks: Sequence[LogTask], progress: FetchProgress | None = None
+) -> list[LogCopy]:
+    if tasks and not store.exists(store.join(store.parent(tasks[0].locate(root)), MANIFEST)):
+        raise StorageError(
+            f"an executor does not see {root}: name a shared folder or an address with --copy"
+        )
+    on_piece = (progress or FetchProgress()).add
+    with Client(source.connection, source.brokers) as client:
+        reader = BatchReader(client, source.bytes_per_second)
+        return [fetch_log(reader, root, task, on_piece) for task in tasks]
+
+
+def _share_refusals(logs: Sequence[LogCopy]) -> None:
+    """Empty partitions need no Fetch request. They must not make a topic without Read look as if it were read."""
+    refusals = {
+        log.failure.topic: log.failure
+        for log in logs
+        if log.failure and NO_READ in log.failure.cause
+    }
+    for log in logs:
+        if refusal := refusals.get(log.task.partition.topic):
+            log.failure = refusal.model_copy(update={"partition": log.task.partition.partition})
+
+
+def _note_cluster(config: Config, planner: Planner, logs: Sequence[LogCopy]) -> FetchNotes:
+    failures = [*planner.failures, *(log.failure for log in logs if log.failure)]
+    coordinators = [log for log in logs if log.task.partition.topic == TXN_TOPIC]
+    return FetchNotes(
+        topics=config.selection.topics,
+        partition_counts=planner.partition_counts,
+        failures=failures,
+        are_coordinators_idle=bool(coordinators)
+        and all(failure.topic != TXN_TOPIC for failure in failures)
+        and all(log.state.end_offset == log.task.noted_offset for log in coordinators),
+    )
+
+
+def _note_logs(
+    logs: Sequence[LogCopy], last_ends: Mapping[TopicPartition, object]
+) -> dict[str, dict[int, FetchedLog]]:
+    notes: dict[str, dict[int, FetchedLog]] = defaultdict(dict)
+    for log in logs:
+        key, start_offset = log.task.partition.key, log.state.segments[0].base_offset
+        cut: Cut = "since" if start_offset > log.task.readable_offset else "tiered"
+        notes[key.topic][key.partition] = FetchedLog(
+            start_offset=start_offset,
+            cut=cut if start_offset > log.task.log_start_offset else None,
+            change=log.change,
+            has_grown=last_ends.get(key) != log.task.noted_offset,
+        )
+    return dict(notes)

@@ -1,0 +1,241 @@
+"""Reads ranges of logs as whole batches, at a limited rate and across leader changes."""
+
+from __future__ import annotations
+
+import struct
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import NamedTuple
+
+from pipeline.cluster.client import Client
+from pipeline.cluster.messages import EARLIEST, Fetched, Partition, Refusal, Unreachable
+from pipeline.inputs.fetch_notes import Change, Failure
+from pipeline.wire.header import HEADER, LEGACY_MIN_LENGTH, LOG_OVERHEAD, MIN_LENGTH
+from pipeline.wire.limits import MIB
+
+PATIENCE_S = 15.0
+"""How long a partition may be without a leader. A dead broker is fenced after 9 s (`broker.session.timeout.ms`)."""
+RETRY_PAUSE_S = 0.25
+NO_LEADER = Refusal("LEADER_NOT_AVAILABLE", is_retriable=True)
+NO_READ = "the right Read on the topic is missing"
+_LONGEST_THROTTLE_S = 600
+_ANSWER_BYTES = MIB
+_ANSWERS_PER_SECOND = 4
+"""Under a low rate, answers are made so small that the traffic is even."""
+_PREFIX = struct.Struct(">qiib")
+"""Offset, length, leader epoch and magic. The formats before 2 have their checksum in place of the epoch."""
+
+
+class Batch(NamedTuple):
+    """Identifies a batch. Of a compressed entry in a format before 2, both offsets are the last one."""
+
+    base_offset: int
+    last_offset: int
+    leader_epoch: int
+    crc: int
+    timestamp_ms: int
+
+
+class Piece(NamedTuple):
+    """Consecutive whole batches, at least one, and the high watermark when they were read."""
+
+    data: memoryview
+    batches: list[Batch]
+    high_watermark: int
+
+
+class NotFetched(Exception):
+    """A partition cannot be read. Only `detail` may name a host."""
+
+    def __init__(self, cause: str, detail: str = "", *, may_pass: bool = False) -> None:
+        super().__init__(f"{cause} ({detail})" if detail else cause)
+        self.cause, self.detail, self.may_pass = cause, detail, may_pass
+
+    def to_failure(self, topic: str, partition: int | None) -> Failure:
+        return Failure(topic=topic, partition=partition, cause=self.cause, detail=self.detail)
+
+
+class LogChanged(NotFetched):
+    """The log no longer holds the last batch that was read from it."""
+
+    def __init__(self, change: Change) -> None:
+        super().__init__(f"it was {change} during the fetch")
+        self.change: Change = change
+
+
+class LogStartMoved(NotFetched):
+    """Retention or DeleteRecords overtook the reader."""
+
+    def __init__(self, log_start_offset: int) -> None:
+        super().__init__("its records were deleted faster than they were fetched")
+        self.log_start_offset = log_start_offset
+
+
+def explain_error(error: Refusal | Unreachable) -> NotFetched:
+    if isinstance(error, Unreachable):
+        return NotFetched("the broker does not answer", str(error), may_pass=True)
+    if error.is_missing_right:
+        return NotFetched(f"{NO_READ} ({error.name})")
+    cause = "there is no leader" if error == NO_LEADER else f"the broker answered {error.name}"
+    # An epoch is fenced because our metadata is old, and every attempt renews that.
+    return NotFetched(cause, may_pass=error.is_retriable or error.name == "FENCED_LEADER_EPOCH")
+
+
+def split_batches(data: bytes) -> Iterator[tuple[Batch, int]]:
+    """Yields each whole batch of an answer with the position of its end."""
+    at = 0
+    while at + _PREFIX.size <= len(data):
+        offset, length, epoch, magic = _PREFIX.unpack_from(data, at)
+        end = at + LOG_OVERHEAD + length
+        if end > len(data) or length < (MIN_LENGTH if magic == 2 else LEGACY_MIN_LENGTH):
+            return
+        if magic == 2:
+            crc, _, delta, _, timestamp_ms = HEADER.unpack_from(data, at)[4:9]
+            yield Batch(offset, offset + delta, epoch, crc, timestamp_ms), end
+        else:
+            yield Batch(offset, offset, -1, epoch, -1), end
+        at = end
+
+
+class BatchReader:
+    """Reads one partition at a time."""
+
+    def __init__(self, client: Client, bytes_per_second: float | None = None) -> None:
+        self._client, self._rate = client, bytes_per_second
+        self._answer_bytes = _ANSWER_BYTES
+        if bytes_per_second:
+            self._answer_bytes = min(int(bytes_per_second / _ANSWERS_PER_SECOND) + 1, _ANSWER_BYTES)
+        self._due = time.monotonic()
+        self._given_up: dict[int | None, NotFetched] = {}
+
+    def read(
+        self,
+        partition: Partition,
+        start_offset: int,
+        end_offset: int,
+        *,
+        after: Batch | None = None,
+        follower: int | None = None,
+    ) -> Iterator[Piece]:
+        """Yields the batches that hold the offsets of a range.
+
+        Args:
+            after: The batch before the range, which the log must still hold. The last batch is checked in the same
+                way after every error, because a new leader may have another log.
+            follower: The broker to ask in place of the leader.
+
+        Raises:
+            NotFetched: The range cannot be read, even after `PATIENCE_S`.
+        """
+        first_broker = partition.leader if follower is None else follower
+        is_verified, deadline = after is None, None
+        if first_broker in self._given_up:  # A dead broker is waited for only once.
+            partition = self._refresh(partition)
+            if follower is not None or partition.leader in (None, first_broker):
+                raise self._given_up[first_broker]
+        while start_offset < end_offset or not is_verified:
+            try:
+                if after and not is_verified:
+                    _verify(after, self._ask(partition, follower, after.last_offset, 1))
+                    is_verified = True
+                    continue
+                answer = self._ask(partition, follower, start_offset, self._answer_bytes)
+            except NotFetched as error:
+                if not error.may_pass:
+                    raise
+                deadline = deadline or time.monotonic() + PATIENCE_S
+                if time.monotonic() > deadline:
+                    if error.detail or partition.leader is None:
+                        self._given_up[first_broker] = error
+                    raise
+                time.sleep(RETRY_PAUSE_S)
+                partition, is_verified = self._refresh(partition), after is None
+                continue
+            piece = _cut_piece(answer, start_offset, end_offset)
+            if piece is None:
+                return  # The cleaner removed the rest.
+            after, deadline = piece.batches[-1], None
+            start_offset = after.last_offset + 1
+            yield piece
+
+    def _ask(self, partition: Partition, follower: int | None, offset: int, size: int) -> Fetched:
+        broker = partition.leader if follower is None else follower
+        if broker is None:
+            raise explain_error(NO_LEADER)
+        try:
+            answer = self._ask_within_quota(broker, partition, offset, size)
+            if isinstance(answer, Refusal) and answer.name == "OFFSET_OUT_OF_RANGE":
+                starts = self._client.list_offsets(broker, [partition], EARLIEST, any_replica=True)
+                start = starts[partition.key]
+                if isinstance(start, Refusal):
+                    raise explain_error(start)
+                if start.offset > offset:
+                    raise LogStartMoved(start.offset)
+                raise LogChanged("truncated")
+        except Unreachable as error:
+            raise explain_error(error) from None
+        if isinstance(answer, Refusal):
+            raise explain_error(answer)
+        if answer.high_watermark <= offset:  # A follower or a new leader soon catches up.
+            raise NotFetched("its high watermark is below the one that was noted", may_pass=True)
+        self._keep_rate(len(answer.records))
+        return answer
+
+    def _ask_within_quota(
+        self, broker: int, partition: Partition, offset: int, size: int
+    ) -> Fetched | Refusal:
+        """Over its quota, a client gets an empty answer and a time to wait, which `Client` keeps."""
+        deadline = time.monotonic() + _LONGEST_THROTTLE_S
+        while time.monotonic() < deadline:
+            answers = self._client.fetch(
+                broker, {partition: offset}, max_bytes=size, partition_max_bytes=size
+            )
+            if partition.key in answers:
+                return answers[partition.key]
+            size = size // 2 + 1
+        raise NotFetched("the quota consumer_byte_rate lets none of its batches through")
+
+    def _keep_rate(self, size_bytes: int) -> None:
+        if self._rate:
+            now = time.monotonic()
+            self._due = max(self._due, now - 1 / _ANSWERS_PER_SECOND) + size_bytes / self._rate
+            time.sleep(max(self._due - now, 0))
+
+    def _refresh(self, partition: Partition) -> Partition:
+        with suppress(Unreachable):  # The next attempt reports it.
+            current = self._client.read_metadata([partition.topic]).partitions.get(partition.key)
+            if current and current.topic_id != partition.topic_id:
+                raise NotFetched("it was re-created during the fetch")
+            return current or partition
+        return partition
+
+
+def _verify(expected: Batch, answer: Fetched) -> None:
+    """The cleaner removes a batch, or rewrites it with the same offsets and leader epoch."""
+    batch = next((batch for batch, _ in split_batches(answer.records)), None)
+    if batch is None or batch.base_offset > expected.last_offset:
+        raise LogChanged("compacted")
+    if batch != expected:
+        is_rewritten = (
+            batch._replace(crc=expected.crc, timestamp_ms=expected.timestamp_ms) == expected
+        )
+        raise LogChanged("compacted" if is_rewritten else "truncated")
+
+
+def _cut_piece(answer: Fetched, start_offset: int, end_offset: int) -> Piece | None:
+    """Leaves out what lies beyond the range. The first batch of an answer is whole, unless the log is damaged."""
+    batches: list[Batch] = []
+    size, is_damaged = 0, bool(answer.records)
+    for batch, end in split_batches(answer.records):
+        is_damaged = not start_offset <= batch.last_offset < answer.high_watermark
+        if is_damaged or batch.base_offset >= end_offset:
+            break
+        batches.append(batch)
+        start_offset, size = batch.last_offset + 1, end
+    if is_damaged:
+        raise NotFetched(
+            f"the broker sends no valid batch for offset {start_offset}; audit its disk"
+        )
+    data = memoryview(answer.records)[:size]
+    return Piece(data, batches, answer.high_watermark) if batches else None

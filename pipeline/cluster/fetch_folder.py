@@ -1,0 +1,154 @@
+"""The folder of a fetched copy: one log directory for each broker (docs/copy-format.md)."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+
+from jobs.collect import MANIFEST, format_manifest
+from pipeline.cluster.fetch_log import LogCopy, LogTask
+from pipeline.cluster.messages import TopicPartition
+from pipeline.errors import UsageError
+from pipeline.inputs.fetch_notes import FetchNotes
+from pipeline.inputs.manifest import read_manifest
+from pipeline.inputs.metadata import HIGH_WATERMARKS, LOG_STARTS, META_PROPERTIES
+from pipeline.storage import store
+from pipeline.wire.errors import WireError
+from pipeline.wire.log_dir import parse_name
+from pipeline.wire.sidecars.visit_file import VISIT_FILE, Visit
+
+_BROKER = re.compile(r"broker-(0|[1-9][0-9]*)")
+
+
+class CopyFolder:
+    """A new or earlier copy.
+
+    Raises:
+        UsageError: The folder holds something else. A fetch removes files, so it works only among its own.
+    """
+
+    def __init__(self, root: str) -> None:
+        self.root = root
+        self.brokers: set[int] = set()
+        self._cluster_ids: set[str] = set()
+        self._holders: dict[TopicPartition, set[int]] = defaultdict(set)
+        for name in _list_names(root):
+            match = _BROKER.fullmatch(name)
+            if not match or not self._read_broker(int(match[1])):
+                raise UsageError(
+                    f"{root} holds {name}, which fetch did not write: name an empty folder or an earlier fetch"
+                )
+
+    @property
+    def topics(self) -> set[str]:
+        return {key.topic for key in self._holders}
+
+    def check_cluster(self, cluster_id: str | None) -> None:
+        if others := self._cluster_ids - {str(cluster_id)}:
+            raise UsageError(
+                f"{self.root} is a copy of cluster {min(others)}, the brokers belong to {cluster_id}: "
+                "name another folder"
+            )
+
+    def begin(self, brokers: Iterable[int], cluster_id: str | None, started_ms: int) -> None:
+        """Marks the copy as unfinished, so that no audit mixes logs of two fetches."""
+        self.brokers.update(brokers)
+        manifest = format_manifest(
+            method="fetch",
+            started_ms=started_ms,
+            finished_ms=None,
+            is_live=True,
+            cluster_id=cluster_id,
+            fetch={},
+        )
+        for broker in sorted(self.brokers):
+            store.write_bytes(self._locate(broker, MANIFEST), manifest)
+
+    def remove_deleted(self, partition_counts: Mapping[str, int]) -> None:
+        """Removes the partitions that these topics no longer have. Other topics stay for a later fetch."""
+        for key in list(self._holders):
+            if key.topic in partition_counts and key.partition >= partition_counts[key.topic]:
+                for broker in self._holders.pop(key):
+                    store.remove_folder(self._locate(broker, str(key)))
+
+    def follow_leaders(self, tasks: Sequence[LogTask]) -> None:
+        """Moves each partition to the broker that it is now fetched from, so that a new leader costs no traffic."""
+        sources: dict[TopicPartition, set[int]] = defaultdict(set)
+        for task in tasks:
+            sources[task.partition.key].add(task.broker)
+        for key, brokers in sources.items():
+            # Replicas that are to be compared must each come from their own broker.
+            targets = brokers - self._holders[key] if len(brokers) == 1 else set()
+            for former in sorted(self._holders[key] - brokers):
+                folder = self._locate(former, str(key))
+                if targets:
+                    store.move_files(folder, self._locate(targets.pop(), str(key)))
+                store.remove_folder(folder)
+            self._holders[key] = brokers
+
+    def finish(
+        self,
+        broker: int,
+        logs: Sequence[LogCopy],
+        notes: FetchNotes,
+        visit: Visit,
+        period_ms: tuple[int, int],
+    ) -> None:
+        """Writes a broker's checkpoints, which list only what was fetched, and then its manifest."""
+        if broker not in visit.brokers and not any(broker in ids for ids in self._holders.values()):
+            store.remove_folder(self._locate(broker))
+            return
+        cluster = f"cluster.id={visit.cluster_id}\n" if visit.cluster_id else ""
+        by_key = {log.task.partition.key: log for log in logs}
+        files = {
+            META_PROPERTIES: f"version=1\nnode.id={broker}\n{cluster}".encode(),
+            HIGH_WATERMARKS: _format_checkpoint(
+                {key: log.next_offset for key, log in by_key.items()}
+            ),
+            LOG_STARTS: _format_checkpoint(
+                {key: log.task.log_start_offset for key, log in by_key.items()}
+            ),
+            VISIT_FILE: visit.encode(),
+        }
+        sizes = {name: len(content) for name, content in files.items()}
+        for key, log in by_key.items():
+            sizes |= {f"{key}/{name}": size for name, size in log.state.list_files().items()}
+        files[MANIFEST] = format_manifest(
+            method="fetch",
+            started_ms=period_ms[0],
+            finished_ms=period_ms[1],
+            is_live=True,
+            files=sizes,
+            cluster_id=visit.cluster_id,
+            fetch=notes.model_dump(exclude_defaults=True),
+        )
+        for name, content in files.items():
+            store.write_bytes(self._locate(broker, name), content)
+
+    def _locate(self, broker: int, *names: str) -> str:
+        return store.join(self.root, f"broker-{broker}", *names)
+
+    def _read_broker(self, broker: int) -> bool:
+        """Returns whether the folder is empty or was written by a fetch."""
+        if not (names := _list_names(self._locate(broker))):
+            return True
+        try:
+            manifest = read_manifest(store.read_bytes(self._locate(broker, MANIFEST)))
+        except (FileNotFoundError, WireError):
+            return False
+        self.brokers.add(broker)
+        self._cluster_ids.add(str(manifest.extra.get("cluster_id")))
+        for parsed in filter(None, map(parse_name, names)):
+            self._holders[TopicPartition(parsed.topic, parsed.partition)].add(broker)
+        return manifest.method == "fetch"
+
+
+def _list_names(folder: str) -> list[str]:
+    names = (entry.name for entry in store.list_folder(folder))
+    return [name for name in names if not name.startswith((".", "_lock", "lost+found"))]
+
+
+def _format_checkpoint(offsets: Mapping[TopicPartition, int]) -> bytes:
+    rows = (f"{key.topic} {key.partition} {offset}\n" for key, offset in sorted(offsets.items()))
+    return f"0\n{len(offsets)}\n{''.join(rows)}".encode()

@@ -1,0 +1,112 @@
+"""Makes a running cluster the input of an audit. Payloads are fetched when a task needs them, and never stored."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+
+from pipeline.cluster.client import Client
+from pipeline.cluster.fetch import FetchProgress, FetchResult, Source, connect, fetch_cluster
+from pipeline.cluster.fetch_batches import BatchReader, LogStartMoved, NotFetched
+from pipeline.cluster.fetch_folder import CopyFolder
+from pipeline.cluster.fetch_plan import Planner
+from pipeline.cluster.messages import Partition
+from pipeline.errors import AuditError, UsageError
+from pipeline.inputs.inventory import UNKNOWN_CLUSTER, Plan
+from pipeline.inputs.plan import build_plan
+from pipeline.settings.config import Config
+from pipeline.storage import store
+from schemas.codes import INTERNAL_TOPICS
+
+FOLDER = "fetched"
+"""The copy below the output root, from which the next audit continues."""
+
+
+def check_cluster(config: Config) -> str:
+    """Raises what is wrong with the settings, the addresses or the login, and returns the audit's cluster id."""
+    for option, value in (("--input", config.inputs), ("--copy-started", config.copy_started_ms)):
+        if value:
+            raise UsageError(
+                f"{option} is for a copy, --bootstrap-server for a running cluster: give one"
+            )
+    if config.cluster.copy_folder:
+        if store.join(config.cluster.copy_folder) == store.join(config.output):
+            raise UsageError("--copy and --output need a folder each")
+        CopyFolder(config.cluster.copy_folder)
+    with connect(config) as client:
+        cluster_id = Planner(client, config, ()).metadata.cluster_id
+    return config.cluster_id or cluster_id or UNKNOWN_CLUSTER
+
+
+@contextmanager
+def fetch_input(
+    config: Config, core_count: int, begin_stage: Callable[[str, int], None]
+) -> Iterator[Plan]:
+    """Fetches the cluster and yields the plan of its copy."""
+    with _choose_folder(config) as root:
+        fetched = fetch_cluster(config, root, FetchProgress(begin_stage))
+        begin_stage("finding files", 0)
+        plan = build_plan([root], cluster_id=config.cluster_id)
+        plan = replace(plan, roots=(fetched.source.connection.bootstrap_server,))
+        yield _offer_payloads(plan, fetched, fetched.source.divide_rate(core_count))
+
+
+@contextmanager
+def _choose_folder(config: Config) -> Iterator[str]:
+    if config.redact and config.cluster.copy_folder is None:  # A copy holds names as they are.
+        with tempfile.TemporaryDirectory(prefix="audit-fetched-") as folder:
+            yield folder
+    else:
+        root = store.normalise(config.cluster.copy_folder or store.join(config.output, FOLDER))
+        yield root if store.is_remote(root) else os.path.abspath(root)
+
+
+def _offer_payloads(plan: Plan, fetched: FetchResult, source: Source) -> Plan:
+    segments = {
+        (log.task.broker, *log.task.partition.key, segment.base_offset): partial(
+            _fetch_payloads,
+            source,
+            log.task.partition,
+            range(max(segment.base_offset, log.task.readable_offset), segment.end_offset),
+        )
+        for log in fetched.logs
+        for segment in log.state.segments
+    }
+    places = {
+        replica.replica_id: (replica.broker_id, replica.topic, replica.partition)
+        for replica in plan.replicas
+        if replica.topic not in INTERNAL_TOPICS and replica.broker_id is not None
+    }
+    return replace(
+        plan,
+        replicas=tuple(
+            replace(replica, has_payloads=replica.replica_id in places) for replica in plan.replicas
+        ),
+        payload_readers={
+            file.path: segments[(*places[file.replica_id], file.base_offset)]
+            for file in plan.files
+            if file.is_stripped and file.replica_id in places
+        },
+    )
+
+
+def _fetch_payloads(source: Source, partition: Partition, offsets: range) -> Iterator[bytes]:
+    """Yields whole batches. What was deleted meanwhile is left out; a caller that needs every record counts them."""
+    with Client(source.connection, source.brokers) as client:
+        reader = BatchReader(client, source.bytes_per_second)
+        while offsets:
+            try:
+                for piece in reader.read(partition, offsets.start, offsets.stop):
+                    yield bytes(piece.data)
+                return
+            except LogStartMoved as moved:
+                offsets = range(moved.log_start_offset, offsets.stop)
+            except NotFetched as error:
+                # Spark logs this text, so it names nothing that `redact` hides.
+                raise AuditError(
+                    f"the records of a partition cannot be fetched: {error.cause}"
+                ) from None

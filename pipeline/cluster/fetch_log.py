@@ -1,0 +1,255 @@
+"""Brings the folder of one replica up to date. This runs in threads or in Spark tasks.
+
+Segments are written whole and never changed. `fetched.json` lists those that count, so a killed fetch loses only what
+it held in memory.
+"""
+
+from __future__ import annotations
+
+import base64
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import google_crc32c
+from pydantic import BaseModel, ValidationError
+
+from jobs.collect import HEADERS_SUFFIX, Stripper, Unreadable
+from pipeline.cluster.fetch_batches import (
+    Batch,
+    BatchReader,
+    LogChanged,
+    LogStartMoved,
+    NotFetched,
+    Piece,
+)
+from pipeline.cluster.messages import Partition
+from pipeline.inputs.fetch_notes import LOG_STATE, Change, Failure
+from pipeline.inputs.metadata import PARTITION_METADATA
+from pipeline.storage import store
+from pipeline.wire import codecs
+from pipeline.wire.errors import WireError
+from pipeline.wire.limits import MIB
+from schemas.codes import TXN_TOPIC
+
+_STORED_BYTES, _FETCHED_BYTES = 16 * MIB, 1024 * MIB
+"""A segment is written when it holds, or stands for, so many bytes."""
+_FIRST_WRITE_S, _LATER_WRITE_S = 1.0, 60.0
+"""It is also written after a time, which doubles from the first of these to the second."""
+_RESTARTS = 5
+
+
+class LogTask(NamedTuple):
+    """The offsets to fetch of one replica. `end_offset` is exclusive.
+
+    Attributes:
+        readable_offset: The log start, or the local one if tiered storage is left alone.
+        noted_offset: The high watermark when the fetch began. Only the coordinators' logs are fetched beyond it.
+    """
+
+    partition: Partition
+    broker: int
+    log_start_offset: int
+    readable_offset: int
+    start_offset: int
+    noted_offset: int
+    end_offset: int
+    has_payloads: bool
+
+    @property
+    def follower(self) -> int | None:
+        return None if self.broker == self.partition.leader else self.broker
+
+    @property
+    def topic_id(self) -> str | None:
+        """The topic id as Kafka prints it."""
+        uuid = self.partition.topic_id
+        return base64.urlsafe_b64encode(uuid.bytes).decode().rstrip("=") if uuid else None
+
+    def locate(self, root: str) -> str:
+        return store.join(root, f"broker-{self.broker}", str(self.partition.key))
+
+
+class Segment(NamedTuple):
+    base_offset: int
+    end_offset: int
+    size_bytes: int
+
+
+class LogState(BaseModel):
+    """The content of `fetched.json`. `end_offset` is where the last fetch meant to end."""
+
+    topic_id: str | None
+    has_payloads: bool
+    end_offset: int
+    segments: list[Segment] = []
+    last_batch: Batch | None = None
+
+    def name_file(self, segment: Segment) -> str:
+        return f"{segment.base_offset:020d}.log{'' if self.has_payloads else HEADERS_SUFFIX}"
+
+    def list_files(self) -> dict[str, int]:
+        return {self.name_file(segment): segment.size_bytes for segment in self.segments}
+
+
+@dataclass
+class LogCopy:
+    """A replica's folder before or after its fetch.
+
+    Attributes:
+        first_new_ms: The time of the first batch from `noted_offset` on.
+    """
+
+    task: LogTask
+    state: LogState
+    change: Change | None = None
+    fetched_bytes: int = 0
+    first_new_ms: int | None = None
+    failure: Failure | None = None
+
+    @property
+    def next_offset(self) -> int:
+        return self.state.segments[-1].end_offset if self.state.segments else self.task.start_offset
+
+
+def read_log_copy(root: str, task: LogTask) -> LogCopy:
+    """Returns what can be kept of an earlier fetch, as far as that shows without reading a batch."""
+    empty = LogState(
+        topic_id=task.topic_id, has_payloads=task.has_payloads, end_offset=task.end_offset
+    )
+    folder = task.locate(root)
+    try:
+        state = LogState.model_validate_json(store.read_bytes(store.join(folder, LOG_STATE)))
+    except (FileNotFoundError, ValidationError):
+        return LogCopy(task, empty)
+    if state.topic_id != task.topic_id:
+        return LogCopy(task, empty, "re-created")
+    if state.last_batch and state.last_batch.last_offset >= task.end_offset:
+        return LogCopy(task, empty, "truncated")
+    state.segments = [file for file in state.segments if file.end_offset > task.readable_offset]
+    sizes = {entry.name: entry.size_bytes for entry in store.list_folder(folder)}
+    is_usable = (
+        state.last_batch
+        and state.segments
+        and state.segments[0].base_offset <= task.start_offset <= state.segments[-1].end_offset
+        and state.has_payloads == task.has_payloads
+        and state.list_files().items() <= sizes.items()
+    )
+    return LogCopy(task, state if is_usable else empty)
+
+
+def fetch_log(
+    reader: BatchReader, root: str, task: LogTask, on_piece: Callable[[int], None]
+) -> LogCopy:
+    """Fetches what the folder lacks. `on_piece` is called with the number of offsets in each answer."""
+    log = read_log_copy(root, task)
+    for _ in range(_RESTARTS):
+        fetched_bytes = log.fetched_bytes
+        try:
+            _LogWriter(root, log).append_from(reader, on_piece)
+            log.failure = None
+            break
+        except NotFetched as error:
+            log.failure = error.to_failure(*task.partition.key)
+            if isinstance(error, LogStartMoved):
+                start = min(error.log_start_offset, task.end_offset)
+                log.task = task._replace(
+                    log_start_offset=start, readable_offset=start, start_offset=start
+                )
+            elif isinstance(error, LogChanged) and (
+                # After a truncation in mid-fetch, the noted end and the visit are about another log.
+                error.change == "compacted" or log.fetched_bytes == fetched_bytes
+            ):
+                log.change = error.change
+            else:
+                break
+        log.state.segments, log.state.last_batch = [], None
+    return log
+
+
+class _LogWriter:
+    def __init__(self, root: str, log: LogCopy) -> None:
+        self._log, self._folder = log, log.task.locate(root)
+        # Above this offset, a hole may have swallowed the markers or tombstones of batches that the copy still has.
+        self._whole_from = log.state.end_offset if log.state.segments else None
+        self._last_batch, self._next_offset = log.state.last_batch, log.next_offset
+        self._interval_s = _FIRST_WRITE_S
+        self._begin_segment()
+
+    def append_from(self, reader: BatchReader, on_piece: Callable[[int], None]) -> None:
+        log, task = self._log, self._log.task
+        self._remove_unlisted()
+        # While we read, the cleaner may drop a coordinator's record in favour of one beyond the end. So we catch up.
+        high_watermark = task.end_offset
+        for _ in range(2 if task.partition.topic == TXN_TOPIC and task.follower is None else 1):
+            log.state.end_offset = high_watermark
+            for piece in reader.read(
+                task.partition,
+                self._next_offset,
+                log.state.end_offset,
+                after=self._last_batch,
+                follower=task.follower,
+            ):
+                on_piece(piece.batches[-1].last_offset + 1 - self._next_offset)
+                self._add(piece)
+                high_watermark = piece.high_watermark
+            if high_watermark <= log.state.end_offset:
+                break
+        if self._content or not log.state.segments:
+            self._write_segment()
+
+    def _remove_unlisted(self) -> None:
+        kept = {*self._log.state.list_files()}
+        kept |= {LOG_STATE, PARTITION_METADATA} if kept else set()
+        for entry in reversed(
+            store.list_folder(self._folder)
+        ):  # The state goes before its segments.
+            if entry.name not in kept and not entry.is_folder:
+                store.remove(store.join(self._folder, entry.name))
+
+    def _begin_segment(self) -> None:
+        topic = self._log.task.partition.topic
+        self._stripper = Stripper(topic, crc=google_crc32c.value, decompress=_decompress)
+        self._content, self._base_offset = bytearray(), self._next_offset
+        self._due = time.monotonic() + self._interval_s
+
+    def _add(self, piece: Piece) -> None:
+        log = self._log
+        log.fetched_bytes += len(piece.data)
+        self._base_offset = min(self._base_offset, piece.batches[0].base_offset)
+        for batch in piece.batches:
+            has_hole = batch.base_offset > self._next_offset and batch.leader_epoch >= 0
+            if has_hole and self._whole_from is not None and batch.base_offset > self._whole_from:
+                raise LogChanged("compacted")
+            if log.first_new_ms is None and batch.base_offset >= log.task.noted_offset:
+                log.first_new_ms = batch.timestamp_ms
+            self._last_batch, self._next_offset = batch, batch.last_offset + 1
+        if log.task.has_payloads:
+            self._content += piece.data
+        else:
+            self._stripper.add_batches(piece.data, verify_all=True)
+            self._content += self._stripper.take()
+        is_full = len(self._content) >= _STORED_BYTES or self._stripper.position >= _FETCHED_BYTES
+        if is_full or time.monotonic() > self._due:
+            self._write_segment()
+            self._interval_s = min(2 * self._interval_s, _LATER_WRITE_S)
+            self._begin_segment()
+
+    def _write_segment(self) -> None:
+        state, files = self._log.state, {}
+        if state.topic_id and not state.segments:
+            files[PARTITION_METADATA] = f"version: 0\ntopic_id: {state.topic_id}".encode()
+        state.segments.append(Segment(self._base_offset, self._next_offset, len(self._content)))
+        state.last_batch = self._last_batch
+        files[state.name_file(state.segments[-1])] = bytes(self._content)
+        files[LOG_STATE] = state.model_dump_json().encode()
+        for name, content in files.items():
+            store.write_bytes(store.join(self._folder, name), content)
+
+
+def _decompress(codec: int, data: bytes) -> bytes:
+    try:
+        return codecs.decompress(codec, data)
+    except WireError as error:
+        raise Unreadable(error.reason, str(error)) from None

@@ -1,0 +1,236 @@
+"""Decides which offsets of which replicas a fetch reads."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+from pipeline.cluster import fetch_batches
+from pipeline.cluster.client import Client
+from pipeline.cluster.fetch_batches import NO_LEADER, BatchReader, NotFetched, explain_error
+from pipeline.cluster.fetch_log import LogCopy, LogTask
+from pipeline.cluster.messages import (
+    EARLIEST,
+    EARLIEST_LOCAL,
+    LATEST,
+    Metadata,
+    Partition,
+    Refusal,
+    TopicPartition,
+    Unreachable,
+    UnsupportedRequest,
+)
+from pipeline.cluster.visit import visit_cluster
+from pipeline.errors import AuditError, UsageError
+from pipeline.inputs.fetch_notes import Failure
+from pipeline.settings.config import Config
+from pipeline.settings.patterns import find_unmatched, fits, split, suggest
+from pipeline.wire.sidecars.visit_file import Visit
+from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
+
+Offsets = dict[TopicPartition, int]
+CONTEXT_OFFSETS = 1000
+"""--since reaches so far before an open transaction, because its producer's previous marker tells what went wrong."""
+_TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]{1,249}")
+
+
+def _reach_cluster(client: Client) -> Metadata:
+    """Returns all metadata. Raises `Unreachable` if no broker answers at its advertised address."""
+    metadata = client.read_metadata()
+    with ThreadPoolExecutor(len(metadata.brokers) or 1) as pool:
+        attempts = [
+            pool.submit(client.list_offsets, broker, [], LATEST) for broker in metadata.brokers
+        ]
+    if attempts and all(attempt.exception() for attempt in attempts):
+        attempts[0].result()
+    return metadata
+
+
+class Planner:
+    """Asks the leaders for offsets.
+
+    Args:
+        known_topics: Those of an earlier fetch. Metadata shows a missing right only for a topic that is named.
+
+    Attributes:
+        metadata: The cluster at the beginning.
+        failures: What cannot be fetched. It is not asked for again.
+    """
+
+    def __init__(self, client: Client, config: Config, known_topics: Collection[str]) -> None:
+        self._client, self._config = client, config
+        self.metadata = _reach_cluster(client)
+        self._partitions = {
+            key: partition
+            for key, partition in self.metadata.partitions.items()
+            if self._is_wanted(key.topic)
+        }
+        self.partition_counts = Counter(key.topic for key in self._partitions)
+        if not all(
+            map(_TOPIC_NAME.fullmatch, self.partition_counts)
+        ):  # They become names of folders.
+            raise AuditError("the cluster names a topic with characters that Kafka does not allow")
+        patterns = config.selection.topics or ""
+        named = {TXN_TOPIC, OFFSETS_TOPIC, *known_topics, *split(patterns)}
+        named.update(config.gate.records.topics)
+        visible = {key.topic for key in self.metadata.partitions}
+        unlisted = client.read_metadata(sorted(filter(_TOPIC_NAME.fullmatch, named - visible)))
+        refusals = {**self.metadata.refused_topics, **unlisted.refused_topics}
+        self.absent_topics = {
+            topic for topic in refusals if refusals[topic].name == "UNKNOWN_TOPIC_OR_PARTITION"
+        }
+        self.failures: list[Failure] = [
+            explain_error(refusals[topic]).to_failure(topic, None)
+            for topic in sorted(refusals.keys() - self.absent_topics)
+            if self._is_wanted(topic)
+        ]
+        names = visible | {failure.topic for failure in self.failures}
+        if patterns and (unmatched := find_unmatched(patterns, names)):
+            raise UsageError(
+                f"--topics {unmatched} fits no topic that this user may describe{suggest(unmatched, names)}"
+            )
+
+    def plan(self) -> tuple[list[LogTask], Visit]:
+        """Notes the ends and visits the cluster.
+
+        The order makes the copy consistent. What a coordinator had completed has its markers in it, what a group had
+        committed has its records in it, and what is open at the end of a log begins at or after the stable offset.
+        """
+        settings, since_ms = self._config.cluster, self._config.selection.since_ms
+        cuttable = [key for key in self._partitions if self._may_cut(key.topic)]
+        stable = self.list_offsets(cuttable, LATEST, read_committed=True)
+        ends: Offsets = {}
+        for topic in (TXN_TOPIC, OFFSETS_TOPIC):
+            ends |= self.list_offsets(
+                [key for key in self._partitions if key.topic == topic], LATEST
+            )
+        ends |= self.list_offsets(self._partitions.keys() - ends.keys(), LATEST)
+        visit = visit_cluster(self._client, self._config.selection.topics, ends)
+        log_starts = self.list_offsets(ends, EARLIEST)
+        readable = (
+            log_starts if settings.tiered_storage else self.list_offsets(ends, EARLIEST_LOCAL)
+        )
+        cuts: Offsets = {}
+        if since_ms is not None:
+            cuttable = [
+                key
+                for key in readable.keys() & cuttable
+                # To look up a time before the local log, the broker would read tiered storage.
+                if readable[key] <= log_starts[key]
+                or self._begins_before(key, readable[key], ends[key], since_ms)
+            ]
+            for key, offset in self.list_offsets(cuttable, max(since_ms, 0)).items():
+                cuts[key] = ends[key] if offset < 0 else offset
+                if stable[key] < ends[key]:
+                    cuts[key] = min(cuts[key], stable[key] - CONTEXT_OFFSETS)
+        tasks = [
+            LogTask(
+                partition=partition,
+                broker=broker,
+                log_start_offset=min(log_starts[key], ends[key]),
+                readable_offset=min(max(log_starts[key], readable[key]), ends[key]),
+                start_offset=min(max(log_starts[key], readable[key], cuts.get(key, 0)), ends[key]),
+                noted_offset=ends[key],
+                end_offset=ends[key],
+                has_payloads=settings.payloads and key.topic not in INTERNAL_TOPICS,
+            )
+            for key, partition in self._partitions.items()
+            for broker in partition.replicas
+            if broker == partition.leader
+            or (settings.all_replicas and broker in partition.in_sync_replicas)
+        ]
+        return tasks, visit
+
+    def list_offsets(
+        self, keys: Iterable[TopicPartition], timestamp_ms: int, *, read_committed: bool = False
+    ) -> Offsets:
+        """Returns the offsets of those partitions whose leader answers in time. The others join `failures`."""
+        offsets: Offsets = {}
+        pending = self._partitions.keys() & keys
+        deadline = time.monotonic() + fetch_batches.PATIENCE_S
+        while pending:
+            for key, answer in self.ask_leaders(pending, timestamp_ms, read_committed).items():
+                if isinstance(answer, int):
+                    offsets[key] = answer
+                elif not answer.may_pass or time.monotonic() > deadline:
+                    self.failures.append(answer.to_failure(*key))
+                    del self._partitions[key]
+            pending = (pending - offsets.keys()) & self._partitions.keys()
+            if pending:
+                time.sleep(fetch_batches.RETRY_PAUSE_S)
+                self._refresh(pending)
+        return offsets
+
+    def ask_leaders(
+        self, keys: Iterable[TopicPartition], timestamp_ms: int, read_committed: bool = False
+    ) -> dict[TopicPartition, int | NotFetched]:
+        """Makes one attempt."""
+        by_leader: dict[int | None, list[Partition]] = defaultdict(list)
+        for key in sorted(self._partitions.keys() & keys):
+            by_leader[self._partitions[key].leader].append(self._partitions[key])
+        answers: dict[TopicPartition, int | NotFetched] = {}
+        for leader, partitions in by_leader.items():
+            failure = explain_error(NO_LEADER)
+            try:
+                if leader is not None:
+                    for key, answer in self._client.list_offsets(
+                        leader, partitions, timestamp_ms, read_committed=read_committed
+                    ).items():
+                        answers[key] = (
+                            explain_error(answer) if isinstance(answer, Refusal) else answer.offset
+                        )
+            except Unreachable as error:
+                failure = explain_error(error)
+            for partition in partitions:
+                answers.setdefault(partition.key, failure)
+        return answers
+
+    def estimate_bytes(self, logs: Sequence[LogCopy]) -> list[int] | None:
+        """Returns how much each log has left to fetch, or None without the right to ask for sizes."""
+        sizes: dict[int, Offsets] = {}
+        for broker in {log.task.broker for log in logs}:
+            try:
+                answer = self._client.read_log_sizes(broker)
+            except (Unreachable, UnsupportedRequest):
+                return None
+            if isinstance(answer, Refusal) or not answer:
+                return None
+            sizes[broker] = answer
+        local_starts = self.ask_leaders(self._partitions, EARLIEST_LOCAL)
+        estimates = []
+        for log in logs:
+            key, end = log.task.partition.key, log.task.end_offset
+            start = local_starts.get(key)
+            on_disk = end - (start if isinstance(start, int) else log.task.readable_offset)
+            size = sizes[log.task.broker].get(key, 0)
+            estimates.append(size * (end - log.next_offset) // max(on_disk, 1))
+        return estimates
+
+    def _is_wanted(self, topic: str) -> bool:
+        return topic in INTERNAL_TOPICS or fits(topic, self._config.selection.topics or "*")
+
+    def _may_cut(self, topic: str) -> bool:
+        """An old record of an internal topic may be the present state, and rules on records need all records."""
+        return (
+            self._config.selection.since_ms is not None
+            and topic not in INTERNAL_TOPICS
+            and not fits(topic, ",".join(self._config.gate.records.topics))
+        )
+
+    def _begins_before(self, key: TopicPartition, start: int, end: int, time_ms: int) -> bool:
+        reader = BatchReader(self._client, self._config.cluster.max_bytes_per_second)
+        with suppress(NotFetched):  # The fetch of the partition reports it.
+            for piece in reader.read(self._partitions[key], start, end):
+                return piece.batches[0].timestamp_ms < time_ms
+        return False
+
+    def _refresh(self, keys: Collection[TopicPartition]) -> None:
+        with suppress(Unreachable):  # The next attempt reports it.
+            current = self._client.read_metadata({key.topic for key in keys}).partitions
+            for key in current.keys() & keys:
+                if current[key].topic_id == self._partitions[key].topic_id:
+                    self._partitions[key] = current[key]

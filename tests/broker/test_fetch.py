@@ -1,0 +1,228 @@
+"""`fetch` and the audit of an address, on one broker with TLS, SASL and ACLs."""
+
+import os
+import pty
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+from kafka.protocol.admin import AlterClientQuotasRequest
+
+import kafka_transaction_audit as kta
+from jobs import cli
+from pipeline.api.testing import KafkaAudit
+from pipeline.cluster import fetch
+from pipeline.coverage_report import describe_detectors, find_unmet_needs, list_doubts
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from tests import harness
+from tests.broker.conftest import FAULTS, VERSION_PARAMS
+from tests.e2e.processes import ROOT, run_module
+from tests.lab.clients import start_producer
+from tests.lab.fetching import SECRET, list_alarms, run_fetch, write_batches
+from tests.lab.lab import wait_until
+from tests.lab.raw import RawProducer, check
+from tests.lab.secured import PASSWORD, run_secured
+
+pytestmark = [pytest.mark.broker, pytest.mark.slow]
+BULK_BATCHES = 200
+HANGS = {
+    ("late", "not_in_transaction"),
+    ("orphan", "orphan_producer"),
+    ("zombie", "epoch_mismatch"),
+}
+
+
+@pytest.fixture(scope="module", params=VERSION_PARAMS)
+def lab(request, tmp_path_factory):
+    settings = FAULTS | {"quota.window.num": 2, "auto.create.topics.enable": "true"}
+    folder = tmp_path_factory.mktemp("fetch")
+    with run_secured(request.param, folder / "lab", settings) as lab:
+        for _ in range(2):  # The second would fetch what the first had created.
+            assert run_fetch(folder / "empty", *_log_in(lab))["partitions"] == 0
+        write_batches(lab, lab.create_topic("bulk", 1), BULK_BATCHES)
+        lab.write_orphan(lab.create_topic("orphan", 1))
+        for topic in ("late", "zombie", "legal"):
+            producer = RawProducer(lab.routed, lab.create_topic(topic, 1), timeout_ms=900_000)
+            producer.add_and_produce(topic, 0)
+            lab.commit(producer)
+            if topic == "zombie":
+                RawProducer(lab.routed, topic)
+            (producer.add_and_produce if topic == "legal" else producer.produce)(topic, 0)
+        yield lab
+
+
+def _log_in(lab, listener="SASL_SSL", **login):
+    return lab.build_options(listener, lab.build_login(**login))
+
+
+def _list_hangs(findings):
+    return {(row[2], row[1]) for row in list_alarms(findings) if row[0] == "hanging_transaction"}
+
+
+def _find_files(folder, *texts):
+    files = (file for file in Path(folder).rglob("*") if file.is_file())
+    return [file.name for file in files if any(text in file.read_bytes() for text in texts)]
+
+
+def _commit(lab, topic, keys):
+    producer = start_producer(lab, f"writer-of-{topic}")
+    producer.begin_transaction()
+    for key in keys:
+        producer.produce(topic, SECRET, str(key), timestamp=1_800_000_000_000 + key)
+    producer.commit_transaction()
+
+
+def test_one_fetch_decides_every_hang_and_stores_no_payload(lab, tmp_path):
+    answer = run_fetch(tmp_path, *_log_in(lab))
+    assert answer["stored_bytes"] < answer["fetched_bytes"] / 100
+    assert _find_files(tmp_path, SECRET, PASSWORD.encode()) == []
+    audit = harness.read(tmp_path)
+    assert (_list_hangs(audit.findings), list_doubts(audit)) == (HANGS, [])
+    states = describe_detectors(audit, find_unmet_needs(audit))
+    assert states["visibility"].startswith("not attempted")
+    assert "only the brokers' disks" in states["damaged_log"]
+    assert run_fetch(tmp_path, *_log_in(lab))["fetched_bytes"] == 0
+
+
+def test_since_reaches_back_to_open_transactions(lab, tmp_path):
+    answer = run_fetch(tmp_path, *_log_in(lab), "--since", str(time.time_ns()))
+    assert f"bulk-0 before offset {16 * BULK_BATCHES}" in answer["notes"][1]
+    audit = harness.read(tmp_path)
+    assert (_list_hangs(audit.findings), list_doubts(audit)) == (HANGS, [])
+
+
+def test_deleted_and_recreated_topics_are_noticed(lab, tmp_path):
+    for topic in ("gone", "again"):
+        write_batches(lab, lab.create_topic(topic), 2)
+    run_fetch(tmp_path, *_log_in(lab))
+    for topic in ("gone", "again"):
+        lab.ask.delete(topic)
+    write_batches(lab, lab.create_topic("again", 1), 3)
+    assert "again-0: deleted and re-created" in run_fetch(tmp_path, *_log_in(lab))["notes"][1]
+    assert [folder.name for folder in tmp_path.glob("*/[ag]*-?")] == ["again-0"]
+
+
+@pytest.mark.parametrize("denied", ["Read", "Describe"])
+def test_missing_rights_are_named_and_the_rest_is_judged(lab, tmp_path, denied):
+    rules = ["allow Read topic *", "allow Describe id *", "allow Describe cluster kafka-cluster"]
+    run_fetch(tmp_path, *lab.create_user(*rules))
+    options = lab.create_user(*rules, *{"deny Read topic __*", f"deny {denied} topic __*"})
+    reason = run_fetch(tmp_path, *options, exit_code=3)["missing"][0]
+    assert f"{TXN_TOPIC} could not be fetched: the right Read" in reason
+    assert denied == "Read" or OFFSETS_TOPIC in reason
+    audit = harness.read(tmp_path)
+    assert reason in list_doubts(audit)
+    assert _list_hangs(audit.findings) == HANGS
+    assert find_unmet_needs(audit)["marker_audit"]
+
+
+@pytest.mark.parametrize("job", ["fetch", "audit"])
+def test_mistakes_are_one_line(lab, tmp_path, capsys, job):
+    def fail(*options):
+        code = cli.run([job, "--output", str(tmp_path), *options])
+        (line,) = capsys.readouterr().err.splitlines()
+        return f"{code} {line}"
+
+    assert "password" in fail(*_log_in(lab, password="wrong"))
+    assert lab.closed_address in fail(*lab.build_options("HIDDEN", {}))
+    assert "--bootstrap-server" in fail("--payloads")
+    assert "did you mean 'bulk'" in fail(*_log_in(lab), "--topics", "bulg")
+    assert "such as 50000000 or 50M" in fail(*_log_in(lab), "--max-bytes-per-second", "fast")
+    assert fail(*_log_in(lab), "--input", str(ROOT / "conf")).startswith("2 ")
+
+
+def test_a_killed_fetch_showed_its_progress_and_is_continued(lab, tmp_path):
+    options = [*_log_in(lab), "--topics", "bulk"]
+    command = [sys.executable, "-m", "jobs", "fetch", "--output", tmp_path, *options]
+    screen, terminal = pty.openpty()
+    with subprocess.Popen(
+        [*command, "--max-bytes-per-second", "100K"], cwd=ROOT, stderr=terminal
+    ) as process:
+        try:
+            wait_until(lambda: len(list(tmp_path.glob("*/bulk-0/*.headers"))) > 1)
+        finally:
+            process.kill()
+    shown = os.read(screen, 1 << 16).decode()
+    os.close(screen)
+    os.close(terminal)
+    assert "fetching about 3." in shown
+    assert " s left" in shown
+    assert "has not finished" in " ".join(list_doubts(harness.read(tmp_path)))
+    assert 2_000_000 < run_fetch(tmp_path, *options)["fetched_bytes"] < 16_000 * BULK_BATCHES
+    (bulk,) = harness.read(tmp_path).list_replayed("bulk")
+    assert (bulk.history_start_offset, bulk.log_end_offset) == (0, 16 * BULK_BATCHES)
+
+
+@pytest.mark.full
+def test_a_quota_slows_the_fetch_down_and_loses_nothing(lab, tmp_path):
+    quota = ([("client-id", "limited")], [("consumer_byte_rate", 400_000.0, False)])
+    check(lab.raw.ask(AlterClientQuotasRequest[0]([quota], False)).entries[0].error_code)
+    whole = run_fetch(tmp_path / "free", *_log_in(lab), "--payloads")
+    assert _find_files(tmp_path / "free", SECRET)
+    started = time.monotonic()
+    options = lab.build_options("SASL_SSL", lab.build_login() | {"client.id": "limited"})
+    assert run_fetch(tmp_path / "limited", *options)["fetched_bytes"] == whole["fetched_bytes"]
+    assert time.monotonic() - started > 4
+
+
+@pytest.mark.spark
+@pytest.mark.full
+def test_the_command_judges_contents_and_leaves_no_secret(lab, tmp_path):
+    lab.create_topic("doubled", 1)
+    for _ in range(2):
+        _commit(lab, "doubled", range(20))
+    (tmp_path / "audit.yaml").write_text("{deep: true, gate: {records: {unique: doubled}}}")
+    output = tmp_path / "output"
+    options = [*_log_in(lab), "--output", output, "--conf", tmp_path / "audit.yaml"]
+    options += ["--spark", "--conf", "spark.eventLog.enabled=true"]
+    options += ["--conf", f"spark.eventLog.dir={output}", "--conf", "spark.eventLog.compress=false"]
+    process = run_module("jobs", *options)
+    print(process.stdout)
+    assert process.returncode == 1, process.stderr
+    assert process.stderr.startswith("fetching about ")
+    assert "doubled: 20 keys occur twice" in process.stdout
+    assert (
+        f"kafka-transactions.sh --bootstrap-server {options[1]} --command-config" in process.stdout
+    )
+    findings = kta.open_run(output).findings.to_dict("records")
+    assert _list_hangs(findings) == HANGS
+    assert "doubled" in {row["topic"] for row in findings if row["code"] == "content_duplicate"}
+    assert _find_files(output, b"SparkListenerTaskEnd")
+    assert _find_files(output, SECRET, PASSWORD.encode()) == []
+    assert run_fetch(output / "fetched", *_log_in(lab))["fetched_bytes"] == 0
+
+
+@pytest.mark.spark
+@pytest.mark.parametrize("is_growing", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_the_fixture_finds_a_loss_unless_records_still_arrive(
+    lab, tmp_path, spark, monkeypatch, is_growing
+):
+    source, target = (lab.create_topic(f"{name}-{is_growing}") for name in ("orders", "invoices"))
+    _commit(lab, source, range(10))
+    _commit(lab, target, range(7))
+    if is_growing:
+        announce = fetch._announce_size
+        monkeypatch.setattr(
+            fetch, "_announce_size", lambda *values: _commit(lab, source, [10]) or announce(*values)
+        )
+    monkeypatch.setattr(fetch, "fetch_log", None)  # Only Spark's tasks still have it.
+    run = KafkaAudit(tmp_path)(
+        lab.cluster.bootstrap,
+        topics=[source, target],
+        same_keys={"from": source, "to": target},
+        settings={"redact": True},
+    )
+    assert run.verdict == ("unknown" if is_growing else "failed"), run
+    with pytest.raises(AssertionError, match=r"on\s+their\s+way" if is_growing else "3 keys"):
+        run.assert_passed()
+    assert _find_files(tmp_path, SECRET, b"writer-of", lab.cluster.bootstrap.encode()) == []
+    assert not list(tmp_path.rglob("*.headers"))
+
+
+def test_findings_equal_those_of_the_stopped_disk(lab, tmp_path):
+    run_fetch(tmp_path, *_log_in(lab))
+    lab.stop()
+    disk = harness.find(lab.cluster.brokers[0].folder / "data")
+    assert list_alarms(harness.find(tmp_path)) == list_alarms(disk)

@@ -1,0 +1,157 @@
+"""`fetch` from several brokers: planted hangs, load, leader changes, a death, an unclean election, tiered storage."""
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+
+import pytest
+from kafka import KafkaAdminClient
+from kafka.errors import ElectionNotNeededError
+
+from pipeline.cluster.client import Client
+from pipeline.cluster.connection import load_connection
+from pipeline.coverage_report import find_unmet_needs, list_doubts
+from pipeline.settings.config import Config
+from tests import harness
+from tests.broker import test_tiered
+from tests.broker.conftest import VERSIONS, run_lab
+from tests.lab import workload
+from tests.lab.fetching import list_alarms, run_fetch, write_batches
+from tests.lab.fleet import run_fleet
+from tests.lab.lab import wait_until
+from tests.score import is_alarm
+
+pytestmark = [
+    pytest.mark.broker,
+    pytest.mark.slow,
+    pytest.mark.full,
+    pytest.mark.parametrize("version", VERSIONS),
+]
+start_lab = contextmanager(run_lab)
+PREFERRED, UNCLEAN = 0, 1
+
+
+def _read_partitions(lab):
+    with Client(load_connection(lab.cluster.bootstrap)) as client:
+        return client.read_metadata().partitions
+
+
+def _elect(lab, kind):
+    with (
+        closing(KafkaAdminClient(bootstrap_servers=lab.cluster.bootstrap)) as admin,
+        suppress(ElectionNotNeededError),
+    ):
+        admin.elect_leaders(kind)
+
+
+def _audit_without_alarm(copy):
+    audit = harness.read(copy)
+    assert [row["title"] for row in audit.findings if is_alarm(row)] == []
+    return audit
+
+
+def test_a_fetch_finds_what_the_disks_of_a_fleet_show(version, tmp_path):
+    with run_fleet(version, tmp_path / "fleet") as fleet:
+        address = ("--bootstrap-server", fleet.cluster.bootstrap)
+        run_fetch(tmp_path / "since", *address, "--since", str(time.time_ns()))
+        time.sleep(32)  # The disks of running brokers prove nothing about their last half minute.
+        run_fetch(tmp_path / "whole", *address)
+        started_ms = fleet.copy(tmp_path / "disks")
+    for name in ("since", "whole"):
+        audit = harness.read(tmp_path / name)
+        hangs = {
+            (row["topic"], row["partition"], row["first_offset"])
+            for row in audit.findings
+            if row["code"] == "hanging_transaction" and row["severity"] != "info"
+        }
+        assert (hangs, list_doubts(audit)) == ({hang.place for hang in fleet.hangs.values()}, [])
+    disks = harness.find(tmp_path / "disks", Config(copy_started_ms=started_ms))
+    assert list_alarms(audit.findings) == list_alarms(disks)
+
+
+def test_load_leader_changes_and_a_dying_broker(version, tmp_path):
+    settings = {"auto.leader.rebalance.enable": "false", "log.cleaner.backoff.ms": 1000}
+    with (
+        start_lab(version, tmp_path / "lab", settings, nodes=3) as lab,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        copy, address = tmp_path / "copy", ("--bootstrap-server", lab.cluster.bootstrap)
+        lab.create_topic("bulk", 3)
+        for topic, topic_settings in zip(workload.TOPICS, ({}, workload.COMPACTED)):
+            lab.create_topic(topic, workload.PARTITIONS, **topic_settings)
+
+        def change_leaders():
+            logs = _read_partitions(lab).values()
+            lab.ask.reassign({log.key: [*log.replicas[1:], log.replicas[0]] for log in logs})
+            _elect(lab, PREFERRED)
+
+        workers = workload.make_workers(lab.cluster, seed=1)
+        for worker in workers:
+            worker.start()
+        try:
+            wait_until(lambda: all(worker.counts["commit"] for worker in workers))
+            for night, disturb in enumerate(
+                (change_leaders, change_leaders, lab.cluster.brokers[2].kill), 1
+            ):
+                write_batches(lab, "bulk", 150, partitions=3)
+                started = time.time()
+                fetching = pool.submit(run_fetch, copy, *address, "--max-bytes-per-second", "300K")
+                wait_until(
+                    lambda since=started: any(
+                        file.stat().st_mtime > since for file in copy.glob("*/copy.json")
+                    )
+                )
+                time.sleep(1)
+                assert not fetching.done()
+                disturb()
+                assert fetching.result()["fetched_bytes"] < 2 * 150 * 16_000
+                bulk = _audit_without_alarm(copy).list_replayed("bulk")
+                assert [(log.history_start_offset, log.log_end_offset) for log in bulk] == [
+                    (0, 800 * night)
+                ] * 3
+            run_fetch(copy, *address, "--all-replicas")
+            assert find_unmet_needs(_audit_without_alarm(copy))["replica_divergence"] is None
+        finally:
+            for worker in workers:
+                worker.end()
+
+
+def test_an_unclean_election_is_noticed(version, tmp_path):
+    with start_lab(version, tmp_path / "lab", {"min.insync.replicas": 1}, nodes=3) as lab:
+        copy, address = tmp_path / "copy", ("--bootstrap-server", lab.cluster.bootstrap)
+        _, leader, follower = lab.cluster.brokers
+        key = lab.create_placed_topic("orders", [leader.node]), 0
+        lab.ask.reassign({key: [leader.node, follower.node]})
+        lab.wait_for_reassignments()
+        write_batches(lab, "orders", 2)
+        follower.kill()
+        wait_until(lambda: _read_partitions(lab)[key].in_sync_replicas == (leader.node,))
+        write_batches(lab, "orders", 2)
+        run_fetch(copy, *address)
+        leader.kill()
+        follower.start()
+        wait_until(lambda: _read_partitions(lab)[key].leader is None)
+        missing = run_fetch(copy, *address, exit_code=3)["missing"]
+        assert "orders-0 could not be fetched: there is no leader" in missing
+        lab.cluster.wait()
+        _elect(lab, UNCLEAN)
+        write_batches(lab, "orders", 3)
+        assert "orders-0: truncated" in run_fetch(copy, *address)["notes"][1]
+        assert [log.log_end_offset for log in _audit_without_alarm(copy).replicas] == [5 * 16]
+
+
+def test_tiered_storage_is_read_only_when_asked(version, tmp_path):
+    settings = test_tiered._build_settings(version, tmp_path / "remote")
+    with start_lab(version, tmp_path / "lab", settings) as lab:
+        options = ("--bootstrap-server", lab.cluster.bootstrap, "--topics", "tiered")
+        write_batches(lab, lab.create_topic("tiered", 1, **test_tiered.TIERED), 3)
+        wait_until(lambda: lab.ask.fetch_starts("tiered", 0).local_log == 48)
+        for since in ((), ("--since", "0")):
+            answer = run_fetch(tmp_path / "copy", *options, *since)
+            assert answer["notes"][1:] == [
+                "left out without --tiered-storage: tiered-0 before offset 48"
+            ]
+            assert answer["fetched_bytes"] == 0
+        run_fetch(tmp_path / "copy", *options, "--tiered-storage")
+        (log,) = _audit_without_alarm(tmp_path / "copy").replicas
+        assert (log.history_start_offset, log.log_end_offset) == (0, 48)

@@ -1,0 +1,141 @@
+"""Serves logs from memory in place of a `Client`, for histories that a test cannot wait for on real brokers."""
+
+import base64
+import uuid
+from dataclasses import dataclass, field
+from unittest import mock
+
+from pipeline.cluster import fetch, fetch_batches, fetch_plan
+from pipeline.cluster.connection import load_connection
+from pipeline.cluster.fetch_batches import split_batches
+from pipeline.cluster.messages import (
+    EARLIEST,
+    EARLIEST_LOCAL,
+    LATEST,
+    EpochOffset,
+    Fetched,
+    Metadata,
+    Partition,
+    Refusal,
+    TopicPartition,
+)
+from pipeline.settings.config import load
+from pipeline.storage.files import read_bounded
+from pipeline.wire.sidecars.visit_file import Visit
+from schemas.codes import INTERNAL_TOPICS, METADATA_TOPIC
+
+
+@dataclass
+class Log:
+    """`batches` holds each batch's identity and bytes."""
+
+    leader: int | None = 1
+    topic_id: uuid.UUID | None = None
+    start: int = 0
+    local_start: int = 0
+    stable: int | None = None
+    batches: list = field(default_factory=list)
+
+    @property
+    def end(self):
+        return max(self.batches[-1][0].last_offset + 1 if self.batches else 0, self.start)
+
+    def append(self, data):
+        start = 0
+        for batch, end in split_batches(data):
+            self.batches.append((batch, data[start:end]))
+            start = end
+        return self
+
+
+class Served(dict):
+    """Logs by topic and partition. The visit sees nothing, so the fetched batches alone decide."""
+
+    connection = load_connection("never-dialled.invalid:1")
+    cluster_id = "served"
+    answer_bytes = 1 << 20
+
+    def before_fetch(self, key, offset):
+        """A test replaces this to change the cluster in mid-fetch."""
+
+    def fetch_into(self, root, **settings):
+        config = load(None, {name.replace("__", "."): settings[name] for name in settings})
+        visit = Visit(self.cluster_id, tuple(self.read_metadata().brokers))
+        with (
+            mock.patch.multiple(fetch, connect=lambda _: self, Client=lambda *_: self, QUIET_S=0),
+            mock.patch.multiple(fetch_batches, PATIENCE_S=0.05, RETRY_PAUSE_S=0.01),
+            mock.patch.object(fetch_plan, "visit_cluster", return_value=visit),
+            mock.patch("os.fsync"),
+        ):
+            return fetch.fetch_cluster(config, str(root))
+
+    def __enter__(self):
+        return self
+
+    def close(self, *_):
+        pass
+
+    __exit__ = close
+
+    def read_metadata(self, topics=()):
+        partitions = {
+            TopicPartition(*key): Partition(*key, log.topic_id, log.leader, 0, (log.leader,), ())
+            for key, log in self.items()
+        }
+        brokers = dict.fromkeys({log.leader for log in self.values()} - {None})
+        unknown = set(topics) - {topic for topic, _ in self}
+        refusals = dict.fromkeys(unknown, Refusal("UNKNOWN_TOPIC_OR_PARTITION", True))
+        return Metadata(self.cluster_id, brokers, partitions, refusals)
+
+    def read_log_sizes(self, broker):
+        return {key: sum(len(data) for _, data in log.batches) for key, log in self.items()}
+
+    def list_offsets(self, broker, partitions, time_ms, read_committed=False, any_replica=False):
+        def find(log):
+            end = log.stable if read_committed and log.stable is not None else log.end
+            special = {LATEST: end, EARLIEST: log.start, EARLIEST_LOCAL: log.local_start}
+            later = (batch.base_offset for batch, _ in log.batches if batch.timestamp_ms >= time_ms)
+            return special.get(time_ms, next(later, -1))
+
+        return {row.key: EpochOffset(find(self[row.key]), 0) for row in partitions}
+
+    def fetch(self, broker, offsets, max_bytes, partition_max_bytes):
+        ((partition, offset),) = offsets.items()
+        self.before_fetch(partition.key, offset)
+        log = self[partition.key]
+        if broker != log.leader:
+            return {partition.key: Refusal("NOT_LEADER_OR_FOLLOWER", True)}
+        if not log.start <= offset <= log.end:
+            return {partition.key: Refusal("OFFSET_OUT_OF_RANGE", False)}
+        rest = [data for batch, data in log.batches if batch.last_offset >= offset] or [b""]
+        records = b"".join(rest)[: max(min(max_bytes, self.answer_bytes), len(rest[0]))]
+        return {partition.key: Fetched(records, log.start, log.end, log.end)}
+
+
+def serve_disks(audit):
+    """Serves the replayed replicas of a `harness.Audit`."""
+    served = Served()
+    served.cluster_id = audit.plan.cluster_id
+    for log_dir in audit.plan.log_dirs:
+        for key, high_watermark in log_dir.high_watermarks.items():
+            if key[0] in INTERNAL_TOPICS:  # Recordings leave out empty partitions.
+                served[key] = Log(None if high_watermark else log_dir.broker_id)
+    for replica in audit.replicas:
+        if not replica.is_replayed or replica.topic == METADATA_TOPIC:
+            continue
+        files = [file for file in audit.plan.files if file.replica_id == replica.replica_id]
+        segments = sorted((file.base_offset, file.path) for file in files if file.kind == "log")
+        log = served[replica.topic, replica.partition] = Log(replica.broker_id)
+        log.local_start = segments[0][0]
+        log.start = (
+            log.local_start if replica.log_start_offset is None else replica.log_start_offset
+        )
+        if replica.topic_id:
+            log.topic_id = uuid.UUID(bytes=base64.urlsafe_b64decode(replica.topic_id + "=="))
+        for _, path in segments:
+            log.append(read_bounded(path))
+        opened = [
+            row for row in audit.runs if row["is_open"] and row["replica_id"] == replica.replica_id
+        ]
+        log.stable = min((row["first_offset"] or 0 for row in opened), default=None)
+    return served
