@@ -54,6 +54,7 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
     folders |= {"pipeline/bundled/conf": CONF, "pipeline/bundled/sample/logs": SAMPLE / "logs"}
     folders |= {f"pipeline/bundled/{name}/logs": SAMPLES[name] for name in ("aborted", "groups")}
     folders["pipeline/bundled/notebooks"] = NOTEBOOKS
+    folders["pytest_kafka_audit"] = ROOT / "pipeline" / "api" / "pytest_plugin"
     expected = {
         f"{name}/{file.relative_to(folder)}"
         for name, folder in folders.items()
@@ -63,6 +64,17 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
     with ZipFile(wheel) as archive:
         packed = {name for name in archive.namelist() if ".dist-info/" not in name}
     assert packed == expected | {"pipeline/bundled/sample/expect.json"}
+
+
+def test_the_fixture_costs_nothing_where_it_is_not_used(command: Path, tmp_path: Path) -> None:
+    (tmp_path / "pipeline.py").write_text("raise SystemExit('the own module of a project')")
+    (tmp_path / "test_other.py").write_text(
+        "import sys\ndef test():\n"
+        "    assert not {'pipeline', 'pyspark', 'pandas', 'pyarrow', 'kafka'} & sys.modules.keys()"
+    )
+    pytest_command = (command.with_name("python"), "-m", "pytest")
+    assert "1 passed" in _run(tmp_path, *pytest_command)
+    assert "kafka_audit [session scope]" in _run(tmp_path, *pytest_command, "--fixtures")
 
 
 def test_help_explain_and_doctor_name_the_installed_command(command: Path, tmp_path: Path) -> None:

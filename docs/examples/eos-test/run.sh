@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Starts a broker, runs the test against it, stops it, audits its log.
+# Starts a broker, and runs the test against it.
 set -euo pipefail
 here="$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd)"
 audit="${AUDIT:-$here/../../..}"
 python="${PYTHON:-python3}"
 work="${WORK:-$here/build}"
 mkdir -p "$work"
-# Every run makes a new cluster, and an output belongs to one cluster.
+# Every run makes a new cluster.
 rm -rf "$work/broker-logs" "$work/audit"
 
 jars="${KAFKA_JARS:-}"
@@ -31,7 +31,7 @@ controller="$(free_port)"
     -c "$work/server.properties" >"$work/broker.txt"
 "${kafka[@]}" kafka.Kafka "$work/server.properties" >>"$work/broker.txt" 2>&1 &
 broker=$!
-trap 'kill "$broker" 2>/dev/null || true' EXIT
+trap 'kill "$broker" 2>/dev/null && wait "$broker" || true' EXIT
 
 for ((second = 0; second < 60; second++)); do
     "$python" -c 'import socket, sys; socket.create_connection(("127.0.0.1", int(sys.argv[1])), 1)' "$port" 2>/dev/null && break
@@ -39,16 +39,8 @@ for ((second = 0; second < 60; second++)); do
     sleep 1
 done
 
-tested=0
-(cd "$here" && BOOTSTRAP="127.0.0.1:$port" "$python" -m pytest test_orders.py) || tested=$?
-
-# What is absent in the log of a broker that was stopped is absent; of a running one it might come yet.
-kill "$broker"
-wait "$broker" || true
-
-gate=0
-"$audit/spark-submit.sh" --input "$work/broker-logs" --output "$work/audit" --conf "$here/audit.yaml" || gate=$?
-summary=("$work"/audit/runs/*/summary.md)
-[[ ! -f "${summary[0]}" ]] || cat "${summary[0]}"    # 2 and 4 may leave none
-((tested == 0)) && exit "$gate"
-exit "$tested"
+if ! "$python" -c 'import pytest_kafka_audit' 2>/dev/null; then    # not installed: take it from the checkout
+    PYTHONPATH="$(cd -- "$audit" && pwd)"
+    export PYTHONPATH PYTEST_PLUGINS=pipeline.api.pytest_plugin
+fi
+BOOTSTRAP="127.0.0.1:$port" "$python" -m pytest "$here/test_orders.py" --kafka-audit-output="$work/audit"

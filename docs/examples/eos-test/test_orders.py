@@ -54,7 +54,7 @@ def wait_for_no_lag() -> None:
     group.close()
 
 
-def test_all_orders_are_processed() -> None:
+def test_each_order_gets_one_invoice(kafka_audit) -> None:
     place_orders()
     for step in ("written", "committed"):
         instance = start_instance(step)
@@ -63,3 +63,9 @@ def test_all_orders_are_processed() -> None:
     instance = start_instance(None)
     wait_for_no_lag()
     instance.kill()
+    kafka_audit(
+        BOOTSTRAP,
+        unique=INVOICES,
+        same_keys={"from": ORDERS, "to": INVOICES},
+        counts={ORDERS: ORDER_COUNT},
+    ).assert_passed()
