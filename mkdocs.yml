@@ -29,6 +29,8 @@ validation:
 nav:
   - Start: index.md
   - Installing: install.md
+  - Who blocks my consumers: blocked.md
+  - Connecting: connecting.md
   - Concepts: concepts.md
   - A running cluster: fetch.md
   - Taking a copy: copying.md

@@ -11,6 +11,7 @@ import click
 from jobs import doctor, explain, set_up
 from jobs import run as job
 from jobs.options import (
+    BLOCKED,
     COMMON,
     CONNECTION,
     COPY,
@@ -156,6 +157,27 @@ def _fetch(conf: str | None, style: str, wait: float, **values: Any) -> int:
 for _option in reversed(CONNECTION + FETCH_ALONE + FETCHING + JOB):
     _option(_fetch)
 cli.command("fetch")(_fetch)
+
+
+def _ask_blocked(conf: str | None, style: str, **values: Any) -> int:
+    """Ask a running cluster who blocks its consumers.
+
+    It names hanging transactions and says whether you may abort them. It only reads, and needs no Spark.
+
+    Exit codes: 0 nothing hangs, 1 something hangs, 2 wrong usage, 3 could not tell, 4 could not connect.
+    """
+    config = job.load_config(_name_settings(values), conf)
+    if config.cluster.bootstrap_server is None:
+        raise click.UsageError("blocked needs --bootstrap-server HOST:PORT")
+
+    from jobs import blocked  # It imports Arrow, which --help should not wait for.
+
+    return blocked.run(config, style)
+
+
+for _option in reversed(BLOCKED):
+    _option(_ask_blocked)
+cli.command("blocked")(_ask_blocked)
 
 
 @cli.command("doctor")

@@ -221,19 +221,21 @@ PAGE: Options = (
     ),
 )
 
+_NOW = click.option("--now", "now_ms", type=Time(), help="Use this time instead of the clock.")
+
 RUN: Options = (
     click.option(
         "--output",
         metavar="DIR",
         help="Folder or s3://BUCKET/FOLDER for tables and files.  [default: ./audit-output]",
     ),
-    click.option("--now", "now_ms", type=Time(), help="Use this time instead of the clock."),
+    _NOW,
     click.option(
         "--run-id", metavar="ID", help="Name of the run. An audit replaces a run of that name."
     ),
 )
 
-JOB: Options = (
+_SETTINGS_AND_FORMAT: Options = (
     click.option("--conf", metavar="FILE", help="A file of settings.  [default: conf/audit.yaml]"),
     click.option(
         "--format",
@@ -242,6 +244,10 @@ JOB: Options = (
         default="text",
         help="The format of the printed result.",
     ),
+)
+
+JOB: Options = (
+    *_SETTINGS_AND_FORMAT,
     click.option(
         "--wait",
         type=click.FloatRange(min=0),
@@ -252,3 +258,10 @@ JOB: Options = (
 )
 
 COMMON = RUN + JOB
+
+BLOCKED: Options = (
+    *CONNECTION,
+    _make_filter("--topics", "topics", "Ask only about these topics, separated by commas."),
+    *_SETTINGS_AND_FORMAT,
+    _NOW,
+)

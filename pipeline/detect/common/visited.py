@@ -21,10 +21,12 @@ def build_row(txn: OpenTransaction, visit: Visit, config: Config, copy: int = 0)
     """Returns a row of `silver.partition_txn` with the texts of `add_deadlines`, as far as a visit shows it."""
     result = judge_visited(txn, visit.transaction_version)
     times = get_times(txn) if result.judgement == "open" else None
+    is_deleted = txn.first_offset < txn.log_start_offset == txn.high_watermark
     row: Row = {
         **asdict(txn),
         **result._asdict(),
-        **dict.fromkeys(("batch_count", "record_count", "before_ms", "after_ms", "step")),
+        **dict.fromkeys(("batch_count", "record_count"), 0 if is_deleted else None),
+        **dict.fromkeys(("before_ms", "after_ms", "step")),
         "copy": copy,
         "transactional_id": txn.owner.transactional_id if txn.owner else None,
         "max_epoch": txn.producer_epoch,

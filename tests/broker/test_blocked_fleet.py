@@ -1,0 +1,105 @@
+"""`blocked` on three brokers: every planted hang, and no alarm under load, leader changes and dying brokers."""
+
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+
+import pytest
+from kafka import KafkaAdminClient
+from kafka.errors import ElectionNotNeededError
+
+from pipeline.cluster.client import Client
+from pipeline.cluster.connection import load_connection
+from pipeline.wire.log_dir import partition_for
+from schemas.codes import TXN_TOPIC
+from tests.broker.conftest import VERSIONS, run_lab
+from tests.lab import workload
+from tests.lab.blocked import ask_blocked, select_hangs
+from tests.lab.fleet import run_fleet
+from tests.lab.lab import COORDINATORS, wait_until
+from tests.lab.raw import RawProducer
+
+pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
+LEADER_CHANGES = 8
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_one_visit_finds_every_hang(version, tmp_path):
+    with run_fleet(version, tmp_path / "fleet") as fleet:
+        options = ("--bootstrap-server", fleet.cluster.bootstrap)
+        answer = ask_blocked(*options)
+        planted = {hang.place for hang in fleet.hangs.values()}
+        assert (select_hangs(answer["findings"]).keys(), len(planted)) == (planted, 15)
+        assert answer["could_not_judge"] == []
+        legal = {
+            (txn["topic"], txn["partition"], txn["first_offset"])
+            for txn in answer["open_transactions"]
+            if txn["judgement"] == "open" and txn["deadline_ms"]
+        }
+        assert legal >= {twin.place for twin in fleet.legal.values()}
+        groups = {row["group_id"]: row["severity"] for row in answer["findings"] if row["group_id"]}
+        assert groups == {"billing": "critical", "ledger": "info"}
+        assert ask_blocked(*options, "--topics", "legal-*")["verdict"] == "passed"
+        consumed = ask_blocked(*options, "--topics", "archive")["findings"]
+        assert list(select_hangs(consumed)) == [fleet.hangs["offsets"].place]
+
+
+@pytest.fixture(params=VERSIONS)
+def lab(request, tmp_path):
+    settings = {"auto.leader.rebalance.enable": "false", "transaction.state.log.min.isr": 1}
+    yield from run_lab(request.param, tmp_path / "lab", settings, nodes=3)
+
+
+def _read_partitions(lab):
+    with Client(load_connection(lab.cluster.bootstrap)) as client:
+        return client.read_metadata().partitions
+
+
+def _change_leaders(lab):
+    with closing(KafkaAdminClient(bootstrap_servers=lab.cluster.bootstrap)) as admin:
+        for _ in range(LEADER_CHANGES):
+            time.sleep(4)
+            logs = _read_partitions(lab).values()
+            lab.ask.reassign({log.key: [*log.replicas[1:], log.replicas[0]] for log in logs})
+            with suppress(ElectionNotNeededError):
+                admin.elect_leaders(0)
+
+
+def test_no_alarm_under_load_leader_changes_and_a_dying_coordinator(lab):
+    for topic in workload.TOPICS:
+        lab.create_topic(topic, workload.PARTITIONS)
+    lab.create_placed_topic("patient", [1])
+    RawProducer(lab.routed, "patient", timeout_ms=900_000).add_and_produce("patient", 0)
+    counts = Counter()
+
+    def visit(*options):
+        answer = ask_blocked("--bootstrap-server", lab.cluster.bootstrap, *options)
+        assert [row for row in answer["findings"] if row["severity"] != "info"] == []
+        counts.update({answer["verdict"]: 1, "sightings": len(answer["open_transactions"])})
+        return answer
+
+    workers = workload.make_workers(lab.cluster, seed=1)
+    for worker in workers:
+        worker.start()
+    try:
+        with ThreadPoolExecutor(1) as pool:
+            changes = pool.submit(_change_leaders, lab)
+            while not changes.done():
+                visit()
+            changes.result()
+    finally:
+        workload.finish(workers)
+    print(counts, sum((worker.counts for worker in workers), Counter()))
+    assert counts["sightings"] > counts["passed"] > 5 * counts["unknown"]
+    coordinator = TXN_TOPIC, partition_for("patient", COORDINATORS)
+    assert _read_partitions(lab)[coordinator].leader_epoch >= LEADER_CHANGES / 2
+
+    lab.ask.reassign({coordinator: [3]})
+    wait_until(lambda: _read_partitions(lab)[coordinator].replicas == (3,))
+    lab.cluster.brokers[2].kill()
+    assert visit("--topics", "patient")["verdict"] == "unknown"
+    wait_until(lambda: _read_partitions(lab)[coordinator].leader is None)
+    assert "no live coordinator" in visit("--topics", "patient")["could_not_judge"][0]
+    lab.start()
+    wait_until(lambda: visit("--topics", "patient")["verdict"] == "passed")
