@@ -325,8 +325,7 @@ def _collect_summary_facts(
         "cluster_id": current_run.plan.cluster_id,
         "could_not_judge": coverage.list_doubts(replayed),
         "detectors": coverage.describe_detectors(replayed, unmet_needs),
-        "coverage": coverage.summarise_coverage(replayed)
-        | _find_missing_brokers(current_run, earlier),
+        "coverage": _add_lost_brokers(coverage.summarise_coverage(replayed), current_run, earlier),
         "configuration": current_run.config.fingerprint(),
         "application_pattern": current_run.config.health.application_pattern,
         "input": {
@@ -341,18 +340,21 @@ def _collect_summary_facts(
     }
 
 
-def _find_missing_brokers(current_run: Run, earlier: list[dict[str, Any]]) -> dict[str, Any]:
-    """Finds the brokers that this run lacks, compared with the last run that read a log."""
+def _add_lost_brokers(
+    read: dict[str, Any], current_run: Run, earlier: list[dict[str, Any]]
+) -> dict[str, Any]:
+    """Adds the brokers that the last run with logs had to those that the metadata log shows to be missing."""
     brokers = {log_dir.broker_id for log_dir in current_run.plan.log_dirs}
     for row in reversed(earlier):
         earlier_coverage = json.loads(row["summary"])["coverage"]
         if earlier_coverage["replicas"]:
-            missing = sorted(set(earlier_coverage["brokers"]) - brokers)
-            return {
-                "missing_brokers": missing,
-                "missing_since_run": row["run_id"] if missing else None,
+            lost = set(earlier_coverage["brokers"]) - brokers
+            missing = lost.union(read["missing_brokers"])
+            return read | {
+                "missing_brokers": sorted(missing),
+                "missing_since_run": row["run_id"] if lost and lost == missing else None,
             }
-    return {"missing_brokers": [], "missing_since_run": None}
+    return read | {"missing_since_run": None}
 
 
 def _summarise_timing(laps: dict[str, float], started: float, config: Config) -> dict[str, Any]:

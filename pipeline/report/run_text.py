@@ -26,6 +26,11 @@ from schemas.gold import SEVERITIES
 REPORTED_ELSEWHERE = ("gate.findings", "gate.coverage")
 """The evidence of these expectations is the list of findings, and the list of what could not be judged."""
 _NOT_READ = (
+    (
+        "missing_partitions",
+        "missing_partitions_named",
+        "partitions that only __cluster_metadata names",
+    ),
     ("remote_partitions", "remote_history", "older history in remote storage (tiered storage)"),
     ("short_logs", "short_logs_named", "what was written or deleted while the copy was taken"),
 )
@@ -107,9 +112,10 @@ def _list_limits(summary: Row) -> Iterator[str]:
         scope = f"is about {judged}" if judged else "also covers the others"
         yield f"only findings of {shown} are shown; the verdict {scope}"
     if brokers := summary["coverage"].get("missing_brokers"):
+        run_id = summary["coverage"]["missing_since_run"]
         yield (
             f"{_name_brokers(brokers)} {plural(len(brokers), 'is', 'are')} not in this copy, but "
-            f"{plural(len(brokers), 'was', 'were')} in run {summary['coverage']['missing_since_run']}"
+            f"{plural(len(brokers), 'was', 'were')} in {f'run {run_id}' if run_id else 'the cluster'}"
         )
     yield from (f"the gate's {rule}" for rule in summary["gate"].get("idle_rules", ()))
 

@@ -22,7 +22,6 @@ class Need(Enum):
     SEGMENTS = "segments"
     TRANSACTION_STATE = "transaction_state"
     CONSUMER_OFFSETS = "consumer_offsets"
-    TWO_REPLICAS = "two_replicas"
     DEEP = "deep"
 
 
