@@ -67,6 +67,12 @@ REPLICA = Table(
         Column(
             "is_damaged", "boolean", "Bytes other than a torn or zeroed tail could not be read."
         ),
+        Column(
+            "is_current",
+            "boolean",
+            "A copied replica of the partition is shown to have been in sync.",
+            True,
+        ),
     ),
     ("replica_id",),
 )

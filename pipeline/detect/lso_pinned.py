@@ -22,6 +22,7 @@ from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite, pick
+from pipeline.detect.common.left_behind import find_left_behind
 from pipeline.detect.common.open_transactions import (
     ENDS_WITH_MARKER,
     add_deadlines,
@@ -71,7 +72,14 @@ def find(facts: Facts) -> Iterator[Finding]:
     if not rows:
         return
     rows.sort(key=itemgetter("first_offset"))
-    by_replica = group_rows(add_deadlines(facts, rows), "replica_id")
+    rows = add_deadlines(facts, rows)
+    left_behind = find_left_behind(
+        facts.list_readers, {row["transactional_id"] for row in rows if row["rescue"]}
+    )
+    for row in rows:
+        if row["rescue"] and (overtaken := left_behind.get((row["copy"], row["transactional_id"]))):
+            row["rescue"] = overtaken.advise()
+    by_replica = group_rows(rows, "replica_id")
     # DeleteRecords or retention may have passed the beginning of the transaction.
     segments = group_rows(facts.segments, "replica_id")
     stable_offsets = {

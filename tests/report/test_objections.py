@@ -37,6 +37,8 @@ def _ask(root, rows, question, findings=(), doubts=()):
         ({}, "CLEAR", "lag 2; left: 1 readable record, 1 marker"),
         ({"committed_offset": {"committed_offset": 1}}, "CLEAR", "offset 1 is a COMMIT marker"),
         ({"partition_history": {"marker_type": 0}}, "CLEAR", "only markers or aborted records"),
+        ({"replica": {"is_current": False}}, "UNKNOWN", "current replica"),
+        ({"segment": {"base_offset": 1}, "partition_history": OPEN}, "BLOCKED", "cannot pass offset 1"),
         ({"replica": {"log_start_offset": 1}}, "REMOVED", "1 offset (0 to 0)"),
         ({"segment": {"base_offset": 1}}, "REMOVED", "unless older segments were left out"),
         ({"segment": {"base_offset": 1}, "replica": {"local_log_start_offset": 1}}, "UNKNOWN", "tiered"),

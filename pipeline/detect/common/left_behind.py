@@ -43,16 +43,14 @@ class LeftBehind(NamedTuple):
                 f"{_TOOL} describe --transactional-id={name}",
             ),
             (
-                "Only then fence the id, by initTransactions of any producer or with the tools of Kafka 4.1 or later:",
+                "only then fence the id, by initTransactions of any producer or with the tools of Kafka 4.1 or later:",
                 f"{_TOOL} forceTerminateTransaction --transactionalId={name}",
             ),
         ]
 
     def advise(self) -> str:
         """Returns the advice of a finding."""
-        return " ".join(
-            [LEFT_BEHIND, *(f"{text} {command}." for text, command in self.list_steps())]
-        )
+        return f"{LEFT_BEHIND} " + "; ".join(map(" ".join, self.list_steps()))
 
 
 def find_left_behind(

@@ -140,6 +140,11 @@ class CopyTables:
             segments[row["replica_id"]].append(row)
         return segments
 
+    def find_start(self, replica: Row) -> int:
+        """Returns where a copied log starts. The checkpoint lists only a start inside the first segment."""
+        bases = (row["base_offset"] for row in self.segments[replica["replica_id"]])
+        return int(max(replica["log_start_offset"] or 0, min(bases, default=0)))
+
     @cached_property
     def pending_commits(self) -> list[Row]:
         """The offset commits that wait for a marker."""
@@ -183,7 +188,7 @@ class CopyTables:
         for row in self.open_transactions:
             key = row["topic"], row["partition"]
             if key in self.partitions and key not in blockers:
-                log_start = self.partitions[key]["log_start_offset"] or 0
+                log_start = self.find_start(self.partitions[key])
                 blockers[key] = row | {"last_stable_offset": max(row["first_offset"], log_start)}
         return blockers
 

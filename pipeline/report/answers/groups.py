@@ -173,7 +173,7 @@ def _list_doubts(
     ]:
         yield Line(
             "UNKNOWN",
-            f"Group {group} depends on {join_some(unread)}, which the copy lacks in whole or in part.",
+            f"Group {group} depends on {join_some(unread)}, of which the copy has no whole, current replica.",
         )
     if undecided:
         yield Line(
@@ -195,8 +195,7 @@ def _check_position(copy: CopyTables, group: str, position: _Position) -> Line |
     offset, replica, marker, left = position
     segments = copy.segments[replica["replica_id"]]
     log_start, end = replica["log_start_offset"], replica["log_end_offset"]
-    # The checkpoint lists a log's start only where it differs from the name of the first segment.
-    start = max(log_start or 0, min((row["base_offset"] for row in segments), default=0))
+    start = copy.find_start(replica)
     stands = f"Group {group} stands at offset {offset} of {name_partition(replica)}"
     reset = "auto.offset.reset decides where the group goes on."
     if offset < 0:

@@ -178,6 +178,8 @@ def describe_blockers(copy: CopyTables, blockers: Sequence[Row]) -> str:
 
 def is_partly_read(copy: CopyTables, replica: Row) -> bool:
     """Whether a part of the log that could hold an open transaction may be missing from the input."""
+    if replica["is_current"] is False:
+        return True
     # Retention and compaction explain the offsets that are missing below this one, but no later gap.
     expected_start = max(
         copy.first_offsets[replica["replica_id"]],
@@ -278,7 +280,7 @@ def _describe_state(
     if unread and not blockers:
         text = (
             f"No transaction is open in what was read of {name}, but all or a part of "
-            f"{join_some(unread)} is missing or unreadable."
+            f"{join_some(unread)} is missing or unreadable, or its replica may be out of sync."
         )
         lines.append(Line("UNKNOWN", text))
     lines += list_objections(copy, replicas)
