@@ -70,6 +70,12 @@ REPLICA = Table(
         Column(
             "is_current",
             "boolean",
+            "A copied replica of the partition is shown to have been in sync; null unless replayed.",
+            True,
+        ),
+        Column(
+            "is_current",
+            "boolean",
             "A copied replica of the partition is shown to have been in sync.",
             True,
         ),

@@ -19,6 +19,7 @@ from pipeline.coverage.clean_stops import (
 )
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
 from pipeline.inputs.inventory import LogDir, Plan, Replica
+from pipeline.replay.coverage import Coverage
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 
 STOPPED_TOGETHER_MS = 10_000
@@ -57,6 +58,7 @@ class ReplicaFacts(NamedTuple):
     frontier_ms: int | None
     is_complete: bool
     is_damaged: bool
+    is_current: bool | None = None
     is_end_missing: bool = False
     may_end_early: bool = False
     last_timestamp_ms: int | None = None
@@ -271,4 +273,14 @@ def set_frontiers(facts: list[ReplicaFacts], first_ms: dict[int, int | None]) ->
         if replica.topic == TXN_TOPIC and not replica.is_complete
         else replica
         for replica in facts
+    ]
+
+
+def set_current(facts: list[ReplicaFacts], coverage: Coverage) -> list[ReplicaFacts]:
+    """Sets `is_current` of the replayed replicas."""
+    return [
+        log._replace(is_current=coverage.partitions[log.copy, log.topic, log.partition].is_current)
+        if log.is_replayed
+        else log
+        for log in facts
     ]

@@ -39,6 +39,7 @@ from pipeline.detect.common.finding import Finding, cite_offsets, describe, pick
 from pipeline.detect.common.open_transactions import (
     HANGING,
     add_deadlines,
+    advise_deciding,
     contains_offset,
     rate_open_transaction,
 )
@@ -165,7 +166,7 @@ def describe_blocked(row: Row, transaction: Row) -> Finding:
         explanation="Producer {producer_id} committed offset {committed_offset} for group {group_id} inside a "
         "transaction that is still open{hangs}.{deadline} OffsetFetch with requireStable answers "
         "UNSTABLE_OFFSET_COMMIT until it ends.",
-        advice=_LEGAL if severity == "info" else _HANGS,
+        advice=(advise_deciding(transaction) or _LEGAL) if severity == "info" else _HANGS,
         refuted_by="the marker, in a file that was copied too early",
         places=[cite_offsets(row, "record_offset", "pending commit")],
         transactional_id=transaction.get("transactional_id"),

@@ -26,6 +26,7 @@ from pipeline.detect.common.left_behind import find_left_behind
 from pipeline.detect.common.open_transactions import (
     ENDS_WITH_MARKER,
     add_deadlines,
+    advise_deciding,
     rate_open_transaction,
 )
 from pipeline.silver.facts import Facts, Row, group_rows
@@ -184,16 +185,13 @@ def _describe_pin(facts: Facts, row: Row, lso: int) -> Finding:
         sentences.append(
             f"Tiered storage copies no segment that reaches offset {lso}: these stay on the broker's disk."
         )
-    wait = (
-        f"Do not abort. It may hang; to decide, {row['step']}. {_UNTIL}" if row["step"] else _WAIT
-    )
     return Finding(
         label="pinned",
         severity=severity,
         certainty=certainty,
         title=title,
         explanation=" ".join(sentences),
-        advice=(row["rescue"] or wait) if severity == "info" else END_IT,
+        advice=(row["rescue"] or advise_deciding(row) or _WAIT) if severity == "info" else END_IT,
         producer_epoch=row["max_epoch"],
         last_offset=replica.log_end_offset - 1,
         first_timestamp_ms=since_ms,

@@ -13,7 +13,7 @@ from pipeline.coverage.absent_coordinators import mark_absent_coordinators
 from pipeline.coverage.clean_stops import verify_clean_stops
 from pipeline.coverage.coordinator_times import read_coordinator_times
 from pipeline.coverage.earlier_copies import read_stored_ends
-from pipeline.coverage.replica_facts import collect_replica_facts, set_frontiers
+from pipeline.coverage.replica_facts import collect_replica_facts, set_current, set_frontiers
 from pipeline.ingest import bronze
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.manifest import find_copy_started_ms
@@ -86,13 +86,16 @@ def prepare_run(
     facts = set_frontiers(facts, first)
     before = read_stored_ends(output, earlier, facts)
     coverage = read_ranges.compute_coverage(plan, facts, newest, counts, config, longest_ms, before)
+    logged = {copy for copy, log in plan.histories.items() if log.count_partitions(TXN_TOPIC)}
     unproven = {
         replica.replica_id: replica.copy
         for replica in facts
         if read_ranges.is_unproven(counts.get(replica.copy), config)
+        and replica.copy not in logged
         and coverage.everything[replica.copy].is_read
     }
     coverage = mark_absent_coordinators(coverage, output, run_id, unproven)
+    facts = set_current(facts, coverage)
     run = Run(spark, plan, ingested, output, run_id, config, facts, coverage, newest, counts)
     return run._replace(coverage=set_abort_scan(run.to_facts()))
 

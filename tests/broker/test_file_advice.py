@@ -170,7 +170,7 @@ def test_the_abort_ends_a_transaction_that_only_a_snapshot_holds(repair: Repair)
     lab = repair.lab
     assert lab.ask.fetch_open_transactions(SNAPSHOT_ONLY, 0) == {(424_242, 0)}
     assert lab.ask.fetch_ends(SNAPSHOT_ONLY, 0) == (3, 7)
-    abort, *_ = find_commands(
+    _, abort, *_ = find_commands(
         repair.damaged.find("hanging_transaction", class_=SNAPSHOT_ONLY)["advice"]
     )
     lab.ask.run_line(abort)

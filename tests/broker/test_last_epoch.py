@@ -30,7 +30,8 @@ def test_the_abort_lets_consumers_go_on(tmp_path: Path) -> None:
         )
         assert "KAFKA-20090" in finding["advice"]
         assert lab.ask.fetch_ends(topic, 0).read_committed == offset
-        (abort,) = find_commands(finding["advice"])
+        describe, abort = find_commands(finding["advice"])
+        assert {"Ongoing", "32767"} <= set(lab.ask.run_line(describe).split())
         lab.ask.run_line(abort)
         ends = lab.ask.fetch_ends(topic, 0)
         assert ends.read_committed == ends.read_uncommitted

@@ -80,7 +80,7 @@ def test_data_outside_any_transaction_hangs(lab: Lab) -> None:
     )
     findings = [copied.find("hanging_transaction", topic=topic, partition=at) for at in (1, 0)]
     assert [finding["severity"] for finding in findings] == ["critical", "critical"]
-    (describe, abort, *_), (abort_orphan, *_) = (
+    (describe, abort, *_), (_, abort_orphan, *_) = (
         find_commands(finding["advice"]) for finding in findings
     )
     description = lab.ask.run_line(describe)

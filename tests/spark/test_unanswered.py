@@ -112,8 +112,8 @@ def test_an_open_transaction_needs_its_coordinator(spark: SparkSession, tmp_path
     verdict, reasons = _judge(spark, tree.parent, tmp_path / "stopped")
     assert verdict is Verdict.UNKNOWN
     assert reasons == [
-        "a transaction is open in h-topic-1 from offset 6 on, and the partition of __transaction_state that knows "
-        "whether anybody will end it is not in the copy"
+        "may hang: h-topic-1@6 (1 open transaction that no copied coordinator accounts for). To decide, copy every "
+        "partition of __transaction_state, from all brokers, and audit again"
     ]
     (tree / ".kafka_cleanshutdown").unlink()
-    assert _judge(spark, tree.parent, tmp_path / "running") == (Verdict.PASSED, [])
+    assert _judge(spark, tree.parent, tmp_path / "running") == (Verdict.UNKNOWN, reasons)

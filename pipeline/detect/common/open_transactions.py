@@ -122,6 +122,11 @@ def advise_rescue(row: Row, application_pattern: str | None) -> str:
     return _RESTORE if can_commit and owner.framework == FLINK else ""
 
 
+def advise_deciding(row: Row) -> str:
+    """Returns the advice for a row of `add_deadlines` that may hang, or else an empty text."""
+    return f"Do not abort yet. It may hang; to decide, {row['step']}." if row.get("step") else ""
+
+
 def choose_deciding_step(facts: Facts, row: Row) -> str:
     """Returns the one step that decides whether an open row of `silver.partition_txn` hangs."""
     coverage, copy = facts.coverage, row["copy"]

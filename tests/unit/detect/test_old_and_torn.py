@@ -1,0 +1,123 @@
+"""Hangs whose first batch is deleted, hangs that one copy cannot decide, and aborts of live transactions."""
+
+import pytest
+
+from pipeline.coverage_report import list_doubts
+from pipeline.lifecycle import find_resolved
+from pipeline.settings.config import Config
+from tests import builders, harness, log_layout
+from tests.builders import ABORT, COMMIT, NOW_MS, ONGOING
+from tests.unit.detect.small import (
+    COMPLETE,
+    OTHER,
+    PREPARE,
+    STATE_TOPIC,
+    TAGS,
+    TOPIC,
+    find_alarms,
+    start,
+)
+
+STARTED = Config(copy_started_ms=NOW_MS + 100_000)
+
+
+def write_cut(root, *, has_second_batch=False, is_aborted=False, snapshots=((4, 2),)):
+    """A hang begins at offset 2, and all below offset 4 is deleted. A snapshot is its offset and what it holds open."""
+    logs = start(1, OTHER)
+    logs.transaction(0, OTHER, ABORT)
+    logs.write(1_000, OTHER)
+    logs.data.append(builders.batch(3))
+    if has_second_batch:
+        logs.write(2_000, OTHER)
+    logs.commit_regularly(5_000, 100_000)
+    if is_aborted:
+        logs.mark(99_000, OTHER, ABORT)
+    del logs.data[:4]
+    log = logs.write_one_broker(root)
+    for offset, first_offset in snapshots:
+        entry = OTHER, 0, 1, 2, 0, NOW_MS, 0, first_offset
+        log.sidecar(TOPIC, 0, offset, "snapshot", log_layout.snapshot([entry]))
+    log.finish(clean=False)
+    return harness.read(root, STARTED)
+
+
+def select_hangs(audit):
+    return [row for row in audit.findings if row["code"] == "hanging_transaction"]
+
+
+@pytest.mark.parametrize(
+    ("has_batch", "label"), [(False, "snapshot_only"), (True, "not_in_transaction")]
+)
+def test_a_hang_keeps_its_deleted_first_offset_until_it_is_resolved(has_batch, label, tmp_path):
+    (hang,) = select_hangs(write_cut(tmp_path / "open", has_second_batch=has_batch))
+    assert (hang["class"], hang["severity"], hang["first_offset"]) == (label, "critical", 2)
+    assert "--start-offset 2" in hang["advice"]
+    for is_aborted in (False, True):
+        later = write_cut(
+            tmp_path / str(is_aborted), has_second_batch=has_batch, is_aborted=is_aborted
+        )
+        assert bool(select_hangs(later)) != is_aborted
+        assert bool(find_resolved(later, {hang["code"]: None}, [hang])) == is_aborted
+
+
+@pytest.mark.parametrize(
+    "snapshots", [[(4, 2), (6, -1)], [(3, 2)]], ids=["superseded", "before a hole"]
+)
+def test_a_snapshot_that_a_broker_would_not_load_proves_nothing(snapshots, tmp_path):
+    assert select_hangs(write_cut(tmp_path, snapshots=snapshots)) == []
+
+
+@pytest.mark.parametrize(
+    ("has_markers", "config", "partition", "step"),
+    [
+        (False, STARTED, 0, "take a second copy"),
+        (True, None, 0, "audit this copy again with --copy-started"),
+        (True, STARTED, 3, "copy all brokers"),
+    ],
+)
+def test_an_undecided_transaction_is_named_with_the_deciding_step(
+    has_markers, config, partition, step, tmp_path
+):
+    logs = start(1)
+    logs.write(0)
+    for at in range(1_000, 100_000, 5_000) if has_markers else ():
+        logs.mark(at, OTHER, ABORT)
+    log = log_layout.LogDir(tmp_path)
+    log.segment(TOPIC, 0, logs.data)
+    log.segment(STATE_TOPIC, partition, logs.states)
+    log.finish(clean=False, high_watermarks={(TOPIC, 0): 0})
+    audit = harness.read(tmp_path, config)
+    (doubt,) = (text for text in list_doubts(audit) if "orders-0@0" in text)
+    (pin,) = (row for row in audit.findings if row["code"] == "lso_pinned")
+    assert step in doubt
+    assert step in pin["advice"]
+
+
+@pytest.mark.parametrize("version", [0, 2])
+@pytest.mark.parametrize("has_history", [False, True])
+@pytest.mark.parametrize("aborted_ms", [10_300, 30_000, 49_940])
+@pytest.mark.parametrize("outcome", [COMMIT, ABORT])
+def test_an_abort_by_hand_tears_a_commit_of_an_idle_coordinator(
+    outcome, aborted_ms, has_history, version, tmp_path
+):
+    logs, tags, bump = start(1), TAGS[version], int(version == 2)
+    if has_history:
+        logs.transaction(0, version=version)
+    epoch = bump * has_history
+    logs.state(10_000, ONGOING, epoch=epoch, **tags)
+    logs.write(10_002, epoch=epoch)
+    logs.mark(aborted_ms, kind=ABORT, epoch=epoch)
+    logs.state(50_000, PREPARE[outcome], epoch=epoch + bump, **tags)
+    logs.mark(50_005, kind=outcome, epoch=epoch + bump)
+    logs.state(50_010, COMPLETE[outcome], epoch=epoch + bump, **tags)
+    logs.write_one_broker(tmp_path).finish(clean=False)
+    assert find_alarms(tmp_path) == ({"marker_audit/torn"} if outcome == COMMIT else set())
+
+
+def test_the_abort_of_a_hang_does_not_tear_the_next_transaction(tmp_path):
+    logs = start(1)
+    logs.write(0)
+    logs.mark(49_900, kind=ABORT)
+    logs.transaction(50_000)
+    logs.write_one_broker(tmp_path).finish(clean=False)
+    assert "marker_audit/torn" not in find_alarms(tmp_path)
