@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
+from pipeline.detect.hanging_transaction import MAY_HANG
 from pipeline.report.words import (
     MAX_NAMED,
     Line,
@@ -95,8 +96,15 @@ def describe_selection(summary: Row, key: str = "selection") -> str:
     )
 
 
+def is_about_hang(doubt: str) -> bool:
+    """Whether an entry of `could_not_judge` names open transactions, and so belongs to the first lines."""
+    return doubt.startswith(f"{MAY_HANG}: ")
+
+
 def list_first_lines(summary: Row) -> Iterator[Line]:
-    """Yields the lines that follow the verdict: its limits, timeouts, and waiting consumers."""
+    """Yields the lines that follow the verdict: what may hang, its limits, timeouts, and waiting consumers."""
+    for doubt in filter(is_about_hang, summary["could_not_judge"]):
+        yield Line(MAY_HANG.capitalize(), doubt.removeprefix(f"{MAY_HANG}: "))
     yield from (Line("Note", text) for text in _list_limits(summary))
     for name in ("timeouts", "waiting"):
         if text := summary.get("overview", {}).get(name):

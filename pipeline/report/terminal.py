@@ -109,7 +109,8 @@ def _list_last_lines(result: Result) -> Iterator[Line]:
     yield from run_text.describe_counts(summary)
     if resolved := [row for row in result.examples if row["status"] == "resolved"]:
         yield Line("Resolved", join_some(list(map(format_reference, resolved)), "; "))
-    yield from _list_unchecked(summary["could_not_judge"])
+    doubts = summary["could_not_judge"]
+    yield from _list_unchecked([text for text in doubts if not run_text.is_about_hang(text)])
     if not_attempted := run_text.list_not_attempted(summary):
         yield Line("Not tried", "; ".join(not_attempted))
     for check in run_text.list_unmet_expectations(summary):
