@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from pipeline.coverage.replica_facts import ReplicaFacts
@@ -15,6 +16,7 @@ from pipeline.replay.coverage import EarlierEnd
 from pipeline.storage import stored
 from schemas import silver
 
+_get_partition = attrgetter("topic", "topic_id", "partition")
 _RUN_COUNT = 3
 """So many earlier runs are considered, because the last one may have read a part of the same files."""
 
@@ -34,21 +36,33 @@ class CopyEnds(NamedTuple):
             replica.log_end_offset
             if replica.max_leader_epoch == later.max_leader_epoch or replica.high_watermark is None
             else min(replica.log_end_offset, replica.high_watermark)
-            for replica in self.replicas.get((later.topic, later.topic_id, later.partition), ())
+            for replica in self.replicas.get(_get_partition(later), ())
         ]
         return EarlierEnd(max(ends), self.copied_ms) if ends else None
 
     def find_unrenewed(self, later: Sequence[ReplicaFacts], beyond_ms: int) -> set[int | None]:
-        """Returns the brokers that may not have been copied anew: none of their logs reaches a time, or one shrank."""
+        """Returns the brokers of a later copy that may not have been copied anew.
+
+        A broker was, if none of its logs shrank and one reaches a time. An idle broker stamps no time; it was, if it
+        shares partitions with such brokers, and none of its logs stood still behind theirs.
+        """
         renewed = {log.broker_id for log in later if (log.read_until_ms or 0) >= beyond_ms}
-        return ({log.broker_id for log in later} - renewed) | {
-            log.broker_id
-            for log in later
-            for before in self.replicas.get((log.topic, log.topic_id, log.partition), ())
-            if before.broker_id == log.broker_id
-            and before.log_end_offset > log.log_end_offset
-            and (before.max_leader_epoch or 0) >= (log.max_leader_epoch or 0)
+        new_ends = {
+            _get_partition(log): log.log_end_offset for log in later if log.broker_id in renewed
         }
+        sharing = {log.broker_id for log in later if _get_partition(log) in new_ends}
+        unrenewed = {log.broker_id for log in later} - sharing
+        for log in later:
+            key, end = _get_partition(log), log.log_end_offset
+            is_behind = log.broker_id not in renewed and end < new_ends.get(key, 0)
+            if any(
+                before.broker_id == log.broker_id
+                and (before.max_leader_epoch or 0) >= (log.max_leader_epoch or 0)
+                and (end < before.log_end_offset or (is_behind and end == before.log_end_offset))
+                for before in self.replicas.get(key, ())
+            ):
+                unrenewed.add(log.broker_id)
+        return unrenewed
 
     def is_before(self, other: CopyEnds) -> bool:
         """Returns whether this copy is certainly older. Unless some log grew, it may be a part of the same files."""
@@ -111,7 +125,7 @@ def _group_by_copy(facts: Iterable[ReplicaFacts]) -> dict[int, CopyEnds]:
     copies: dict[int, Any] = defaultdict(lambda: defaultdict(list))
     times = defaultdict(list)
     for replica in facts:
-        copies[replica.copy][replica.topic, replica.topic_id, replica.partition].append(replica)
+        copies[replica.copy][_get_partition(replica)].append(replica)
         if replica.read_until_ms is not None:
             times[replica.copy].append(replica.read_until_ms)
     return {copy: CopyEnds(max(times[copy]), copies[copy]) for copy in copies if times[copy]}

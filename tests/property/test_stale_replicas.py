@@ -49,7 +49,7 @@ def test_no_legal_transaction_is_aborted_and_no_hang_passes(seed, tmp_path):
 
 @pytest.mark.parametrize("seed", range(CLUSTERS // 5))
 def test_two_copies_of_all_brokers_find_every_hang(seed, tmp_path):
-    """Without the metadata log, an idle broker's files cannot show that they were copied anew."""
+    """Without the metadata log, nothing shows that a stopped broker leads no partition."""
     cluster = ReplicatedCluster(random.Random(seed))
     for at in (FIRST_COPY_MS, SECOND_COPY_MS):
         cluster.copy(tmp_path / str(at), cluster.brokers, at, is_ordered=True)
