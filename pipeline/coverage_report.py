@@ -184,7 +184,7 @@ def summarise_coverage(facts: Facts) -> dict[str, Any]:
         "missing_brokers": missing.brokers,
         "missing_partitions": len(missing.partitions),
         "missing_partitions_named": missing.partitions[:NAMED],
-        "fetched": list(fetched_copies.describe_fetch(fetched_copies.list_notes(facts.plan))),
+        **fetched_copies.summarise_fetch(facts.plan),
         "short_logs": len(short_logs),
         "short_logs_named": short_logs[:NAMED],
         "is_one_instant": {replica.is_one_instant for replica in facts.replicas} == {True},

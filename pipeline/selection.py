@@ -151,7 +151,9 @@ def check(
             f"{options}: each is in the copy, but nothing in it belongs to all of them"
         )
     if not any(is_selected(finding, selection) for finding in findings):
-        _check_times(selection, coverage["first_broker_ms"], coverage["last_broker_ms"])
+        # A fetched log reaches the time of its fetch, even if nothing was written lately.
+        ends_ms = filter(None, (coverage["last_broker_ms"], coverage.get("fetched_ms")))
+        _check_times(selection, coverage["first_broker_ms"], max(ends_ms, default=None))
 
 
 def _search_share(patterns: dict[str, str], pieces: Iterator[pa.Table]) -> _NameSearch:

@@ -148,6 +148,9 @@ def _announce_size(
     progress.total_offsets = sum(counts)
     keys = [task.partition.key for task in tasks]
     extent = f"{format_count(sum(counts), 'offset')} of {format_count(len(set(keys)), 'partition')}"
+    if not any(counts):
+        progress.begin_stage("fetching: no partition has grown", 0)
+        return dict.fromkeys(keys, _LOG_COST_BYTES)
     if (sizes := planner.estimate_bytes(logs)) is None:
         progress.begin_stage(f"fetching {extent} (their size needs Describe on the cluster)", 0)
         sizes = [count * _GUESSED_RECORD_BYTES for count in counts]

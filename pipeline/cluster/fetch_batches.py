@@ -108,6 +108,7 @@ class BatchReader:
             self._answer_bytes = min(int(bytes_per_second / _ANSWERS_PER_SECOND) + 1, _ANSWER_BYTES)
         self._due = time.monotonic()
         self._given_up: dict[int | None, NotFetched] = {}
+        self._patience_s: dict[str, float] = {}
 
     def read(
         self,
@@ -144,8 +145,12 @@ class BatchReader:
             except NotFetched as error:
                 if not error.may_pass:
                     raise
-                deadline = deadline or time.monotonic() + PATIENCE_S
+                deadline = deadline or time.monotonic() + self._patience_s.get(
+                    partition.topic, PATIENCE_S
+                )
                 if time.monotonic() > deadline:
+                    # Each partition of a topic that was deleted meanwhile would wait again.
+                    self._patience_s[partition.topic] = RETRY_PAUSE_S
                     if error.detail or partition.leader is None:
                         self._given_up[first_broker] = error
                     raise

@@ -35,6 +35,14 @@ def find_partition_counts(notes: Sequence[FetchNotes]) -> dict[str, int]:
     return {topic: count for note in notes for topic, count in note.partition_counts.items()}
 
 
+def summarise_fetch(plan: Plan) -> dict[str, list[str] | int]:
+    """Returns the entries of a fetched copy for `coverage` in the summary."""
+    if not (notes := list_notes(plan)):
+        return {}
+    ends_ms = (disk.manifest.finished_ms or 0 for disk in plan.log_dirs if disk.manifest)
+    return {"fetched": list(describe_fetch(notes)), "fetched_ms": max(ends_ms)}
+
+
 def describe_failures(notes: Sequence[FetchNotes], topics: str | None = None) -> Iterator[str]:
     """Yields one sentence for each cause. Of the user topics, only those that fit `topics` count."""
     failures = {failure for note in notes for failure in note.failures}

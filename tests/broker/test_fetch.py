@@ -12,9 +12,16 @@ from kafka.protocol.admin import AlterClientQuotasRequest
 
 import kafka_transaction_audit as kta
 from jobs import cli
+from pipeline import selection
 from pipeline.api.testing import KafkaAudit
 from pipeline.cluster import fetch
-from pipeline.coverage_report import describe_detectors, find_unmet_needs, list_doubts
+from pipeline.coverage_report import (
+    describe_detectors,
+    find_unmet_needs,
+    list_doubts,
+    summarise_coverage,
+)
+from pipeline.settings.sections import Selection
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import harness
 from tests.broker.conftest import FAULTS, VERSION_PARAMS
@@ -27,6 +34,7 @@ from tests.lab.secured import PASSWORD, run_secured
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 BULK_BATCHES = 200
+STARTED_MS = time.time_ns() // 1_000_000
 HANGS = {
     ("late", "not_in_transaction"),
     ("orphan", "orphan_producer"),
@@ -70,7 +78,7 @@ def _commit(lab, topic, keys):
     producer = start_producer(lab, f"writer-of-{topic}")
     producer.begin_transaction()
     for key in keys:
-        producer.produce(topic, SECRET, str(key), timestamp=1_800_000_000_000 + key)
+        producer.produce(topic, SECRET, str(key), timestamp=STARTED_MS + key)
     producer.commit_transaction()
 
 
@@ -87,10 +95,15 @@ def test_one_fetch_decides_every_hang_and_stores_no_payload(lab, tmp_path):
 
 
 def test_since_reaches_back_to_open_transactions(lab, tmp_path):
-    answer = run_fetch(tmp_path, *_log_in(lab), "--since", str(time.time_ns()))
+    since_ms = time.time_ns() // 1_000_000
+    answer = run_fetch(tmp_path, *_log_in(lab), "--since", str(since_ms))
     assert f"bulk-0 before offset {16 * BULK_BATCHES}" in answer["notes"][1]
     audit = harness.read(tmp_path)
     assert (_list_hangs(audit.findings), list_doubts(audit)) == (HANGS, [])
+    coverage = summarise_coverage(audit)
+    selection.check(Selection(since_ms=since_ms), "", "", coverage)
+    with pytest.raises(kta.UsageError, match="selects nothing"):
+        selection.check(Selection(since_ms=since_ms + 3_600_000), "", "", coverage)
 
 
 def test_deleted_and_recreated_topics_are_noticed(lab, tmp_path):
