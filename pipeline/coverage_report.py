@@ -73,7 +73,6 @@ def list_doubts(facts: Facts) -> list[str]:
     for _, detector in sorted(BY_CODE.items()):
         for kind, describe in detector.doubts.items():
             reasons += limit_doubts(describe(facts), kind)
-    reasons += find_missing_brokers(facts.plan, facts.config.selection.topics).gaps
     return reasons + limit_doubts(not_read, "problems with input files")
 
 

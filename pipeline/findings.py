@@ -15,6 +15,7 @@ import pyarrow as pa
 from pipeline.coverage import certainty_limits
 from pipeline.detect import DETECTORS, get_detector
 from pipeline.detect.common.detector import Detector
+from pipeline.detect.common.elections import find_unclean_elections
 from pipeline.detect.common.finding import Finding as DetectorFinding
 from pipeline.replay import known_defects
 from pipeline.settings.patterns import fits
@@ -65,6 +66,7 @@ def detect(facts: Facts, attempted: dict[str, str | None]) -> list[Finding]:
         if attempted.get(detector.code) is None
         for row in run_detector(detector, facts)
     ]
+    _name_elections(facts, rows)
     positions = _locate_evidence(facts, rows)
     ceilings = certainty_limits.max_certainty_by_copy(facts.plan)
     get_version = broker_versions.find_proven(facts)
@@ -112,6 +114,18 @@ def _build_rows(detector: Detector, found: Iterable[DetectorFinding]) -> Iterato
             "copy": finding.copy,
             "places": finding.places,
         }
+
+
+def _name_elections(facts: Facts, rows: list[Finding]) -> None:
+    """Begins the advice with an unclean election that can have caused the finding."""
+    elections = find_unclean_elections(facts)
+    for row in rows:
+        if row["class"] in get_detector(row["code"]).after_lost_tail:
+            for election in elections.get((row["copy"], row["topic"], row["partition"]), ()):
+                if election.may_explain(row["last_timestamp_ms"] or row["first_timestamp_ms"]):
+                    cause = f"Probable cause: {election.describe()}, so what it had not fetched is lost."
+                    row["advice"] = f"{cause} {row['advice']}"
+                    break
 
 
 def _sort_newest_first(facts: Facts, rows: list[Finding]) -> list[Finding]:

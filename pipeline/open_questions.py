@@ -12,6 +12,7 @@ from typing import Any
 
 from pyarrow.compute import field
 
+from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage_report import limit_doubts
 from pipeline.detect import get_detector
 from pipeline.replay.coordinator.transaction_state import PREPARE
@@ -30,9 +31,10 @@ def list_questions(run: Run, earlier: Sequence[dict[str, Any]], as_of_ms: int | 
     """Returns one sentence for each open question. `earlier` holds the completed runs, oldest first."""
     patience_ms = run.config.marker_grace_ms + run.config.clock_skew_ms
     incomplete = _describe_incomplete(run, None if as_of_ms is None else as_of_ms - patience_ms)
+    lost = list(_describe_lost_brokers(run, earlier))
     return [
         *limit_doubts(incomplete, "absent partitions of incomplete transactions"),
-        *_describe_lost_brokers(run, earlier),
+        *(lost or find_missing_brokers(run.plan, run.config.selection.topics).gaps),
     ]
 
 

@@ -283,6 +283,7 @@ DETECTOR = Detector(
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
     classes=CLASSES,
+    after_lost_tail=("missing",),
     ending=Ending(
         silver.TRANSACTION_PARTITION,
         field("status") == "present",

@@ -167,8 +167,8 @@ def _describe_election(copy: int, election: UncleanElection) -> Finding:
         label="unclean_election",
         title="{topic}-{partition}: {election}",
         explanation="In {topic}-{partition}, {election}. It continued the log at {where}, in leader epoch "
-        "{leader_epoch}. Any records and markers that {old_leader} had acknowledged from there on are lost. This "
-        "copy does not show whether there were any.",
+        "{leader_epoch}. Any records and markers that {old_leader} had acknowledged from there on are lost. The "
+        "election alone does not show whether there were any.",
         advice=_AFTER_ELECTION,
         refuted_by="a copy of the old leader, taken before it ran again, that ends where the new leader continued",
         places=[election.place, cite(row, "start_offset", "where the new leader continued")],

@@ -134,6 +134,7 @@ DETECTOR = Detector(
     (Need.BATCHES,),
     find,
     classes=CLASSES,
+    after_lost_tail=("lost",),
     advice=_ADVICE,
     refuted_by="a batch with the missing numbers in a segment that is not in the copy",
 )

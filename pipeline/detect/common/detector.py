@@ -68,6 +68,7 @@ class Detector(NamedTuple):
         refuted_by: What would prove a finding wrong, for findings that do not say it themselves.
         classes: The module's `CLASSES`. A finding gets the severity and certainty of its class unless it sets them.
         kafka_issues: Class -> the numbers of Kafka's defects that can cause it (`pipeline.replay.known_defects`).
+        after_lost_tail: Classes that an unclean leader election can cause.
         affects_reads: A finding above `info` means that consumers may get something else than the replayed log holds.
         is_about_health: Its minor findings are remarks on the use of transactions, which a healthy cluster can have.
         second_instance: For each class that shows two instances of one id, what the health checklist says.
@@ -91,6 +92,7 @@ class Detector(NamedTuple):
     refuted_by: str = ""
     classes: Mapping[tuple[str, str], Mapping[str, str]] = MappingProxyType({})
     kafka_issues: Mapping[str, tuple[int, ...]] = MappingProxyType({})
+    after_lost_tail: tuple[str, ...] = ()
     affects_reads: bool = False
     is_about_health: bool = False
     second_instance: Mapping[str, str] = MappingProxyType({})

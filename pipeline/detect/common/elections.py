@@ -8,17 +8,29 @@ from typing import NamedTuple
 from pipeline.detect.common.finding import Place
 from pipeline.detect.common.metadata_evidence import cite_metadata
 from pipeline.inputs.inventory import Replica
-from pipeline.replay.cluster_history import UNCLEAN, PartitionState
+from pipeline.replay.cluster_history import UNCLEAN, ClusterHistory, PartitionState
 from pipeline.silver.facts import Facts
 from pipeline.text import format_utc
 
+_NEAR_MS = 60_000
+
 
 class UncleanElection(NamedTuple):
-    """`start_offset` is where the new leader continued the partition, if a copied replica still shows that."""
+    """An election, with its record.
+
+    Attributes:
+        start_offset: Where the new leader continued the partition, if a copied replica still shows that.
+        out_of_sync_ms: Since when the new leader is known to have been outside the ISR.
+    """
 
     state: PartitionState
     place: Place
     start_offset: int | None
+    out_of_sync_ms: int
+
+    def may_explain(self, time_ms: int | None) -> bool:
+        """Whether something written at this time may have been lost, or may directly follow the loss."""
+        return self.out_of_sync_ms <= (time_ms or 0) <= self.state.timestamp_ms + _NEAR_MS
 
     def describe(self) -> str:
         return f"broker {self.state.leader} was elected at {format_utc(self.state.timestamp_ms)} while outside the ISR"
@@ -46,8 +58,27 @@ def find_unclean_elections(facts: Facts) -> Elections:
             replicas = [log for log in folders[key] if log.topic_id in (None, state.topic_id)]
             if replicas or not folders[key]:
                 start_offset = _find_start_offset(replicas, state.leader_epoch)
-                elections[key].append(UncleanElection(state, places[state.offset], start_offset))
+                elections[key].append(
+                    UncleanElection(
+                        state,
+                        places[state.offset],
+                        start_offset,
+                        _find_out_of_sync_ms(history, state),
+                    )
+                )
     return dict(elections)
+
+
+def _find_out_of_sync_ms(history: ClusterHistory, election: PartitionState) -> int:
+    since_ms = election.timestamp_ms
+    for state in reversed(
+        history.list_states(election.topic, election.partition, election.topic_id)
+    ):
+        if state.offset < election.offset:
+            if election.leader in state.isr:
+                break
+            since_ms = state.timestamp_ms
+    return since_ms
 
 
 def _find_start_offset(replicas: list[Replica], leader_epoch: int) -> int | None:

@@ -6,12 +6,12 @@ from types import SimpleNamespace
 import pytest
 
 from pipeline.coverage.missing_brokers import find_missing_brokers
-from pipeline.coverage_report import list_doubts
 from pipeline.inputs.plan import build_plan
+from pipeline.open_questions import list_questions
 from pipeline.report.completeness import find_gaps
 from pipeline.report.topic_health import TopicHealth
 from pipeline.silver.cluster_tables import write_cluster_tables
-from tests import harness
+from tests import builders, harness
 from tests import metadata_records as records
 from tests.planting.copied import CopiedLogs
 from tests.recordings import recording
@@ -44,6 +44,20 @@ def test_the_election_is_named_without_a_divergence(is_alone, logs):
     assert ELECTED in finding["title"]
 
 
+@pytest.mark.parametrize(
+    ("after_ms", "is_named"), [(1, False), (3, True), (50_000, True), (70_000, False)]
+)
+def test_a_loss_at_the_time_of_an_election_names_it(after_ms, is_named, tmp_path):
+    changes = [records.change(isr=[1]), records.change(leader=2, isr=[2], is_recovering=True)]
+    file = records.write_segment(tmp_path, [records.topic("orders"), records.partition(), *changes])
+    log = file.parents[1] / "orders-0" / file.name
+    log.parent.mkdir()
+    producer = {"producer_id": 7, "producer_epoch": 0, "timestamp_ms": builders.NOW_MS + after_ms}
+    log.write_bytes(b"".join(builders.batch(at, base_sequence=5 * at, **producer) for at in (0, 1)))
+    (gap,) = find(tmp_path, "sequence_gap")
+    assert gap["advice"].startswith("Probable cause: broker 2 was elected") == is_named
+
+
 def test_an_election_of_an_earlier_topic_of_that_name_is_no_finding(logs):
     file = logs.folder("u-topic", 0, 2) / "partition.metadata"
     file.write_text(f"version: 0\ntopic_id: {records.OTHER_ID}")
@@ -71,7 +85,9 @@ def test_a_missing_broker_is_a_gap_only_if_no_other_has_its_partitions(logs):
     brokers, partitions, (gap,) = find_missing_brokers(plan)
     assert (brokers, partitions) == ([2, 3], ["u-topic-0"])
     assert gap.startswith("brokers 2, 3 are not in the copy, and no other broker has u-topic-0")
-    assert gap in list_doubts(harness.read(logs.path))
+    facts = harness.read(logs.path)
+    run = SimpleNamespace(plan=plan, config=facts.config, to_facts=lambda: facts)
+    assert gap in list_questions(run, [], None)
     assert gap in [found.what for found in find_gaps(str(logs.path))]
     assert find_missing_brokers(plan, "other-*").gaps == []
 
