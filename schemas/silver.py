@@ -70,12 +70,6 @@ REPLICA = Table(
         Column(
             "is_current",
             "boolean",
-            "A copied replica of the partition is shown to have been in sync; null unless replayed.",
-            True,
-        ),
-        Column(
-            "is_current",
-            "boolean",
             "A copied replica of the partition is shown to have been in sync.",
             True,
         ),
