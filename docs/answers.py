@@ -78,7 +78,7 @@ class Answers:
             with redirect_stdout(printed):
                 show.run(words[2], options["--output"])
             return printed.getvalue().splitlines()
-        if words[1:3] == ["-m", "docs.ask"]:
+        if words[:3] == ["./spark-submit.sh", "sql", "--output"]:
             if words[3] != self._opened:
                 catalog.open_tables(self._spark, words[3])
                 self._opened = words[3]
