@@ -70,7 +70,7 @@ REPLICA = Table(
         Column(
             "is_current",
             "boolean",
-            "A copied replica of the partition is shown to have been in sync.",
+            "A copied replica of the partition is shown to have been in sync; null unless replayed.",
             True,
         ),
     ),

@@ -135,14 +135,9 @@ def _write_derived(run: Run, table: Table) -> None:
 
 def write_replicas(run: Run) -> None:
     """Writes `silver.replica`. Folder names are sanitised only here, because the facts use them as keys."""
-    count = silver.REPLICA.names.index("is_current")
-    is_current = {key: log.is_current for key, log in run.coverage.partitions.items()}
+    count = len(silver.REPLICA.columns)
     rows = [
-        (
-            *replica._replace(log_dir=sanitise(replica.log_dir))[:count],
-            is_current.get((replica.copy, replica.topic, replica.partition)),
-        )
-        for replica in run.facts
+        tuple(replica._replace(log_dir=sanitise(replica.log_dir)))[:count] for replica in run.facts
     ]
     stored.replace_rows(rows, silver.REPLICA, run.output, run.run_id)
 
