@@ -45,6 +45,4 @@ def test_an_audit_through_spark_connect(tmp_path):
     subprocess.run(command, cwd=tmp_path, env=os.environ | variables, check=True)
     findings = read_findings(tmp_path / "out" / "runs" / "night")
     expected = harness.find(logs, Config(deep=True))
-    assert [{name: row[name] for name in expected[0] if name in row} for row in findings] == [
-        {name: row[name] for name in row if name in findings[0]} for row in expected
-    ]
+    assert findings == [row | {"run_id": "night"} for row in expected]
