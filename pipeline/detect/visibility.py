@@ -54,7 +54,7 @@ CLASSES = {
         "aborted_exposed": "an aborted transaction that .txnindex does not list",
         "committed_hidden": "a committed transaction that .txnindex lists as aborted",
     },
-    ("critical, minor, or info", "proven"): {
+    ("critical, or minor, or info", "proven"): {
         "index_wrong": "an entry of .txnindex with another beginning or without its marker; minor in the file of "
         "another segment, info if its producer is not in the log"
     },
