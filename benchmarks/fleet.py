@@ -61,13 +61,13 @@ def start_master(kind: str, folder: Path) -> Iterator[str]:
             yield address
 
 
-def measure_audit(logs: Path, output: Path, master: str) -> dict[str, float]:
+def measure_audit(logs: Path, output: Path, master: str, *options: str) -> dict[str, float]:
     """Run the audit as a user does, with Spark's default heaps of 1 GiB, and return its figures.
 
     Raises:
         RuntimeError: The audit came to no verdict.
     """
-    command = [ROOT / "spark-submit.sh", "--input", logs, "--output", output]
+    command = [ROOT / "spark-submit.sh", "--input", logs, "--output", output, *options]
     started = time.monotonic()
     audit = subprocess.Popen(
         [*command, "--spark", "--master", master],
