@@ -29,7 +29,7 @@ from pipeline.text import sanitise
 
 _FOLDER = "data_docs"
 _AS_TEXT = str.maketrans({sign: f"&#{ord(sign)};" for sign in "&<>\"'`$[]{}*\\"})
-"""The library puts values into HTML, Markdown and templates as they are."""
+"""The library puts descriptions and unexpected values into HTML, Markdown and templates as they are."""
 
 
 def write_data_docs(checks: Sequence[Checked], run_folder: str, run_id: str, as_of_ms: int) -> str:
@@ -71,7 +71,8 @@ def write_data_docs(checks: Sequence[Checked], run_folder: str, run_id: str, as_
 def _to_result(check: Checked) -> ExpectationValidationResult:
     """A team's expectation keeps its own result. Any other check is shown as its number of violations."""
     if check.validation is not None and check.outcome != "unknown":
-        configuration = _escape(check.validation["expectation_config"])
+        configuration = dict(check.validation["expectation_config"])
+        configuration["description"] = _escape(configuration["description"])
         result = _escape(check.validation["result"])
     else:
         is_unknown = check.outcome == "unknown"
@@ -89,9 +90,7 @@ def _to_result(check: Checked) -> ExpectationValidationResult:
 
 def _escape(value: Any) -> Any:
     if isinstance(value, Mapping):
-        return {
-            key: member if key == "operator" else _escape(member) for key, member in value.items()
-        }
+        return {key: _escape(member) for key, member in value.items()}
     if isinstance(value, list):
         return list(map(_escape, value))
     return sanitise(value).translate(_AS_TEXT) if isinstance(value, str) else value

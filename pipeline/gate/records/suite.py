@@ -25,7 +25,7 @@ from pipeline.text import format_count, plural
 
 Measured = Mapping[str, Any]
 _NOT_MEASURED = "the audit of this run did not measure it; audit the logs again with these settings"
-_BY_ID = "by: value.FIELD, by: header.NAME or by: value"
+_BY_ID = "by: value.FIELD, by: header.NAME, or by: value for unchanged values"
 _ONLY_EQUAL_BYTES = (
     "; a repeat with another time or trace id needs by: value.FIELD or by: header.NAME"
 )
@@ -183,7 +183,7 @@ class _Compared:
             yield from self.topics[name]["gaps"]
             if by == "key" and (count := self.topics[name]["without_key"]):
                 records = format_count(count, "committed record")
-                yield f"{name} has {records} without a key; write {_BY_ID} in the rule"
+                yield f"{name} has {records} without a key; write {_BY_ID}"
             elif undecoded := self.offences.get("undecoded", {}).get(name):
                 first = undecoded["examples"][0]
                 yield (
