@@ -33,7 +33,7 @@ ABORTED_BY_HAND = (
 )
 _SURPLUS = ("resent", "unexpected", "torn")
 """Alignments of markers that no transaction of the coordinator needs."""
-_UNNEEDED = (*_SURPLUS, "manual_abort", "in_flight")
+_UNNEEDED = (*_SURPLUS, "manual_abort", "in_flight", "wrong_outcome")
 """Alignments that an operator's ABORT may have got."""
 
 
@@ -89,7 +89,9 @@ def _find_aborted_by_hand(
         if txn == len(txns.producer_id) or txns.producer_id[txn] != producer_id:
             continue
         commit = markers.offset.searchsorted(txns.marker_offset[txn])
-        if txns.marker_type[txn] != COMMIT or alignments[commit] != "aligned":
+        # An ABORT just before the decision is matched to it by time, and the COMMIT then looks like a repeat.
+        wanted = "resent" if alignments[marker] == "wrong_outcome" else "aligned"
+        if txns.marker_type[txn] != COMMIT or alignments[commit] != wanted:
             continue
         row = partition.alignment.matches[commit]
         if (

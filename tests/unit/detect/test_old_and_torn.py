@@ -95,7 +95,7 @@ def test_an_undecided_transaction_is_named_with_the_deciding_step(
 
 @pytest.mark.parametrize("version", [0, 2])
 @pytest.mark.parametrize("has_history", [False, True])
-@pytest.mark.parametrize("aborted_ms", [10_300, 30_000, 49_940])
+@pytest.mark.parametrize("aborted_ms", [10_300, 30_000, 49_550, 49_998])
 @pytest.mark.parametrize("outcome", [COMMIT, ABORT])
 def test_an_abort_by_hand_tears_a_commit_of_an_idle_coordinator(
     outcome, aborted_ms, has_history, version, tmp_path
@@ -111,7 +111,9 @@ def test_an_abort_by_hand_tears_a_commit_of_an_idle_coordinator(
     logs.mark(50_005, kind=outcome, epoch=epoch + bump)
     logs.state(50_010, COMPLETE[outcome], epoch=epoch + bump, **tags)
     logs.write_one_broker(tmp_path).finish(clean=False)
-    assert find_alarms(tmp_path) == ({"marker_audit/torn"} if outcome == COMMIT else set())
+    for started_ms in (None, STARTED.copy_started_ms):
+        alarms = find_alarms(tmp_path, copy_started_ms=started_ms)
+        assert alarms == ({"marker_audit/torn"} if outcome == COMMIT else set())
 
 
 def test_the_abort_of_a_hang_does_not_tear_the_next_transaction(tmp_path):
