@@ -9,5 +9,5 @@ os.environ.setdefault("GX_ANALYTICS_ENABLED", "false")
 # Great Expectations imports `pyspark.sql.connect`. That takes a main module without a file (`python -c`) for a run of
 # its own doctests and ends the process with exit code 0, which would read as "passed".
 _MAIN = sys.modules["__main__"]
-if _MAIN.__spec__ is None and not hasattr(_MAIN, "__file__"):
+if getattr(_MAIN, "__spec__", None) is None and not hasattr(_MAIN, "__file__"):
     _MAIN.__spec__ = ModuleSpec("__main__", None)
