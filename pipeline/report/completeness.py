@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.certainty_limits import describe_unread
 from pipeline.coverage.clean_stops import find_leftovers, verify_clean_stops
+from pipeline.coverage.fetched_copies import describe_failures, list_notes
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
 from pipeline.coverage.segment_ends import read_segments
@@ -80,6 +81,8 @@ def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
                 yield CopyGap(folder, piece.what, f"copy the directory {name}", piece.is_certain)
     for what in find_missing_brokers(plan).gaps:
         yield CopyGap(_format_path(path, "."), what, "copy the log directories of every broker")
+    for failure in describe_failures(list_notes(plan)):
+        yield CopyGap(path, failure, "fetch again once that is resolved")
     for file in plan.unread:
         yield CopyGap(
             _format_path(path, file.name), f"it cannot be read ({file.detail})", "copy it again"

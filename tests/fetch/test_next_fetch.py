@@ -10,6 +10,7 @@ from pipeline.cluster import fetch_log
 from pipeline.coverage.fetched_copies import describe_failures, describe_fetch
 from pipeline.coverage_report import list_doubts, summarise_coverage
 from pipeline.errors import AuditError, UsageError
+from pipeline.report.completeness import find_gaps
 from pipeline.storage import store
 from schemas import bronze
 from schemas.codes import TXN_TOPIC
@@ -124,6 +125,7 @@ def test_a_partition_without_leader_is_kept_but_not_judged(served, tmp_path):
     audit = harness.read(tmp_path)
     assert [replica.partition for replica in audit.replicas] == [1]
     assert list_doubts(audit) == ["orders-0 could not be fetched: there is no leader"]
+    assert find_gaps(str(tmp_path))[0].what == list_doubts(audit)[0]
     served[ORDERS].leader = 1
     assert served.fetch_into(tmp_path).fetched_bytes == 0
     shutil.rmtree(tmp_path / "broker-2")
