@@ -55,7 +55,7 @@ def test_few_modules_know_delta() -> None:
             r"format\([\"']delta|\bDeltaLog\b|^(from|import) delta", file.read_text(), re.M
         )
     }
-    assert importers <= {"pipeline/storage/commits.py", "pipeline/storage/lease.py"}
+    assert importers <= {f"pipeline/storage/{name}.py" for name in ("commits", "lease", "tables")}
 
 
 def test_every_package_can_be_imported_from_an_archive() -> None:
@@ -82,7 +82,7 @@ def test_versions_of_spark_and_delta_are_pinned_alike() -> None:
     wanted = parser["options"]["install_requires"] + parser["options.extras_require"]["dev"]
     for requirement in wanted.split():
         name, _, version = requirement.lower().partition("==")
-        name = re.split(r"[<>=,]", name)[0].replace("_", "-")
+        name = re.split(r"[<>=,\[]", name)[0].replace("_", "-")
         assert name in constraints, f"{name} is not in constraints.txt"
         assert not version or constraints[name] == version
 
