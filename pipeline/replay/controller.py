@@ -140,7 +140,7 @@ class Controller:
             names.discard(record.name)
         else:
             names.add(record.name)
-        self._history.settings.append(Setting(*moment, *record))
+        self._history.settings.append(Setting._make((*moment, *record)))
 
 
 def _build_block(record: records.ProducerIdsRecord, moment: _Moment) -> ProducerIdBlock:

@@ -54,10 +54,11 @@ class TopicHealth:
             return "unknown", f"No topic was read from {METADATA_TOPIC}."
         if not names:
             return "unknown", "No transactional data was read."
-        by_value = defaultdict(list)
+        by_value: dict[int, list[str]] = defaultdict(list)
+        unset: list[str] = []
         for name in sorted(names, key=lambda name: (name.startswith("__"), name)):
-            by_value[self.topics.get(name, {}).get(column)].append(name)
-        unset = by_value.pop(None, [])
+            value = self.topics.get(name, {}).get(column)
+            (unset if value is None else by_value[value]).append(name)
         parts = [
             f"{str(value).lower()} for {join_some(by_value[value])}" for value in sorted(by_value)
         ]

@@ -31,7 +31,7 @@ def cite_metadata(facts: Facts, copy: int, records: Mapping[int, str]) -> dict[i
             bisect_left(offsets, batch["base_offset"]),
             bisect_right(offsets, batch["last_offset"]),
         )
-        bases |= dict.fromkeys(offsets[start:end], batch["base_offset"])
+        bases |= dict.fromkeys(offsets[start:end], int(batch["base_offset"]))
     return {
         offset: Place(
             METADATA_TOPIC,

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.wire.arrays import Array, Chunk, gather
+from pipeline.wire.arrays import Array, BatchArrays, Chunk, gather
 from pipeline.wire.batch import Damage
 from pipeline.wire.cursor import Cursor
 from pipeline.wire.header import HEADER
@@ -150,7 +150,7 @@ def _decode_until_damage(
             damages = sorted(damages + failures, key=lambda damage: damage.position)
             arrays = piece.arrays
             if damages:
-                arrays = arrays._make(
+                arrays = BatchArrays._make(
                     row[piece.arrays.position < damages[0].position] for row in arrays
                 )
             entries = [
