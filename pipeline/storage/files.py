@@ -18,7 +18,7 @@ import zipfile
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import IO, Protocol, TypeVar, cast
 
 from pyarrow import ArrowException, fs
@@ -105,7 +105,7 @@ def open_input(path: str) -> Iterator[Opened]:
 
 
 def _open_local(path: str) -> IO[bytes]:
-    return _retry_locally(partial(open, path, "rb", buffering=0))
+    return _retry_locally(lambda: open(path, "rb", buffering=0))
 
 
 def _open_member(archive: str, number: int) -> IO[bytes]:
