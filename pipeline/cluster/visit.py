@@ -46,6 +46,7 @@ _NAMED_PARTITIONS = 3
 _MOST_COORDINATOR_PARTITIONS = 1000
 """A roll call covers so many partitions if their number is hidden."""
 _UNUSED_ID, _UNUSED_TOPIC = "~audit-roll-call-", "0-0-audit-probe"
+_FROM_WILDCARD = re.compile(r"[*?\[][^,]*")
 _NOT_FOUND = "TRANSACTIONAL_ID_NOT_FOUND"
 
 
@@ -124,7 +125,7 @@ def _find_hidden_topics(
 ) -> tuple[list[str], list[str]]:
     """Returns doubts and notes. Metadata silently omits a topic without Describe, but refuses one that is named."""
     probes = {
-        re.sub(r"[*?\[].*", _UNUSED_TOPIC, pattern): f"topics that fit {pattern} may be hidden"
+        _FROM_WILDCARD.sub(_UNUSED_TOPIC, pattern): f"topics that fit {pattern} may be hidden"
         for pattern in split(patterns)
     }
     probes[OFFSETS_TOPIC] = f"{OFFSETS_TOPIC} is hidden, so offset commits were not checked"
@@ -133,7 +134,7 @@ def _find_hidden_topics(
         notes.append(f"a topic that a DENY rule hides would be missed: {denied.cause}")
     else:
         for name in denied:
-            if name != TXN_TOPIC and fits(name, patterns):
+            if name != TXN_TOPIC and fits(name, _FROM_WILDCARD.sub("*", patterns)):
                 probes.setdefault(name, f"a DENY rule hides the topic or prefix {name}")
     doubts = [
         f"{probes[name]}: the rights Describe and Read are missing ({refusal.name})"

@@ -150,6 +150,7 @@ def test_redaction_hides_ids_and_the_address(planted, tmp_path):
         (("allow Read topic legal", IDS), "*", "unknown", "may be hidden"),
         (("allow Read topic legal", IDS), "legal", "unknown", "offset commits"),
         ((READ, IDS, CLUSTER, "deny Describe topic orphan"), "legal,or*", "unknown", "DENY"),
+        ((READ, IDS, CLUSTER, "deny Describe topic orph*"), "*a?", "unknown", "DENY"),
         # The DENY rules of the other users hide nothing from this one.
         ((READ, IDS, CLUSTER, "deny Describe topic __transaction_state"), "orphan", "failed", ""),
     ],

@@ -11,11 +11,16 @@ from kafka.errors import ElectionNotNeededError
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
+from pipeline.cluster.visit import visit_cluster
+from pipeline.replay.markers.txn_judgement import UNACCOUNTED
+from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.wire.log_dir import partition_for
 from schemas.codes import TXN_TOPIC
+from tests import harness
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab import workload
-from tests.lab.blocked import ask_blocked, select_hangs
+from tests.lab.blocked import ask_blocked, run_blocked, select_hangs
+from tests.lab.fetching import run_fetch
 from tests.lab.fleet import run_fleet
 from tests.lab.lab import COORDINATORS, wait_until
 from tests.lab.raw import RawProducer
@@ -43,6 +48,16 @@ def test_one_visit_finds_every_hang(version, tmp_path):
         assert ask_blocked(*options, "--topics", "legal-*")["verdict"] == "passed"
         consumed = ask_blocked(*options, "--topics", "archive")["findings"]
         assert list(select_hangs(consumed)) == [fleet.hangs["offsets"].place]
+        run_fetch(tmp_path / "copy", *options)
+        alarms = [row for row in answer["findings"] if row["severity"] != "info"]
+        screen = run_blocked(*options).out
+    assert screen.count(f"{options[1]} abort --topic") == 15
+    audited = harness.find(tmp_path / "copy")
+    assert select_hangs(audited).keys() == planted
+    ids = {row["finding_id"] for row in audited}
+    # The id of a pin holds the transactional id, and only the log knows one that has expired.
+    others = {(row["code"], row["topic"]) for row in alarms if row["finding_id"] not in ids}
+    assert others <= {("lso_pinned", "expired")}
 
 
 @pytest.fixture(params=VERSIONS)
@@ -66,6 +81,16 @@ def _change_leaders(lab):
                 admin.elect_leaders(0)
 
 
+def _judge_until(lab, is_over):
+    """Visits without the cost of a command line, to meet more races."""
+    judgements = Counter()
+    with Client(load_connection(lab.cluster.bootstrap)) as client:
+        while not is_over():
+            seen = visit_cluster(client).open_transactions
+            judgements.update(judge_visited(txn, 0).judgement for txn in seen)
+    return judgements
+
+
 def test_no_alarm_under_load_leader_changes_and_a_dying_coordinator(lab):
     for topic in workload.TOPICS:
         lab.create_topic(topic, workload.PARTITIONS)
@@ -83,14 +108,16 @@ def test_no_alarm_under_load_leader_changes_and_a_dying_coordinator(lab):
     for worker in workers:
         worker.start()
     try:
-        with ThreadPoolExecutor(1) as pool:
+        with ThreadPoolExecutor(2) as pool:
             changes = pool.submit(_change_leaders, lab)
+            judgements = pool.submit(_judge_until, lab, changes.done)
             while not changes.done():
                 visit()
             changes.result()
     finally:
         workload.finish(workers)
-    print(counts, sum((worker.counts for worker in workers), Counter()))
+    assert judgements.result().keys() <= {"open", UNACCOUNTED}
+    print(counts, judgements.result(), sum((worker.counts for worker in workers), Counter()))
     assert counts["sightings"] > counts["passed"] > 5 * counts["unknown"]
     coordinator = TXN_TOPIC, partition_for("patient", COORDINATORS)
     assert _read_partitions(lab)[coordinator].leader_epoch >= LEADER_CHANGES / 2
@@ -103,3 +130,5 @@ def test_no_alarm_under_load_leader_changes_and_a_dying_coordinator(lab):
     assert "no live coordinator" in visit("--topics", "patient")["could_not_judge"][0]
     lab.start()
     wait_until(lambda: visit("--topics", "patient")["verdict"] == "passed")
+    lab.cluster.brokers[2].pause()
+    assert visit("--topics", "patient")["verdict"] == "unknown"
