@@ -6,7 +6,7 @@ import textwrap
 
 from pipeline.detector_pages import CLASSES, PAGES
 from pipeline.errors import UsageError
-from pipeline.report import client_errors, screen
+from pipeline.report import client_errors
 from pipeline.report.answers.mentions import find_mentions
 from pipeline.report.answers.pasted import describe_pasted
 from pipeline.text import sanitise, suggest_nearest
@@ -38,6 +38,8 @@ def run(name: str | None) -> int:
             _print_page(sanitise(advice))
         _print_page(client_errors.FIND_OUT)
     elif lines := describe_pasted(find_mentions(name)):
+        from pipeline.report import screen  # It imports rich, which is slow.
+
         screen.print_labelled(screen.make_console(), lines)
     else:
         raise UsageError(f"no detector or class {sanitise(name)!r}{_suggest_name(word, label)}")

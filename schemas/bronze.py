@@ -33,7 +33,7 @@ ENTRY = Table(
         Column("last_offset", "long", "Last offset of the batch (survives compaction).", True),
         Column("partition_leader_epoch", "int", "Leader epoch written by the broker.", True),
         Column("magic", "int", "Message format: 0, 1 or 2.", True),
-        Column("crc", "long", "CRC-32C as stored, unsigned.", True),
+        Column("crc", "long", "CRC-32C as stored, unsigned; 0 in `__cluster_metadata`.", True),
         Column("size_bytes", "long", "Size of the batch, or of the bytes skipped.", True),
         Column("codec", "int", "0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.", True),
         Column("timestamp_type", "int", "0 CreateTime, 1 LogAppendTime.", True),

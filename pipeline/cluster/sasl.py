@@ -65,7 +65,7 @@ class Sasl:
             answer = requests.post(
                 endpoint,
                 data={"grant_type": "client_credentials", "scope": self.options.get("scope")},
-                auth=(self.options["clientId"].encode(), self.options["clientSecret"].encode()),
+                auth=(self.options["clientId"].encode(), self.options["clientSecret"].encode()),  # type: ignore[arg-type]  # bytes keep UTF-8
                 timeout=_TOKEN_TIMEOUT_S,
                 allow_redirects=False,
             )

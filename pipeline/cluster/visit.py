@@ -16,6 +16,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple, TypeVar
 
 from pipeline.cluster.client import Answers, Client
@@ -212,10 +213,10 @@ class _Visitor:
         owners = self._find_owners({txn.producer_id for key in busy for txn in before[key]})
         no_owner_doubt = roll if isinstance(roll, _Doubt) else self._check_roll(roll)
         after = self._ask_leaders(busy, client.describe_producers)
-        ends = self._ask_leaders(after, lambda *to: client.list_offsets(*to, LATEST))
+        ends = self._ask_leaders(after, partial(client.list_offsets, timestamp_ms=LATEST))
         # A follower answers DescribeProducers too. Only the leader of the same epoch answers this.
         starts = self._ask_leaders(
-            [*ends, *(before.keys() - busy)], lambda *to: client.list_offsets(*to, EARLIEST)
+            [*ends, *(before.keys() - busy)], partial(client.list_offsets, timestamp_ms=EARLIEST)
         )
         later = self._read_metadata(()) if busy else self.metadata
         for key, start in starts.items():

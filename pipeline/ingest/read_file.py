@@ -84,9 +84,11 @@ def _read_log(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
                     stats.add_damage(piece)
                     note(piece)
                     continue
-                stats.add(piece.arrays)
                 if task.topic == METADATA_TOPIC:
                     stats.feature_levels += _read_feature_levels(piece)
+                    # The checksum of a batch that holds a password would let a reader test guesses.
+                    piece = piece._replace(arrays=piece.arrays._replace(crc=piece.arrays.crc * 0))
+                stats.add(piece.arrays)
                 rows, damages = build_chunk_rows(
                     task, piece, stats.formats, headers_only=headers_only
                 )

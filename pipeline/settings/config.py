@@ -159,7 +159,9 @@ def load(path: str | None, overrides: dict[str, Any], codes: Collection[str] = (
 def _anchor_paths(values: object, keys: tuple[str, ...], folder: Path) -> None:
     """Lets the relative paths of a setting start at the folder of the settings."""
     for entry in values if isinstance(values, list) else [values]:
-        value = entry.get(keys[0]) if isinstance(entry, dict) else None
+        if not isinstance(entry, dict):
+            continue
+        value = entry.get(keys[0])
         if keys[1:]:
             _anchor_paths(value, keys[1:], folder)
         elif isinstance(value, str) and value.strip():

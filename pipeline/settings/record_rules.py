@@ -53,7 +53,7 @@ def _read_identity(value: object) -> str:
     if not all(isinstance(text, str) for text in texts):
         raise ValueError(f"{_PARTS} is expected; for one side write to: {{topic: NAME, by: PART}}")
     parts = []
-    for text in ",".join(texts).split(","):
+    for text in ",".join(map(str, texts)).split(","):
         place, dot, name = text.strip().partition(".")
         parts.append(place.lower().replace("headers", "header") + dot + name)
         if not _PART.fullmatch(parts[-1]):

@@ -108,7 +108,9 @@ class _Uncommitted:
 
     @staticmethod
     def _pair(producer_ids: Array, offsets: Array) -> Array:
-        return np.rec.fromarrays([producer_ids, offsets], names="producer_id,offset")
+        return np.rec.fromarrays(
+            [producer_ids, offsets], dtype=[("producer_id", "i8"), ("offset", "i8")]
+        )
 
     def contains(self, batches: BatchArrays) -> Array:
         if not len(self.starts):

@@ -213,7 +213,7 @@ class Decoder:
         try:
             answer = requests.get(
                 f"{str(self.settings.registry).rstrip('/')}/{path}",
-                auth=(user.encode(), password.encode()) if self.auth else None,
+                auth=(user.encode(), password.encode()) if self.auth else None,  # type: ignore[arg-type]  # bytes keep UTF-8
                 timeout=_TIMEOUT_S,
                 allow_redirects=False,
             )
