@@ -74,8 +74,8 @@ def _find_files(folder, *texts):
     return [file.name for file in files if any(text in file.read_bytes() for text in texts)]
 
 
-def _commit(lab, topic, keys):
-    producer = start_producer(lab, f"writer-of-{topic}")
+def _commit(lab, topic, keys, writer=0):
+    producer = start_producer(lab, f"writer-of-{topic}-{writer}")
     producer.begin_transaction()
     for key in keys:
         producer.produce(topic, SECRET, str(key), timestamp=STARTED_MS + key)
@@ -184,8 +184,8 @@ def test_a_quota_slows_the_fetch_down_and_loses_nothing(lab, tmp_path):
 @pytest.mark.full
 def test_the_command_judges_contents_and_leaves_no_secret(lab, tmp_path):
     lab.create_topic("doubled", 1)
-    for _ in range(2):
-        _commit(lab, "doubled", range(20))
+    for writer in range(2):
+        _commit(lab, "doubled", range(20), writer)
     (tmp_path / "audit.yaml").write_text("{deep: true, gate: {records: {unique: doubled}}}")
     output = tmp_path / "output"
     options = [*_log_in(lab), "--output", output, "--conf", tmp_path / "audit.yaml"]
