@@ -1243,8 +1243,8 @@ def _parse_rate(text: str) -> int:
     return int(match[1]) * {"": 1, "K": 10**3, "M": 10**6, "G": 10**9}[match[2]]
 
 
-def main(arguments: Sequence[str], program: str = "collect.py") -> int:
-    """Runs one command line and returns its exit code."""
+def build_parser(program: str) -> argparse.ArgumentParser:
+    """Declares the options."""
     parser = _Parser(
         prog=program,
         description="Copy batch headers, markers and sidecars from log directories, without user data.",
@@ -1274,6 +1274,12 @@ def main(arguments: Sequence[str], program: str = "collect.py") -> int:
         action="store_true",
         help=f"update {TXN_TOPIC} in a finished collection; run it after all brokers are collected",
     )
+    return parser
+
+
+def main(arguments: Sequence[str], program: str = "collect.py") -> int:
+    """Runs one command line and returns its exit code."""
+    parser = build_parser(program)
     try:
         options = parser.parse_args(arguments)
         if not options.output or "://" in options.output:

@@ -1,4 +1,4 @@
-"""Figure 16 of `docs/reliability.md`: recall and precision of each detector over planted faults."""
+"""Recall and precision of each detector over planted faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A segment of 16 KB cut at every byte and with every bit flipped, one at a time (figures 3 and 4).
+"""A segment of 16 KB cut at every byte and with every bit flipped, one at a time.
 
 `make test` flips one bit of each byte, the full run all eight.
 """

@@ -1,4 +1,4 @@
-"""The gate never fails open (figure 18 of `docs/reliability.md`).
+"""The gate never fails open.
 
 A healthy run exits with 0. Each fault in its tables, files or settings, in Great Expectations or in the process itself
 gives another exit code, and no summary that says `passed`.

@@ -1,4 +1,4 @@
-"""Starts two audits on one output and kills the one that gets it, round after round (figures 9 and 10).
+"""Starts two audits on one output and kills the one that gets it, round after round.
 
 The other audit has to report that the output is in use, and exit with 4. In the first rounds, the winner and its JVM
 get SIGKILL at one commit point after the other. In later rounds, they get it at a random time after a random number of

@@ -1,4 +1,4 @@
-"""Measures an audit's memory as the input grows: `python -m tests.reliability.memory FOLDER 10 100` (figure 15).
+"""Measures an audit's memory as the input grows: `python -m tests.reliability.memory FOLDER 10 100`.
 
 Each number is a count of partitions, which hold hard links to one segment of 100,000 batches. `large` instead of a
 number is one segment of 1 GiB without an index, which a single worker reads from end to end.

@@ -1,4 +1,4 @@
-"""The audit on disks that are full or read-only (figure 11 of `docs/reliability.md`)."""
+"""The audit on disks that are full or read-only."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A broken rule turns the suite red: the tests that guard it are run against it (figure 19).
+"""A broken rule turns the suite red: the tests that guard it are run against it.
 
 `tests/fuzz/test_mutate.py` checks the same for a decoder that crashes.
 """

@@ -1,4 +1,4 @@
-"""A killed run can be repeated with the same result (figure 9).
+"""A killed run can be repeated with the same result.
 
 One test uses a real `kill -9`. The others copy the output before and after each commit, which is what a kill there
 would leave. `python -m tests.reliability.kills FOLDER` uses real kills throughout.

@@ -1,4 +1,4 @@
-"""No secret of an address, a setting or the environment is in anything that a run leaves (figure 8).
+"""No secret of an address, a setting or the environment is in anything that a run leaves.
 
 The tests audit a bucket at Spark's most detailed log levels, with its event log on and uncompressed.
 """

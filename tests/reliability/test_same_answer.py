@@ -1,4 +1,4 @@
-"""The same input gives the same answer, whatever the process, the place and the clock (figures 13 and 14)."""
+"""The same input gives the same answer, whatever the process, the place and the clock."""
 
 from __future__ import annotations
 

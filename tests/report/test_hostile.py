@@ -1,4 +1,4 @@
-"""No report interprets text from the logs (figure 7 of `docs/reliability.md`).
+"""No report interprets text from the logs.
 
 Each report is parsed back. Its structure has to be the same as with harmless names.
 """

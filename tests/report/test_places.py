@@ -1,4 +1,4 @@
-"""`report` and `gate` on disks that are full or read-only (figure 11 of `docs/reliability.md`)."""
+"""`report` and `gate` on disks that are full or read-only."""
 
 from __future__ import annotations
 
