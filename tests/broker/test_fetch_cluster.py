@@ -66,7 +66,14 @@ def test_a_fetch_finds_what_the_disks_of_a_fleet_show(version, tmp_path):
         }
         assert (hangs, list_doubts(audit)) == ({hang.place for hang in fleet.hangs.values()}, [])
     disks = harness.find(tmp_path / "disks", Config(copy_started_ms=started_ms))
-    assert list_alarms(audit.findings) == list_alarms(disks)
+    fetched, copied = list_alarms(audit.findings), list_alarms(disks)
+    # Only a disk has the batch below the log start. Only the visit proves the hangs that no marker follows.
+    assert {row[:3] for row in copied - fetched} <= {
+        ("hanging_transaction", "not_in_transaction", "purged")
+    }
+    assert {row[2:4] for row in fetched - copied} <= {
+        (hang.topic, hang.first_offset) for hang in fleet.hangs.values()
+    }
 
 
 def test_load_leader_changes_and_a_dying_broker(version, tmp_path):
