@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import islice
-from typing import Any, cast
+from typing import Any
 
 import pyarrow as pa
-from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql.pandas.types import to_arrow_schema
-from pyspark.sql.types import StructType
 
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.read_file import scan_part
-from pipeline.ingest.shares import divide_tasks, pack_shares, unpack_shares
 from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan
 from pipeline.storage.arrow import to_arrow
@@ -76,34 +72,6 @@ def read_chunks(task: Task) -> Iterator[Chunk]:
         return
     except OSError as error:
         raise OSError(f"{task.name} could not be read a second time: {error.strerror}") from None
-
-
-def hash_in_spark(
-    spark: SparkSession,
-    tasks: Sequence[Task],
-    hash_file: Callable[[Any, Task, bytes], Iterator[tuple[Any, ...]]],
-    ddl: str,
-    contexts: Mapping[int, object],
-) -> DataFrame:
-    """Returns the rows of all files, hashed with a fresh key.
-
-    Args:
-        hash_file: Makes rows with the columns of `ddl` from the context, the task and the key.
-        contexts: What `hash_file` needs for each segment id. A Spark task receives only those of its own files.
-    """
-    shares = [
-        [(contexts[task.segment_id], task) for task in share]
-        for share in divide_tasks(spark, tasks)
-    ]
-    hash_key = make_hash_key()
-    schema = to_arrow_schema(cast(StructType, StructType.fromDDL(ddl)))
-
-    def hash_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        files = (file for share in unpack_shares(batches) for file in share)
-        rows = (row for context, task in files for row in hash_file(context, task, hash_key))
-        return batch_rows(rows, schema)
-
-    return pack_shares(spark, shares).mapInArrow(hash_shares, ddl)
 
 
 def make_hash_key() -> bytes:

@@ -12,6 +12,9 @@ import pytest
 
 from jobs import cli
 from pipeline import audit
+from pipeline.errors import UsageError
+from pipeline.gate.records import measure
+from pipeline.gate.records.events import read_events
 from pipeline.report import terminal
 from pipeline.settings.config import load
 from pipeline.settings.sections import TABLES
@@ -205,6 +208,31 @@ def test_rules_on_events(checks, tmp_path, text, outcome, words):
     (rule,) = load(write_settings(tmp_path / "audit.yaml", [text]), {}).gate.records.rules
     assert checks[rule.name]["outcome"] == outcome, checks[rule.name]
     assert words in checks[rule.name]["evidence"][0]
+
+
+@pytest.mark.full
+def test_all_rules_read_each_log_once(spark, tmp_path, monkeypatch):
+    def read_and_note(*arguments):
+        for rows in read_events(*arguments):
+            with (tmp_path / "reads").open("a") as file:
+                file.write("." * rows["remark"].to_pylist().count("offsets"))
+            yield rows
+
+    monkeypatch.setattr(measure, "read_events", read_and_note)
+    write_logs(tmp_path / "logs")
+    rules = [f"{kind}: from: in, to: all, {ID}" for kind in ("same_keys", "same_order")]
+    file = write_settings(tmp_path / "audit.yaml", [*rules, "unique: topic: all", "counts: in: 5"])
+    audit.run(
+        spark, load(file, {"inputs": str(tmp_path / "logs"), "output": str(tmp_path / "out")})
+    )
+    assert (tmp_path / "reads").read_text() == "..."
+
+
+def test_redaction_refuses_a_pattern_that_would_miss_a_topic(spark, tmp_path):
+    LogDir(tmp_path / "logs").segment("pay-store-changelog", 0, [batch()])
+    places = {"inputs": str(tmp_path / "logs"), "output": str(tmp_path / "out")}
+    with pytest.raises(UsageError, match="full names"):
+        audit.run(spark, load(None, {**places, "redact": True, "gate.records.unique": "pay-*"}))
 
 
 def test_each_topic_of_a_fan_out_or_pattern_is_a_case(checks):

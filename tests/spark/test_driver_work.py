@@ -14,7 +14,6 @@ from pipeline.inputs import file_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.run_name import run_name
 from pipeline.settings.config import Config
-from pipeline.silver.record_reader import hash_in_spark
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import files, tables
 from tests import builders
@@ -85,10 +84,7 @@ def test_the_closures_that_read_logs_do_not_grow_with_the_input(tmp_path):
         spark = mock.Mock(conf={"spark.default.parallelism": "2"})
         with mock.patch.object(tables, "replace") as replace:
             bronze.ingest(spark, plan, str(tmp_path / "output"), "run")
-        contexts = {file.segment_id: file.name for file in plan.files}
-        hash_in_spark(spark, list_tasks(plan), print, "offset bigint", contexts)
-        hash_shares, _ = spark.createDataFrame().mapInArrow.call_args.args
-        return len(cloudpickle.dumps([replace.call_args.kwargs["function"], hash_shares]))
+        return len(cloudpickle.dumps(replace.call_args.kwargs["function"]))
 
     assert measure_closures(2) == measure_closures(40)
 
