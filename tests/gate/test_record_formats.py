@@ -7,12 +7,15 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import fastavro
+import pyarrow as pa
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pipeline.errors import ConfigError
 from pipeline.gate.own_suites import load_suites
+from pipeline.gate.records import sieve
+from pipeline.gate.records.events import EVENT
 from pipeline.gate.records.formats import AUTH_VARIABLE, decode_json, load_decoder
 from pipeline.gate.records.identity import Identities
 from pipeline.settings.record_rules import Format
@@ -85,6 +88,17 @@ def test_records_are_located_as_they_were_written(written):
     assert records.offset_delta.tolist() == list(range(len(written)))
     headers = [find_header(data, b"id") for data in records.list_headers()]
     assert headers == [dict(record.headers).get("id") for record in written]
+
+
+@pytest.mark.parametrize(("limit", "kept"), [(100, [2, 3, 3, 4]), (3, [-1, -1, 2, 3, 3, 4, 5])])
+def test_the_sieve_drops_only_ids_that_it_saw_whole(monkeypatch, limit, kept):
+    monkeypatch.setattr(sieve, "_MAX_HELD_EVENTS", limit)
+    monkeypatch.setattr(sieve, "_PACKED_AT_ONCE", 2)
+    rows = [(-1, 2), (3, 5), (2, 2), (-1, 3), (5, 5), (3, 5), (4, 5, "not JSON")]
+    names = ("hash_high", "weight", "remark")
+    events = (pa.RecordBatch.from_pylist([dict(zip(names, row))], EVENT) for row in rows)
+    sifted = pa.Table.from_batches(sieve.drop_balanced(sieve.pack_by_id(events, 2)))
+    assert sorted(sifted["hash_high"].to_pylist()) == kept
 
 
 def test_ids_in_json():

@@ -10,12 +10,12 @@ from typing import Any
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
-from pyspark.sql.pandas.types import from_arrow_schema
 
-from pipeline.gate.records.events import EVENT, LogPart, Reading, read_events
+from pipeline.gate.records.events import LogPart, Reading, read_events
 from pipeline.gate.records.extent import TopicExtent, find_extents
 from pipeline.gate.records.formats import load_decoder
 from pipeline.gate.records.plan import EXAMPLES, find_offences, list_transaction_starts
+from pipeline.gate.records.sieve import EVENTS_PER_TASK, sift_events
 from pipeline.ingest.shares import count_cores, divide_tasks, pickle_as_rows, send_to_shares
 from pipeline.ingest.tasks import Task
 from pipeline.settings.record_rules import Comparison, Count, Matches, is_pattern, list_sides
@@ -25,9 +25,6 @@ from pipeline.storage import tables
 from pipeline.text import format_count
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
-
-_EVENTS_PER_TASK = 500_000
-"""So many are sorted in memory under Spark's default heap."""
 
 
 def measure_records(run: Run) -> dict[str, Any]:
@@ -94,12 +91,11 @@ def _build_plan(
         & F.col("is_transactional")
         & F.col("first_offset").isNotNull()
     )
-    events = _send_shares(run, _divide_logs(run, extents, readings), transactions).mapInArrow(
-        partial(read_events, decoders, make_hash_key()), from_arrow_schema(EVENT)
-    )
     event_count = sum(_count_offsets(extents[read.topic]) for read in readings if read.rule)
     cores = count_cores(run.spark)
-    task_count = cores * (event_count // (cores * _EVENTS_PER_TASK) + 1)
+    task_count = cores * (event_count // (cores * EVENTS_PER_TASK) + 1)
+    shares = _send_shares(run, _divide_logs(run, extents, readings), transactions)
+    events = sift_events(shares, partial(read_events, decoders, make_hash_key()), task_count)
     starts = list_transaction_starts(transactions, run.silver(silver.COORDINATOR_STEP))
     return find_offences(events, readings, starts, task_count)
 

@@ -1,7 +1,4 @@
-"""Judges the events of all rules in one plan without a branch, so that Spark reads each log once and keeps nothing.
-
-One shuffle brings the rows of an id together. Most ids balance there, and only the others take the further steps.
-"""
+"""Judges the events of all rules in one plan without a branch, so that Spark reads each log once."""
 
 from __future__ import annotations
 
@@ -10,7 +7,7 @@ from collections.abc import Sequence
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
-from pipeline.gate.records.events import BALANCED, Reading
+from pipeline.gate.records.events import Reading
 from pipeline.settings.record_rules import Flow, Ordered, SameOrder
 from pipeline.storage import tables
 from schemas.codes import TransactionState
@@ -56,14 +53,9 @@ def find_offences(
     Args:
         starts: The result of `list_transaction_starts`.
     """
-    weight = F.sum("weight").over(Window.partitionBy("hash_high"))
-    unbalanced = (
-        events.repartition(task_count, "hash_high")
-        .withColumn("is_balanced", weight == BALANCED)
-        .filter("NOT is_balanced OR remark IS NOT NULL")
-    )
+    events = events.repartition(task_count, "hash_high")
     rules = tables.make_local_frame(events.sparkSession, list(map(_to_row, readings)), _READING)
-    offences = _compare_ids(unbalanced.join(F.broadcast(rules), "reading"))
+    offences = _compare_ids(events.join(F.broadcast(rules), "reading"))
     if any(isinstance(reading.rule, Ordered | SameOrder) for reading in readings):
         offences = _compare_order(offences, task_count)
     for column in ("other", "place"):
