@@ -2,7 +2,7 @@
 site_name: Kafka transaction audit
 site_description: What really happened to every transaction, from copied log directories
 docs_dir: docs
-hooks: [docs/nav.py]
+hooks: [tools/nav.py]
 site_dir: build/site
 use_directory_urls: false
 exclude_docs: |

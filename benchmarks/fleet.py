@@ -22,7 +22,7 @@ from pathlib import Path
 import psutil
 
 from benchmarks import generate, plan, plant
-from pipeline.installation import ROOT
+from pipeline.model.installation import ROOT
 from tests.e2e.processes import run_standalone_cluster
 
 _SAMPLE_INTERVAL_S = 0.5

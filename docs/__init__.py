@@ -1,1 +1,1 @@
-"""Documentation: pages, and the module that makes some of them from the code."""
+"""The manual, and the command `python -m docs.ask`."""

@@ -6,7 +6,7 @@ import os
 import shutil
 import sys
 
-from pipeline.installation import DISTRIBUTION, LAUNCHER_VARIABLE
+from pipeline.model.installation import DISTRIBUTION, LAUNCHER_VARIABLE
 from pipeline.spark.allocator import ALLOCATOR_SETTINGS
 
 UNFORESEEN = 4

@@ -9,9 +9,9 @@ from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.pending_commits import PendingCommits, read_pending_commits
 from pipeline.cluster.visit import visit_cluster
-from pipeline.errors import UsageError
 from pipeline.ingest.redaction import redact_visit
-from pipeline.installation import LAUNCHER, get_launcher
+from pipeline.model.errors import UsageError
+from pipeline.model.installation import LAUNCHER, get_launcher
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.report.advice import ANY_CLUSTER
 from pipeline.report.blocked import Blocked

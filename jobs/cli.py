@@ -25,10 +25,10 @@ from jobs.options import (
     Options,
     refuse_empty,
 )
-from pipeline.errors import AuditError
-from pipeline.installation import PROGRAM
-from pipeline.text import sanitise, suggest_nearest
-from pipeline.version import VERSION
+from pipeline.model.errors import AuditError
+from pipeline.model.installation import PROGRAM
+from pipeline.model.text import sanitise, suggest_nearest
+from pipeline.model.version import VERSION
 
 SPARK = "--spark"
 _AUDIT_JOBS = {

@@ -10,11 +10,11 @@ from importlib.metadata import PackageNotFoundError, requires, version
 from pathlib import Path
 
 from jobs import lock, set_up
-from pipeline.errors import AuditError, UsageError
-from pipeline.installation import DISTRIBUTION, IS_WHEEL, get_launcher
+from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.installation import DISTRIBUTION, IS_WHEEL, get_launcher
+from pipeline.model.text import format_count, redact, sanitise
 from pipeline.spark import java, options
 from pipeline.storage import store
-from pipeline.text import format_count, redact, sanitise
 
 LEAST_FREE_BYTES = 1 << 30
 SHOWN = 3

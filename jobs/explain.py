@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import textwrap
 
-from pipeline.detector_pages import CLASSES, PAGES
-from pipeline.errors import UsageError
+from pipeline.model.detector_pages import CLASSES, PAGES
+from pipeline.model.errors import UsageError
+from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.report import client_errors
 from pipeline.report.answers.mentions import find_mentions
 from pipeline.report.answers.pasted import describe_pasted
-from pipeline.text import sanitise, suggest_nearest
 
 WIDTH = 80
 

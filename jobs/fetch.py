@@ -10,11 +10,11 @@ from jobs.progress import show_progress
 from pipeline.cluster.fetch import FetchProgress, FetchResult, fetch_cluster
 from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.coverage.fetched_copies import describe_failures, describe_fetch
-from pipeline.errors import AuditError, UsageError
-from pipeline.installation import PROGRAM
+from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.installation import PROGRAM
+from pipeline.model.text import format_count, format_size, sanitise
 from pipeline.settings.config import Config
 from pipeline.storage import store
-from pipeline.text import format_count, format_size, sanitise
 
 INCOMPLETE = 3
 

@@ -16,9 +16,9 @@ from pathlib import Path
 
 from filelock import FileLock, Timeout
 
-from pipeline.errors import OutputLocked
+from pipeline.model.errors import OutputLocked
+from pipeline.model.text import sanitise
 from pipeline.storage import store
-from pipeline.text import sanitise
 
 LOCK_NAME = ".lock"
 HOLDER_NAME = ".lock-holder.json"

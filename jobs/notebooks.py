@@ -9,9 +9,9 @@ import sys
 from importlib.util import find_spec
 from pathlib import Path
 
-from pipeline.errors import UsageError
-from pipeline.installation import IS_WHEEL, NOTEBOOKS, ROOT
-from pipeline.text import sanitise
+from pipeline.model.errors import UsageError
+from pipeline.model.installation import IS_WHEEL, NOTEBOOKS, ROOT
+from pipeline.model.text import sanitise
 
 _KERNEL = {"name": "python3", "language": "python", "display_name": "Python 3"}
 

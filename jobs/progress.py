@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Protocol, TextIO
 
-from pipeline.text import sanitise
+from pipeline.model.text import sanitise
 
 EVERY_S = 0.5
 LEAST_TASKS = 4

@@ -20,13 +20,13 @@ from typing import TYPE_CHECKING, Any
 
 from jobs import explain, lock, self_check
 from jobs.progress import StageCallback, show_progress
-from pipeline.detector_pages import describe_unknown_class
-from pipeline.errors import AuditError, UsageError
-from pipeline.installation import CONF
+from pipeline.model.detector_pages import describe_unknown_class
+from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.installation import CONF
+from pipeline.model.text import sanitise
 from pipeline.settings.config import Config, load
 from pipeline.spark import java, options
 from pipeline.storage import store, unfinished
-from pipeline.text import sanitise
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -105,7 +105,7 @@ def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence
         raise UsageError(f"--output {config.output}: no finished run in it; audit something first")
     with lock.hold(config.output, wait_s):
         try:
-            from pipeline import rejudge
+            from pipeline.run import rejudge
 
             result = rejudge.gate(config, sys.argv[1:]) if job == "gate" else rejudge.report(config)
         except AuditError:

@@ -6,12 +6,12 @@ import json
 import sys
 from typing import TYPE_CHECKING
 
-from pipeline.errors import SelfCheckFailed
-from pipeline.installation import SAMPLE, get_launcher
+from pipeline.model.errors import SelfCheckFailed
+from pipeline.model.installation import SAMPLE, get_launcher
+from pipeline.model.text import sanitise
 from pipeline.report.expectation import find_mismatches
 from pipeline.settings.config import Config
 from pipeline.storage import store
-from pipeline.text import sanitise
 
 if TYPE_CHECKING:
     from pipeline.audit import AuditResult

@@ -19,8 +19,8 @@ from collections.abc import Sequence
 from importlib.metadata import Distribution, PackageNotFoundError, distribution
 from pathlib import Path
 
-from pipeline.errors import AuditError, UnsupportedEnvironment
-from pipeline.installation import CONF, ROOT, get_launcher
+from pipeline.model.errors import AuditError, UnsupportedEnvironment
+from pipeline.model.installation import CONF, ROOT, get_launcher
 from pipeline.spark import java
 
 VENV = ROOT / ".venv"

@@ -11,9 +11,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pipeline.errors import AuditError, UsageError
-from pipeline.findings import Finding
-from pipeline.installation import get_launcher
+from pipeline.gold.findings import Finding
+from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.installation import get_launcher
+from pipeline.model.text import format_count, sanitise
 from pipeline.report import client_errors, finding_text, rule_text, screen
 from pipeline.report.advice import format_show_command
 from pipeline.report.answers import questions
@@ -27,7 +28,6 @@ from pipeline.report.words import join_some
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, unfinished
 from pipeline.storage.stored import read_completed_runs
-from pipeline.text import format_count, sanitise
 
 MIN_ID_LENGTH = 6
 EVENTS, LANES = 200, 50

@@ -14,10 +14,10 @@ from pathlib import Path
 from textwrap import TextWrapper
 from typing import TYPE_CHECKING, NamedTuple
 
-from pipeline.errors import UsageError
+from pipeline.model.errors import UsageError
+from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
 from pipeline.storage import store, stored, unfinished
-from pipeline.text import sanitise
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

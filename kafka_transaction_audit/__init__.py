@@ -7,10 +7,10 @@ run.findings
 
 from pipeline.api.display import Answer, Plot, Rows, display, plot
 from pipeline.api.runs import Run, audit, list_runs, open_run
-from pipeline.errors import AuditError, UsageError
-from pipeline.installation import SAMPLES
-from pipeline.verdict import Verdict
-from pipeline.version import VERSION
+from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.installation import SAMPLES
+from pipeline.model.verdict import Verdict
+from pipeline.model.version import VERSION
 from schemas.codes import STATE_NAMES
 
 __version__ = VERSION

@@ -14,22 +14,28 @@ from typing import Any, Protocol
 
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline import coverage_report as coverage
-from pipeline import findings as finding_rows
-from pipeline import lifecycle, workers
 from pipeline.coverage.fetched_copies import list_notes
 from pipeline.detect import DETECTORS
-from pipeline.errors import InputReadError, UsageError
 from pipeline.gate.keys import count_distinct_keys
 from pipeline.gate.policy import suppress
 from pipeline.gate.records.formats import load_decoder
 from pipeline.gate.records.measure import measure_records
 from pipeline.gate.result import Validation
+from pipeline.gold import coverage_report as coverage
+from pipeline.gold import findings as finding_rows
+from pipeline.gold import lifecycle, metrics
 from pipeline.ingest import bronze, redaction, segment_cache
 from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
-from pipeline.open_questions import find_lost_proofs, list_questions
-from pipeline.publish import (
+from pipeline.model.errors import InputReadError, UsageError
+from pipeline.model.text import sanitise_command_line
+from pipeline.model.verdict import Verdict
+from pipeline.model.version import VERSION
+from pipeline.report.advice import fill_address
+from pipeline.report.causes import find_consequences
+from pipeline.report.latest import update_latest
+from pipeline.run.open_questions import find_lost_proofs, list_questions
+from pipeline.run.publish import (
     AuditResult,
     build_run_row,
     conclude,
@@ -37,20 +43,14 @@ from pipeline.publish import (
     write_result,
     write_summary,
 )
-from pipeline.report.advice import fill_address
-from pipeline.report.causes import find_consequences
-from pipeline.report.latest import update_latest
-from pipeline.run_name import run_name
-from pipeline.selection import check, check_topics
+from pipeline.run.run_name import run_name
+from pipeline.run.selection import check, check_topics
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
-from pipeline.silver import build, metrics, views
+from pipeline.silver import build, views
 from pipeline.silver.run import Run
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import commits, expiry, store, stored, tables, unfinished
-from pipeline.text import sanitise_command_line
-from pipeline.verdict import Verdict
-from pipeline.version import VERSION
+from pipeline.storage import commits, expiry, store, stored, tables, unfinished, workers
 from schemas import gold
 from schemas.codes import INTERNAL_TOPICS
 from schemas.table import Table
@@ -236,7 +236,7 @@ def _filter_plan_by_topics(plan: Plan, config: Config) -> Plan:
     """`--topics` leaves out user partitions; the internal topics are always needed.
 
     Raises:
-        UsageError: See `pipeline.selection.check_topics`.
+        UsageError: See `pipeline.run.selection.check_topics`.
     """
     patterns = config.selection.topics
     refused = {failure.topic for notes in list_notes(plan) for failure in notes.failures}

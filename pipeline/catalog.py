@@ -14,11 +14,11 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from pipeline.errors import UsageError
+from pipeline.model.errors import UsageError
+from pipeline.model.text import format_count, sanitise
 from pipeline.replay.application import application_name
 from pipeline.silver import views
 from pipeline.storage import commits, stored, tables
-from pipeline.text import format_count, sanitise
 from schemas import bronze, gold
 from schemas.bronze import SEGMENT
 from schemas.silver import TABLES as SILVER

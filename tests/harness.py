@@ -12,7 +12,7 @@ from unittest import mock
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline import coverage_report, findings
+from pipeline.gold import coverage_report, findings
 from pipeline.ingest import bronze as ingest
 from pipeline.ingest.plan_rows import WHOLE_LOG_DIR
 from pipeline.ingest.read_file import read_task

@@ -15,10 +15,10 @@ from typing import Any
 import pyarrow as pa
 
 from pipeline.detect import DETECTORS
-from pipeline.findings import compute_finding_id
+from pipeline.gold.findings import compute_finding_id
+from pipeline.model.version import VERSION
 from pipeline.storage import parquet, stored
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.version import VERSION
 from schemas import bronze, gold, silver
 from schemas.table import Table
 

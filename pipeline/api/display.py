@@ -14,10 +14,10 @@ import pyarrow as pa
 from markupsafe import Markup
 
 from jobs.sql import format_cell, format_to_width
+from pipeline.model.text import format_count, sanitise
 from pipeline.report import charts, finding_text, screen
 from pipeline.report.page import load_template
 from pipeline.report.timeline.build import Timeline
-from pipeline.text import format_count, sanitise
 from schemas import gold
 
 MAX_SHOWN = 200

@@ -20,14 +20,14 @@ from jobs import run as audit_job
 from jobs import show as show_job
 from jobs import sql as sql_job
 from pipeline.api.display import Answer, Rows, convert_rows, render
-from pipeline.errors import UsageError
+from pipeline.model.errors import UsageError
+from pipeline.model.text import sanitise, suggest_nearest
+from pipeline.model.verdict import Verdict
 from pipeline.report import screen, terminal
 from pipeline.report.timeline.build import Timeline
 from pipeline.settings.config import Config
 from pipeline.storage import store, stored
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.text import sanitise, suggest_nearest
-from pipeline.verdict import Verdict
 from schemas import bronze, gold, silver
 
 if TYPE_CHECKING:

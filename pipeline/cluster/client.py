@@ -41,7 +41,7 @@ from pipeline.cluster.messages import (
     UnsupportedRequest,
 )
 from pipeline.cluster.sasl import MSK_IAM, OAUTHBEARER, Sasl
-from pipeline.version import VERSION
+from pipeline.model.version import VERSION
 
 _T = TypeVar("_T")
 Answers = dict[TopicPartition, _T | Refusal]

@@ -13,7 +13,7 @@ import javaproperties
 
 from pipeline.cluster.sasl import Sasl, read_sasl
 from pipeline.cluster.tls import Tls, read_tls
-from pipeline.errors import ConfigError, UsageError
+from pipeline.model.errors import ConfigError, UsageError
 
 _ADDRESS = re.compile(r"(?:\w+://)?(?:\[([0-9a-fA-F:.%\w]+)\]|([\w.-]+))(?::([0-9]{1,5}))?")
 _ANY_PORT = 0

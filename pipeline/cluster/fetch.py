@@ -12,7 +12,6 @@ from functools import partial
 from typing import NamedTuple
 
 from jobs.collect import MANIFEST
-from pipeline import workers
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import Address, Connection, load_connection
 from pipeline.cluster.fetch_batches import NO_READ, BatchReader
@@ -20,11 +19,11 @@ from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.cluster.fetch_log import LogCopy, LogTask, fetch_log, read_log_copy
 from pipeline.cluster.fetch_plan import Planner
 from pipeline.cluster.messages import LATEST, TopicPartition
-from pipeline.errors import StorageError
 from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes
+from pipeline.model.errors import StorageError
+from pipeline.model.text import format_count, format_size, format_span
 from pipeline.settings.config import Config
-from pipeline.storage import store
-from pipeline.text import format_count, format_size, format_span
+from pipeline.storage import store, workers
 from pipeline.wire.limits import MIB
 from pipeline.wire.sidecars.visit_file import Visit
 from schemas.codes import TXN_TOPIC

@@ -9,10 +9,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from jobs.collect import MANIFEST, format_manifest
 from pipeline.cluster.fetch_log import LogCopy, LogTask
 from pipeline.cluster.messages import TopicPartition
-from pipeline.errors import UsageError
 from pipeline.inputs.fetch_notes import FetchNotes
 from pipeline.inputs.manifest import read_manifest
 from pipeline.inputs.metadata import HIGH_WATERMARKS, LOG_STARTS, META_PROPERTIES
+from pipeline.model.errors import UsageError
 from pipeline.storage import store
 from pipeline.wire.errors import WireError
 from pipeline.wire.log_dir import parse_name

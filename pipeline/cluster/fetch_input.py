@@ -15,9 +15,9 @@ from pipeline.cluster.fetch_batches import BatchReader, LogStartMoved, NotFetche
 from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.cluster.fetch_plan import Planner
 from pipeline.cluster.messages import Partition
-from pipeline.errors import AuditError, UsageError
 from pipeline.inputs.inventory import UNKNOWN_CLUSTER, Plan
 from pipeline.inputs.plan import build_plan
+from pipeline.model.errors import AuditError, UsageError
 from pipeline.settings.config import Config
 from pipeline.storage import store
 from schemas.codes import INTERNAL_TOPICS

@@ -25,8 +25,8 @@ from pipeline.cluster.messages import (
     UnsupportedRequest,
 )
 from pipeline.cluster.visit import visit_cluster
-from pipeline.errors import AuditError, UsageError
 from pipeline.inputs.fetch_notes import Failure
+from pipeline.model.errors import AuditError, UsageError
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import find_unmatched, fits, split, suggest
 from pipeline.wire.sidecars.visit_file import Visit

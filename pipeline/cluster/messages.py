@@ -8,7 +8,7 @@ from typing import NamedTuple
 from uuid import UUID
 
 from pipeline.cluster.connection import Address
-from pipeline.errors import AuditError, UsageError
+from pipeline.model.errors import AuditError, UsageError
 
 LATEST = -1
 EARLIEST = -2

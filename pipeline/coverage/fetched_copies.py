@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.inputs.fetch_notes import Failure, FetchedLog, FetchNotes
 from pipeline.inputs.inventory import Plan
+from pipeline.model.text import format_count, plural
 from pipeline.settings.patterns import fits
-from pipeline.text import format_count, plural
 from schemas.codes import INTERNAL_TOPICS
 
 _NAMED = 5

@@ -10,8 +10,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.inputs.inventory import Plan
+from pipeline.model.text import format_utc, plural, sanitise
 from pipeline.settings.patterns import fits
-from pipeline.text import format_utc, plural, sanitise
 from schemas.codes import METADATA_TOPIC
 
 _NAMED = 3

@@ -24,9 +24,9 @@ from collections.abc import Iterable, Iterator
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, Place
+from pipeline.model.text import format_count, plural
 from pipeline.replay.producer.repeats import REPEATED, RESENT, Repeat, Written, select
 from pipeline.silver.facts import Facts
-from pipeline.text import format_count, plural
 from pipeline.wire.batch import NO_PRODUCER_ID
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS

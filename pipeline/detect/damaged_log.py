@@ -46,9 +46,9 @@ from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, Place, describe, pick
 from pipeline.detect.common.snapshot_check import find_wrong_entries
 from pipeline.ingest.segment_stats import NOTHING
+from pipeline.model.text import plural
 from pipeline.replay.index_check import IndexProblem
 from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.text import plural
 from pipeline.wire.batch import is_damage, is_read_failure
 from schemas.codes import INTERNAL_TOPICS
 

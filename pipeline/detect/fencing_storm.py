@@ -27,13 +27,13 @@ from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite_coordinator, pick
+from pipeline.model.text import format_count, format_span
 from pipeline.replay.application import identify_application
 from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH
 from pipeline.silver.facts import Facts
 from pipeline.silver.joins import Query
 from pipeline.silver.transaction_times import DAY_MS
 from pipeline.storage.grouping import Grouping, sort_rows, split_rows
-from pipeline.text import format_count, format_span
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 

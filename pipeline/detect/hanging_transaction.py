@@ -46,6 +46,7 @@ from pipeline.detect.common.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.detect.common.visited import list_unreplayed, list_visit_doubts
+from pipeline.model.text import format_count, sanitise
 from pipeline.replay.markers.txn_judgement import (
     LAST_EPOCH,
     LOST_ABORT,
@@ -56,7 +57,6 @@ from pipeline.replay.markers.txn_judgement import (
 from pipeline.replay.markers.visit_judgement import LISTED_LATER, OUTCOME_UNKNOWN
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.text import format_count, sanitise
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 

@@ -26,13 +26,13 @@ from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite, cite_coordinator, pick
+from pipeline.model.text import format_count, format_span
 from pipeline.replay.application import Application, identify_application
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.silver.joins import Query
 from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
 from pipeline.storage.grouping import Grouping, split_rows
-from pipeline.text import format_count, format_span
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 

@@ -29,10 +29,10 @@ from pipeline.detect.common.open_transactions import (
     advise_deciding,
     rate_open_transaction,
 )
+from pipeline.model.text import format_count, format_span, plural
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.silver.joins import Query
 from pipeline.storage.grouping import Grouping
-from pipeline.text import format_count, format_span, plural
 from schemas import bronze
 from schemas.codes import OFFSETS_TOPIC
 from schemas.table import Table

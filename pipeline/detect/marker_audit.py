@@ -46,10 +46,10 @@ from pipeline.detect.common.finding import (
     pick_marker,
 )
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
+from pipeline.model.text import format_count
 from pipeline.replay.markers.torn import ABORTED_BY_HAND, LATE_COPY, SKIPPED
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.silver.joins import Query
-from pipeline.text import format_count
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC

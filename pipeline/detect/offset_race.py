@@ -42,6 +42,7 @@ from pipeline.detect.common.finding import (
     pick_commit,
     pick_marker,
 )
+from pipeline.model.text import format_count
 from pipeline.replay.columns import group_row_numbers
 from pipeline.replay.coverage import NEVER
 from pipeline.replay.known_defects import DEFECTS, find_fixed_leaders, is_fixed
@@ -49,7 +50,6 @@ from pipeline.replay.version_bounds import parse_version
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, Row, group_rows, select_details, to_arrays
 from pipeline.silver.joins import Query
-from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
 

@@ -17,9 +17,9 @@ from collections.abc import Iterator
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.finding import Finding
 from pipeline.detect.common.metadata_evidence import cite_metadata
+from pipeline.model.text import format_utc
 from pipeline.replay.cluster_history import ProducerIdBlock
 from pipeline.silver.facts import Facts
-from pipeline.text import format_utc
 from schemas.codes import METADATA_TOPIC
 
 CODE = "producer_id_block"

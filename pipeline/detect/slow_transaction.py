@@ -30,6 +30,7 @@ from pyarrow.compute import field
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, Place, cite, cite_coordinator, pick
 from pipeline.detect.common.left_behind import find_left_behind
+from pipeline.model.text import format_count, format_span, plural
 from pipeline.replay.application import FLINK, identify_application
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.activity import CoordinatorActivity, compute_waited_ms
@@ -40,7 +41,6 @@ from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.silver.joins import Query
 from pipeline.silver.transaction_times import HAS_DEADLINE, is_one_clock, keep_if
 from pipeline.storage.grouping import Grouping, compute_percentiles, select_rows, split_rows
-from pipeline.text import format_count, format_span, plural
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TWO_PHASE_TIMEOUT_MS, TXN_TOPIC

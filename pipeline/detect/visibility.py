@@ -42,9 +42,9 @@ from pipeline.detect.common.broker_files import (
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.finding import Finding, cite, describe, pick
 from pipeline.detect.common.txn_index_gaps import find_index_gaps
+from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts, Row, select_details
 from pipeline.silver.joins import Query
-from pipeline.text import format_count
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 from schemas import bronze, silver
 

@@ -22,9 +22,9 @@ from pipeline.gate.profile import Profile, build_profile
 from pipeline.gate.records.suite import NumberExpectation, build_suite, describe_promise
 from pipeline.gate.result import EVIDENCE_SHOWN, Checked, Outcome, Validation
 from pipeline.gate.suites import Expected, build_suites
+from pipeline.model.text import sanitise
 from pipeline.settings.record_rules import Count, RecordRule
 from pipeline.settings.sections import Gate
-from pipeline.text import sanitise
 
 RESULT_FORMAT = {"result_format": "SUMMARY", "partial_unexpected_count": EVIDENCE_SHOWN}
 _NOT_IN_EVIDENCE = ("what", "effect", "state", "age_ms")

@@ -21,11 +21,11 @@ from great_expectations.data_context.types.resource_identifiers import (
 )
 from great_expectations.expectations.expectation_configuration import ExpectationConfiguration
 
-from pipeline.errors import AuditError
 from pipeline.gate.checkpoint import create_context
 from pipeline.gate.result import Checked
+from pipeline.model.errors import AuditError
+from pipeline.model.text import sanitise
 from pipeline.storage import store
-from pipeline.text import sanitise
 
 _FOLDER = "data_docs"
 _AS_TEXT = str.maketrans({sign: f"&#{ord(sign)};" for sign in "&<>\"'`$[]{}*\\"})

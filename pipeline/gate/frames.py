@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
-from pipeline.findings import Finding
 from pipeline.gate.policy import is_failing
 from pipeline.gate.profile import Profile, Row, format_type
+from pipeline.gold.findings import Finding
+from pipeline.model.text import format_span
 from pipeline.settings.sections import Gate
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.text import format_span
 from schemas import bronze, gold, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from great_expectations import ExpectationSuite
 from great_expectations.expectations.expectation_configuration import ExpectationConfiguration
 
-from pipeline.errors import ConfigError
 from pipeline.gate.checkpoint import RESULT_FORMAT, create_context, describe_crash, find_crash
 from pipeline.gate.result import Checked, Outcome, Validation
+from pipeline.model.errors import ConfigError
+from pipeline.model.text import format_count, sanitise
 from pipeline.settings.sections import TABLES, Suite
-from pipeline.text import format_count, sanitise
 from schemas.table import Table
 
 if TYPE_CHECKING:

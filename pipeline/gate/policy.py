@@ -7,12 +7,12 @@ from datetime import UTC, datetime
 from types import MappingProxyType
 from typing import Any
 
-from pipeline.detector_pages import describe_unknown_class
-from pipeline.findings import Finding
+from pipeline.gold.findings import Finding
+from pipeline.model.detector_pages import describe_unknown_class
+from pipeline.model.text import sanitise
 from pipeline.settings.patterns import find_unmatched, fits, suggest
 from pipeline.settings.sections import Gate
 from pipeline.settings.suppressions import Suppression
-from pipeline.text import sanitise
 from schemas.gold import CERTAINTIES, CURRENT, SEVERITIES
 
 

@@ -15,9 +15,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from pipeline import workers
 from pipeline.gate.accepted import ACCEPTED
-from pipeline.storage import parquet, stored
+from pipeline.storage import parquet, stored, workers
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from pipeline.storage.search import Search

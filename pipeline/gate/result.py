@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Literal, NamedTuple
 
-from pipeline.verdict import Verdict
+from pipeline.model.verdict import Verdict
 
 Outcome = Literal["passed", "failed", "unknown", "not_asked"]
 EVIDENCE_SHOWN = 20

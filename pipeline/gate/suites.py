@@ -12,8 +12,8 @@ from pipeline.gate import frames
 from pipeline.gate.frames import Judged
 from pipeline.gate.profile import Profile, Row
 from pipeline.gate.result import Outcome
+from pipeline.model.text import format_span
 from pipeline.settings.sections import Gate
-from pipeline.text import format_span
 from schemas.gold import STATUSES
 
 

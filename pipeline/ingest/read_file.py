@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 import pyarrow as pa
 
-from pipeline.errors import InputReadError
 from pipeline.ingest.chunk_rows import build_chunk_rows
 from pipeline.ingest.entry import Row, build_detail_batch, build_unreadable_row
 from pipeline.ingest.read_export import read_export_rows
@@ -16,6 +15,7 @@ from pipeline.ingest.read_text import read_text_rows
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
 from pipeline.inputs.stripped import find_end, scan_file, scan_stripped
+from pipeline.model.errors import InputReadError
 from pipeline.replay.version_times import Level
 from pipeline.storage import files
 from pipeline.wire.altered import ALTERED, find_cause, find_cause_in_sidecar

@@ -16,9 +16,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.coverage import read_ranges
-from pipeline.errors import AuditError, ConfigError, UsageError
 from pipeline.ingest.entry import Row
 from pipeline.inputs.inventory import LOG, LogDir, Offsets, Plan
+from pipeline.model.errors import AuditError, ConfigError, UsageError
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings import secret
 from pipeline.settings.config import Config

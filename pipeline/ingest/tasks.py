@@ -9,11 +9,11 @@ from typing import NamedTuple
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import Plan, SourceFile
 from pipeline.storage.files import get_stream, is_forward_only, open_input, read_bounded
+from pipeline.storage.workers import balance
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import HEADER, MIN_LENGTH, read_header
 from pipeline.wire.limits import DEFAULT_LIMITS, MIB
 from pipeline.wire.sidecars.indexes import INDEX_LAYOUTS, read_index
-from pipeline.workers import balance
 from schemas.codes import METADATA_TOPIC
 
 READ_KINDS = ("log", "snapshot", "txnindex")

@@ -19,8 +19,8 @@ import pyarrow as pa
 import pyarrow.dataset as ds
 import pyarrow.parquet as pq
 
-from pipeline.errors import StorageError
 from pipeline.inputs.file_tasks import map_files
+from pipeline.model.errors import StorageError
 from pipeline.storage import commits as delta_log
 from pipeline.storage.files import EXPORT, encode_place
 from pipeline.wire.errors import WireError

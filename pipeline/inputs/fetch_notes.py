@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BaseModel, Field
 
-from pipeline.text import sanitise
+from pipeline.model.text import sanitise
 
 LOG_STATE = "fetched.json"
 """The file in a partition's folder from which the next fetch continues. The audit does not read it."""

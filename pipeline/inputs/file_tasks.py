@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
-from pipeline import workers
+from pipeline.storage import workers
 from pipeline.storage.files import REMOTE, get_kind
-from pipeline.workers import Result
+from pipeline.storage.workers import Result
 
 Item = TypeVar("Item")
 

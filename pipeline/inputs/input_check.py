@@ -7,9 +7,9 @@ import re
 import stat
 from collections.abc import Sequence
 
-from pipeline.errors import UsageError
 from pipeline.inputs.inventory import Plan
-from pipeline.text import format_count, redact, sanitise
+from pipeline.model.errors import UsageError
+from pipeline.model.text import format_count, redact, sanitise
 
 WANTED = (
     "copied log directories, an archive of them, or what kafka-dump-log.sh --deep-iteration --files "

@@ -14,9 +14,9 @@ from jobs.collect import HEADERS_SUFFIX
 from pipeline.inputs import exports, remote, text_input
 from pipeline.inputs.inventory import EXPORT, LOG, TEXT, ListedFile, Skipped
 from pipeline.inputs.metadata import LOG_DIR_FILES, PARTITION_FILES, read_metadata
+from pipeline.model.text import sanitise
 from pipeline.storage import archives
 from pipeline.storage.files import describe_error, get_kind
-from pipeline.text import sanitise
 from pipeline.wire.altered import ALTERED, find_cause_in_name
 from pipeline.wire.errors import WireError
 from pipeline.wire.log_dir import is_of_remote_storage, parse_file, parse_name

@@ -9,7 +9,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from jobs.collect import MANIFEST, VERSION
 from pipeline.inputs.fetch_notes import FetchNotes
-from pipeline.text import sanitise
+from pipeline.model.text import sanitise
 from pipeline.wire.errors import WireError
 
 _TimeMs = Annotated[int, Field(ge=0, lt=1 << 44)]

@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from jobs.collect import HEADERS_SUFFIX, MANIFEST
-from pipeline.errors import UsageError
 from pipeline.inputs import backups, copies, disk_moves, input_check, metadata, remote
 from pipeline.inputs.input_scanner import InputScanner, ListedPartition, add_label
 from pipeline.inputs.inventory import (
@@ -25,7 +24,8 @@ from pipeline.inputs.inventory import (
 from pipeline.inputs.manifest import Manifest
 from pipeline.inputs.metadata import CLEAN_SHUTDOWN, HIGH_WATERMARKS, RECOVERY_POINTS, read_metadata
 from pipeline.inputs.metadata_log import read_histories
-from pipeline.text import redact, sanitise
+from pipeline.model.errors import UsageError
+from pipeline.model.text import redact, sanitise
 from pipeline.wire.log_dir import MAX_INT32, complete_swaps, parse_file, parse_name
 
 __all__ = ["UNKNOWN_CLUSTER", "Plan", "build_plan"]

@@ -11,11 +11,11 @@ import re
 
 from pyarrow import ArrowException, fs
 
-from pipeline.errors import StorageError, UsageError
+from pipeline.model.errors import StorageError, UsageError
+from pipeline.model.text import redact, sanitise
 from pipeline.storage import store
 from pipeline.storage.files import REMOTE, encode_place, open_file_system
 from pipeline.storage.store import is_remote as is_remote
-from pipeline.text import redact, sanitise
 
 MAX_FILES = 1_000_000
 RemoteFile = tuple[str, str, str, int]

@@ -12,8 +12,8 @@ from io import BufferedIOBase
 from typing import NamedTuple
 
 from pipeline.inputs.input_check import WANTED, join_first
+from pipeline.model.text import format_count, sanitise
 from pipeline.storage.files import TEXT, encode_place
-from pipeline.text import format_count, sanitise
 from pipeline.wire.dump_text.encoding import detect_encoding, measure_stored_size, to_utf8
 from pipeline.wire.dump_text.lines import is_continuation
 from pipeline.wire.dump_text.reader import (

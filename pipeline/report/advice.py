@@ -6,10 +6,10 @@ import re
 import shlex
 from typing import Any, NamedTuple
 
-from pipeline.findings import Finding
-from pipeline.installation import LAUNCHER
+from pipeline.gold.findings import Finding
+from pipeline.model.installation import LAUNCHER
+from pipeline.model.text import sanitise
 from pipeline.report.words import Row
-from pipeline.text import sanitise
 
 ANY_CLUSTER = "--bootstrap-server <host:port>"
 """Commands hold this where the cluster's address is not known."""

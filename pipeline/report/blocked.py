@@ -10,7 +10,6 @@ from functools import cached_property
 
 from rich.console import Console
 
-from pipeline import findings
 from pipeline.cluster.pending_commits import PendingCommits
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.common.finding import Finding, cite, pick
@@ -19,6 +18,10 @@ from pipeline.detect.common.open_transactions import (
     rate_open_transaction,
 )
 from pipeline.detect.common.visited import build_row
+from pipeline.gold import findings
+from pipeline.model.text import format_count
+from pipeline.model.verdict import Verdict
+from pipeline.model.version import VERSION
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import OUTCOME_UNKNOWN
 from pipeline.report.advice import ANY_CLUSTER
@@ -28,9 +31,6 @@ from pipeline.report.screen import COLOURS, print_labelled, print_line, print_wh
 from pipeline.report.words import join_some, shorten
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Row
-from pipeline.text import format_count
-from pipeline.verdict import Verdict
-from pipeline.version import VERSION
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 

@@ -11,7 +11,7 @@ from operator import itemgetter
 from typing import Any
 
 from pipeline.detect import get_detector
-from pipeline.findings import Finding
+from pipeline.gold.findings import Finding
 from schemas.gold import CURRENT, SEVERITIES
 
 

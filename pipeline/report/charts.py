@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from markupsafe import Markup
 
+from pipeline.model.text import plural
 from pipeline.report.figures.svg import (
     ALERT,
     GRID,
@@ -20,7 +21,6 @@ from pipeline.report.figures.svg import (
     choose_value_ticks,
     clip_name,
 )
-from pipeline.text import plural
 
 WIDTH, HEIGHT = 640.0, 230.0
 LEFT, RIGHT, TOP, BOTTOM = 52.0, 16.0, 28.0, 46.0

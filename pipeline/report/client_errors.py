@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from pipeline.installation import LAUNCHER
+from pipeline.model.installation import LAUNCHER
 from pipeline.report.answers.mentions import clean_text
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from pipeline.detect import get_detector
-from pipeline.findings import Finding
+from pipeline.gold.findings import Finding
 from pipeline.replay.application import application_name
 from pipeline.report.causes import find_effects
 from pipeline.report.words import Row, name_partition

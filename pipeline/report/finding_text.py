@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from rich.console import Console
 
-from pipeline.findings import Finding
-from pipeline.installation import get_launcher
+from pipeline.gold.findings import Finding
+from pipeline.model.installation import get_launcher
 from pipeline.report.advice import EARLIER_ADVICE, format_show_command, split_advice
 from pipeline.report.examples import format_evidence, format_location, format_reference, list_fields
 from pipeline.report.screen import print_labelled, print_line, print_whole

@@ -11,14 +11,14 @@ from pyarrow.compute import field
 
 from pipeline.detect import get_detector
 from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
-from pipeline.findings import Finding
+from pipeline.gold.findings import Finding
+from pipeline.model.text import format_count, format_span
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.topic_health import State, TopicHealth
 from pipeline.report.words import Row, name_partition
 from pipeline.settings.config import Config
 from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
 from pipeline.storage.grouping import Grouping, sort_rows
-from pipeline.text import format_count, format_span
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC, ControlType
 from schemas.gold import CURRENT

@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
 from junitparser.junitparser import FinalResult
 
-from pipeline.findings import Finding
+from pipeline.gold.findings import Finding
+from pipeline.model.text import format_count, sanitise
 from pipeline.report import run_text
 from pipeline.report.examples import (
     format_evidence,
@@ -21,7 +22,6 @@ from pipeline.report.examples import (
     pick_examples,
 )
 from pipeline.report.words import Row, shorten, spell_out
-from pipeline.text import format_count, sanitise
 from schemas.gold import STATUSES
 
 _NAME = "kafka-transaction-audit"

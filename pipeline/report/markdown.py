@@ -8,7 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
-from pipeline.findings import Finding
+from pipeline.gold.findings import Finding
+from pipeline.model.text import sanitise
 from pipeline.report import run_text
 from pipeline.report.advice import format_show_command, hide_output, split_advice
 from pipeline.report.examples import (
@@ -18,7 +19,6 @@ from pipeline.report.examples import (
     pick_examples,
 )
 from pipeline.report.words import Line, Row, join_some, mention_rest, shorten, spell_out
-from pipeline.text import sanitise
 from schemas.gold import CURRENT
 
 MAX_BYTES = 900_000

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
+from pipeline.model.text import sanitise
+from pipeline.model.verdict import Verdict
 from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.transactions import find_open_since
-from pipeline.text import sanitise
-from pipeline.verdict import Verdict
 from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import SEVERITIES
 

@@ -9,8 +9,9 @@ from typing import Any
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup
 
-from pipeline.findings import Finding
-from pipeline.installation import LAUNCHER
+from pipeline.gold.findings import Finding
+from pipeline.model.installation import LAUNCHER
+from pipeline.model.text import format_count, sanitise
 from pipeline.report import advice, examples, health, run_text, words
 from pipeline.report.causes import find_effects
 from pipeline.report.figures.facts import ReportTables
@@ -19,7 +20,6 @@ from pipeline.report.timeline.build import build_timelines
 from pipeline.report.timeline.plot import plot
 from pipeline.report.words import Row
 from pipeline.settings.config import Config
-from pipeline.text import format_count, sanitise
 from schemas.gold import CURRENT
 
 TEMPLATES = Path(__file__).with_name("templates")

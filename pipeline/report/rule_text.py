@@ -7,7 +7,7 @@ import shlex
 
 from rich.console import Console
 
-from pipeline.installation import get_launcher
+from pipeline.model.installation import get_launcher
 from pipeline.report import run_text
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.words import MAX_NAMED, Row

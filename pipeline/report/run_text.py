@@ -9,6 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from pipeline.detect.hanging_transaction import MAY_HANG
+from pipeline.model.text import format_count, plural
 from pipeline.report.words import (
     MAX_NAMED,
     Line,
@@ -21,7 +22,6 @@ from pipeline.report.words import (
     spell_out,
 )
 from pipeline.settings.sections import Selection
-from pipeline.text import format_count, plural
 from schemas.gold import SEVERITIES
 
 REPORTED_ELSEWHERE = ("gate.findings", "gate.coverage")

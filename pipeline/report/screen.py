@@ -12,8 +12,8 @@ from typing import TextIO
 from rich.console import Console
 from rich.text import Text
 
+from pipeline.model.text import sanitise
 from pipeline.report.words import COMMAND
-from pipeline.text import sanitise
 
 WIDTH = 80
 COLOURS = {

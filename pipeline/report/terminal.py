@@ -11,7 +11,7 @@ from typing import Protocol
 from rich.console import Console
 
 from pipeline.detect import lso_pinned
-from pipeline.installation import get_launcher
+from pipeline.model.installation import get_launcher
 from pipeline.report import run_text
 from pipeline.report.advice import format_show_command
 from pipeline.report.examples import format_reference, group_by_cause, sort_findings
@@ -28,7 +28,7 @@ MAX_SHOWN = 5
 
 
 class Result(Protocol):
-    """What the screen needs of `pipeline.publish.AuditResult`, which is in a higher layer."""
+    """What the screen needs of `pipeline.run.publish.AuditResult`, which is in a higher layer."""
 
     @property
     def summary(self) -> Row: ...

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from pipeline.text import format_utc as format_utc
+from pipeline.model.text import format_utc as format_utc
 
 Row = dict[str, Any]
 MAX_NAMED = 3

@@ -11,7 +11,8 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, ValidationError
 
-from pipeline.errors import ConfigError
+from pipeline.model.errors import ConfigError
+from pipeline.model.text import sanitise
 from pipeline.settings import secret, suppressions, yaml_file
 from pipeline.settings.sections import Cluster, Gate, Health, Report, Selection
 from pipeline.settings.suppressions import Suppression
@@ -27,7 +28,6 @@ from pipeline.settings.values import (
     Whole,
     require_format,
 )
-from pipeline.text import sanitise
 
 DEFAULT_SUPPRESSIONS = "suppressions.yaml"
 Stage = Literal["ingest", "replay", "detect", "audit"]

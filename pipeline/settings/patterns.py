@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterator
 from functools import lru_cache
 
-from pipeline.text import suggest_nearest
+from pipeline.model.text import suggest_nearest
 
 
 @lru_cache(maxsize=1024)

@@ -6,8 +6,8 @@ import os
 import secrets
 from pathlib import Path
 
-from pipeline.errors import ConfigError
-from pipeline.text import sanitise
+from pipeline.model.errors import ConfigError
+from pipeline.model.text import sanitise
 
 VARIABLE = "AUDIT_REDACT_KEY"
 LEAST_BYTES = 16

@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field, FiniteFloat, model_validator
 
+from pipeline.model.text import suggest_nearest
 from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.validation import Strict, WithoutBlanks
 from pipeline.settings.values import (
@@ -23,7 +24,6 @@ from pipeline.settings.values import (
     WebAddress,
     Whole,
 )
-from pipeline.text import suggest_nearest
 from schemas import bronze, gold, silver
 
 TABLES = {

@@ -8,9 +8,9 @@ from typing import Any, get_args
 
 from pydantic import BaseModel, ConfigDict, ValidationError, model_validator
 
+from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.settings.values import EMPTY
 from pipeline.settings.yaml_file import Blank, YamlFile, describe_missing_space
-from pipeline.text import sanitise, suggest_nearest
 
 _MESSAGES = {
     "missing": "this setting is missing",

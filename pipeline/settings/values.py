@@ -11,8 +11,8 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator, ValidationInfo
 
+from pipeline.model.text import sanitise
 from pipeline.settings.patterns import find_unmatched, suggest
-from pipeline.text import sanitise
 
 EMPTY = "it is empty: leave it out, or write a value"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from pipeline.errors import ConfigError
-from pipeline.text import sanitise
+from pipeline.model.errors import ConfigError
+from pipeline.model.text import sanitise
 
 MAX_BYTES = 1 << 20
 _NULL = "tag:yaml.org,2002:null"

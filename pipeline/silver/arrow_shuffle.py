@@ -34,7 +34,7 @@ from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import Function
 from pipeline.storage.search import Search
-from pipeline.workers import balance
+from pipeline.storage.workers import balance
 from schemas.table import Table
 
 SHARE_ROWS = 200_000

@@ -18,6 +18,7 @@ from pipeline.ingest import bronze
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.manifest import find_copy_started_ms
 from pipeline.inputs.plan import Plan
+from pipeline.model.text import sanitise
 from pipeline.settings.config import Config
 from pipeline.silver import (
     arrow_shuffle,
@@ -33,7 +34,6 @@ from pipeline.silver.run import Run, count_tasks, sum_by_replica
 from pipeline.silver.sequence_events import write_events
 from pipeline.silver.views import DERIVED
 from pipeline.storage import stored, tables
-from pipeline.text import sanitise
 from pipeline.wire.altered import ALTERED
 from pipeline.wire.batch import is_damage, is_read_failure
 from schemas import silver

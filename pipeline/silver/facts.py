@@ -34,7 +34,7 @@ from pipeline.silver.joins import Query, ShareReader, join_sides
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.grouping import Grouping, group_table
-from pipeline.workers import Result
+from pipeline.storage.workers import Result
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 from schemas.table import Table

@@ -18,9 +18,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline import workers
 from pipeline.replay.columns import group_row_numbers
-from pipeline.workers import Result
+from pipeline.storage import workers
+from pipeline.storage.workers import Result
 from schemas.table import Table
 
 Pack = tuple[int, pa.Table]

@@ -17,7 +17,7 @@ from pipeline.silver.arrow_shuffle import Job, Pack, Source
 from pipeline.silver.partitions import select_producers
 from pipeline.silver.run import Run, count_tasks, sum_by_replica
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
-from pipeline.workers import balance
+from pipeline.storage.workers import balance
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
 from schemas.table import Table

@@ -31,7 +31,7 @@ from pipeline.silver.run import Run, count_tasks, sum_by_replica
 from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_longs
-from pipeline.workers import balance
+from pipeline.storage.workers import balance
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 

@@ -18,12 +18,11 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from pyarrow.compute import field
 
-from pipeline import workers
 from pipeline.replay.columns import Longs, group_row_numbers
-from pipeline.storage import stored
+from pipeline.storage import stored, workers
 from pipeline.storage.arrow_arrays import to_longs
 from pipeline.storage.grouping import Grouping, Prepare, make_grouper, select_rows
-from pipeline.workers import Result
+from pipeline.storage.workers import Result
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC
 

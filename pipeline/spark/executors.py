@@ -14,12 +14,12 @@ from pyarrow import ArrowException, fs
 from pyspark import SparkContext
 from pyspark.sql import SparkSession
 
-from pipeline.errors import StorageError
 from pipeline.inputs.input_check import resolve_local_path
+from pipeline.model.errors import StorageError
+from pipeline.model.text import redact, sanitise
 from pipeline.spark import session
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import files, store
-from pipeline.text import redact, sanitise
 
 Result = TypeVar("Result")
 

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 from importlib.util import find_spec
 from pathlib import Path
 
-from pipeline.errors import UsageError
-from pipeline.installation import ROOT
+from pipeline.model.errors import UsageError
+from pipeline.model.installation import ROOT
 
 DEFAULT_MASTER = "local[*]"
 _FLAGS = {

@@ -23,7 +23,6 @@ from pyspark.sql import SparkSession
 from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 from pyspark.sql.types import StructType
 
-from pipeline.errors import UsageError
 from pipeline.ingest.entry import get_row_kind, parse_details, to_logical_schema
 from pipeline.ingest.plan_rows import build_plan_batches, list_plan_items
 from pipeline.ingest.read_file import read_task
@@ -31,8 +30,9 @@ from pipeline.ingest.segment_stats import merge_parts, resolve_overlaps
 from pipeline.ingest.tasks import PART_BYTES, READ_KINDS, Task, balance_tasks, list_tasks, sum_costs
 from pipeline.inputs.inventory import Plan
 from pipeline.inputs.plan import build_plan
+from pipeline.model.errors import UsageError
+from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.text import sanitise, suggest_nearest
 from schemas import bronze
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.table import Table

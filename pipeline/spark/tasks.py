@@ -1,4 +1,4 @@
-"""Runs the plain functions of `pipeline.workers` as tasks, through the DataFrame API, so Spark Connect serves too."""
+"""Runs the plain functions of `workers` as tasks, through the DataFrame API, so Spark Connect serves too."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ import pyarrow as pa
 from pyspark import cloudpickle
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.errors import AuditError
 from pipeline.ingest.shares import count_cores, pack_shares, send_to_shares, unpack_shares
+from pipeline.model.errors import AuditError
 from pipeline.storage.parquet import Function
-from pipeline.workers import Result, Share
+from pipeline.storage.workers import Result, Share
 
 _TASKS_PER_JOB = 32
 """The driver holds the results of one job at a time. A cluster with many cores gets larger jobs."""

@@ -6,7 +6,7 @@ import re
 
 import pyspark
 
-from pipeline.errors import UnsupportedEnvironment
+from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.spark.options import find_spark_home
 
 OLDEST = (4, 0)

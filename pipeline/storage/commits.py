@@ -22,7 +22,7 @@ from deltalake import DeltaTable, Field, Schema
 from deltalake.exceptions import CommitFailedError, DeltaError
 from deltalake.transaction import AddAction, create_table_with_add_actions
 
-from pipeline.errors import OutputConflict
+from pipeline.model.errors import OutputConflict
 from pipeline.storage import delta_environment, store
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import KIND, RUN, File, with_run

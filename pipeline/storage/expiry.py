@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from pipeline.errors import OutputConflict
+from pipeline.model.errors import OutputConflict
 from pipeline.storage import commits, store, stored
 from pipeline.storage.parquet import RUN
 from schemas import gold

@@ -23,9 +23,9 @@ from typing import IO, Protocol, TypeVar, cast
 
 from pyarrow import ArrowException, fs
 
-from pipeline.errors import InputReadError
+from pipeline.model.errors import InputReadError
+from pipeline.model.text import sanitise
 from pipeline.storage import store
-from pipeline.text import sanitise
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import DEFAULT_LIMITS, MIB, describe_excess
 

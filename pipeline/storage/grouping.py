@@ -14,9 +14,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow import acero
 
-from pipeline import workers
 from pipeline.replay.columns import Longs
-from pipeline.storage import stored
+from pipeline.storage import stored, workers
 from pipeline.storage.arrow import build_arrow_schema
 from schemas.table import Table
 

@@ -18,9 +18,9 @@ from deltalake import CommitProperties, DeltaTable, Field, Schema
 from deltalake.exceptions import CommitFailedError
 from deltalake.schema import PrimitiveType
 
-from pipeline.errors import OutputLocked, StorageError
+from pipeline.model.errors import OutputLocked, StorageError
+from pipeline.model.text import sanitise
 from pipeline.storage import commits, store
-from pipeline.text import sanitise
 
 FOLDER = "_lock"
 DURATION_S = 300.0

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
-from pipeline.errors import StorageError, UsageError
-from pipeline.text import sanitise
+from pipeline.model.errors import StorageError, UsageError
+from pipeline.model.text import sanitise
 
 if TYPE_CHECKING:
     from pyarrow import fs

@@ -13,13 +13,12 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline import workers
-from pipeline.storage import commits, parquet, store
+from pipeline.storage import commits, parquet, store, workers
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN
 from pipeline.storage.search import Search
-from pipeline.workers import Result
+from pipeline.storage.workers import Result
 from schemas import bronze, gold, silver
 from schemas.table import Table
 

@@ -10,18 +10,18 @@ from pathlib import Path
 
 import pytest
 
-from docs import generate
 from jobs import explain
 from pipeline import detect
-from pipeline.detector_pages import CLASSES
+from pipeline.model.detector_pages import CLASSES
 from schemas import bronze, gold, silver
+from tools import generate
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = [ROOT / "README.md", *sorted(DOCS.rglob("*.md"))]
 SOURCES = "\n".join(file.read_text() for file in sorted((ROOT / "pipeline").rglob("*.py")))
 TEXTS = [file for file in sorted((ROOT / "pipeline").rglob("*.py")) if "wire" not in file.parts]
-REGENERATE = "run: python -m docs.generate"
+REGENERATE = "run: python -m tools.generate"
 
 
 def _name(file: Path) -> str:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from docs import licences
+from tools import licences
 
 
 def test_the_page_matches_the_installed_packages() -> None:
     written = licences.PAGE.read_text(encoding="utf-8").splitlines()
     stale = [line for line in licences.render_page().splitlines() if line not in written]
-    assert stale == [], "run: python -m docs.licences"
+    assert stale == [], "run: python -m tools.licences"
     pins = (licences.REPOSITORY / "constraints.txt").read_text(encoding="utf-8").split()
     assert len([line for line in written if line[:1] == "|"]) - 2 == len(pins)
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.installation import ROOT
+from pipeline.model.installation import ROOT
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab.lab import AUDIT_SETTINGS, Finding, Lab
 from tests.lab.questions import Hanging, find_commands

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline import coverage_report
+from pipeline.gold import coverage_report
 from pipeline.settings.config import Config
 from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab

@@ -12,15 +12,15 @@ from kafka.protocol.admin import AlterClientQuotasRequest
 
 import kafka_transaction_audit as kta
 from jobs import cli
-from pipeline import selection
 from pipeline.api.testing import KafkaAudit
 from pipeline.cluster import fetch
-from pipeline.coverage_report import (
+from pipeline.gold.coverage_report import (
     describe_detectors,
     find_unmet_needs,
     list_doubts,
     summarise_coverage,
 )
+from pipeline.run import selection
 from pipeline.settings.sections import Selection
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import harness

@@ -10,7 +10,7 @@ from kafka.errors import ElectionNotNeededError
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
-from pipeline.coverage_report import find_unmet_needs, list_doubts
+from pipeline.gold.coverage_report import find_unmet_needs, list_doubts
 from pipeline.settings.config import Config
 from tests import harness
 from tests.broker import test_tiered

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.coverage_report import list_doubts
+from pipeline.gold.coverage_report import list_doubts
 from pipeline.report.answers.copy_tables import open_copies
 from pipeline.report.answers.partitions import answer_partition
 from pipeline.settings.config import Config

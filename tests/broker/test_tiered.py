@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pipeline.coverage_report import describe_skipped, summarise_remote_history
+from pipeline.gold.coverage_report import describe_skipped, summarise_remote_history
 from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab import artifacts, workload

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline import coverage_report
+from pipeline.gold import coverage_report
 from pipeline.report.completeness import find_gaps
 from pipeline.settings.config import Config
 from tests import harness

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pyspark
 
-from pipeline.installation import ROOT, SAMPLES
+from pipeline.model.installation import ROOT, SAMPLES
 
 SPARK_HOME = Path(pyspark.__file__).parent
 QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"

@@ -13,7 +13,7 @@ from subprocess import CompletedProcess
 import pytest
 from pyarrow import fs
 
-from pipeline.installation import CONF, ROOT, SAMPLE
+from pipeline.model.installation import CONF, ROOT, SAMPLE
 from pipeline.report.expectation import find_mismatches
 from pipeline.storage import store
 from tests.e2e.processes import QUICK_JVM, run_command, run_standalone_cluster, write_script

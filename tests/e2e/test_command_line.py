@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from jobs import cli, explain, run, self_check
-from pipeline.errors import AuditError, OutputConflict, OutputLocked, UnsupportedEnvironment
-from pipeline.installation import ROOT
+from pipeline.model.errors import AuditError, OutputConflict, OutputLocked, UnsupportedEnvironment
+from pipeline.model.installation import ROOT
+from pipeline.model.verdict import Verdict
 from pipeline.settings.values import parse_time
 from pipeline.spark import java
-from pipeline.verdict import Verdict
 from schemas import gold
 from tests.e2e.processes import run_command, write_script
 

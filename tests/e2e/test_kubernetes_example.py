@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pipeline.installation import ROOT
-from pipeline.verdict import Verdict
+from pipeline.model.installation import ROOT
+from pipeline.model.verdict import Verdict
 
 
 @pytest.mark.parametrize("verdict", [*Verdict, None])

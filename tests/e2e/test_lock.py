@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from jobs import lock
-from pipeline.errors import OutputLocked
-from pipeline.installation import ROOT
+from pipeline.model.errors import OutputLocked
+from pipeline.model.installation import ROOT
 
 HOLD = """
 import sys, time

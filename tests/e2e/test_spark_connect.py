@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from pipeline.installation import ROOT
+from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
 from tests import harness
 from tests.recordings import recording

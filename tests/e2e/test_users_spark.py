@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.installation import ROOT
+from pipeline.model.installation import ROOT
 from tests.e2e.processes import QUICK_JVM, SPARK_HOME, build_environment, write_script
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]

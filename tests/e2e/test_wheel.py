@@ -14,7 +14,7 @@ import nbformat
 import pytest
 
 from jobs import explain
-from pipeline.installation import CONF, NOTEBOOKS, ROOT, SAMPLE, SAMPLES
+from pipeline.model.installation import CONF, NOTEBOOKS, ROOT, SAMPLE, SAMPLES
 from tests.e2e.processes import (
     build_environment,
     isolate_from_network,

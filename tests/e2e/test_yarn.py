@@ -15,7 +15,7 @@ from xml.sax.saxutils import escape
 import pytest
 
 from jobs import set_up
-from pipeline.installation import ROOT, SAMPLE
+from pipeline.model.installation import ROOT, SAMPLE
 from pipeline.report.expectation import find_mismatches
 from pipeline.spark import java
 from tests.e2e.processes import QUICK_JVM, SPARK_HOME, build_environment, run_daemon

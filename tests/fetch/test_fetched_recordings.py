@@ -5,7 +5,7 @@ from operator import itemgetter
 import pytest
 
 from pipeline.cluster import fetch_plan
-from pipeline.coverage_report import list_doubts, summarise_coverage
+from pipeline.gold.coverage_report import list_doubts, summarise_coverage
 from schemas.codes import INTERNAL_TOPICS
 from tests import harness
 from tests.fetch.served import serve_disks

@@ -8,8 +8,8 @@ import pytest
 
 from pipeline.cluster import fetch_log
 from pipeline.coverage.fetched_copies import describe_failures, describe_fetch
-from pipeline.coverage_report import list_doubts, summarise_coverage
-from pipeline.errors import AuditError, UsageError
+from pipeline.gold.coverage_report import list_doubts, summarise_coverage
+from pipeline.model.errors import AuditError, UsageError
 from pipeline.report.completeness import find_gaps
 from pipeline.storage import store
 from schemas import bronze

@@ -5,15 +5,14 @@ from unittest import mock
 
 import pytest
 
-from pipeline import workers
 from pipeline.gate import checkpoint
 from pipeline.gate.frames import Judged
 from pipeline.gate.keys import count_distinct_keys
 from pipeline.gate.profile import build_profile
 from pipeline.gate.result import combine_outcomes
+from pipeline.model.verdict import Verdict
 from pipeline.settings.sections import Gate
-from pipeline.storage import parquet, stored
-from pipeline.verdict import Verdict
+from pipeline.storage import parquet, stored, workers
 from tests import stored_output
 from tests.stored_output import RUN_ID, START_MS, finding
 

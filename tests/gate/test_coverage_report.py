@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pipeline.coverage_report import NAMED, describe_skipped, list_doubts
+from pipeline.gold.coverage_report import NAMED, describe_skipped, list_doubts
 from pipeline.inputs.inventory import Skipped
 from tests import builders, harness, log_layout
 

@@ -12,9 +12,9 @@ import pytest
 
 from jobs import cli
 from pipeline import audit
-from pipeline.errors import UsageError
 from pipeline.gate.records import measure
 from pipeline.gate.records.events import read_events
+from pipeline.model.errors import UsageError
 from pipeline.report import terminal
 from pipeline.settings.config import load
 from pipeline.settings.sections import TABLES

@@ -14,8 +14,8 @@ from unittest.mock import Mock
 import pytest
 
 from jobs import __main__ as process
-from pipeline import publish
 from pipeline.gate import checkpoint, frames
+from pipeline.run import publish
 from tests import stored_output
 from tests.gate.test_checkpoint import remove, update
 from tests.stored_output import finding

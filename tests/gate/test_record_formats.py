@@ -12,12 +12,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pipeline.errors import ConfigError
 from pipeline.gate.own_suites import load_suites
 from pipeline.gate.records import sieve
 from pipeline.gate.records.events import EVENT
 from pipeline.gate.records.formats import AUTH_VARIABLE, decode_json, load_decoder
 from pipeline.gate.records.identity import Identities
+from pipeline.model.errors import ConfigError
 from pipeline.settings.record_rules import Format
 from pipeline.settings.sections import Suite
 from pipeline.wire.record_arrays import find_header, locate_records

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pipeline.errors import ConfigError
 from pipeline.gate import checkpoint
+from pipeline.model.errors import ConfigError
 from pipeline.settings.config import load
 from pipeline.settings.sections import Gate
 

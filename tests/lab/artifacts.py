@@ -20,7 +20,7 @@ import pytest
 from filelock import FileLock
 
 from jobs.set_up import ROOT, build_ivy_command
-from pipeline.errors import UnsupportedEnvironment
+from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.spark import java
 
 REPOSITORY = "BROKER_MAVEN_URL"

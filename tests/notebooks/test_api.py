@@ -10,7 +10,7 @@ import kafka_transaction_audit as kta
 from jobs import cli
 from pipeline.api import runs
 from pipeline.api.display import convert_rows
-from pipeline.installation import ROOT
+from pipeline.model.installation import ROOT
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.timeline.events import Event
 from tests.collect import collecting

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from docs.answers import BLOCK, PAGE, PREPARED, Answers, _select_lines
 from jobs import sql
-from pipeline.errors import UsageError
+from pipeline.model.errors import UsageError
 from tests.recordings import recording
+from tools.answers import BLOCK, PAGE, PREPARED, Answers, _select_lines
 
 
 def test_only_the_lines_asked_for() -> None:
@@ -37,7 +37,7 @@ def test_the_answers_are_current(spark: SparkSession, tmp_path: Path) -> None:
     for name in match[1].split():
         logs = recording(name) / "logs"
         answers.run(f"./spark-submit.sh --input {logs} --output audits/{name}")
-    assert answers.page(text) == text, "run: python -m docs.answers"
+    assert answers.page(text) == text, "run: python -m tools.answers"
 
 
 @pytest.mark.spark

@@ -4,7 +4,7 @@ import jupytext
 import nbformat
 
 from jobs import cli
-from pipeline.installation import NOTEBOOKS, ROOT
+from pipeline.model.installation import NOTEBOOKS, ROOT
 
 
 def test_every_notebook_is_converted_as_jupytext_reads_it(tmp_path):

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from pipeline import catalog
-from pipeline.errors import UsageError
+from pipeline.model.errors import UsageError
 
 
 def test_a_folder_without_tables_is_refused(tmp_path: Path) -> None:

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.errors import UsageError
-from pipeline.installation import ROOT
+from pipeline.model.errors import UsageError
+from pipeline.model.installation import ROOT
 from tests.notebooks.conftest import BEFORE, NOW
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]

@@ -8,8 +8,8 @@ import random
 
 import pytest
 
-from pipeline.coverage_report import list_doubts
 from pipeline.detect.hanging_transaction import MAY_HANG
+from pipeline.gold.coverage_report import list_doubts
 from pipeline.settings.config import Config
 from tests import harness
 from tests.builders import NOW_MS

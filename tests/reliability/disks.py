@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.installation import ROOT
+from pipeline.model.installation import ROOT
 
 _PROLOGUE = """
 set -u; cd /; disk="$1/disk"; result="$1/result"; source="$2"; step=0; mkdir "$disk" "$result"

@@ -18,7 +18,7 @@ import sys
 import time
 from pathlib import Path
 
-from pipeline.installation import ROOT
+from pipeline.model.installation import ROOT
 from pipeline.spark import session
 from tests.recordings import recording
 from tests.reliability.stored import (

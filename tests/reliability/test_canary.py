@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from pipeline import findings
 from pipeline.detect import duplicate_batch
+from pipeline.gold import findings
 from tests import harness
 from tests.e2e.processes import run_module
 from tests.recordings import recording

@@ -16,7 +16,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.inputs.plan import build_plan
-from pipeline.installation import ROOT
+from pipeline.model.installation import ROOT
 from pipeline.settings.config import Config
 from pipeline.wire.batch import Batch
 from tests import builders, harness

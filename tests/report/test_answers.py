@@ -13,15 +13,14 @@ import pytest
 from pyspark.sql import SparkSession
 
 from jobs import cli
-from pipeline import workers
-from pipeline.findings import is_selected
+from pipeline.gold.findings import is_selected
 from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.questions import answer
 from pipeline.report.answers.timeouts import describe_timeouts
 from pipeline.settings.sections import Selection
 from pipeline.silver.transaction_times import count_open, sweep_windows
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import commits
+from pipeline.storage import commits, workers
 from tests.recordings import recording
 from tests.spark.audits import copy_side_by_side, run_audit
 from tests.storage import released

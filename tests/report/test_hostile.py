@@ -17,13 +17,13 @@ from xml.etree import ElementTree
 import pytest
 from markdown_it import MarkdownIt
 
+from pipeline.model.text import sanitise
 from pipeline.report import screen, terminal
 from pipeline.report.advice import extract_commands, split_advice
 from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from pipeline.storage.store import write_files
-from pipeline.text import sanitise
 from tests import stored_output
 from tests.report.hostile import corpus
 from tests.report.rendered import KAFKA_TOOL, render_page

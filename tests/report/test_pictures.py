@@ -10,6 +10,7 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
+from pipeline.model.text import format_span
 from pipeline.report import charts, health
 from pipeline.report.charts import Alert
 from pipeline.report.examples import pick_examples
@@ -24,7 +25,6 @@ from pipeline.settings.config import Config
 from pipeline.settings.sections import Report
 from pipeline.silver import transaction_times
 from pipeline.storage.search import Search
-from pipeline.text import format_span
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import stored_output
 from tests.stored_output import RUN_ID, START_MS, Tables, finding, summary

@@ -10,7 +10,6 @@ import pytest
 from pyspark import cloudpickle
 
 from jobs import show
-from pipeline import workers
 from pipeline.replay.cluster_history import PartitionState
 from pipeline.report.page import MAX_TIMELINES
 from pipeline.report.timeline import nearby_rows
@@ -24,7 +23,7 @@ from pipeline.report.timeline.build import (
 )
 from pipeline.report.timeline.plot import plot
 from pipeline.report.words import format_instant
-from pipeline.storage import stored
+from pipeline.storage import stored, workers
 from schemas import bronze, cluster, silver
 from tests import stored_output
 from tests.stored_output import RUN_ID, START_MS, Row, Tables, finding, row, summary

@@ -10,7 +10,7 @@ from pyspark.sql import DataFrame
 from pipeline.silver import arrow_shuffle
 from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
 from pipeline.storage import stored
-from pipeline.workers import balance
+from pipeline.storage.workers import balance
 from schemas.table import Column, Table
 
 OFFSETS = Table("silver", "offsets", "Offsets.", (Column("base_offset", "long", "Offset."),), ())

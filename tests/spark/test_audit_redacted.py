@@ -10,9 +10,9 @@ import pyarrow.parquet as pq
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline import rejudge
 from pipeline.audit import AuditResult
-from pipeline.errors import ConfigError, UsageError
+from pipeline.model.errors import ConfigError, UsageError
+from pipeline.run import rejudge
 from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection

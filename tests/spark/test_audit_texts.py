@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
+from pipeline.model.verdict import Verdict
 from pipeline.report import terminal
-from pipeline.verdict import Verdict
 from tests.spark.audits import list_findings, run_audit
 
 pytestmark = pytest.mark.spark

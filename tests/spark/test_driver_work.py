@@ -7,15 +7,14 @@ import pyarrow as pa
 import pytest
 from pyspark import cloudpickle
 
-from pipeline import workers
 from pipeline.ingest import bronze, shares
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs import file_tasks
 from pipeline.inputs.plan import build_plan
-from pipeline.run_name import run_name
+from pipeline.run.run_name import run_name
 from pipeline.settings.config import Config
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import files, tables
+from pipeline.storage import files, tables, workers
 from tests import builders
 from tests.log_layout import LogDir, meta_properties, offset_index
 

@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from pipeline.errors import StorageError
+from pipeline.model.errors import StorageError
 from pipeline.spark import executors, session
 
 REGION = {"AWS_REGION": "region"}

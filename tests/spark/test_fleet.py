@@ -5,10 +5,9 @@ from collections import Counter
 import pytest
 
 from benchmarks import fleet, generate, plan
-from pipeline import workers
-from pipeline.errors import StorageError
+from pipeline.model.errors import StorageError
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import stored
+from pipeline.storage import stored, workers
 from tests.spark.audits import run_audit
 
 pytestmark = pytest.mark.spark

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pipeline.silver.group_metrics import compute_group_metrics
+from pipeline.gold.group_metrics import compute_group_metrics
 
 pytestmark = pytest.mark.spark
 

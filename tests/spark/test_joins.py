@@ -2,9 +2,9 @@
 
 import pytest
 
-from pipeline import workers
 from pipeline.detect import BY_CODE
 from pipeline.spark.tasks import SparkTasks
+from pipeline.storage import workers
 from tests import harness
 from tests.plant import PLANTS, plant
 from tests.recordings import recording

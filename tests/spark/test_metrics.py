@@ -6,7 +6,7 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from pipeline.silver import metrics
+from pipeline.gold import metrics
 from pipeline.silver.transaction_times import HOUR_MS
 from pipeline.storage.arrow import build_arrow_schema
 from schemas import silver

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.errors import OutputConflict
+from pipeline.model.errors import OutputConflict
 from pipeline.storage import commits, stored, tables
 from schemas.table import Column, Table
 from tests.spark.audits import kill_at

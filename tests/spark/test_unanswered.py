@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.errors import UsageError
+from pipeline.model.errors import UsageError
+from pipeline.model.verdict import Verdict
 from pipeline.settings.sections import Selection
 from pipeline.settings.suppressions import load
-from pipeline.verdict import Verdict
 from tests import builders
 from tests.log_layout import LogDir
 from tests.recordings import recording

@@ -11,9 +11,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from jobs import lock
-from pipeline.errors import AuditError
 from pipeline.inputs.plan import build_plan
-from pipeline.installation import ROOT
+from pipeline.model.errors import AuditError
+from pipeline.model.installation import ROOT
 from pipeline.storage import commits, store, stored
 from schemas import cluster
 from tests import s3_server

@@ -11,10 +11,10 @@ from deltalake import DeltaTable, write_deltalake
 from pyspark.sql import SparkSession
 
 from jobs import cli
-from pipeline.errors import OutputConflict
 from pipeline.gate.profile import build_profile
 from pipeline.ingest import read_export
 from pipeline.inputs import exports
+from pipeline.model.errors import OutputConflict
 from pipeline.storage import commits, stored, tables
 from schemas import bronze, gold, silver
 from schemas.codes import TXN_TOPIC

@@ -17,9 +17,9 @@ from types import SimpleNamespace
 import pytest
 
 from jobs import cli, lock
-from pipeline import rejudge
-from pipeline.errors import OutputLocked, StorageError
 from pipeline.ingest import segment_cache
+from pipeline.model.errors import OutputLocked, StorageError
+from pipeline.run import rejudge
 from pipeline.storage import lease, store, stored
 from schemas import bronze
 from schemas.table import Column, Table

@@ -8,7 +8,7 @@ import pytest
 from deltalake import DeltaTable
 
 from pipeline import catalog
-from pipeline.errors import UsageError
+from pipeline.model.errors import UsageError
 from pipeline.storage import stored
 from schemas import bronze, gold, silver
 from tests.recordings import recording

@@ -13,7 +13,8 @@ from deltalake import DeltaTable
 from pyspark.sql import SparkSession
 
 from jobs import cli
-from pipeline import catalog, rejudge
+from pipeline import catalog
+from pipeline.run import rejudge
 from pipeline.storage import stored
 from schemas import bronze, gold, silver
 from tests.recordings import recording

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pipeline.errors import ConfigError
+from pipeline.model.errors import ConfigError
 from pipeline.settings.config import Config, load
 from pipeline.settings.values import parse_time
 

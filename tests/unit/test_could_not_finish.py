@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from jobs import run
-from pipeline.errors import AuditError
+from pipeline.model.errors import AuditError
 from pipeline.settings.config import Config
 
 FULL = "No space left on device"

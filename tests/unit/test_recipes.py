@@ -10,8 +10,8 @@ import yaml
 from jobs import cli, doctor
 from jobs.run import load_config
 from pipeline.detect.common.finding import fill
-from pipeline.errors import ConfigError
-from pipeline.installation import ROOT
+from pipeline.model.errors import ConfigError
+from pipeline.model.installation import ROOT
 from tests.recordings import recording
 
 CI_BLOCKS = re.findall(r"(?ms)^```yaml\n(.*?)^```", (ROOT / "docs" / "ci.md").read_text())

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from jobs import set_up
-from pipeline.errors import AuditError
+from pipeline.model.errors import AuditError
 from tests.e2e.processes import write_script
 
 

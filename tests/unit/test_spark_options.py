@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.errors import UsageError
+from pipeline.model.errors import UsageError
 from pipeline.spark import options, versions
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pipeline.errors import ConfigError
 from pipeline.gate.policy import is_failing, suppress
+from pipeline.model.errors import ConfigError
 from pipeline.settings.config import Config, load
 from pipeline.settings.sections import Gate, Rule
 from pipeline.settings.suppressions import Scope, Suppression

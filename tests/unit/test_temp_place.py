@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.errors import AuditError
+from pipeline.model.errors import AuditError
 from pipeline.spark import session
 
 FLAGS = "spark.driver.extraJavaOptions"

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pipeline.text import format_count, plural, redact, sanitise, suggest_nearest
+from pipeline.model.text import format_count, plural, redact, sanitise, suggest_nearest
 
 
 def test_numbers_have_the_word_that_fits() -> None:

@@ -8,9 +8,9 @@ from typing import NamedTuple
 from pipeline.detect.common.finding import Place
 from pipeline.detect.common.metadata_evidence import cite_metadata
 from pipeline.inputs.inventory import Replica
+from pipeline.model.text import format_utc
 from pipeline.replay.cluster_history import UNCLEAN, ClusterHistory, PartitionState
 from pipeline.silver.facts import Facts
-from pipeline.text import format_utc
 
 _NEAR_MS = 60_000
 

@@ -9,13 +9,13 @@ import numpy as np
 from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Cause, Ending
+from pipeline.model.text import format_span
 from pipeline.replay.application import FLINK, identify_application
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.replay.coverage import NO_COORDINATOR, NOT_COPIED
 from pipeline.replay.markers.txn_judgement import BROKEN_LOG, DISPUTED, LAST_EPOCH, UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import LISTED_LATER
 from pipeline.silver.facts import Facts, Row
-from pipeline.text import format_span
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS

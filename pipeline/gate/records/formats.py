@@ -22,9 +22,9 @@ from urllib.parse import quote
 
 from pydantic_core import from_json
 
-from pipeline.errors import ConfigError
+from pipeline.model.errors import ConfigError
+from pipeline.model.text import sanitise
 from pipeline.settings.record_rules import Format
-from pipeline.text import sanitise
 from pipeline.wire.cursor import read_varint
 from pipeline.wire.errors import WireError
 

@@ -18,11 +18,11 @@ from pipeline.gate.records.plan import EXAMPLES, find_offences, list_transaction
 from pipeline.gate.records.sieve import EVENTS_PER_TASK, sift_events
 from pipeline.ingest.shares import count_cores, divide_tasks, pickle_as_rows, send_to_shares
 from pipeline.ingest.tasks import Task
+from pipeline.model.text import format_count
 from pipeline.settings.record_rules import Comparison, Count, Matches, is_pattern, list_sides
 from pipeline.silver.record_reader import list_record_tasks, make_hash_key
 from pipeline.silver.run import Run
 from pipeline.storage import tables
-from pipeline.text import format_count
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from pipeline.model.text import format_count, plural
 from pipeline.settings.record_rules import (
     Comparison,
     Count,
@@ -21,7 +22,6 @@ from pipeline.settings.record_rules import (
     Unique,
     list_sides,
 )
-from pipeline.text import format_count, plural
 
 Measured = Mapping[str, Any]
 _NOT_MEASURED = "the audit of this run did not measure it; audit the logs again with these settings"

@@ -7,6 +7,7 @@ from typing import Any
 
 import pyarrow.compute as pc
 
+from pipeline.model.text import format_count
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.mentions import Writer
 from pipeline.report.answers.timeouts import total_timeouts
@@ -24,7 +25,6 @@ from pipeline.report.answers.transactions import (
 )
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
 from pipeline.storage.grouping import Grouping
-from pipeline.text import format_count
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, ControlType
 

@@ -10,10 +10,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.model.text import format_count
 from pipeline.replay.columns import Longs
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.storage.grouping import sort_rows, split_rows
-from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import ControlType
 

@@ -17,7 +17,7 @@ from pipeline.silver.facts import select_details
 from pipeline.silver.joins import Query, ShareReader, join_sides
 from pipeline.storage import stored
 from pipeline.storage.grouping import Grouping, make_grouper
-from pipeline.workers import Result
+from pipeline.storage.workers import Result
 from schemas import bronze, gold, silver
 from schemas.codes import OFFSETS_TOPIC
 from schemas.table import Table

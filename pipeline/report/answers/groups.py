@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import pyarrow.compute as pc
 
+from pipeline.model.text import format_count, format_span
 from pipeline.report.answers.contents import Content, count_contents, describe_contents
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.partitions import (
@@ -21,7 +22,6 @@ from pipeline.report.answers.partitions import (
 from pipeline.report.answers.transactions import describe_open, format_at, list_ways_out
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
 from pipeline.storage.grouping import Grouping
-from pipeline.text import format_count, format_span
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pipeline.model.text import format_count
 from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables, open_copies
 from pipeline.report.answers.partitions import describe_blockers, is_partly_read
 from pipeline.report.answers.timeouts import IsSelected, describe_timeouts
@@ -12,7 +13,6 @@ from pipeline.report.answers.transactions import (
     is_flink,
 )
 from pipeline.report.words import Row, name_partition
-from pipeline.text import format_count
 from schemas.codes import INTERNAL_TOPICS
 
 

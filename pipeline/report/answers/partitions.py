@@ -10,6 +10,7 @@ from itertools import chain
 import pyarrow.compute as pc
 
 from pipeline.detect import get_detector, hanging_transaction
+from pipeline.model.text import format_count
 from pipeline.report.answers.contents import Content, count_contents, describe_contents
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.transactions import (
@@ -20,7 +21,6 @@ from pipeline.report.answers.transactions import (
     name_owner,
 )
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
-from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pipeline.installation import get_launcher
+from pipeline.model.installation import get_launcher
 from pipeline.report.answers.mentions import Mentions
 from pipeline.report.answers.tool_tables import describe_rows
 from pipeline.report.words import COMMAND, Line, join_some

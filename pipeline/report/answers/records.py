@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pyarrow.compute as pc
 
+from pipeline.model.text import format_count
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.partitions import (
     describe_high_watermark,
@@ -23,7 +24,6 @@ from pipeline.report.answers.transactions import (
     name_owner,
 )
 from pipeline.report.words import Line, Row, name_partition
-from pipeline.text import format_count
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, ControlType
 

@@ -11,6 +11,7 @@ from itertools import product
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.model.text import format_count
 from pipeline.replay.application import FLINK, Application
 from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables
 from pipeline.report.answers.mentions import Writer
@@ -18,7 +19,6 @@ from pipeline.report.answers.transactions import describe_timeout_effect, name_o
 from pipeline.report.words import Line, Row, join_some, name_partition
 from pipeline.silver.joins import Query
 from pipeline.storage.grouping import Grouping
-from pipeline.text import format_count
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType
 

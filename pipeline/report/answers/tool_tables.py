@@ -7,9 +7,9 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pipeline.installation import get_launcher
+from pipeline.model.installation import get_launcher
+from pipeline.model.text import format_span
 from pipeline.report.words import COMMAND, Line, mention_rest
-from pipeline.text import format_span
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 
 Cells = Mapping[str, str]

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.detect import hanging_transaction
 from pipeline.detect.common.left_behind import LEFT_BEHIND
+from pipeline.model.text import format_span
 from pipeline.replay.application import FLINK, STREAMS, Application
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.words import COMMAND, Line, Row, format_utc, name_partition
 from pipeline.storage.grouping import Grouping
-from pipeline.text import format_span
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
 

@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 from pyarrow.compute import field
 
+from pipeline.model.text import format_count
 from pipeline.report import charts
 from pipeline.report.figures.facts import MAX_LINES, Array, Picture, ReportTables, thin_points
 from pipeline.report.figures.svg import abbreviate
@@ -15,7 +16,6 @@ from pipeline.report.words import Row
 from pipeline.silver.transaction_times import keep_if
 from pipeline.storage.arrow_arrays import to_longs
 from pipeline.storage.grouping import Grouping
-from pipeline.text import format_count
 from schemas import silver
 
 _KEY = ("copy", "topic", "partition")

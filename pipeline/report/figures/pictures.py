@@ -6,6 +6,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
+from pipeline.model.text import format_count, format_span, plural
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
 from pipeline.report import charts
 from pipeline.report.charts import Alert
@@ -15,7 +16,6 @@ from pipeline.report.figures.transactions import draw_transactions
 from pipeline.report.words import Row
 from pipeline.settings.sections import Report
 from pipeline.storage.grouping import Grouping, sort_rows
-from pipeline.text import format_count, format_span, plural
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 

@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 
 from markupsafe import Markup
 
-from pipeline.text import sanitise
+from pipeline.model.text import sanitise
 
 FONT = "system-ui, -apple-system, Segoe UI, Roboto, sans-serif"
 INK, SOFT, GRID, ALERT = "#1f2933", "#52606d", "#d9dee5", "#b42318"

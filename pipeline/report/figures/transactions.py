@@ -10,6 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow.compute import field
 
+from pipeline.model.text import format_count, format_span
 from pipeline.report import charts
 from pipeline.report.charts import Alert
 from pipeline.report.figures.facts import Picture, ReportTables, thin_points
@@ -24,7 +25,6 @@ from pipeline.silver.transaction_times import (
     round_down,
 )
 from pipeline.storage.grouping import Grouping, compute_percentiles, split_rows
-from pipeline.text import format_count, format_span
 from schemas import silver
 
 BUCKETS_MS = (

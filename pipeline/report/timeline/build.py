@@ -12,12 +12,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
+from pipeline.model.text import format_count
 from pipeline.report.timeline import events
 from pipeline.report.timeline.elections import Elections
 from pipeline.report.timeline.events import Event
 from pipeline.report.timeline.subjects import NEIGHBOURS, Subject, TimelineRows
 from pipeline.report.words import Row, name_partition
-from pipeline.text import format_count
 from schemas.codes import OFFSETS_TOPIC
 
 CONTEXT = 12

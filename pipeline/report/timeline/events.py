@@ -6,8 +6,8 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from pipeline.model.text import format_count
 from pipeline.report.words import Row, name_partition
-from pipeline.text import format_count
 from schemas.codes import OFFSETS_TOPIC, STATE_NAMES, TXN_TOPIC, ControlType
 
 _MARKERS = {ControlType.ABORT: "abort", ControlType.COMMIT: "commit"}

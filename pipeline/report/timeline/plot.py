@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from markupsafe import Markup
 
+from pipeline.model.text import format_count
 from pipeline.report.figures.svg import ALERT, INK, SOFT, Canvas, TimeScale, clip_name
 from pipeline.report.timeline.events import Event
 from pipeline.report.words import format_instant
-from pipeline.text import format_count
 from schemas.codes import STATE_NAMES
 
 WIDTH, LEFT, RIGHT, LANE = 760.0, 150.0, 95.0, 38.0

@@ -8,8 +8,8 @@ import pytest
 
 from pipeline.cluster import client
 from pipeline.cluster.connection import Address, load_connection
-from pipeline.errors import UsageError
-from pipeline.installation import ROOT
+from pipeline.model.errors import UsageError
+from pipeline.model.installation import ROOT
 from tests.lab.secured import KEY_PASSWORD, PASSWORD, write_stores
 
 PLAIN = (

@@ -7,9 +7,9 @@ import pytest
 
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.inputs.plan import build_plan
-from pipeline.open_questions import list_questions
 from pipeline.report.completeness import find_gaps
 from pipeline.report.topic_health import TopicHealth
+from pipeline.run.open_questions import list_questions
 from pipeline.silver.cluster_tables import write_cluster_tables
 from tests import builders, harness
 from tests import metadata_records as records

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pipeline import lifecycle
-from pipeline.findings import assign_statuses
+from pipeline.gold import lifecycle
+from pipeline.gold.findings import assign_statuses
 from tests.unit.detect.handmade import make_facts
 
 JUDGED = {"hanging_transaction": None, "duplicate_batch": None}

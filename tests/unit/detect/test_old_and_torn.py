@@ -2,8 +2,8 @@
 
 import pytest
 
-from pipeline.coverage_report import list_doubts
-from pipeline.lifecycle import find_resolved
+from pipeline.gold.coverage_report import list_doubts
+from pipeline.gold.lifecycle import find_resolved
 from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.builders import ABORT, COMMIT, NOW_MS, ONGOING

@@ -7,7 +7,7 @@ import pytest
 
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.open_transactions import add_deadlines
-from pipeline.findings import run_detector
+from pipeline.gold.findings import run_detector
 from pipeline.replay.markers.txn_judgement import LAST_EPOCH, LOST_ABORT, LOST_COMMIT, SUCCEEDED
 from pipeline.report.advice import extract_commands
 from pipeline.settings.config import Config

@@ -6,7 +6,7 @@ import pytest
 
 from pipeline.detect import sequence_gap
 from pipeline.detect.sequence_gap import CAUSES
-from pipeline.detector_pages import CLASSES
+from pipeline.model.detector_pages import CLASSES
 from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.plant import OLD, PLANTS, plant

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from pipeline import coverage_report
-from pipeline.publish import explain_unmet_requirements
+from pipeline.gold import coverage_report
 from pipeline.report.completeness import find_gaps
+from pipeline.run.publish import explain_unmet_requirements
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
 from tests.recordings import recording

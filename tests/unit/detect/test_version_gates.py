@@ -9,7 +9,7 @@ import struct
 
 import pytest
 
-from pipeline import coverage_report
+from pipeline.gold import coverage_report
 from pipeline.settings.config import Config
 from pipeline.silver import broker_versions
 from tests import builders, harness

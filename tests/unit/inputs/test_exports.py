@@ -8,11 +8,11 @@ import pyarrow.parquet as pq
 import pytest
 from deltalake import DeltaTable, write_deltalake
 
-from pipeline import workers
 from pipeline.coverage import certainty_limits
 from pipeline.ingest import read_export
 from pipeline.inputs import exports, file_tasks
 from pipeline.spark.tasks import SparkTasks
+from pipeline.storage import workers
 from pipeline.wire import record
 from pipeline.wire.batch import Batch
 from pipeline.wire.log_dir import parse_name

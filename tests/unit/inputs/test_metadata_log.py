@@ -7,7 +7,7 @@ import pytest
 
 from pipeline.ingest.redaction import redact_plan
 from pipeline.inputs.plan import build_plan
-from pipeline.installation import ROOT
+from pipeline.model.installation import ROOT
 from pipeline.replay import cluster_history
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.silver.cluster_tables import list_rows

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from pipeline.findings import compute_finding_id
+from pipeline.gold.findings import compute_finding_id
+from pipeline.model.text import sanitise
 from pipeline.report import screen, terminal
 from pipeline.report.files import format_finding_lines
-from pipeline.text import sanitise
 from tests import harness
 from tests.builders import ONGOING, Rec, batch, offset_key, offset_value, txn_entry, txn_value
 from tests.stored_output import finding, summary

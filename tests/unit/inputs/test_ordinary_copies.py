@@ -5,7 +5,7 @@ import tarfile
 
 import pytest
 
-from pipeline.coverage_report import describe_detectors, list_doubts
+from pipeline.gold.coverage_report import describe_detectors, list_doubts
 from pipeline.report.completeness import find_gaps
 from tests import builders, harness, log_layout
 from tests.log_layout import LogDir

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from pipeline.errors import UsageError
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, build_plan
+from pipeline.model.errors import UsageError
 from tests import builders
 from tests.log_layout import LogDir, segment_name
 from tests.unit.inputs.reading import DUMPS, LOG, plan_inputs

@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from pipeline.coverage_report import list_doubts
+from pipeline.gold.coverage_report import list_doubts
 from pipeline.storage import files
 from tests import harness
 from tests.recordings import recording

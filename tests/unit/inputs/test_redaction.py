@@ -6,11 +6,11 @@ from collections import Counter
 import pytest
 
 from pipeline.coverage.certainty_limits import max_certainty_by_copy
-from pipeline.errors import AuditError, ConfigError, UsageError
 from pipeline.ingest import redaction
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.redaction import Redaction
 from pipeline.inputs.plan import build_plan
+from pipeline.model.errors import AuditError, ConfigError, UsageError
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection

@@ -8,7 +8,7 @@ import pytest
 
 from jobs.run import DEFAULTS
 from jobs.self_check import SAMPLE
-from pipeline.run_name import find_newest_ms, run_name
+from pipeline.run.run_name import find_newest_ms, run_name
 from pipeline.settings.config import Config, load
 from pipeline.settings.values import parse_time
 from tests import harness

@@ -5,8 +5,8 @@ import os
 import pytest
 
 from jobs import doctor
-from pipeline.errors import UsageError
 from pipeline.inputs import input_check
+from pipeline.model.errors import UsageError
 from pipeline.report.completeness import UnknownCompleteness, find_gaps
 from tests.unit.inputs.reading import DUMPS, plan_inputs, write_files
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pipeline import detect
-from pipeline.findings import complete_advice
+from pipeline.gold.findings import complete_advice
 from pipeline.replay.coverage import ALWAYS
 from pipeline.replay.known_defects import DEFECTS, add_known_causes
 from pipeline.replay.version_bounds import ALL_NEW, Evidence, name_value_format, parse_version

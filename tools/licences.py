@@ -12,7 +12,7 @@ PAGE = REPOSITORY / "docs" / "licences.md"
 _HEAD = """# Licences of the dependencies
 
 Nothing of them is part of this repository: the first start installs what `setup.cfg` names. The table is made of the
-packages' own metadata by `python -m docs.licences`. *run* is what an audit needs, *dev* what tests and documents do.
+packages' own metadata by `python -m tools.licences`. *run* is what an audit needs, *dev* what tests and documents do.
 Spark, Delta Lake and the JARs of Delta Lake (`io.delta`) are under the Apache License 2.0.
 
 | package | version | for | licence |

@@ -12,13 +12,13 @@ from typing import Any
 
 import pyarrow as pa
 
-from pipeline.errors import UsageError
-from pipeline.findings import Finding, is_selected
+from pipeline.gold.findings import Finding, is_selected
+from pipeline.model.errors import UsageError
+from pipeline.model.text import sanitise
 from pipeline.report.words import format_utc
 from pipeline.settings.patterns import find_misspelt, find_unmatched, fits, split, suggest
 from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import stored
-from pipeline.text import sanitise
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 

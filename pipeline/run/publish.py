@@ -9,14 +9,15 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from pipeline import findings as finding_rows
-from pipeline.coverage_report import count_findings
-from pipeline.findings import Finding
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
 from pipeline.gate.records.suite import find_dropped_rules
 from pipeline.gate.result import combine_outcomes
+from pipeline.gold import findings as finding_rows
+from pipeline.gold.coverage_report import count_findings
+from pipeline.gold.findings import Finding
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
+from pipeline.model.verdict import Verdict
 from pipeline.report import open_metrics
 from pipeline.report.answers.overview import build_overview
 from pipeline.report.causes import find_consequences, find_effects
@@ -28,7 +29,6 @@ from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import store, stored
-from pipeline.verdict import Verdict
 from schemas import gold, silver
 
 

@@ -16,9 +16,9 @@ from pipeline.detect import BY_CODE, DETECTORS
 from pipeline.detect.common.detector import Need
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import EXPORT, Skipped
+from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
 from pipeline.silver.joins import Query
-from pipeline.text import format_count
 from pipeline.wire.batch import is_damage
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC

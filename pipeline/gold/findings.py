@@ -17,6 +17,7 @@ from pipeline.detect import DETECTORS, get_detector
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.elections import find_unclean_elections
 from pipeline.detect.common.finding import Finding as DetectorFinding
+from pipeline.model.text import sanitise
 from pipeline.replay import known_defects
 from pipeline.settings.patterns import fits
 from pipeline.settings.sections import Selection
@@ -24,7 +25,6 @@ from pipeline.silver import broker_versions
 from pipeline.silver.broker_versions import Proven
 from pipeline.silver.facts import Facts
 from pipeline.silver.joins import Query
-from pipeline.text import sanitise
 from schemas import bronze, gold
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 

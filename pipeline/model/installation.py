@@ -6,7 +6,7 @@ import os
 import shlex
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 """The folder that holds the packages `pipeline`, `jobs` and `schemas`."""
 
 _BUNDLED = ROOT / "pipeline" / "bundled"

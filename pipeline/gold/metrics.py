@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
+from pipeline.gold.group_metrics import compute_group_metrics
 from pipeline.replay.application import identify_application
-from pipeline.silver.group_metrics import compute_group_metrics
 from pipeline.silver.run import Run
 from pipeline.silver.transaction_times import DAY_MS, HOUR_MS, QUANTILES
 from pipeline.storage import stored, tables

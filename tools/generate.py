@@ -1,4 +1,4 @@
-"""Makes the pages of tables, settings, detectors and exceptions from the code: `python -m docs.generate`.
+"""Makes the pages of tables, settings, detectors and exceptions from the code: `python -m tools.generate`.
 
 A page for each detector out of its docstring, a section for each table out of its declaration, a line for each
 setting. A test compares what stands here with what this module makes.
@@ -9,14 +9,14 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from docs import settings
 from jobs import explain
-from pipeline.detector_pages import CLASSES, PAGES
+from pipeline.model.detector_pages import CLASSES, PAGES
 from pipeline.report import client_errors
 from schemas import bronze, gold, silver
 from schemas.table import Table
+from tools import settings
 
-DOCS = Path(__file__).resolve().parent
+DOCS = Path(__file__).resolve().parents[1] / "docs"
 PARTS = ("Promise", "Rule", "Normal", "Refuted by")
 LAYERS: tuple[tuple[str, tuple[Table, ...], str], ...] = (
     ("gold", gold.TABLES, "What people act on."),

@@ -1,4 +1,4 @@
-"""Runs the commands of `docs/faq.md` and puts what they print below them: `python -m docs.answers`.
+"""Runs the commands of `docs/faq.md` and puts what they print below them: `python -m tools.answers`.
 
 A block that begins with `$ ` holds commands and their output. A comment `<!-- lines 1-12, 20 -->` above it says
 which lines of the output the page shows; left-out ones are `...`. Tests compare the page with what it would be.

@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from urllib.parse import urlsplit, urlunsplit
 
-from pipeline.installation import PROGRAM
+from pipeline.model.installation import PROGRAM
 
 _SAFE_ASCII = re.compile(r"[\x20-\x7e]*")
 _UNSAFE_CATEGORIES = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})

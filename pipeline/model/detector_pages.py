@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from importlib.resources import files
 from typing import Any, NamedTuple
 
-from pipeline.text import sanitise, suggest_nearest
+from pipeline.model.text import sanitise, suggest_nearest
 
 
 class FindingClass(NamedTuple):

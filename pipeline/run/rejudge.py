@@ -5,22 +5,22 @@ from __future__ import annotations
 import json
 from typing import Any, NamedTuple
 
-from pipeline import findings as finding_rows
-from pipeline import publish
-from pipeline.errors import OutputChanged, UsageError
-from pipeline.findings import Finding
 from pipeline.gate.policy import suppress
+from pipeline.gold import findings as finding_rows
+from pipeline.gold.findings import Finding
 from pipeline.ingest import redaction
-from pipeline.publish import AuditResult
+from pipeline.model.errors import OutputChanged, UsageError
+from pipeline.model.text import sanitise, sanitise_command_line
+from pipeline.model.verdict import Verdict
 from pipeline.report.causes import find_consequences
 from pipeline.report.latest import read_latest, update_latest
-from pipeline.selection import check, check_read_topics, check_topics
+from pipeline.run import publish
+from pipeline.run.publish import AuditResult
+from pipeline.run.selection import check, check_read_topics, check_topics
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import commits, store, stored, unfinished
-from pipeline.text import sanitise, sanitise_command_line
-from pipeline.verdict import Verdict
 from schemas import gold
 
 _JUDGEMENT_KEYS = ("verdict", "exit_code", "gate", "counts", "expectations", "suppressions")

@@ -13,8 +13,9 @@ from typing import Any
 from pyarrow.compute import field
 
 from pipeline.coverage.missing_brokers import find_missing_brokers
-from pipeline.coverage_report import limit_doubts
 from pipeline.detect import get_detector
+from pipeline.gold.coverage_report import limit_doubts
+from pipeline.model.text import format_count, plural
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.report.examples import format_reference
 from pipeline.report.words import join_some, name_partition
@@ -22,7 +23,6 @@ from pipeline.settings.patterns import fits
 from pipeline.silver.joins import Query
 from pipeline.silver.run import Run
 from pipeline.storage import stored
-from pipeline.text import format_count, plural
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS
 

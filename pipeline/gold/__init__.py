@@ -1,0 +1,1 @@
+"""Makes the gold tables: findings with their statuses, and metrics."""

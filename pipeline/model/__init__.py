@@ -1,0 +1,1 @@
+"""What every room shares: errors, the verdict, the version, and safe text."""

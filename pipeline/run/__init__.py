@@ -1,0 +1,1 @@
+"""The steps around an audit: naming, selecting, publishing and judging again."""

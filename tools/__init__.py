@@ -1,0 +1,1 @@
+"""Programs for developers, which make pages of the manual from the code."""
