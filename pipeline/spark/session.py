@@ -48,6 +48,7 @@ TEMP_BYTES = 16 << 20
 _SETTINGS = {
     "spark.app.name": "kafka-transaction-audit",
     "spark.ui.enabled": "false",
+    "spark.sql.ui.explainMode": "simple",
     "spark.python.sql.dataFrameDebugging.enabled": "false",
     "spark.sql.session.timeZone": "UTC",
     "spark.sql.execution.arrow.pyspark.enabled": "true",
@@ -237,7 +238,12 @@ def find_delta_jars() -> list[str]:
 def _build_start_settings(
     options: Sequence[str], input_bytes: int, java_flags: Sequence[str]
 ) -> dict[str, str]:
-    tier = ("-XX:TieredStopAtLevel=1",) if input_bytes < FIRST_TIER_BYTES else ()
+    # With one tier the JVM keeps 48 MiB of compiled code, and one audit fills most of that.
+    tier = (
+        ("-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=160m")
+        if input_bytes < FIRST_TIER_BYTES
+        else ()
+    )
     sharing = (f"-XX:SharedArchiveFile={CLASS_ARCHIVE}",) if CLASS_ARCHIVE.exists() else ()
     logging = find_conf_folder() / "log4j2.properties"
     if not logging.is_file():
@@ -245,7 +251,8 @@ def _build_start_settings(
     log4j = f"-Dlog4j2.configurationFile={logging.absolute().as_uri()}"
     temp = f"-Djava.io.tmpdir={_get_temp_folder()}"
     flags = (
-        "-XX:+UseParallelGC", "-Xss4m", "-Xlog:disable", log4j, temp, *tier, *sharing, *java_flags,
+        "-XX:+UseParallelGC", "-XX:MetaspaceSize=256m", "-Xss4m",
+ "-Xlog:disable", log4j, temp, *tier, *sharing, *java_flags,
     )  # fmt: skip
     settings = {
         "spark.ui.showConsoleProgress": "false",
