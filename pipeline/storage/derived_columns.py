@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.json
@@ -25,9 +27,22 @@ def derive_columns(rows: pa.Table, kind: str, schema: pa.Schema) -> pa.Table:
 
 
 def _parse_json(texts: pa.ChunkedArray, schema: pa.Schema) -> pa.Table:
-    lines = "\n".join(texts.fill_null("{}").to_pylist()).encode()
-    return pyarrow.json.read_json(
-        pa.BufferReader(lines),
-        pyarrow.json.ReadOptions(use_threads=False),
-        pyarrow.json.ParseOptions(explicit_schema=schema, unexpected_field_behavior="ignore"),
-    )
+    lines = texts.fill_null("{}").to_pylist()
+    try:
+        return pyarrow.json.read_json(
+            pa.BufferReader("\n".join(lines).encode()),
+            pyarrow.json.ReadOptions(use_threads=False),
+            pyarrow.json.ParseOptions(explicit_schema=schema, unexpected_field_behavior="ignore"),
+        )
+    except pa.ArrowInvalid:  # A row is longer than Arrow's blocks, or a number is too large.
+        rows = list(map(json.loads, lines))
+        columns = [[_fit(row.get(field.name), field.type) for row in rows] for field in schema]
+        return pa.table(columns, schema=schema)
+
+
+def _fit(value: object, data_type: pa.DataType) -> object:
+    """A garbled text may hold any number. One that its column cannot hold stays in `detail` alone."""
+    if isinstance(value, int) and pa.types.is_integer(data_type):
+        limit = 1 << data_type.bit_width - 1
+        return value if -limit <= value < limit else None
+    return value
