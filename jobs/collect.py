@@ -887,8 +887,22 @@ class _Folder:
 
     def read_manifest(self, folder: str) -> dict[str, Any]:
         try:
-            return dict(json.loads(self.read(f"{folder}/{MANIFEST}") or b"{}"))
-        except (ValueError, TypeError):
+            fields = dict(json.loads(self.read(f"{folder}/{MANIFEST}") or b"{}"))
+            if fields.get("version", VERSION) > VERSION:
+                raise WrongUsage(
+                    f"{folder!a} in --output has copy format {fields['version']}: "
+                    "upgrade the collector, or use another --output"
+                )
+            if fields.get("method") == "collect":
+                fields.update(
+                    started_ms=int(fields["started_ms"]),
+                    is_live=fields["is_live"] is True,
+                    files=dict(fields["files"]),
+                    problems=dict(fields["problems"]),
+                    source=set(fields["source"]),
+                )
+            return fields
+        except (KeyError, ValueError, TypeError):
             raise WrongUsage(
                 f"{folder!a} in --output has a damaged {MANIFEST}: remove that folder"
             ) from None
@@ -996,7 +1010,7 @@ class _Collection:
         if not earlier.get("finished_ms"):
             raise WrongUsage("--only-coordinators needs a finished collection in --output")
         self._started_ms, self._is_live = earlier["started_ms"], earlier["is_live"]
-        self.files, self.problems = earlier["files"], dict(earlier["problems"])
+        self.files, self.problems = earlier["files"], earlier["problems"]
         self._forget(TXN_TOPIC + "-")
         if self.files.pop(_CLEAN_SHUTDOWN, None) is None or (
             self._stop_file and self._stop_file[1] > self._started_ms * 10**6

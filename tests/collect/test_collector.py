@@ -203,3 +203,19 @@ def test_wrong_usage_changes_nothing(arguments, message, tmp_path, monkeypatch, 
     (line,) = capsys.readouterr().err.splitlines()
     assert message in line
     assert read_files(tmp_path) == before
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ('"version": 1', '"version": 2', "copy format 2"),
+        ('"files"', '"fales"', "damaged copy.json"),
+    ],
+)
+def test_a_newer_or_garbled_copy_is_left_alone(old, new, message, tmp_path, capsys):
+    logs = write_log_dir(tmp_path, {f"orders-0/{LOG}": builders.batch()})
+    manifest = run(logs, tmp_path / "copy") / "broker-1/copy.json"
+    manifest.write_text(manifest.read_text().replace(old, new))
+    run(logs, tmp_path / "copy", "--only-coordinators", code=2)
+    assert message in capsys.readouterr().err
+    assert new in manifest.read_text()
