@@ -119,6 +119,9 @@ def _read_properties(path: str) -> dict[str, str]:
         raise ConfigError(
             "a \\u is not followed by four hex digits: double the backslash"
         ) from None
+    if any("\0" in name + value for name, value in properties.items()):
+        # No setting would be recognised, and the connection would be PLAINTEXT.
+        raise ConfigError("it is UTF-16 or binary: save the properties as ASCII or ISO 8859-1")
     return {name: value.strip() for name, value in properties.items()}
 
 

@@ -119,3 +119,10 @@ def test_one_module_imports_kafka_python():
     files = [file for package in ("jobs", "pipeline") for file in (ROOT / package).rglob("*.py")]
     imports = re.compile(r"^\s*(from|import) kafka\b", re.MULTILINE)
     assert [file.name for file in files if imports.search(file.read_text())] == ["client.py"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-be"])
+def test_utf_16_does_not_mean_plaintext(tmp_path, encoding):
+    (tmp_path / "saved").write_text("security.protocol=SSL\r\n", encoding)
+    with pytest.raises(UsageError, match="UTF-16"):
+        load_connection("kafka:9092", str(tmp_path / "saved"))
