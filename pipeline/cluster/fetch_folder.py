@@ -135,8 +135,13 @@ class CopyFolder:
             return True
         try:
             manifest = read_manifest(store.read_bytes(self._locate(broker, MANIFEST)))
-        except (FileNotFoundError, WireError):
+        except FileNotFoundError:
             return False
+        except WireError as error:
+            cause = (
+                error if error.reason == "bad_version" else "it is damaged; name an empty folder"
+            )
+            raise UsageError(f"{self._locate(broker, MANIFEST)}: {cause}") from None
         self.brokers.add(broker)
         self._cluster_ids.add(str(manifest.extra.get("cluster_id")))
         for parsed in filter(None, map(parse_name, names)):

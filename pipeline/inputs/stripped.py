@@ -31,7 +31,7 @@ from pipeline.wire.scan import scan
 from pipeline.wire.vector import Headers, build_arrays, gather_headers, read_markers
 
 _DAMAGE: TypeAdapter[tuple[str, str, int | None]] = TypeAdapter(tuple[str, str, int | None])
-_DAMAGED = "a copy of headers that was cut or damaged after it was made: copy it again"
+_DAMAGED = "a copy of headers that was cut or damaged after it was made: remove it from the copy and copy it again"
 
 
 def is_stripped(file: Opened) -> bool:
