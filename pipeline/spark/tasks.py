@@ -69,8 +69,9 @@ def _apply_to_shares(function: Callable[[Any], Iterable[tuple[int, Any]]]) -> Fu
 
 
 def _pickle_row(number: int, value: object) -> pa.RecordBatch:
+    packed = cloudpickle.dumps(value)  # type: ignore[no-untyped-call]  # PySpark's copy has no types.
     numbers = pa.array([number], pa.int32())
-    return pa.record_batch({"share": numbers, "packed": [cloudpickle.dumps(value)]})
+    return pa.record_batch({"share": numbers, "packed": [packed]})
 
 
 def _unpickle_rows(batches: Iterable[pa.RecordBatch]) -> Iterator[tuple[int, Any]]:
