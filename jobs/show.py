@@ -15,7 +15,7 @@ from pipeline.gold.findings import Finding
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import format_count, sanitise
-from pipeline.report import client_errors, finding_text, rule_text, screen
+from pipeline.report import client_errors, finding_text, rule_text, run_text, screen
 from pipeline.report.advice import format_show_command
 from pipeline.report.answers import questions
 from pipeline.report.answers.copy_tables import CopyTables, open_copies
@@ -95,7 +95,8 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         advice = find_mentions(question).advise_copy()
         return _show_text_alone(
             question,
-            f"no run in {sanitise(output)}: --output names the folder of an audit. {advice}",
+            f"no run in {sanitise(output)}: --output names the folder of an audit. "
+            f"Audit a running cluster with --bootstrap-server, or a copy with --input. {advice}",
         )
     if _ID.fullmatch(question) and any(_show_by_id(question, stored) for stored in runs):
         return 0
@@ -112,6 +113,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
                 question, _explain_no_match(question, summary, copies, findings)
             )
     else:
+        screen.print_labelled(target, run_text.list_possible_hangs(summary))
         heading = f"Findings of run {newest.run_id}: {len(findings) or 'none'}"
         finding_text.print_names(target, heading, sort_findings(findings))
     if doubts := summary.get("could_not_judge"):

@@ -43,6 +43,7 @@ from pipeline.detect.common.open_transactions import (
     UNDECIDED,
     add_deadlines,
     choose_deciding_step,
+    name_possible_hangs,
     rate_open_transaction,
 )
 from pipeline.detect.common.visited import list_unreplayed, list_visit_doubts
@@ -220,9 +221,6 @@ _CHECK_LAST_EPOCH = (
     "is still Ongoing with ProducerEpoch 32767: "
 )
 _WITHOUT_OWNER = ("orphan_producer", "not_in_transaction", "epoch_mismatch", "owner_not_copied")
-MAY_HANG = "may hang"
-"""Each doubt about an open transaction begins with these words."""
-_PLACES_NAMED = 20
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -263,10 +261,8 @@ def _list_undecided(facts: Facts) -> Iterator[str]:
             if log.copy == row["copy"] or log.log_end_offset <= offset:
                 by_step[choose_deciding_step(facts, row)].add(place)
     for step, places in sorted(by_step.items()):
-        names = ", ".join("{}-{}@{}".format(*place) for place in sorted(places)[:_PLACES_NAMED])
-        more = f" and {len(places) - _PLACES_NAMED:,} more" if len(places) > _PLACES_NAMED else ""
         yield (
-            f"{MAY_HANG}: {names}{more} ({format_count(len(places), 'open transaction')} that no copied coordinator "
+            f"{name_possible_hangs(places)} ({format_count(len(places), 'open transaction')} that no copied coordinator "
             f"accounts for). To decide, {step}"
         )
 

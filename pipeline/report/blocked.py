@@ -15,6 +15,7 @@ from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.common.finding import Finding, cite, pick
 from pipeline.detect.common.open_transactions import (
     HANGING,
+    MAY_HANG,
     rate_open_transaction,
 )
 from pipeline.detect.common.visited import build_row
@@ -140,7 +141,7 @@ class Blocked:
         for txn in self._select(UNACCOUNTED):
             by_reason[self._rows[txn]["reason"]].append(self._introduce(txn))
         undecided = (
-            f"{hanging_transaction.MAY_HANG}: {join_some(names, '; ')}. {_UNDECIDED.format(reason=reason)}"
+            f"{MAY_HANG}: {join_some(names, '; ')}. {_UNDECIDED.format(reason=reason)}"
             for reason, names in by_reason.items()
         )
         return [*undecided, *self.visit.doubts]

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
 from junitparser.junitparser import FinalResult
 
+from pipeline.detect import hanging_transaction
 from pipeline.gold.findings import Finding
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import run_text
@@ -93,6 +94,8 @@ def _judge_detector(
         failure = Failure(_join_lines([message]), code)
         failure.text = _join_lines(_format_findings(summary, failing, limit))
         return failure
+    if code == hanging_transaction.CODE and (hangs := run_text.list_possible_hangs(summary)):
+        return Error(_join_lines(map(": ".join, hangs)), "not judged")
     state = _join_lines([summary["detectors"][code]])
     if state == "judged":
         return None

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
-from pipeline.detect.hanging_transaction import MAY_HANG
+from pipeline.detect.common.open_transactions import MAY_HANG
 from pipeline.model.text import format_count, plural
 from pipeline.report.words import (
     MAX_NAMED,
@@ -101,10 +101,17 @@ def is_about_hang(doubt: str) -> bool:
     return doubt.startswith(f"{MAY_HANG}: ")
 
 
+def list_possible_hangs(summary: Row) -> list[Line]:
+    """Names the open transactions that the run could not decide, with the step that does."""
+    return [
+        Line(MAY_HANG.capitalize(), doubt.removeprefix(f"{MAY_HANG}: "))
+        for doubt in filter(is_about_hang, summary.get("could_not_judge", ()))
+    ]
+
+
 def list_first_lines(summary: Row) -> Iterator[Line]:
     """Yields the lines that follow the verdict: what may hang, its limits, timeouts, and waiting consumers."""
-    for doubt in filter(is_about_hang, summary["could_not_judge"]):
-        yield Line(MAY_HANG.capitalize(), doubt.removeprefix(f"{MAY_HANG}: "))
+    yield from list_possible_hangs(summary)
     yield from (Line("Note", text) for text in _list_limits(summary))
     for name in ("timeouts", "waiting"):
         if text := summary.get("overview", {}).get(name):

@@ -13,7 +13,7 @@ from rich.console import Console
 from pipeline.detect import lso_pinned
 from pipeline.model.installation import get_launcher
 from pipeline.report import run_text
-from pipeline.report.advice import format_show_command
+from pipeline.report.advice import ANY_CLUSTER, format_show_command
 from pipeline.report.examples import format_reference, group_by_cause, sort_findings
 from pipeline.report.finding_text import print_list_entry
 from pipeline.report.rule_text import format_question
@@ -82,6 +82,8 @@ def render(result: Result, target: Console) -> None:
             format_show_command(notable[0], output, launcher),
             f"{launcher} explain {notable[0]['code']}",
         ]
+    if run_text.list_possible_hangs(summary) and not summary["coverage"].get("fetched"):
+        commands.append(f"{launcher} blocked {ANY_CLUSTER}")
     for number, command in enumerate(commands):
         print_whole(target, f"{'' if number else 'Next':9} {command}")
     print_labelled(target, _list_steps_for_text(summary))

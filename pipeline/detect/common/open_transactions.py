@@ -32,6 +32,8 @@ LATE = "owner_not_copied_late"
 """Judgement of a transaction whose owner is not in the copy, and that is older than any timeout allows."""
 UNDECIDED = (UNACCOUNTED, "owner_not_copied", LATE)
 """Judgements of a transaction that may hang. No run passes with one."""
+MAY_HANG = "may hang"
+"""Each doubt about an open transaction begins with these words."""
 ENDS_WITH_MARKER = Ending(
     silver.PARTITION_TXN,
     field("marker_offset").is_valid(),
@@ -45,6 +47,8 @@ SKIPPED_PARTITION = (
 )
 _ONGOING = ("open", "past_deadline")
 """Judgements of a transaction that its coordinator holds open, so that its producer can still commit it."""
+_PLACES_NAMED = 20
+FETCH_AGAIN = "fetch again when this is resolved"
 _SECOND_COPY = "take a second copy at least a minute later and audit it into the same --output"
 _RESTORE = (
     "The transactional id looks like Flink's. If the job is down, first restore the job from its checkpoint; an abort "
@@ -122,6 +126,13 @@ def advise_rescue(row: Row, application_pattern: str | None) -> str:
     return _RESTORE if can_commit and owner.framework == FLINK else ""
 
 
+def name_possible_hangs(places: set[tuple[str, int, int]]) -> str:
+    """Returns the beginning of a doubt about the open transactions at these topics, partitions and offsets."""
+    names = ", ".join("{}-{}@{}".format(*place) for place in sorted(places)[:_PLACES_NAMED])
+    more = f" and {len(places) - _PLACES_NAMED:,} more" if len(places) > _PLACES_NAMED else ""
+    return f"{MAY_HANG}: {names}{more}"
+
+
 def advise_deciding(row: Row) -> str:
     """Returns the advice for a row of `add_deadlines` that may hang, or else an empty text."""
     return f"Do not abort yet. It may hang; to decide, {row['step']}." if row.get("step") else ""
@@ -134,7 +145,7 @@ def choose_deciding_step(facts: Facts, row: Row) -> str:
     everything = coverage.everything.get(copy, NO_COORDINATOR)
     coordinator = coverage.coordinators.get((copy, row["coordinator_partition"]), everything)
     if (seen := _find_visited(facts, row)) and seen.doubt:
-        return f"fetch again when this is resolved: {seen.doubt}"
+        return f"{FETCH_AGAIN}: {seen.doubt}"
     if row["reason"] == BROKEN_LOG:
         return "copy the whole folder of the partition and audit again"
     if not coordinator.is_read or coordinator.lacks_segment:

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import asdict
 from operator import itemgetter
 
 from pipeline.coverage.visits import find_visits
-from pipeline.detect.common.open_transactions import advise_rescue, explain_deadline, get_times
+from pipeline.detect.common.open_transactions import (
+    FETCH_AGAIN,
+    advise_rescue,
+    explain_deadline,
+    get_times,
+    name_possible_hangs,
+)
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.settings.config import Config
@@ -55,6 +62,9 @@ def list_visit_doubts(facts: Facts) -> Iterator[str]:
     """Says what the cluster did not answer while it was fetched, and what the logs do not make up for."""
     for visit in find_visits(facts.plan).values():
         yield from visit.doubts
+    by_reason = defaultdict(set)
     for row in list_unreplayed(facts):
         if row["judgement"] == UNACCOUNTED:
-            yield "{topic}-{partition}@{first_offset} may hang: {reason}".format_map(row)
+            by_reason[row["reason"]].add((row["topic"], row["partition"], row["first_offset"]))
+    for reason, places in by_reason.items():
+        yield f"{name_possible_hangs(places)}. To decide, {FETCH_AGAIN}: {reason}"

@@ -75,7 +75,8 @@ def test_a_doubt_stays_a_doubt(tmp_path, has_batch):
     seen = replace(ORPHAN, doubt="a right is missing")
     audit = _audit(tmp_path, seen, has_batch=has_batch, doubts=("a topic is hidden",))
     assert select_hangs(audit.findings) == {}
-    assert "a right is missing" in _join_doubts(audit)
+    assert "may hang: orders-0@10" in _join_doubts(audit)
+    assert "fetch again when this is resolved: a right is missing" in _join_doubts(audit)
     assert "a topic is hidden" in _join_doubts(audit)
 
 
