@@ -11,7 +11,7 @@ from pipeline.cluster.fetch import FetchProgress, FetchResult, fetch_cluster
 from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.coverage.fetched_copies import describe_failures, describe_fetch
 from pipeline.model.errors import AuditError, UsageError
-from pipeline.model.installation import PROGRAM
+from pipeline.model.installation import get_launcher
 from pipeline.model.text import format_count, format_size, sanitise
 from pipeline.settings.config import Config
 from pipeline.storage import store
@@ -53,6 +53,6 @@ def _show(result: FetchResult, root: str, missing: list[str], style: str) -> Non
         f"{format_count(partitions, 'partition')} in {format_size(stored_bytes)}",
         *(f"Missing   {text}" for text in missing),
         *(f"Fetched   {text}" for text in notes),
-        f"Next      {PROGRAM} --input {shlex.quote(root)}",
+        f"Next      {get_launcher()} --input {shlex.quote(root)}",
     ]
     print("\n".join(map(sanitise, lines)))

@@ -519,8 +519,8 @@ _PARTS = (
     ("What to do", "next_step"),
 )
 FIND_OUT = (
-    "To find out what became of a transaction, copy the log directories of all brokers (log.dirs), then run\n"
-    f"* `{LAUNCHER} --input COPY`\n"
+    "To find out what became of a transaction, audit the running cluster or a copy of its log directories, then ask:\n"
+    f"* `{LAUNCHER} --bootstrap-server HOST:PORT`, or `--input COPY`\n"
     f"* `{LAUNCHER} show TRANSACTIONAL_ID`\n"
     f"* `{LAUNCHER} show --from APPLICATION_LOG`"
 )
