@@ -262,8 +262,8 @@ def _list_undecided(facts: Facts) -> Iterator[str]:
                 by_step[choose_deciding_step(facts, row)].add(place)
     for step, places in sorted(by_step.items()):
         yield (
-            f"{name_possible_hangs(places)} ({format_count(len(places), 'open transaction')} that no copied coordinator "
-            f"accounts for). To decide, {step}"
+            f"{name_possible_hangs(places)} ({format_count(len(places), 'open transaction')} that no copied "
+            f"coordinator accounts for). To decide, {step}"
         )
 
 

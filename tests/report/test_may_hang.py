@@ -42,7 +42,8 @@ def output(tmp_path, run):
 
 def test_the_screen_names_it_once_below_the_verdict(run):
     verdict, _, rest = render_screen(run).partition("\n")
-    assert verdict.startswith("UNKNOWN") and rest.startswith(LINES)
+    assert verdict.startswith("UNKNOWN")
+    assert rest.startswith(LINES)
     assert rest.count("h-topic-1@6") == 1
     assert rest.endswith(" blocked --bootstrap-server <host:port>\n")
 
