@@ -30,8 +30,11 @@ def test_each_id_is_one_word() -> None:
         command = fill(
             "run --id {name:shell} --topic {topic:shell}", {"name": name, "topic": topic}
         )
-        assert shlex.split(command) == ["run", "--id", name, "--topic", topic]
-        assert command == shlex.join(shlex.split(command))
+        words = ["run"]
+        for option, value in (("--id", name), ("--topic", topic)):
+            words += [f"{option}={value}"] if value.startswith("-") else [option, value]
+        assert shlex.split(command) == words
+        assert all(shlex.quote(value) in command for value in (name, topic))
 
 
 def test_a_missing_id_is_printed_as_none() -> None:
@@ -49,6 +52,6 @@ def test_printed_rows_hold_no_control_character(
     assert all(text.isprintable() for text in printed.split("\n"))
 
 
-def test_notebooks_print_through_the_catalog() -> None:
+def test_notebooks_print_through_the_run() -> None:
     for file in (Path(__file__).resolve().parents[2] / "notebooks").glob("*.py"):
-        assert not re.search(r"(?<!catalog)\.show\(", file.read_text(encoding="utf-8")), file.name
+        assert not re.search(r"(?<!\brun)\.show\(", file.read_text(encoding="utf-8")), file.name

@@ -100,6 +100,6 @@ def test_only_steady_answers_prove_a_hang(script, judgements):
 
 def test_the_answer_of_a_former_leader_does_not_count():
     fenced = {ORDERS.key: Refusal("FENCED_LEADER_EPOCH", True)}
-    result = visit.visit_cluster(ScriptedClient(list_offsets=lambda *_: fenced))
+    result = visit.visit_cluster(ScriptedClient(list_offsets=lambda *_, **__: fenced))
     assert (result.open_transactions, result.examined) == ((), {})
     assert result.doubts == ("orders-0: the broker answered FENCED_LEADER_EPOCH",)

@@ -78,5 +78,6 @@ def test_a_hanging_transaction_is_found_without_its_segments(tmp_path):
             file.unlink()
     findings = [row for row in harness.find(tmp_path) if row["severity"] != "info"]
     assert [(row["class"], row["partition"], row["first_offset"]) for row in findings] == [
-        ("snapshot_only", 0, 18)
+        ("snapshot_only", 0, 18),
+        ("pinned", 0, 18),
     ]
