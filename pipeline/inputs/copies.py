@@ -47,7 +47,9 @@ def assign_numbers(
     if len(folders) == 1:
         return dict.fromkeys(log_dirs, 0)
     times = _read_folder_times(folders, partitions)
-    numbers = _join_folders(_order_conflicting(folders, duplicates, times), times)
+    # A copy from before topics had ids is an older state of its broker too.
+    namesakes = find_duplicates(partitions, log_dirs, dict.fromkeys(topic_ids))
+    numbers = _join_folders(_order_conflicting(folders, namesakes, times), times)
     return {path: number for folder, number in zip(folders, numbers) for path in folder}
 
 

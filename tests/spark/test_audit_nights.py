@@ -85,7 +85,7 @@ def test_the_next_night_reads_what_is_new(
     ]  # fmt: skip
     assert [timing["kept_bytes"] for timing in unread] == [0, sum(map(len, closed)), 0]
     first, again, whole = (read_tables(output, name) for name in nights)
-    for table in ("segment", "replica", "partition_history"):
+    for table in ("segment", "replica", "partition_txn", "transaction_partition"):
         assert first[table] == again[table] == whole[table]
     assert len(first["segment"]) == 2
     assert len(stored.read_rows(bronze.BATCH, str(output), "again")) == len(closed) + 1

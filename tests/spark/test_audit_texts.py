@@ -51,5 +51,7 @@ def test_what_holds_no_log_is_one_sentence(
     terminal.show(result, "text")
     screen = " ".join(capsys.readouterr().out.split())
     assert screen.startswith(f"UNKNOWN: {reason}")
+    screen, _, next_command = screen.partition(" Next ")
+    assert ("show --from" in next_command) is ("describe-producers" in ticket)
     assert screen.endswith("give copied log directories, an archive of them, or what "
                            "kafka-dump-log.sh --deep-iteration --files prints for their .log files")  # fmt: skip

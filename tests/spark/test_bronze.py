@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from pipeline import catalog
 from pipeline.ingest import bronze as ingesting
 from pipeline.storage import tables
 from schemas import bronze
@@ -23,7 +24,7 @@ def ingest(spark, root, output, run_id):
 
 
 def read_rows(spark, table, output, run_id):
-    return sorted(ingesting.view(spark, table, str(output), run_id).collect(), key=repr)
+    return sorted(tables.read(spark, table, str(output), run_id).collect(), key=repr)
 
 
 def read_tables(spark, output, run_id):
@@ -31,10 +32,10 @@ def read_tables(spark, output, run_id):
 
 
 def count_registered_rows(spark, output):
-    ingesting.register(spark, str(output))
+    catalog.open_tables(spark, str(output))
     counts_by_table = {}
     for table in bronze.TABLES:
-        assert spark.table(table.view_name).columns == [tables.RUN, *table.names]
+        assert spark.table(table.view_name).columns == [tables.RUN, *table.add_code_names().names]
         counts = spark.table(table.view_name).groupBy(tables.RUN).count().collect()
         counts_by_table[table.name] = {row[tables.RUN]: row["count"] for row in counts}
     return counts_by_table
