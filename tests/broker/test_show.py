@@ -91,11 +91,15 @@ def _play(lab):
     commit_offset(writer, "pending", 3)
     (disk,) = lab.cluster.brokers[0].disks.values()
     wait_until(lambda: "cut 0 12" in (disk / "log-start-offset-checkpoint").read_text())
+    wait_until(lambda: "cut 0 16" in (disk / "replication-offset-checkpoint").read_text())
 
 
 @pytest.fixture(scope="module", params=VERSION_PARAMS)
 def lab(request, tmp_path_factory):
-    settings = {"log.flush.start.offset.checkpoint.interval.ms": 500}
+    settings = {
+        "log.flush.start.offset.checkpoint.interval.ms": 500,
+        "replica.high.watermark.checkpoint.interval.ms": 500,
+    }
     yield from run_lab(request.param, tmp_path_factory.mktemp("show") / "lab", settings)
 
 
