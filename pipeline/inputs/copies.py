@@ -47,9 +47,8 @@ def assign_numbers(
     if len(folders) == 1:
         return dict.fromkeys(log_dirs, 0)
     times = _read_folder_times(folders, partitions)
-    # A copy from before topics had ids is an older state of its broker too.
-    namesakes = find_duplicates(partitions, log_dirs, dict.fromkeys(topic_ids))
-    numbers = _join_folders(_order_conflicting(folders, namesakes, times), times)
+    disks = [{log_dirs[path].directory_id for path in folder} - {None} for folder in folders]
+    numbers = _join_folders(_order_conflicting(folders, duplicates, times), times, disks)
     return {path: number for folder, number in zip(folders, numbers) for path in folder}
 
 
@@ -100,11 +99,14 @@ def _measure_log(partition: ListedPartition) -> tuple[int, int]:
     return (newest[0], newest[1].size) if newest else (0, 0)
 
 
-def _join_folders(successions: set[tuple[int, int]], times: Sequence[int | None]) -> list[int]:
+def _join_folders(
+    successions: set[tuple[int, int]], times: Sequence[int | None], disks: Sequence[set[str | None]]
+) -> list[int]:
     """Returns the copy of each folder. Those that share a partition are never joined.
 
     First, folders are joined that are clearly nearer in time to each other than to their own older or newer states.
     Then all copies without an outdated folder are joined, as they would be if the old folders were not there.
+    One disk at two distant times stays two copies, even if it holds other partitions by then.
     """
     indices = range(len(times))
     copies = list(indices)
@@ -134,6 +136,8 @@ def _join_folders(successions: set[tuple[int, int]], times: Sequence[int | None]
         members = list_members(*pair)
         ages = {newer_counts[index] for index in members}
         is_undated = not all(index in known and limits[index] for index in pair)
+        if not is_undated and disks[pair[0]] & disks[pair[1]]:
+            continue
         if ages == {0} or (len(ages) == 1 and is_undated):
             join(members)
     return list(map(sorted(set(copies)).index, copies))
