@@ -7,7 +7,7 @@ import shutil
 import sys
 
 from pipeline.model.installation import DISTRIBUTION, LAUNCHER_VARIABLE
-from pipeline.spark.allocator import ALLOCATOR_SETTINGS
+from pipeline.spark.allocator import ALLOCATOR_SETTINGS, FETCH_SETTINGS
 
 UNFORESEEN = 4
 
@@ -23,7 +23,8 @@ def start() -> int:
     """Run `main` with the allocator settings. The C library reads them only when a process begins."""
     if ALLOCATOR_SETTINGS.keys() - os.environ.keys():
         command = [sys.executable, *sys.orig_argv[1:]]
-        os.execve(sys.executable, command, {**ALLOCATOR_SETTINGS, **os.environ})
+        settings = FETCH_SETTINGS if sys.argv[1:2] == ["fetch"] else ALLOCATOR_SETTINGS
+        os.execve(sys.executable, command, {**settings, **os.environ})
     return main()
 
 
