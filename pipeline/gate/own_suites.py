@@ -102,7 +102,7 @@ def run_suites(
     entries: list[Validation] = []
     for number, (table, digest, suite) in enumerate(suites):
         entry: dict[str, object] = {"name": suite.name, "digest": digest}
-        rows = read_table(TABLES[table]).select(*TABLES[table].names)
+        rows = read_table(TABLES[table]).select(*TABLES[table].add_code_names().names)
         try:
             whole = source.add_dataframe_asset(str(number)).add_batch_definition_whole_dataframe(
                 table

@@ -322,7 +322,10 @@ def test_a_suite_runs_on_every_table(spark, tmp_path):
     broker.finish()
     suites = []
     for name, table in TABLES.items():
-        columns = ("expect_table_columns_to_match_ordered_list", {"column_list": table.names})
+        columns = (
+            "expect_table_columns_to_match_ordered_list",
+            {"column_list": table.add_code_names().names},
+        )
         least = int(name in ("bronze.batch", "silver.lso", "gold.run", "gold.metric"))
         write_suite(
             tmp_path / name,
