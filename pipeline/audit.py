@@ -16,7 +16,6 @@ from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.coverage.fetched_copies import list_notes
 from pipeline.detect import DETECTORS
-from pipeline.gate.keys import count_distinct_keys
 from pipeline.gate.policy import suppress
 from pipeline.gate.records.formats import load_decoder
 from pipeline.gate.records.measure import measure_records
@@ -194,9 +193,6 @@ def _detect_and_judge(
     retained_runs = [row for row in earlier_runs if row["run_id"] in retained_ids]
     as_of_ms = summary["coverage"]["last_broker_ms"]
     summary["could_not_judge"] += list_questions(current_run, retained_runs, as_of_ms)
-    summary["distinct_keys"] = count_distinct_keys(
-        current_run.spark, config.output, current_run.run_id
-    )
     summary["lost_proofs"] = find_lost_proofs(current_run, findings)
     judge = partial(conclude, summary, findings=findings, suppressions=suppressions)
     if config.gate.suites:

@@ -30,7 +30,6 @@ class Judged(NamedTuple):
         as_of_ms: The newest time that a broker wrote, if any log holds one.
         name_finding: Returns the class and place of a finding, as the reports write them.
         records: The measurements for `gate.records`, if the audit had such rules.
-        distinct_keys: See `keys.count_distinct_keys`. It lacks tables whose keys an earlier version has checked.
     """
 
     output: str
@@ -42,7 +41,6 @@ class Judged(NamedTuple):
     now_ms: int | None
     name_finding: Callable[[Finding], str]
     records: Row | None = None
-    distinct_keys: dict[str, int] | None = None
 
 
 def tabulate_columns(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:
@@ -62,9 +60,8 @@ def tabulate_columns(layer: str, profile: Profile, run: Judged) -> Iterator[Row]
 def tabulate_keys(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:
     """Yields the number of duplicate keys of each table in a layer."""
     for table, counts in profile.tables.items():
-        if table.layer == layer and run.distinct_keys is not None:
-            duplicates = counts.rows - run.distinct_keys.get(table.view_name, counts.rows)
-            yield {"what": f"{layer}.{table.name}", "duplicates": max(duplicates, 0)}
+        if table.layer == layer:
+            yield {"what": f"{layer}.{table.name}", "duplicates": counts.duplicate_keys}
 
 
 def tabulate_bronze_counts(profile: Profile, run: Judged) -> Iterator[Row]:

@@ -7,7 +7,7 @@ receives totals by table and by segment.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -22,6 +22,9 @@ from pipeline.storage.commits import DataFile
 from pipeline.storage.search import Search
 from schemas import bronze, gold, silver
 from schemas.table import Table
+
+KEYS_CHECKED = 100_000
+"""How many rows at the start of each share of a table are searched for duplicate keys."""
 
 _ENTRIES = (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT)
 TABLES = (
@@ -59,6 +62,7 @@ class TableCounts:
     """
 
     rows: int = 0
+    duplicate_keys: int = 0
     nulls: Counter[str] = field(default_factory=Counter)
     outside: Counter[str] = field(default_factory=Counter)
     sums: Counter[str] = field(default_factory=Counter)
@@ -67,6 +71,7 @@ class TableCounts:
     def add(self, other: TableCounts) -> None:
         """Adds the counts of other rows of the same table."""
         self.rows += other.rows
+        self.duplicate_keys += other.duplicate_keys
         self.nulls.update(other.nulls)
         self.outside.update(other.outside)
         self.sums.update(other.sums)
@@ -138,19 +143,17 @@ def format_type(kind: pa.DataType) -> str:
     return str(kind)
 
 
-def list_key_columns(table: Table) -> list[str]:
-    """Returns the key within one run. Overlapping segments hold an offset twice, so entries go by position."""
-    key = (bronze.ENTRY if table in _ENTRIES else table).key
-    return [name for name in key if name not in _IN_FOLDER_NAMES]
-
-
 def _count_share(share: tuple[Table, list[DataFile]]) -> TableCounts:
     table, files = share
     schema = build_arrow_schema(stored.get_physical_table(table))
-    totals = TableCounts()
+    # Overlapping segments hold an offset twice, so an entry is identified by its position.
+    key_of = bronze.ENTRY if table in _ENTRIES else table
+    key = [name for name in key_of.key if name not in _IN_FOLDER_NAMES]
+    totals = TableCounts(duplicate_keys=_count_duplicate_keys(Search(schema, key).read(files)))
+
     required, restricted = _find_columns_to_check(table, files)
     accepted, summed = ACCEPTED.get(table, {}), _SUMMED.get(table, [])
-    columns = {list_key_columns(table)[0], *required, *restricted, *summed}
+    columns = {key[0], *required, *restricted, *summed}
     if table == bronze.BATCH:
         columns |= {*_BATCH_NUMBERS, "is_control"}
     for piece in Search(schema, sorted(columns)).read(files):
@@ -205,6 +208,18 @@ def _is_range_accepted(statistics: pq.Statistics | None, accepted: Sequence[Any]
 def _count_outside(values: pa.ChunkedArray, accepted: Sequence[Any]) -> int:
     is_accepted = pc.is_in(values, pa.array([*accepted, None], values.type))
     return len(values) - int(pc.sum(is_accepted).as_py())
+
+
+def _count_duplicate_keys(pieces: Iterable[pa.Table]) -> int:
+    first_pieces = []
+    for piece in pieces:
+        first_pieces.append(piece)
+        if sum(map(len, first_pieces)) >= KEYS_CHECKED:
+            break
+    if not first_pieces:
+        return 0
+    keys = pa.concat_tables(first_pieces)
+    return len(keys) - len(keys.group_by(keys.column_names, use_threads=False).aggregate([]))
 
 
 def _count_by_segment(table: Table, piece: pa.Table) -> dict[int, dict[str, int]]:

@@ -124,7 +124,6 @@ def conclude(
         now_ms=config.now_ms,
         name_finding=format_reference,
         records=facts.get("records"),
-        distinct_keys=facts.get("distinct_keys"),
     )
     # This import takes seconds, so `jobs.run` starts it in the background.
     from pipeline.gate import checkpoint, data_docs, own_suites

@@ -104,9 +104,6 @@ def gate(config: Config, arguments: list[str]) -> AuditResult:
     )
     facts = {key: value for key, value in summary.items() if key not in _JUDGEMENT_KEYS}
     unmet = publish.explain_unmet_requirements(summary["gate"].get("require"), summary["detectors"])
-    key_checks = [row for row in summary["expectations"] if row["name"].endswith(".keys")]
-    if all(row["outcome"] == "passed" for row in key_checks):
-        facts.setdefault("distinct_keys", {})  # Earlier versions stored only the outcome.
     lost = facts.setdefault("lost_proofs", {})
     policy_doubts = {*unmet, *lost.values(), _UNFINISHED}
     facts["could_not_judge"] = [

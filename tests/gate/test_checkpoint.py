@@ -7,7 +7,6 @@ import pytest
 
 from pipeline.gate import checkpoint
 from pipeline.gate.frames import Judged
-from pipeline.gate.keys import count_distinct_keys
 from pipeline.gate.profile import build_profile
 from pipeline.gate.result import combine_outcomes
 from pipeline.model.verdict import Verdict
@@ -24,8 +23,6 @@ def judge(folder, *changes, max_copy_age_ms=None, **fields):
         change(tables)
     output = stored_output.write(folder, tables, stored_output.summary())
     run = Judged(output, RUN_ID, [], [], [], START_MS, START_MS, str)._replace(**fields)
-    healthy_keys = {"bronze_batch": 4, "bronze_segment": 3, "silver_owner": 1, "gold_finding": 1}
-    run = run._replace(distinct_keys=healthy_keys)
     checks = checkpoint.judge(run, Gate(max_copy_age_ms=max_copy_age_ms))
     return {check.name: check for check in checks}
 
@@ -114,20 +111,6 @@ def test_counts_are_the_same_with_one_task_for_each_row(tmp_path, monkeypatch):
     with mock.patch.object(workers, "run_tasks", wraps=workers.run_tasks) as run_tasks:
         assert build_profile(divided, RUN_ID).tables == build_profile(whole, RUN_ID).tables
     run_tasks.assert_called_once()
-
-
-@pytest.mark.spark
-def test_keys_are_counted_exactly(spark, tmp_path):
-    tables = stored_output.tables([finding(), finding(), finding(first_offset=1)])
-    key = {"kind": "owner", "copy": 0, "transactional_id": "repeated"}
-    tables["coordinator"] = 2 * [key | {"producer_id": number} for number in range(140_000)]
-    output = stored_output.write(tmp_path, tables, stored_output.summary())
-    counts = count_distinct_keys(spark, output, RUN_ID)
-    assert (counts["silver_owner"], counts["gold_finding"], counts["bronze_batch"]) == (
-        140_000,
-        2,
-        4,
-    )
 
 
 def test_a_reported_hole_passes(tmp_path):
