@@ -1,1 +1,1 @@
-"""The manual, and the command `python -m docs.ask`."""
+"""The manual, and the commands that begin with `python -m docs`."""
