@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
 from typing import Any, Protocol
@@ -50,6 +50,7 @@ from pipeline.silver import build, views
 from pipeline.silver.run import Run
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, expiry, store, stored, tables, unfinished, workers
+from pipeline.storage.queries import RunQueries
 from schemas import gold
 from schemas.codes import INTERNAL_TOPICS
 from schemas.table import Table
@@ -128,7 +129,8 @@ def _run(
 
     begin_stage("replaying coordinators and offsets")
     earlier_runs = [row for row in comparable if row["run_id"] != run_id]
-    current_run = build.prepare_run(spark, plan, ingested, config, run_id, earlier_runs)
+    select = cleanup.enter_context(closing(RunQueries(spark, config.output, run_id))).select
+    current_run = build.prepare_run(spark, plan, ingested, config, run_id, select, earlier_runs)
     if config.stage == "ingest":
         bronze.write_segments(ingested, config.output, run_id)
         return _conclude_partial_run(current_run, redaction_facts, laps, started)

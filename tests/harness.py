@@ -51,7 +51,7 @@ def read(root, config=None):
     spark = SimpleNamespace(conf={"spark.default.parallelism": "1"})
     with mock.patch.object(ingest, "_decode", decode), tables.replace_storage():
         ingested = ingest.ingest(spark, planned, "", "")
-        tables.run = build.prepare_run(spark, planned, ingested, config or Config(), "")
+        tables.run = build.prepare_run(spark, planned, ingested, config or Config(), "", None)
         return Audit(**vars(tables.run.to_facts()))
 
 

@@ -18,6 +18,7 @@ from pipeline.ingest import bronze
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.manifest import find_copy_started_ms
 from pipeline.inputs.plan import Plan
+from pipeline.model.query import Select
 from pipeline.model.text import sanitise
 from pipeline.settings.config import Config
 from pipeline.silver import (
@@ -47,6 +48,7 @@ def prepare_run(
     ingested: Ingested,
     config: Config,
     run_id: str,
+    select: Select,
     earlier: Sequence[dict[str, Any]] = (),
 ) -> Run:
     """Computes replica facts and coverage from the segments and the times of the coordinators' records.
@@ -96,7 +98,9 @@ def prepare_run(
     }
     coverage = mark_absent_coordinators(coverage, output, run_id, unproven)
     facts = set_current(facts, coverage)
-    run = Run(spark, plan, ingested, output, run_id, config, facts, coverage, newest, counts)
+    run = Run(
+        spark, plan, ingested, output, run_id, config, facts, coverage, newest, counts, select
+    )
     return run._replace(coverage=set_abort_scan(run.to_facts()))
 
 

@@ -12,6 +12,7 @@ from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import Plan
+from pipeline.model.query import Select
 from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
@@ -37,6 +38,7 @@ class Run(NamedTuple):
     coverage: Coverage
     newest: dict[int, dict[int, CoordinatorActivity]]
     counts: dict[int, int | None]
+    select: Select
 
     def bronze(self, table: Table) -> DataFrame:
         """Returns a logical bronze table of this run."""

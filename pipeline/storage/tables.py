@@ -52,21 +52,38 @@ def replace(
     return files
 
 
-def read(spark: SparkSession, table: Table, output: str, run_id: str | None = None) -> DataFrame:
-    """Reads a logical or physical table, or one run of it, with the declared columns."""
-    return read_runs(spark, table, output, run_id).select(*table.names)
+def read(
+    spark: SparkSession,
+    table: Table,
+    output: str,
+    run_id: str | None = None,
+    columns: Sequence[str] = (),
+) -> DataFrame:
+    """Reads a logical or physical table, or one run of it, with the declared columns or some of them."""
+    names = columns or table.names
+    return read_runs(spark, table, output, run_id, names).selectExpr(
+        *(f"`{name}`" for name in names)
+    )
 
 
 def read_runs(
-    spark: SparkSession, table: Table, output: str, run_id: str | None = None
+    spark: SparkSession,
+    table: Table,
+    output: str,
+    run_id: str | None = None,
+    columns: Sequence[str] = (),
 ) -> DataFrame:
-    """Reads a table's rows as they are now, with `run_id` and all columns of the physical table.
+    """Reads a table's rows as they are now, with these columns, or with `run_id` and all of the physical table.
 
     Spark's own Parquet reader takes local files. Python tasks read the rest, so the session needs neither Delta's nor
     an object store's JARs.
     """
     files = stored.list_files(table, output, run_id)
     declared = parquet.with_run(stored.get_physical_table(table))
+    if columns:
+        declared = declared._replace(
+            columns=tuple(column for column in declared.columns if column.name in columns)
+        )
     if not files:
         return spark.createDataFrame(build_arrow_schema(declared).empty_table(), declared.ddl())
     is_shared = stored.list_shared_files(table, output, run_id)

@@ -1,0 +1,78 @@
+"""A question to the tables of a run, declared without Spark. `pipeline.storage.queries` has Spark answer it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from string import Formatter
+from typing import Any, Generic, Protocol, TypeVar, get_args, get_origin, get_type_hints
+
+RowT = TypeVar("RowT", bound=tuple[Any, ...])
+Argument = Iterable[tuple[Any, ...]] | int | float | str | None
+
+
+@dataclass(frozen=True, eq=False)
+class Query(Generic[RowT]):
+    """Spark SQL that selects few rows, and their type. It is a constant of the module that judges these rows.
+
+    Attributes:
+        row_type: A `NamedTuple`. Its fields name the columns to fetch; a struct is a `NamedTuple` too.
+        sql: `{name}` is this run's part of a bronze or silver table, or one of the `inputs`. `:name` is a value.
+            Names from the logs belong in inputs and values, never in this text.
+        needs: Tables and inputs without whose rows there is no result, so that Spark need not be asked.
+        inputs: The columns, in DDL, of each small table that the caller passes as tuples.
+        keep: A condition in Python, which tasks apply before the rows are fetched.
+    """
+
+    row_type: type[RowT]
+    sql: str
+    needs: tuple[str, ...]
+    inputs: Mapping[str, str] = field(default_factory=dict)
+    keep: Callable[[RowT], bool] | None = None
+
+    @property
+    def columns(self) -> list[str]:
+        return list(_list_converters(self.row_type))
+
+    @property
+    def table_names(self) -> set[str]:
+        """The stored tables that it reads."""
+        return {name for _, name, _, _ in Formatter().parse(self.sql) if name} - set(self.inputs)
+
+
+class Select(Protocol):
+    """Returns the rows of a query in no particular order. The keywords are its inputs and values."""
+
+    def __call__(self, query: Query[RowT], /, **arguments: Argument) -> Iterator[RowT]: ...
+
+
+def build_row(row_type: type[RowT], values: Mapping[str, Any]) -> RowT:
+    """Makes a typed row of the values that Arrow or JSON give."""
+    return row_type(
+        *[
+            values[name] if convert is None or values[name] is None else convert(values[name])
+            for name, convert in _list_converters(row_type).items()
+        ]
+    )
+
+
+@cache
+def _list_converters(row_type: type) -> dict[str, Callable[[Any], Any] | None]:
+    return {name: _choose_converter(hint) for name, hint in get_type_hints(row_type).items()}
+
+
+def _choose_converter(hint: Any) -> Callable[[Any], Any] | None:
+    """Returns a function for a struct, or an optional one, or a list of them. Other values stay as they are."""
+    if hasattr(hint, "_fields"):
+        return lambda values: build_row(hint, values)
+    convert = next(filter(None, map(_choose_converter, get_args(hint))), None)
+    if convert is not None and get_origin(hint) is list:
+        return lambda items: list(map(convert, items))
+    return convert
+
+
+def format_list(values: Iterable[int | str]) -> str:
+    """Returns constants of the program as the list of an SQL `IN`."""
+    items = (f"'{value}'" if isinstance(value, str) else f"{value:d}" for value in values)
+    return f"({', '.join(items)})"

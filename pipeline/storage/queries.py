@@ -1,0 +1,133 @@
+"""Has Spark answer a `Query` over the tables of one run."""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from threading import Lock
+from typing import Any
+
+import pyarrow as pa
+from pyspark.sql import DataFrame, SparkSession
+
+from pipeline.model.query import Argument, Query, RowT, build_row
+from pipeline.storage import store, stored, tables
+from schemas import bronze, silver
+from schemas.table import Table
+
+TABLES = {table.name: table for table in (*bronze.TABLES, *silver.TABLES)}
+Arguments = Mapping[str, Any]
+
+_PYTHON_ROWS = 10_000
+"""How many rows are converted to Python objects at a time."""
+
+
+class RunQueries:
+    """Answers the queries of any thread, each once. A table has to be committed before a query names it."""
+
+    def __init__(self, spark: SparkSession, output: str, run_id: str) -> None:
+        self._spark, self._output, self._run_id = spark, output, run_id
+        self._views = ExitStack()
+        self._results: dict[object, Any] = {}
+        self._locks: dict[object, Lock] = {}
+
+    def close(self) -> None:
+        """Removes its views from the session, which may be the user's."""
+        self._views.close()
+
+    def select(self, query: Query[RowT], /, **arguments: Argument) -> Iterator[RowT]:
+        """See `Select`."""
+        frozen = freeze_arguments(query, arguments)
+        if lacks_rows(query, frozen, self._has_rows):
+            return iter(())
+        key = query, *sorted(frozen.items())
+        return iterate_rows(query, self._compute_once(key, partial(self._fetch, query, frozen)))
+
+    def _has_rows(self, table: Table) -> bool:
+        return bool(stored.list_files(table, self._output, self._run_id))
+
+    def _compute_once(self, key: object, compute: Callable[[], Any]) -> Any:
+        with self._locks.setdefault(key, Lock()):
+            if key not in self._results:
+                self._results[key] = compute()
+            return self._results[key]
+
+    def _fetch(self, query: Query[Any], arguments: Arguments) -> pa.Table:
+        views = {name: self._open_view(TABLES[name], query) for name in query.table_names}
+        return fetch_rows(self._spark, query, views, arguments)
+
+    def _open_view(self, table: Table, query: Query[Any]) -> str:
+        columns = table.names
+        if store.is_remote(self._output):
+            # Python tasks read an object store, and Spark cannot tell them which columns it needs.
+            words = {*re.findall(r"\w+", query.sql), *query.columns}
+            columns = tuple(name for name in columns if name in words) or columns[:1]
+
+        def register() -> str:
+            rows = tables.read(self._spark, table, self._output, self._run_id, columns)
+            return self._views.enter_context(register_view(rows))
+
+        return str(self._compute_once((table.name, columns), register))
+
+
+def freeze_arguments(query: Query[Any], arguments: Mapping[str, Any]) -> Arguments:
+    """Reads each input into a tuple of rows."""
+    return {
+        name: tuple(value) if name in query.inputs else value for name, value in arguments.items()
+    }
+
+
+def lacks_rows(query: Query[Any], arguments: Arguments, has_rows: Callable[[Table], bool]) -> bool:
+    """Whether something that a query needs is empty."""
+    return not all(
+        arguments[name] if name in query.inputs else has_rows(TABLES[name]) for name in query.needs
+    )
+
+
+@contextmanager
+def register_view(rows: DataFrame) -> Iterator[str]:
+    """Yields a name for the rows in SQL, which no other audit in the session uses."""
+    name = f"audit_{secrets.token_hex(8)}"
+    rows.createTempView(name)
+    try:
+        yield name
+    finally:
+        rows.sparkSession.catalog.dropTempView(name)
+
+
+def fetch_rows(
+    spark: SparkSession, query: Query[Any], views: Mapping[str, str], arguments: Arguments
+) -> pa.Table:
+    """Runs a query, given the view of each table that it reads."""
+    values = {name: value for name, value in arguments.items() if name not in query.inputs}
+    with ExitStack() as stack:
+        inputs = {
+            name: stack.enter_context(
+                register_view(tables.make_local_frame(spark, arguments[name], ddl))
+            )
+            for name, ddl in query.inputs.items()
+        }
+        columns = ", ".join(f"`{name}`" for name in query.columns)
+        text = f"SELECT {columns} FROM ({query.sql.format(**views, **inputs)}\n)"
+        rows = spark.sql(text, values or None)
+        if query.keep is not None:
+            rows = rows.mapInArrow(partial(_filter_batches, query), rows.schema)
+        return rows.toArrow()
+
+
+def _filter_batches(
+    query: Query[Any], batches: Iterator[pa.RecordBatch]
+) -> Iterator[pa.RecordBatch]:
+    assert query.keep is not None
+    for batch in batches:
+        is_kept = map(query.keep, iterate_rows(query, pa.table(batch)))
+        yield batch.filter(pa.array(is_kept, pa.bool_()))
+
+
+def iterate_rows(query: Query[RowT], rows: pa.Table) -> Iterator[RowT]:
+    """Converts the result of a query, a few rows at a time."""
+    batches: Sequence[pa.RecordBatch] = rows.to_batches(_PYTHON_ROWS)
+    return (build_row(query.row_type, row) for batch in batches for row in batch.to_pylist())
