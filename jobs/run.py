@@ -107,7 +107,11 @@ def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence
         try:
             from pipeline.run import rejudge
 
-            result = rejudge.gate(config, sys.argv[1:]) if job == "gate" else rejudge.report(config)
+            result = (
+                rejudge.gate(config, sys.argv[1:], spark)
+                if job == "gate"
+                else rejudge.report(config, spark)
+            )
         except AuditError:
             raise
         except Exception as error:

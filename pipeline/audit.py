@@ -23,6 +23,7 @@ from pipeline.gate.result import Validation
 from pipeline.gold import coverage_report as coverage
 from pipeline.gold import findings as finding_rows
 from pipeline.gold import lifecycle, metrics
+from pipeline.gold.figure_queries import write_figures
 from pipeline.ingest import bronze, redaction, segment_cache
 from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
@@ -169,10 +170,12 @@ def _detect_and_judge(
 
     begin_stage("detecting")
     unmet_needs = coverage.find_unmet_needs(facts)
-    with ThreadPoolExecutor(1) as pool:
+    with ThreadPoolExecutor(2) as pool:
         writing = pool.submit(metrics.write_metrics, current_run)
+        drawing = pool.submit(write_figures, current_run)
         detected = finding_rows.detect(facts, unmet_needs)
         writing.result()
+        drawing.result()
     findings = finding_rows.assign_statuses(
         detected,
         _read_previous_findings(config.output, earlier_runs),

@@ -91,6 +91,8 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
     folders = {
         stored.get_physical_table(table): stored.locate(table, output) for table in documented
     }
+    if not commits.is_table(folders[gold.FIGURE]):  # Earlier versions did not write it.
+        del folders[gold.FIGURE]
     for folder in folders.values():
         if not commits.is_table(folder):
             raise UsageError(
@@ -108,13 +110,13 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
                 raise UsageError(
                     sanitise(f"{name} is not the table in {folder}: use another schema")
                 )
-    for table in set(documented) - set(folders):
+    for table in set(bronze.TABLES) - set(folders):
         spark.sql(
             f"CREATE VIEW IF NOT EXISTS {prefix}.{table.view_name} AS "
             f"SELECT run_id, {', '.join(views.list_expressions(table))} "
             f"FROM {prefix}.{bronze.ENTRY.view_name} WHERE kind = '{table.name}'"
         )
-    return sorted({table.view_name for table in (*documented, *folders)})
+    return sorted({table.view_name for table in (*bronze.TABLES, *folders)})
 
 
 def show(rows: DataFrame, count: int = 20, *, is_vertical: bool = False) -> None:

@@ -98,4 +98,17 @@ METRIC = Table(
     ("run_id", "copy", "name", "application", "quantile", "bucket_start_ms"),
 )
 
-TABLES = (FINDING, RUN, METRIC)
+FIGURE = Table(
+    "gold",
+    "figure",
+    "The numbers behind the pictures and the health checklist of `report.html`, so that `report` and `gate` need no "
+    "Spark. The content of `detail` may change with the page: build your own charts on `gold.metric`.",
+    (
+        Column("run_id", "string", "Run that counted."),
+        Column("name", "string", "transactions, ids, epochs, lag, writes or records."),
+        Column("detail", "string", "JSON: totals, the highest values, and the points of lines."),
+    ),
+    ("run_id", "name"),
+)
+
+TABLES = (FINDING, RUN, METRIC, FIGURE)

@@ -15,6 +15,7 @@ from typing import Any
 import pyarrow as pa
 
 from pipeline.detect import DETECTORS
+from pipeline.gold import figures
 from pipeline.gold.findings import compute_finding_id
 from pipeline.model.version import VERSION
 from pipeline.storage import parquet, stored
@@ -38,6 +39,30 @@ _PHYSICAL = (
     gold.FINDING,
     gold.RUN,
 )
+FIGURES = figures.Figures(
+    figures.Transactions(
+        versions=[figures.Version(2, 1)], longest_timeout_ms=60_000, bar_ms=1000,
+        outcomes=[figures.Outcome(START_MS + 1000, "client_commit", 1)], latencies_ms=[1000] * 3,
+        latency_line=[figures.Percentiles(START_MS + 1500, [1000] * 3)],
+        latency_bins=[figures.LatencyBin(1000, 1000, 1)],
+        open_line=[figures.Point(START_MS, 1), figures.Point(START_MS + 2000, 0)],
+    ),
+    figures.Ids(1, 1, 1, busiest=[figures.Amount("payments-1", 1)]),
+    [figures.Epoch("payments-1", 0, None)],
+    figures.Lag(
+        [
+            figures.LagLine(name, None, [figures.Point(START_MS + 1500, lag) for lag in (1, 0)])
+            for name in ("orders-0", "orders-1")
+        ],
+        figures.Amount("orders-1", 1),
+    ),
+    figures.Writes(
+        1, 2, [figures.Producer("payments-1", [figures.Amount(f"orders-{n}", 1) for n in (0, 1)])],
+        ["orders-0", "orders-1"], ["orders"],
+    ),
+    figures.Records(transactional=2),
+)  # fmt: skip
+"""What Spark computes of `tables()`. `write` stores these for any rows."""
 
 
 def finding(**changed: Any) -> Row:
@@ -153,6 +178,7 @@ def write(
     ]  # fmt: skip
     for table in _PHYSICAL:
         write_table(root, table, rows_by_table.get(table.name, []), run_id)
+    figures.store_figures(FIGURES, str(root), run_id)
     return str(root)
 
 

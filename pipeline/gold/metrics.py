@@ -11,12 +11,19 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 
 from pipeline.gold.group_metrics import compute_group_metrics
+from pipeline.gold.times import (
+    BEGIN_MS,
+    DAY_MS,
+    END_MS,
+    FRACTIONS,
+    HOUR_MS,
+    QUANTILES,
+    WITH_LATENCY,
+)
 from pipeline.replay.application import identify_application
 from pipeline.silver.run import Run
-from pipeline.silver.transaction_times import DAY_MS, HOUR_MS, QUANTILES
 from pipeline.storage import stored, tables
 from schemas import bronze, gold, silver
-from schemas.codes import TXN_TOPIC
 
 MAX_APPLICATIONS = 200
 """The busiest applications have figures of their own. All others are counted as `OTHER`."""
@@ -28,15 +35,6 @@ WITH application AS (
     FROM {{ids}} LEFT SEMI JOIN (
         SELECT application FROM {{ids}} GROUP BY application ORDER BY sum(count) DESC, application LIMIT {{limit}}
     ) AS busiest USING (application)
-), txn AS (
-    SELECT /*+ BROADCAST(log) */ txn.*,
-        coalesce(ongoing_ms, if(start_ms >= 0, start_ms, NULL)) AS begin_ms,
-        CASE WHEN NOT is_ended AND prepare_ms IS NOT NULL AND read_until_ms IS NOT NULL
-                THEN greatest(try_subtract(read_until_ms, prepare_ms), 0)
-            WHEN prepare_leader_epoch <=> complete_leader_epoch THEN try_subtract(complete_ms, prepare_ms)
-        END AS latency_ms
-    FROM {{transactions}} AS txn LEFT JOIN {{replicas}} AS log
-        ON log.copy = txn.copy AND log.partition = coordinator_partition AND topic = '{TXN_TOPIC}' AND is_replayed
 ), event AS (
     SELECT copy, transactional_id, stack(7,
         'transactions_begun', ongoing_ms, 1L,
@@ -46,10 +44,9 @@ WITH application AS (
             WHEN is_ended AND cause = 'fence' THEN 'transactions_fenced' END, prepare_ms, 1L,
         if(prepare_epoch > producer_epoch, 'epochs_burnt', NULL), prepare_ms, bigint(prepare_epoch - producer_epoch),
         'commit_latency', prepare_ms, latency_ms,
-        'transactions_ongoing', begin_ms, 1L,
-        if(is_ended AND begin_ms IS NOT NULL, 'transactions_ongoing', NULL),
-            greatest(begin_ms, prepare_ms, complete_ms), -1L
-    ) AS (name, time_ms, amount) FROM txn
+        'transactions_ongoing', {BEGIN_MS}, 1L,
+        'transactions_ongoing', {END_MS}, -1L
+    ) AS (name, time_ms, amount) FROM {WITH_LATENCY}
     UNION ALL
     SELECT copy, transactional_id, 'marker_latency', prepare_ms, try_subtract(marker_ms, prepare_ms) FROM {{markers}}
 ), histogram AS (
@@ -67,7 +64,7 @@ WITH application AS (
 ), bucket AS (
     SELECT copy, application, name, time_ms - time_ms % {HOUR_MS} AS bucket_start_ms,
         sum(double(amount) * count) AS total, max(level) AS peak,
-        percentile(amount, array{tuple(quantile / 100 for quantile in QUANTILES)}, count) AS percentiles
+        percentile(amount, {FRACTIONS}, count) AS percentiles
     FROM with_level GROUP BY ALL
 )
 SELECT copy, name, application, quantile, bucket_start_ms,
@@ -115,8 +112,8 @@ def compute_metrics(
     return transactions.sparkSession.sql(
         _METRICS,
         ids=ids,
-        transactions=transactions,
+        transaction=transactions,
         markers=markers,
-        replicas=replicas,
+        replica=replicas,
         limit=MAX_APPLICATIONS,
     )

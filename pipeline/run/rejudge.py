@@ -1,12 +1,21 @@
-"""Judges or renders a completed run again from its tables. This reads no log and needs neither Spark nor Java."""
+"""Judges or renders a completed run again from its tables. This reads no log and needs neither Spark nor Java.
+
+Only for a run that lacks the figures of its page is Spark started, if it can be.
+"""
 
 from __future__ import annotations
 
 import json
+import tempfile
+import traceback
+from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
+from pipeline.gold.figures import read_figures, store_figures
 from pipeline.gold.findings import Finding
 from pipeline.ingest import redaction
 from pipeline.model.errors import OutputChanged, UsageError
@@ -60,7 +69,7 @@ def load(output: str, run_id: str | None) -> CompletedRun:
 
 
 @commits.remember_listings()
-def report(config: Config) -> AuditResult:
+def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     """Renders the page, `junit.xml` and `summary.md` of a run again; nothing is judged."""
     run = load(config.output, config.run_id)
     config = redaction.redact_policy_for_rejudge(config, run.summary)
@@ -77,12 +86,13 @@ def report(config: Config) -> AuditResult:
     gate = {key: value for key, value in run.summary["gate"].items() if key in Gate.model_fields}
     judged_with = Gate.model_validate(gate)
     judged = publish.select_findings(run.findings, judged_selection)
+    _add_missing_figures(config.output, run, spark_options)
     publish.render(result, config.model_copy(update={"gate": judged_with}), judged)
     return result
 
 
 @commits.remember_listings()
-def gate(config: Config, arguments: list[str]) -> AuditResult:
+def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()) -> AuditResult:
     """Judges a run with the present settings, and updates its tables if the judgement changed."""
     run = load(config.output, config.run_id)
     if config.run_id is None:
@@ -119,6 +129,7 @@ def gate(config: Config, arguments: list[str]) -> AuditResult:
         "command_line": sanitise_command_line(arguments, is_private=is_private),
         "configuration": config.fingerprint(),
     }
+    _add_missing_figures(config.output, run, spark_options)
     publish.write_files(result, config)
     if (
         _drop_varying_keys(result.summary) != _drop_varying_keys(summary)
@@ -131,6 +142,34 @@ def gate(config: Config, arguments: list[str]) -> AuditResult:
         publish.write_summary(result)
     update_latest(config.output, run.run_id)
     return result
+
+
+def _add_missing_figures(output: str, run: CompletedRun, spark_options: Sequence[str]) -> None:
+    """No verdict rests on figures. So after any failure the page goes without them, and `figures.log` says why."""
+    if read_figures(output, run.run_id) is not None:
+        return
+    with tempfile.TemporaryDirectory() as folder:
+        log = Path(folder, "figures.log")
+        try:
+            _compute_figures(output, run, spark_options, log)
+        except Exception:
+            with log.open("a", encoding="utf-8", errors="backslashreplace") as sink:
+                traceback.print_exc(file=sink)
+            text = log.read_text(encoding="utf-8", errors="replace")
+            store.write_files(store.join(output, "runs", run.run_id), {log.name: [text]})
+
+
+def _compute_figures(
+    output: str, run: CompletedRun, spark_options: Sequence[str], log: Path
+) -> None:
+    from pipeline.gold.figure_queries import compute_figures  # These import PySpark.
+    from pipeline.spark import session
+    from pipeline.storage.queries import RunQueries
+
+    size_bytes = run.summary["coverage"]["bytes"]
+    spark = session.build(options=spark_options, log=log, input_bytes=size_bytes, with_delta=False)
+    with closing(RunQueries(spark, output, run.run_id)) as queries:
+        store_figures(compute_figures(queries.select, output, run.run_id), output, run.run_id)
 
 
 def _check_is_newest(output: str) -> None:

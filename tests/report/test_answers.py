@@ -8,7 +8,6 @@ from contextlib import redirect_stdout
 from functools import partial
 from pathlib import Path
 
-import numpy as np
 import pytest
 from pyspark.sql import SparkSession
 
@@ -18,7 +17,6 @@ from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.questions import answer
 from pipeline.report.answers.timeouts import describe_timeouts
 from pipeline.settings.sections import Selection
-from pipeline.silver.transaction_times import count_open, sweep_windows
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, workers
 from tests.recordings import recording
@@ -164,17 +162,14 @@ def test_every_report_begins_with_the_timeouts(flink: Path) -> None:
 
 
 @pytest.mark.full
-def test_spark_tasks_count_timeouts_and_open_transactions_alike(spark, flink, monkeypatch):
+def test_spark_tasks_count_timeouts_alike(spark, flink, monkeypatch):
     (file,) = flink.glob("runs/*/summary.json")
     summary = json.loads(file.read_text())
     (copy,) = open_copies(str(flink), summary, [])
-    arguments = count_open, str(flink), summary["run_id"]
-    levels = sweep_windows(*arguments)
     monkeypatch.setattr(workers, "is_distributed", bool)
     with workers.use_engine(SparkTasks(spark)):
         timeouts = describe_timeouts(copy, partial(is_selected, selection=Selection()))
         assert timeouts == summary["overview"]["timeouts"]
-        assert np.array_equal(sweep_windows(*arguments), levels)
 
 
 def test_a_record_that_a_timeout_aborted(flink: Path) -> None:
@@ -203,7 +198,7 @@ def test_the_log_of_the_flink_job_is_answered(flink: Path) -> None:
     assert "38 records within fl-out-0 offsets 671 to 715" in text
 
 
-def test_an_output_of_the_released_version_is_answered(tmp_path: Path) -> None:
+def test_an_output_of_the_released_version_is_answered(spark: SparkSession, tmp_path: Path) -> None:
     output = Path(released.unpack(tmp_path))
     assert "(marker at offset 14) by an operator" in _read_first_lines(
         output, "show", "h-topic-1@6"

@@ -9,6 +9,7 @@ from pyspark import cloudpickle
 
 from jobs import cli
 from pipeline.replay.application import find_connect_groups, identify_application
+from pipeline.report.answers import timeouts
 from pipeline.report.answers.copy_tables import open_copies
 from pipeline.report.answers.mentions import find_mentions
 from pipeline.report.answers.overview import build_overview
@@ -106,7 +107,7 @@ def test_neither_a_doubt_nor_a_selection_makes_a_copy_look_unblocked(tmp_path: P
     assert overview == {"waiting": "Transactions outside the selection block 1 partition."}
 
 
-def test_tasks_total_the_timeouts_and_leave_out_other_aborts(tmp_path, monkeypatch):
+def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypatch):
     rows = stored_output.tables()
     timeout = rows["coordinator"][3] | {"cause": "timeout", "outcome": 0}
     abort = rows["partition_history"][0] | {"marker_type": 0, "record_count": 2}
@@ -123,17 +124,15 @@ def test_tasks_total_the_timeouts_and_leave_out_other_aborts(tmp_path, monkeypat
     ):
         rows["partition_history"].append(abort | other)
     output = stored_output.write(tmp_path, rows, summary())
-    run_shuffle, results = workers.run_shuffle, []
 
-    def run_pickled(*arguments, in_spark):
-        results[:] = run_shuffle(*cloudpickle.loads(cloudpickle.dumps(arguments)), in_spark=False)
-        return results
+    def run_pickled(function, shares):
+        return map(cloudpickle.loads(cloudpickle.dumps(function)), shares)
 
-    monkeypatch.setattr(workers, "run_shuffle", run_pickled)
+    monkeypatch.setattr(workers, "run_tasks", run_pickled)
+    monkeypatch.setattr(timeouts, "_ROUND_TIMEOUTS", 300)
     text = build_overview(output, summary(), [], lambda row: True)["timeouts"]
     assert text.startswith("1,000 transactions of payments")
     assert text.endswith("2,000 records aborted (within orders-0 offsets 10 to 1009).")
-    assert len(results) == 256
     text = build_overview(output, summary(), [], lambda row: row["first_offset"] == 12)["timeouts"]
     assert text.startswith("1 transaction of payments")
 

@@ -23,7 +23,9 @@ from pipeline.report.advice import extract_commands, split_advice
 from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
+from pipeline.storage import stored
 from pipeline.storage.store import write_files
+from schemas import gold
 from tests import stored_output
 from tests.report.hostile import corpus
 from tests.report.rendered import KAFKA_TOOL, render_page
@@ -118,10 +120,15 @@ def test_tables_of_hostile_ids_make_harmless_plots(tmp_path: Path) -> None:
         for row in rows[name]:
             row["topic"] = evil
     output = stored_output.write(tmp_path, rows, summary())
+    stored_rows = stored.read_rows(gold.FIGURE, output, stored_output.RUN_ID).to_pylist()
+    for row in stored_rows:
+        row["detail"] = re.sub("payments|orders", lambda _: json.dumps(evil)[1:-1], row["detail"])
+    stored_output.write_table(output, gold.FIGURE, stored_rows, stored_output.RUN_ID)
     text = render_page(summary(), [finding(topic=evil, transactional_id=evil)], output)
     assert "<script>alert" not in text
     assert not _CONTROL.search(text)
     assert "Timeline" in text
+    assert "alert(1)" in text.partition("Busiest transactional ids")[2]
 
 
 def test_junit_is_read_back() -> None:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from deltalake import DeltaTable
@@ -14,7 +16,10 @@ from pyspark.sql import SparkSession
 
 from jobs import cli
 from pipeline import catalog
+from pipeline.model.errors import UnsupportedEnvironment
+from pipeline.report.figures.facts import NO_FIGURES
 from pipeline.run import rejudge
+from pipeline.spark import session
 from pipeline.storage import stored
 from schemas import bronze, gold, silver
 from tests.recordings import recording
@@ -44,12 +49,19 @@ def test_show_finds_every_finding(output: str, capsys: pytest.CaptureFixture[str
         assert status in capsys.readouterr().out
 
 
-def test_report_and_gate_give_the_same_answer(output: str) -> None:
+def test_without_spark_report_and_gate_give_the_same_answer(
+    output: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "build", mock.Mock(side_effect=UnsupportedEnvironment("no Java")))
     folder, statuses = Path(output, "runs", "tuesday"), read_statuses(output, "tuesday")
     before = json.loads((folder / "summary.json").read_text())
     shutil.rmtree(folder)
     assert cli.run(["report", "--output", output, "--run-id", "tuesday"]) == 0
-    assert "h-topic-3" in (folder / "report.html").read_text()
+    page = (folder / "report.html").read_text()
+    assert "h-topic-3" in page
+    assert NO_FIGURES in page
+    assert 'class="answer good"' not in page
+    assert "no Java" in (folder / "figures.log").read_text()
     assert cli.run(["gate", "--output", output, "--run-id", "tuesday"]) == 1
     after = json.loads((folder / "summary.json").read_text())
     assert read_statuses(output, "tuesday") == statuses
@@ -57,6 +69,24 @@ def test_report_and_gate_give_the_same_answer(output: str) -> None:
     # A topic without findings passes only if all expectations on the old tables hold.
     selection = ("--run-id", "tuesday", "--topics", "__transaction_state")
     assert cli.run(["gate", "--output", output, *selection]) == 0
+
+
+@pytest.mark.spark
+def test_report_computes_the_figures_once(
+    spark: SparkSession, output: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def read_sentences() -> list[str]:
+        page = Path(output, "runs", "tuesday", "report.html").read_text()
+        return re.findall("<figcaption><h3>.*", page)
+
+    released = read_sentences()
+    assert cli.run(["report", "--output", output, "--run-id", "tuesday"]) == 0
+    computed = read_sentences()
+    assert len(computed) == len(released) == 8
+    assert computed[-1] == released[-1]
+    monkeypatch.setattr(session, "build", lambda **_: pytest.fail("Spark was started"))
+    assert cli.run(["gate", "--output", output, "--run-id", "tuesday"]) == 1
+    assert read_sentences() == computed
 
 
 def test_a_lost_table_of_findings_is_not_an_empty_one(

@@ -24,7 +24,6 @@ from pipeline.report.answers.transactions import (
     name_owner,
 )
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
-from pipeline.storage.grouping import Grouping
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, ControlType
 
@@ -55,12 +54,12 @@ def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Line]:
     if next(copy.read(silver.OWNER, **only), None):
         yield from _describe_writer(copy, name, "producer_id", {producer_id})
         return
-    by_partition = Grouping(["topic", "partition"], sum=["record_count"])
-    partitions = copy.group(silver.PARTITION_TXN, by_partition, **only).to_pylist()
+    partitions = copy.count_records(producer_id)
     if not partitions:
         return
-    records = format_count(sum(row["record_count_sum"] for row in partitions), "record")
-    wrote = f"Producer {producer_id} has {records} in {join_some(list(map(name_partition, partitions)))}."
+    records = format_count(partitions.total(), "record")
+    names = [f"{topic}-{partition}" for topic, partition in sorted(partitions)]
+    wrote = f"Producer {producer_id} has {records} in {join_some(names)}."
     is_transactional = pc.field("is_transactional") | pc.field("marker_offset").is_valid()
     if not any(copy.scan(silver.PARTITION_TXN, is_transactional, **only)):
         yield Line("WRITTEN", f"{wrote} It used no transactions there and blocks nobody.")

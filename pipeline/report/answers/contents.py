@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from enum import Enum
 
 import numpy as np
@@ -11,9 +11,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.model.text import format_count
-from pipeline.replay.columns import Longs
+from pipeline.replay.columns import Longs, group_row_numbers
 from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.storage.grouping import sort_rows, split_rows
 from schemas import bronze, silver
 from schemas.codes import ControlType
 
@@ -54,16 +53,23 @@ def count_contents(copy: CopyTables, stable: Mapping[int, range]) -> dict[int, C
     ]
     hidden: dict[int, dict[int, pa.Table]] = defaultdict(dict)
     if pieces:
-        ordered = sort_rows(pa.concat_tables(pieces), "replica_id", "producer_id", "first_offset")
-        for (replica_id, producer_id), rows in split_rows(ordered, "replica_id", "producer_id"):
-            hidden[replica_id][producer_id] = rows
+        ordered = pa.concat_tables(pieces).sort_by("first_offset").combine_chunks()
+        for replica_id, of_replica in _split(ordered, "replica_id"):
+            hidden[replica_id] = dict(_split(of_replica, "producer_id"))
     counts = {replica_id: Counter[Content]() for replica_id in stable}
     for piece in copy.scan(bronze.BATCH, replica_id=list(stable)):
-        for (replica_id,), batches in split_rows(sort_rows(piece, "replica_id"), "replica_id"):
+        for replica_id, batches in _split(piece, "replica_id"):
             counts[replica_id].update(
                 _count_batches(batches, stable[replica_id], hidden[replica_id])
             )
     return counts
+
+
+def _split(rows: pa.Table, column: str) -> Iterator[tuple[int, pa.Table]]:
+    """Yields each value of a column with its rows, which keep their order."""
+    values = _to_longs(rows, column)
+    for row_numbers in group_row_numbers(values):
+        yield int(values[row_numbers[0]]), rows.take(row_numbers)
 
 
 def _to_longs(rows: pa.Table, column: str) -> Longs:

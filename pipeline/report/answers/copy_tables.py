@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cached_property, partial
 from typing import Any
 
@@ -12,11 +13,9 @@ import pyarrow.compute as pc
 
 from pipeline.detect.common.left_behind import LeftBehind, find_left_behind
 from pipeline.replay.application import Application, find_connect_groups, identify_application
+from pipeline.report.row_counts import count_rows
 from pipeline.report.words import Row
-from pipeline.silver.facts import select_details
-from pipeline.silver.joins import Query, ShareReader, join_sides
 from pipeline.storage import stored
-from pipeline.storage.grouping import Grouping, make_grouper
 from pipeline.storage.workers import Result
 from schemas import bronze, gold, silver
 from schemas.codes import OFFSETS_TOPIC
@@ -42,7 +41,7 @@ _COLUMNS = {
     silver.OWNER: ("transactional_id", "producer_id", "state"),
     silver.COMMITTED_OFFSET: (
         "group_id", "topic", "partition", "offsets_partition", "record_offset", "committed_offset", "outcome",
-        "producer_id", "append_ms",
+        "producer_id", "append_ms", "previous_committed_offset",
     ),
 }  # fmt: skip
 
@@ -54,7 +53,6 @@ class CopyTables:
         self, output: str, summary: Row, findings: Sequence[Row], replicas: Sequence[Row]
     ) -> None:
         self._run = output, summary["run_id"]
-        self._group = make_grouper(*self._run)
         self._application_pattern = summary.get("application_pattern")
         self._copy = replicas[0]["copy"]
         self.findings = [row for row in findings if row["status"] not in ("resolved", "not_seen")]
@@ -96,41 +94,38 @@ class CopyTables:
             last = [pa.concat_tables([*last, piece]).sort_by(keys).slice(0, limit)]
         return list(last[0].to_pylist()) if last else []
 
-    def group(self, table: Table, grouping: Grouping, **only: Any) -> pa.Table:
-        """Groups the matching rows of a silver table. Only the columns that the result holds are read."""
-        order = [name.lstrip("-") for name in grouping.order]
-        columns = [*grouping.keys, *grouping.sum, *order, *grouping.first]
-        return self._group(table, columns, grouping, copy=[self._copy], **only)[0]
+    def aggregate(
+        self,
+        function: Callable[[Iterator[pa.Table]], Result],
+        table: Table,
+        columns: Sequence[str],
+        **only: Collection[Any],
+    ) -> Iterator[Result]:
+        """Works like `stored.aggregate`, for this copy's rows of a silver table."""
+        return stored.aggregate(function, table, *self._run, columns, only | {"copy": [self._copy]})
 
-    def join(
-        self, function: Callable[..., Iterable[Result]], key: Sequence[str], *queries: Query
-    ) -> list[Result]:
-        """Works like `Facts.join`, for this copy's rows of silver tables."""
+    def count_values(self, table: Table, /, *columns: str, **only: Collection[Any]) -> Counter[Any]:
+        """Counts the matching rows of a silver table by their value in a column, or by a tuple for several."""
+        return count_rows(table, *self._run, columns, only=only | {"copy": [self._copy]})
 
-        def list_readers(query: Query) -> Sequence[ShareReader]:
-            only = {**query.only, "copy": [self._copy]}
-            return stored.list_share_readers(
-                query.table, *self._run, query.columns, only, query.where
-            )
-
-        return join_sides(function, key, [(query, list_readers(query)) for query in queries])
-
-    def count_values(self, table: Table, column: str, **only: Collection[Any]) -> Counter[Any]:
-        """Counts the matching rows of a silver table by their value in a column."""
-        groups = self.group(table, Grouping([column]), **only).to_pydict()
-        return Counter(dict(zip(groups[column], groups["count"])))
+    def count_records(self, producer_id: int) -> Counter[tuple[str, int]]:
+        """Counts the records of a producer by topic and partition."""
+        keys, only = ("topic", "partition"), {"producer_id": [producer_id], "copy": [self._copy]}
+        return count_rows(silver.PARTITION_TXN, *self._run, keys, only=only, amount="record_count")
 
     def read_group_records(self, columns: Sequence[str], group_id: str) -> Iterator[Row]:
         """Yields a group's rows of `bronze.group_metadata`."""
         logs = [
             row["replica_id"] for key, row in self.partitions.items() if key[0] == OFFSETS_TOPIC
         ]
-        if logs:
-            query = select_details(bronze.GROUP_METADATA, columns, logs, group_id=group_id)
-            for piece in stored.read_pieces(
-                query.table, *self._run, query.columns, query.only, query.where
-            ):
-                yield from query.prepare(piece).to_pylist()
+        # Parsing is slow, so rows without the name are dropped before it.
+        has_name = pc.match_substring(pc.field("detail"), json.dumps(group_id))
+        for piece in stored.read_pieces(
+            bronze.GROUP_METADATA, *self._run, ["detail"], {"replica_id": logs}, has_name
+        ):
+            for row in map(json.loads, piece["detail"].to_pylist()):
+                if row.get("group_id") == group_id:
+                    yield {name: row.get(name) for name in columns}
 
     @cached_property
     def segments(self) -> dict[int, list[Row]]:
@@ -225,13 +220,12 @@ class CopyTables:
         )
 
     def _find_offset_senders(self) -> frozenset[str]:
-        senders = self.group(
-            silver.COMMITTED_OFFSET, Grouping(["group_id", "producer_id"]), is_transactional=[True]
-        ).to_pydict()
-        pairs = set(zip(senders["group_id"], senders["producer_id"]))
+        pairs = self.count_values(
+            silver.COMMITTED_OFFSET, "group_id", "producer_id", is_transactional=[True]
+        )
         return frozenset(
             name
-            for row in self.read(silver.OWNER, producer_id=senders["producer_id"])
+            for row in self.read(silver.OWNER, producer_id={id_ for _, id_ in pairs})
             if (name := identify_application(row["transactional_id"]).name, row["producer_id"])
             in pairs
         )

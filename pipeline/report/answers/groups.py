@@ -21,7 +21,6 @@ from pipeline.report.answers.partitions import (
 )
 from pipeline.report.answers.transactions import describe_open, format_at, list_ways_out
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
-from pipeline.storage.grouping import Grouping
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
 
@@ -98,16 +97,15 @@ def _read_newest(
     copy: CopyTables, group: str, outcomes: Sequence[str]
 ) -> dict[tuple[str, int], Row]:
     """Returns the newest record with one of these outcomes for each partition."""
-    columns = [
-        "outcome",
-        "committed_offset",
-        "previous_committed_offset",
-        "offsets_partition",
-        "append_ms",
-    ]
-    newest = Grouping(["topic", "partition"], order=["-record_offset"], first=columns)
-    rows = copy.group(silver.COMMITTED_OFFSET, newest, group_id=[group], outcome=outcomes)
-    return {(row["topic"], row["partition"]): row for row in rows.to_pylist()}
+    newest: dict[tuple[str, int], Row] = {}
+    for piece in copy.scan(silver.COMMITTED_OFFSET, group_id=[group], outcome=outcomes):
+        last = piece.group_by(["topic", "partition"]).aggregate([("record_offset", "max")])
+        is_last = pc.field("record_offset").isin(last["record_offset_max"].combine_chunks())
+        for row in piece.filter(is_last).to_pylist():
+            key = row["topic"], row["partition"]
+            if row["record_offset"] >= newest.get(key, row)["record_offset"]:
+                newest[key] = row
+    return dict(sorted(newest.items()))
 
 
 def _locate(

@@ -1,4 +1,4 @@
-"""Totals the transactions that timed out, and the records that were aborted with them. Tasks do the counting."""
+"""Totals the transactions that timed out, and the records that were aborted with them."""
 
 from __future__ import annotations
 
@@ -6,10 +6,9 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import product
+from itertools import islice, product
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from pipeline.model.text import format_count
 from pipeline.replay.application import FLINK, Application
@@ -17,18 +16,17 @@ from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables
 from pipeline.report.answers.mentions import Writer
 from pipeline.report.answers.transactions import describe_timeout_effect, name_offsets
 from pipeline.report.words import Line, Row, join_some, name_partition
-from pipeline.silver.joins import Query
-from pipeline.storage.grouping import Grouping
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType
 
 IsSelected = Callable[[Row], bool]
-_FILTER_MASK = 0xFFFF
-"""These bits of the timeouts' offsets are a filter of fixed size, which keeps most other aborts out of the join."""
-_GROUP_MASK = 0xFF
-"""Transactions whose offsets are equal in these bits are totalled together, so the driver gets at most 256 totals."""
+_Key = tuple[str, int]
+"""The transactional id of a transaction, and the offset of its first record in the coordinator's log."""
+_ROUND_TIMEOUTS = 200_000
+"""So many timeouts are held at a time. Each round searches the partition transactions once."""
 _WRITER = ("transactional_id", "producer_id")
 _PLACE = ("topic", "partition", "first_offset", "last_offset")
+_ABORT = (*_WRITER, *_PLACE, "transaction_epoch", "transaction_offset", "record_count", "marker_ms")
 
 
 @dataclass
@@ -46,7 +44,6 @@ class _Totals:
         place["last_offset"] = max(place["last_offset"], row["last_offset"])
 
     def merge(self, other: _Totals) -> None:
-        self.transactions.update(other.transactions)
         self.records.update(other.records)
         for application, places in other.places.items():
             for place in places.values():
@@ -69,9 +66,7 @@ def total_timeouts(copy: CopyTables, writers: Collection[Writer]) -> Iterator[Li
 
 def describe_timeouts(copy: CopyTables, is_selected: IsSelected) -> str:
     """Begins with the application that is most at risk: a Flink job does not send aborted records again."""
-    totals = _Totals()
-    for group_totals in _join_timeouts(copy, is_selected):
-        totals.merge(group_totals)
+    totals = _count_timeouts(copy, is_selected)
     counts, records = totals.transactions, totals.records
     if not counts:
         return ""
@@ -93,61 +88,49 @@ def describe_timeouts(copy: CopyTables, is_selected: IsSelected) -> str:
     return text
 
 
-def _join_timeouts(copy: CopyTables, is_selected: IsSelected) -> list[_Totals]:
-    masked = {"first_step_offset": pc.bit_wise_and(pc.field("first_step_offset"), _FILTER_MASK)}
-    offsets = copy.group(
-        silver.TRANSACTION, Grouping(list(masked), computed=masked), cause=["timeout"]
-    )
-    if not offsets:
-        return []
-    masked_offset = pc.bit_wise_and(pc.field("transaction_offset"), _FILTER_MASK)
-    may_match = masked_offset.isin(offsets["first_step_offset"].combine_chunks())
-    timeouts = Query(
-        silver.TRANSACTION,
-        (*_WRITER, "producer_epoch", "first_step_offset", "prepare_ms"),
-        only={"cause": ["timeout"]},
-        prepare=partial(_add_group, "first_step_offset"),
-    )
-    aborts = Query(
-        silver.PARTITION_TXN,
-        (*_WRITER, *_PLACE, "transaction_epoch", "transaction_offset", "record_count", "marker_ms"),
-        where=may_match & ~pc.field("topic").isin(INTERNAL_TOPICS),
-        only={"marker_type": [ControlType.ABORT], "is_transactional": [True]},
-        prepare=partial(_add_group, "transaction_offset"),
-    )
-    total_group = partial(_total_group, copy.find_application, is_selected)
-    return copy.join(total_group, ["group"], timeouts, aborts)
-
-
-def _add_group(offset_column: str, rows: pa.Table) -> pa.Table:
-    return rows.append_column("group", pc.bit_wise_and(rows[offset_column], _GROUP_MASK))
-
-
-def _total_group(
-    find_application: Callable[[str], Application],
-    is_selected: IsSelected,
-    timeouts: list[Row],
-    aborts: list[Row],
-) -> Iterator[_Totals]:
+def _count_timeouts(copy: CopyTables, is_selected: IsSelected) -> _Totals:
     """Counts a transaction if the selection includes it or any of its records."""
-    totals = _Totals()
-    is_counted = {
+    totals, timeouts = _Totals(), copy.read(silver.TRANSACTION, cause=["timeout"])
+    while is_counted := {
         (row["transactional_id"], row["first_step_offset"]): is_selected(
             EMPTY_FINDING | row | {"topic": TXN_TOPIC, "last_timestamp_ms": row["prepare_ms"]}
         )
-        for row in timeouts
-    }
-    for row in aborts:
+        for row in islice(timeouts, _ROUND_TIMEOUTS)
+    }:
+        for share_totals, keys in copy.aggregate(
+            partial(_total_aborts, copy.find_application, is_selected, set(is_counted)),
+            silver.PARTITION_TXN,
+            _ABORT,
+            marker_type=[ControlType.ABORT],
+            is_transactional=[True],
+            transaction_offset={offset for _, offset in is_counted},
+        ):
+            totals.merge(share_totals)
+            is_counted |= dict.fromkeys(keys, True)
+        for name, count in Counter(key[0] for key in is_counted if is_counted[key]).items():
+            totals.transactions[copy.find_application(name)] += count
+    return totals
+
+
+def _total_aborts(
+    find_application: Callable[[str], Application],
+    is_selected: IsSelected,
+    timeouts: set[_Key],
+    pieces: Iterator[pa.Table],
+) -> tuple[_Totals, set[_Key]]:
+    """Totals the selected records that these timeouts aborted, and returns the timeouts that have any."""
+    totals, keys = _Totals(), set()
+    for row in (row for piece in pieces for row in piece.to_pylist()):
         key = row["transactional_id"], row["transaction_offset"]
-        as_finding = (
-            EMPTY_FINDING
-            | row
-            | {"last_timestamp_ms": row["marker_ms"], "producer_epoch": row["transaction_epoch"]}
-        )
-        if key in is_counted and is_selected(as_finding):
-            is_counted[key] = True
+        if key not in timeouts or row["topic"] in INTERNAL_TOPICS:
+            continue
+        renamed = {
+            "last_timestamp_ms": row["marker_ms"],
+            "producer_epoch": row["transaction_epoch"],
+        }
+        if is_selected(EMPTY_FINDING | row | renamed):
+            keys.add(key)
             application = find_application(row["transactional_id"])
             totals.records[application] += row["record_count"]
             totals.add_place(application, row)
-    totals.transactions.update(find_application(key[0]) for key in is_counted if is_counted[key])
-    yield totals
+    return totals, keys

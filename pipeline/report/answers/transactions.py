@@ -10,7 +10,6 @@ from pipeline.model.text import format_span
 from pipeline.replay.application import FLINK, STREAMS, Application
 from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.words import COMMAND, Line, Row, format_utc, name_partition
-from pipeline.storage.grouping import Grouping
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
 
@@ -95,13 +94,14 @@ def describe_end(copy: CopyTables, partition_txn: Row) -> str:
     if marker_type == ControlType.COMMIT:
         return f"{ended}."
     if alignment == "ambiguous":
-        aborts = copy.group(
+        columns = ("cause", "txn_timeout_ms")
+        aborts = copy.count_values(
             silver.TRANSACTION,
-            Grouping(["cause", "txn_timeout_ms"]),
+            *columns,
             producer_id=[partition_txn["producer_id"]],
             outcome=[ControlType.ABORT],
         )
-        if len(causes := set(map(describe_cause, aborts.to_pylist()))) == 1:
+        if len(causes := {describe_cause(dict(zip(columns, key))) for key in aborts}) == 1:
             return f"{ended}. Every abort of this producer in the coordinator's log was {causes.pop()}."
     why = _WHY_NO_CAUSE.get(alignment, "the marker could not be matched with one transaction")
     return f"{ended}. The reason is unknown, because {why}."

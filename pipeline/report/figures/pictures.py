@@ -2,51 +2,68 @@
 
 from __future__ import annotations
 
-import pyarrow as pa
-import pyarrow.compute as pc
-from pyarrow.compute import field
-
+from pipeline.gold.figures import FORECAST_EPOCHS, MAX_LINES, Epoch, Ids, Lag, Point, Writes
 from pipeline.model.text import format_count, format_span, plural
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
 from pipeline.report import charts
 from pipeline.report.charts import Alert
-from pipeline.report.figures.facts import MAX_LINES, Picture, ReportTables
-from pipeline.report.figures.lag import draw_lag
+from pipeline.report.figures.facts import NO_FIGURES, Picture, Replica, ReportTables
+from pipeline.report.figures.svg import abbreviate
 from pipeline.report.figures.transactions import draw_transactions
-from pipeline.report.words import Row
 from pipeline.settings.sections import Report
-from pipeline.storage.grouping import Grouping, sort_rows
-from schemas import silver
 from schemas.codes import TXN_TOPIC
-
-_MAP_SIZE = 24
-_BUSIEST_IDS = 12
-_FORECAST_EPOCHS = 10
-"""A forecast needs this many epochs, so that a single fence does not cause one."""
 
 
 def draw_pictures(
     tables: ReportTables, limits: Report, as_of_ms: int | None = None, clock_skew_ms: int = 1_000
 ) -> list[Picture]:
     """Draws all pictures, also those without data. Open transactions reach to `as_of_ms`, the logs' newest time."""
+    figures, backlog = tables.figures, _draw_backlog(tables.replicas, limits)
+    if figures is None:
+        return [Picture("Transactions, ids and partitions", None, NO_FIGURES), backlog]
     return [
-        draw_lag(tables, as_of_ms),
-        *draw_transactions(tables, limits, clock_skew_ms),
-        _draw_backlog(tables.replicas, limits),
-        _draw_epochs(tables),
-        _draw_top_ids(tables.ids),
-        _draw_producer_map(tables),
+        _draw_lag(figures.lag, as_of_ms),
+        *draw_transactions(figures.transactions, limits, clock_skew_ms),
+        backlog,
+        _draw_epochs(figures.epochs),
+        _draw_top_ids(figures.ids),
+        _draw_producer_map(figures.writes),
     ]
 
 
-def _draw_backlog(replicas: list[Row], limits: Report) -> Picture:
+def _draw_lag(lag: Lag, as_of_ms: int | None) -> Picture:
+    title = "LSO lag by partition"
+    if lag.highest is None:
+        return Picture(title, None, "No transactional data was read.")
+    series = {}
+    for name, final_lag, points in lag.lines:
+        series[name] = list(points)
+        if final_lag is not None and as_of_ms is not None:
+            end_ms = max([as_of_ms, *(point.time_ms for point in points)])
+            series[name].append(Point(end_ms, final_lag))
+    words = (
+        "The lag is the number of offsets that a read_committed consumer could not read yet. It is measured just "
+        "before and after each marker, and straight lines join these points. It is 0 when nothing is open. "
+        f"Highest: {abbreviate(lag.highest.value)} in {lag.highest.name}. "
+    )
+    if behind := lag.partitions_behind:
+        words += (
+            f"At the end of the copy {format_count(behind, 'partition is', 'partitions are')} behind, "
+            f"most of all {lag.lines[0].name} with {abbreviate(lag.lines[0].final_lag or 0)}."
+        )
+    else:
+        words += "At the end of the copy no partition is behind."
+    return Picture(title, charts.lines(title, "offsets behind the log end", series), words)
+
+
+def _draw_backlog(replicas: list[Replica], limits: Report) -> Picture:
     title = "Coordinator backlog"
     rows = []
     for replica in replicas:
-        if replica["topic"] == TXN_TOPIC and replica["high_watermark"] is not None:
-            behind = max(replica["log_end_offset"] - replica["high_watermark"], 0)
-            broker = "" if replica["broker_id"] is None else f" (broker {replica['broker_id']})"
-            name = f"{TXN_TOPIC}-{replica['partition']}{broker}"
+        if replica.topic == TXN_TOPIC and replica.high_watermark is not None:
+            behind = max(replica.log_end_offset - replica.high_watermark, 0)
+            broker = "" if replica.broker_id is None else f" (broker {replica.broker_id})"
+            name = f"{TXN_TOPIC}-{replica.partition}{broker}"
             rows.append((name, behind, format_count(behind, "record")))
     if not rows:
         return Picture(title, None, f"No partition of {TXN_TOPIC} with a checkpoint was read.")
@@ -61,20 +78,15 @@ def _draw_backlog(replicas: list[Row], limits: Report) -> Picture:
     return Picture(title, charts.ranking(title, shown, alert), words)
 
 
-def _draw_epochs(tables: ReportTables) -> Picture:
+def _draw_epochs(highest: list[Epoch]) -> Picture:
     title = "Producer epochs used up"
-    columns = ("transactional_id", "copy", "producer_epoch")
-    with_epoch = Grouping(columns, field("producer_epoch").is_valid())
-    (owners,) = tables.group(silver.OWNER, columns, with_epoch, is_current=[True])
-    if not owners:
+    if not highest:
         return Picture(title, None, "No transactional id was read.")
-    highest = sort_rows(owners, "-producer_epoch")[:MAX_LINES].to_pydict()
-    epoch_ms = _measure_epoch_ms(tables, highest["transactional_id"])
     bars, forecasts = [], []
-    for name, epoch in zip(highest["transactional_id"], highest["producer_epoch"], strict=True):
+    for name, epoch, epoch_ms in highest:
         words = f"{epoch:,}"
-        if epoch_ms.get(name):
-            left_ms = (MAX_EPOCH - epoch) * epoch_ms[name]
+        if epoch_ms:
+            left_ms = (MAX_EPOCH - epoch) * epoch_ms
             forecasts.append((left_ms, name))
             words += f", {format_span(left_ms)} left"
         bars.append((name, epoch, words))
@@ -86,61 +98,33 @@ def _draw_epochs(tables: ReportTables) -> Picture:
         )
     else:
         caption += (
-            f"No id used {_FORECAST_EPOCHS} epochs while it was observed, so there is no forecast."
+            f"No id used {FORECAST_EPOCHS} epochs while it was observed, so there is no forecast."
         )
     return Picture(title, charts.ranking(title, bars, whole=MAX_EPOCH), caption)
 
 
-def _measure_epoch_ms(tables: ReportTables, ids: list[str]) -> dict[str, float]:
-    """Returns how long an epoch of each id's newest producer id lasts, or 0 if it used too few."""
-    key, values = ("transactional_id", "producer_id"), ("start_ms", "producer_epoch")
-    extremes = Grouping(key, field("start_ms") >= 0, min=values, max=values)
-    (producers,) = tables.group(silver.TRANSACTION, (*key, *values), extremes, transactional_id=ids)
-    epoch_ms = {}
-    for row in sort_rows(producers, "start_ms_max").to_pylist():
-        span_ms, epochs = (row[f"{name}_max"] - row[f"{name}_min"] for name in values)
-        epoch_ms[row["transactional_id"]] = span_ms / epochs if epochs >= _FORECAST_EPOCHS else 0
-    return epoch_ms
-
-
-def _draw_top_ids(ids: pa.Table) -> Picture:
+def _draw_top_ids(ids: Ids) -> Picture:
     title = "Busiest transactional ids"
-    if not ids:
+    if not ids.ids:
         return Picture(title, None, "No transaction was read.")
-    busiest = sort_rows(ids, "-count")[:_BUSIEST_IDS].to_pylist()
-    bars = [(row["transactional_id"], row["count"], f"{row['count']:,}") for row in busiest]
-    total = pc.sum(ids["count"]).as_py()
-    words = f"{format_count(len(ids), 'id')}, {format_count(total, 'transaction')} in the history that is retained."
+    bars = [(name, count, f"{count:,}") for name, count in ids.busiest]
+    total = format_count(ids.transactions, "transaction")
+    words = f"{format_count(ids.ids, 'id')}, {total} in the history that is retained."
     return Picture(title, charts.ranking(title, bars), words)
 
 
-def _draw_producer_map(tables: ReportTables) -> Picture:
+def _draw_producer_map(writes: Writes) -> Picture:
     title = "Who writes where"
-    read = ("topic", "partition", "transactional_id", "producer_id", "record_count")
-    nameless = pc.binary_join_element_wise(
-        pc.scalar("producer"), field("producer_id").cast(pa.string()), " "
-    )
-    names = {
-        "producer": pc.coalesce(field("transactional_id"), nameless),
-        "place": pc.binary_join_element_wise(
-            field("topic"), field("partition").cast(pa.string()), "-"
-        ),
-    }
-    has_records = field("record_count") > 0
-    totals = [Grouping([name], has_records, names, sum=["record_count"]) for name in names]
-    producers, places = tables.group(silver.PARTITION_TXN, read, *totals)
-    if not producers:
+    if not writes.producers:
         return Picture(title, None, "No producer was read.")
-    rows = sort_rows(producers, "-record_count_sum")["producer"][:_MAP_SIZE].to_pylist()
-    columns = sorted(sort_rows(places, "-record_count_sum")["place"][:_MAP_SIZE].to_pylist())
-    is_shown = has_records & names["producer"].isin(rows) & names["place"].isin(columns)
-    by_cell = Grouping(list(names), is_shown, names, sum=["record_count"])
+    rows, columns = [row.name for row in writes.busiest_producers], writes.busiest_partitions
     values = {
-        (rows.index(cell["producer"]), columns.index(cell["place"])): cell["record_count_sum"]
-        for cell in tables.group(silver.PARTITION_TXN, read, by_cell)[0].to_pylist()
+        (rows.index(producer.name), columns.index(place)): count
+        for producer in sorted(writes.busiest_producers)
+        for place, count in producer.records
     }
     words = (
-        f"{format_count(len(producers), 'producer')} wrote to {format_count(len(places), 'partition')}; "
+        f"{format_count(writes.producers, 'producer')} wrote to {format_count(writes.partitions, 'partition')}; "
         f"the {plural(len(rows), 'one with most records is', f'{len(rows)} with most records are')} shown."
     )
     return Picture(title, charts.dots(title, rows, columns, values), words)

@@ -2,35 +2,14 @@
 
 from __future__ import annotations
 
-import math
-from functools import partial
-
-import numpy as np
-import pyarrow as pa
-import pyarrow.compute as pc
-from pyarrow.compute import field
-
+from pipeline.gold.figures import Transactions
+from pipeline.gold.times import QUANTILES
 from pipeline.model.text import format_count, format_span
 from pipeline.report import charts
 from pipeline.report.charts import Alert
-from pipeline.report.figures.facts import Picture, ReportTables, thin_points
+from pipeline.report.figures.facts import Picture
 from pipeline.settings.sections import Report
-from pipeline.silver import transaction_times
-from pipeline.silver.transaction_times import (
-    BEGIN_MS,
-    IS_WAITING,
-    LATENCY_MS,
-    QUANTILES,
-    keep_if,
-    round_down,
-)
-from pipeline.storage.grouping import Grouping, compute_percentiles, split_rows
-from schemas import silver
 
-BUCKETS_MS = (
-    1_000, 10_000, 60_000, 600_000, 3_600_000, 21_600_000, 86_400_000, 604_800_000, 2_592_000_000,
-)  # fmt: skip
-MAX_BUCKETS = 60
 _OUTCOMES = {
     "client_commit": ("commit", "#2563a8"),
     "client_abort": ("client abort", "#8a6d00"),
@@ -40,73 +19,29 @@ _OUTCOMES = {
     "waiting": ("without Complete*", "#d97706"),
 }
 """The name and the colour of each outcome. It keeps its colour, whichever others occur."""
-_OUTCOME = pc.if_else(IS_WAITING, "waiting", field("cause"))
-_DECIDED_MS = pc.coalesce(field("prepare_ms"), field("complete_ms"))
-_HAS_OUTCOME = (_DECIDED_MS >= 0) & _OUTCOME.isin(list(_OUTCOMES))
-_TOTALS = Grouping(
-    ["all"],
-    computed={
-        "all": pc.scalar(True),
-        "decided": keep_if(_HAS_OUTCOME, _DECIDED_MS),
-        "measured": keep_if(LATENCY_MS.is_valid(), field("prepare_ms")),
-        "waiting": IS_WAITING,
-        "not_ended": BEGIN_MS.is_valid() & ~field("is_ended"),
-        "two_clocks": transaction_times.TWO_CLOCK_LATENCY_MS.is_valid(),
-        "two_clock_ms": transaction_times.TWO_CLOCK_LATENCY_MS,
-    },
-    sum=("waiting", "not_ended", "two_clocks"),
-    min=("decided", "measured"),
-    max=("decided", "measured", "two_clock_ms"),
-)
 
 
-def draw_transactions(tables: ReportTables, limits: Report, clock_skew_ms: int) -> list[Picture]:
-    """Draws the three pictures. A first pass finds the span of time, from which the buckets are chosen."""
-    group = partial(
-        tables.group,
-        silver.TRANSACTION,
-        (*transaction_times.TIME_COLUMNS, "cause"),
-        prepare=transaction_times.load_log_ends(tables.output, tables.run_id),
-    )
-    totals = {
-        name: sum(filter(None, values)) for name, values in group(_TOTALS)[0].to_pydict().items()
-    }
-    bar_ms = choose_bucket_ms(totals["decided_min"], totals["decided_max"])
-    point_ms = choose_bucket_ms(totals["measured_min"], totals["measured_max"])
-    bars = {"bucket": round_down(_DECIDED_MS, bar_ms), "outcome": _OUTCOME}
-    points = {"bucket": round_down(field("prepare_ms"), point_ms), "latency_ms": LATENCY_MS}
-    outcomes, latencies = group(
-        Grouping(list(bars), _HAS_OUTCOME, bars),
-        Grouping(list(points), LATENCY_MS.is_valid(), points),
-    )
-    left_out = _describe_left_out(
-        totals["two_clocks_sum"], totals["two_clock_ms_max"], clock_skew_ms
-    )
+def draw_transactions(figures: Transactions, limits: Report, clock_skew_ms: int) -> list[Picture]:
+    """Draws the three pictures."""
+    left_out = _describe_left_out(figures.two_clocks, figures.longest_two_clock_ms, clock_skew_ms)
     return [
-        _draw_outcomes(outcomes, bar_ms, limits),
-        _draw_latency(latencies, point_ms, limits, totals["waiting_sum"], left_out),
-        _draw_ongoing(tables, limits, totals["not_ended_sum"]),
+        _draw_outcomes(figures, limits),
+        _draw_latency(figures, limits, left_out),
+        _draw_ongoing(figures, limits),
     ]
 
 
-def choose_bucket_ms(first_ms: float, last_ms: float) -> int:
-    """Returns the shortest round width that divides a span of time into at most `MAX_BUCKETS` bars."""
-    span = last_ms - first_ms
-    longest = BUCKETS_MS[-1] * math.ceil(span / MAX_BUCKETS / BUCKETS_MS[-1])
-    return next((bucket_ms for bucket_ms in BUCKETS_MS if span / bucket_ms <= MAX_BUCKETS), longest)
-
-
-def _draw_outcomes(outcomes: pa.Table, bucket_ms: int, limits: Report) -> Picture:
+def _draw_outcomes(figures: Transactions, limits: Report) -> Picture:
     """Draws how transactions ended, at the time of the decision.
 
     The alert is about timeouts alone. It is not drawn, because commits would cross its line.
     """
     title = "Transaction outcomes"
-    if not outcomes:
+    rows, bucket_ms = figures.outcomes, figures.bar_ms
+    if not rows:
         return Picture(title, None, "No transaction that ended was read.")
-    rows = outcomes.to_pylist()
-    counts = {(row["outcome"], row["bucket"]): row["count"] for row in rows}
-    starts = range(rows[0]["bucket"], rows[-1]["bucket"] + 1, bucket_ms)
+    counts = {(row.outcome, row.start_ms): row.transactions for row in rows}
+    starts = range(rows[0].start_ms, rows[-1].start_ms + 1, bucket_ms)
     series, colours = {}, []
     for outcome, (name, colour) in _OUTCOMES.items():
         heights = [counts.get((outcome, start), 0) for start in starts]
@@ -121,28 +56,28 @@ def _draw_outcomes(outcomes: pa.Table, bucket_ms: int, limits: Report) -> Pictur
     return Picture(title, svg, words)
 
 
-def _draw_latency(
-    histogram: pa.Table, bucket_ms: int, limits: Report, waiting: int, left_out: str
-) -> Picture:
+def _draw_latency(figures: Transactions, limits: Report, left_out: str) -> Picture:
     title = "Commit latency (Prepare* to Complete*)"
-    if not histogram:
+    bins, waiting, limit_ms = figures.latency_bins, figures.waiting, limits.commit_latency_ms
+    if not bins:
         return Picture(title, None, left_out or "No completed transaction was read.")
-    series: dict[str, list[tuple[float, float]]] = {f"p{percent}": [] for percent in QUANTILES}
-    for (start,), rows in split_rows(histogram, "bucket"):
-        for name, value in zip(
-            series, compute_percentiles(rows, "latency_ms", QUANTILES), strict=True
-        ):
-            series[name].append((start + bucket_ms / 2, value))
-    values = compute_percentiles(histogram, "latency_ms", (*QUANTILES, 100))
+    series = {
+        f"p{percent}": [(row.time_ms, row.latencies_ms[index]) for row in figures.latency_line]
+        for index, percent in enumerate(QUANTILES)
+    }
+    values = [*figures.latencies_ms, bins[-1].longest_ms]
     overall = ", ".join(
         f"{name} {format_span(value)}"
         for name, value in zip([*series, "longest"], values, strict=True)
     )
-    counts, limit = histogram["count"].to_numpy(), format_span(limits.commit_latency_ms)
-    slow = counts[histogram["latency_ms"].to_numpy() > limits.commit_latency_ms].sum()
+    total, limit = sum(row.transactions for row in bins), format_span(limit_ms)
+    above = sum(row.transactions for row in bins if row.shortest_ms > limit_ms)
+    # Only a limit with more than three significant digits can lie inside a bin.
+    is_inside = any(row.shortest_ms <= limit_ms < row.longest_ms for row in bins)
+    slow = f"at least {above + 1:,}" if is_inside else f"{above:,}"
     so_far = f"; {waiting:,} without Complete*, counted as far as the log goes" if waiting else ""
     words = (
-        f"{format_count(int(counts.sum()), 'transaction')}: {overall}; {slow:,} above {limit}{so_far}. {left_out}"
+        f"{format_count(total, 'transaction')}: {overall}; {slow} above {limit}{so_far}. {left_out}"
         "Until Complete* the id cannot begin another transaction."
     )
     alert = Alert(limits.commit_latency_ms, f"alert: {limit}")
@@ -160,22 +95,15 @@ def _describe_left_out(count: int, longest_ms: int, clock_skew_ms: int) -> str:
     )
 
 
-def _draw_ongoing(tables: ReportTables, limits: Report, not_ended: int) -> Picture:
+def _draw_ongoing(figures: Transactions, limits: Report) -> Picture:
     """Draws how many transactions were between Ongoing and Complete* at the same time."""
     title = "Transactions open at once"
-    windows = transaction_times.sweep_windows(_trace_open, tables.output, tables.run_id)
-    points = [point for window in windows for point in window]
-    if not points:
+    if not figures.open_line:
         return Picture(title, None, "No transaction with a start was read.")
-    times, levels = np.array(points).T
     alert = Alert(limits.ongoing, f"alert: {limits.ongoing:,}")
-    svg = charts.lines(
-        title, "transactions", {"open": thin_points(times, levels)}, alert, is_level=True
+    svg = charts.lines(title, "transactions", {"open": figures.open_line}, alert, is_level=True)
+    most = max(point.value for point in figures.open_line)
+    words = (
+        f"Most at once: {most:,} (alert at {limits.ongoing:,}); {figures.not_ended:,} not ended."
     )
-    words = f"Most at once: {int(levels.max()):,} (alert at {limits.ongoing:,}); {not_ended:,} not ended."
     return Picture(title, svg, words)
-
-
-def _trace_open(transactions: pa.Table, window: range) -> list[tuple[float, float]]:
-    times, _, levels = transaction_times.count_open(transactions, window)
-    return thin_points(times, levels)

@@ -12,17 +12,16 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product
-from operator import itemgetter
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.report.examples import get_offset_topic
+from pipeline.report.row_counts import count_rows
 from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
 from pipeline.report.words import Row
 from pipeline.storage import stored
-from pipeline.storage.grouping import Grouping, make_grouper
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, METADATA_TOPIC, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
 from schemas.table import Table
@@ -126,7 +125,6 @@ class TimelineRows:
 
     def __init__(self, output: str, run_id: str, findings: Sequence[Row]) -> None:
         self._run = output, run_id
-        self._group = make_grouper(output, run_id)
         columns = ("replica_id", "topic", "partition", "broker_id", "is_replayed")
         replicas = stored.read_rows(silver.REPLICA, *self._run, columns).to_pylist()
         self.replicas = {row["replica_id"]: row for row in replicas}
@@ -149,17 +147,18 @@ class TimelineRows:
         """Yields for each subject how many events the tables hold of its producers, ids and group, near or far."""
         producer_ids = {id_ for subject in self.subjects for id_ in subject.producer_ids}
         ids = {id_ for subject in self.subjects for id_ in subject.transactional_ids}
-        batches = pc.if_else(pc.field("topic") == OFFSETS_TOPIC, 0, pc.field("batch_count"))
-        events = batches + pc.field("marker_ms").is_valid().cast(pa.int64())
-        (totals,) = self._group(
-            silver.PARTITION_TXN,
-            ["producer_id", "topic", "batch_count", "marker_ms"],
-            Grouping(["producer_id"], computed={"events": events}, sum=["events"]),
-            producer_id=producer_ids,
-        )
         count_commits = partial(self._count, silver.COMMITTED_OFFSET)
         by_producer = count_commits("producer_id", producer_id=producer_ids)
-        by_producer.update({row["producer_id"]: row["events_sum"] for row in totals.to_pylist()})
+        if producer_ids:
+            columns = ("producer_id", "topic", "batch_count", "marker_ms")
+            for counts in stored.aggregate(
+                _count_partition_events,
+                silver.PARTITION_TXN,
+                *self._run,
+                columns,
+                {"producer_id": producer_ids},
+            ):
+                by_producer.update(counts)
         by_id = self._count(silver.COORDINATOR_STEP, "transactional_id", transactional_id=ids)
         by_group = count_commits(*_GROUP_PARTITION, group_id=self._group_ids)
         by_both = count_commits(
@@ -175,8 +174,7 @@ class TimelineRows:
 
     def _count(self, table: Table, /, *keys: str, **only: Any) -> Counter[Any]:
         """Counts the matching rows by key: a value for one column, and a tuple for several."""
-        (groups,) = self._group(table, keys, Grouping(keys), **only)
-        return Counter({itemgetter(*keys)(row): row["count"] for row in groups.to_pylist()})
+        return count_rows(table, *self._run, keys, only=only)
 
     def read_generations(self) -> dict[str, list[Row]]:
         """Returns the generations (in newer protocols, the epochs) of the findings' groups, in log order."""
@@ -198,7 +196,7 @@ class TimelineRows:
         moved = [row for row in findings if get_offset_topic(row) == TXN_TOPIC != row["topic"]]
         keys = ("transactional_id", "coordinator_partition")
         ids = {row["transactional_id"] for row in moved}
-        partitions = dict(list(self._count(silver.OWNER, *keys, transactional_id=ids)))
+        partitions = dict(sorted(self._count(silver.OWNER, *keys, transactional_id=ids)))
         for row in findings:
             place = {"topic": TXN_TOPIC, "partition": partitions.get(row["transactional_id"])}
             yield row | place if row in moved else row
@@ -331,6 +329,17 @@ def _select_nearby_txns(subject: Subject, partition_txns: Sequence[Row]) -> list
     elsewhere = [row for row in partition_txns if not _is_same_partition(row, subject.finding)]
     limit = min(sum(map(subject.includes, elsewhere)), _MAX_PARTITION_TXNS) + _MAX_CONTEXT_TXNS
     return here + sorted(elsewhere, key=rank)[:limit]
+
+
+def _count_partition_events(pieces: Iterator[pa.Table]) -> Counter[int]:
+    """Counts batches and markers by producer id. The batches of `__consumer_offsets` count as offset commits."""
+    counts: Counter[int] = Counter()
+    for piece in pieces:
+        groups = piece.group_by(["producer_id", "topic"], use_threads=False)
+        for row in groups.aggregate([("batch_count", "sum"), ("marker_ms", "count")]).to_pylist():
+            batches = 0 if row["topic"] == OFFSETS_TOPIC else row["batch_count_sum"]
+            counts[row["producer_id"]] += batches + row["marker_ms_count"]
+    return counts
 
 
 def _parse_generations(groups: Collection[str], pieces: Iterator[pa.Table]) -> list[Row]:

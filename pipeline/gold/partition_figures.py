@@ -1,0 +1,221 @@
+"""The figures of partitions: how far read_committed consumers were behind, and who wrote what where."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from pipeline.gold import figures
+from pipeline.gold.figures import Amount, Lag, LagLine, Point, Producer, Records, Writes
+from pipeline.model.query import Query, Select
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC, ControlType
+
+_MAP_SIZE = 24
+_MAX_TRANSACTIONS = 10_000
+"""A line is computed from at most this many transactions."""
+_NO_OFFSET = 2**63
+_HAS_DATA = "is_transactional AND first_offset >= 0"
+_LENGTH = "if(marker_ms >= 0, try_subtract(marker_offset, first_offset), NULL)"
+"""The lag that a transaction causes just before its marker. The longest one makes the peak of its partition."""
+
+
+class Replica(NamedTuple):
+    """A replica that was replayed."""
+
+    replica_id: int
+    copy: int
+    topic: str
+    partition: int
+    log_end_offset: int
+
+
+class Partition(NamedTuple):
+    """The totals of a partition in one copy. From `transactions` on, they are about transactions with data."""
+
+    copy: int
+    topic: str
+    partition: int
+    records: int | None
+    is_transactional: bool
+    aborted_records: int | None
+    transactions: int
+    lso: int | None
+    longest: int | None
+    first_marker_offset: int | None
+    last_marker_offset: int | None
+
+    @property
+    def name(self) -> str:
+        return f"{self.topic}-{self.partition}"
+
+
+PARTITIONS = Query(
+    Partition,
+    f"""
+    SELECT copy, topic, partition, sum(if(record_count > 0, record_count, NULL)) AS records,
+        any(is_transactional) AS is_transactional,
+        sum(if(is_transactional AND marker_type = {ControlType.ABORT:d}, record_count, NULL)) AS aborted_records,
+        count_if(has_data) AS transactions, min(if(has_data AND is_open, first_offset, NULL)) AS lso,
+        max(if(has_data, {_LENGTH}, NULL)) AS longest, min(if(has_data, marker_offset, NULL)) AS first_marker_offset,
+        max(if(has_data, marker_offset, NULL)) AS last_marker_offset
+    FROM (SELECT *, {_HAS_DATA} AS has_data FROM {{partition_txn}}) GROUP BY copy, topic, partition
+    """,
+    needs=("partition_txn",),
+)
+
+
+class Span(NamedTuple):
+    """A transaction in the partition of one line."""
+
+    line: int
+    first_offset: int
+    marker_offset: int | None
+    marker_ms: int | None
+
+
+_SPANS = Query(
+    Span,
+    f"""
+    -- The oldest open transaction, and the longest one in each stretch of offsets. The fraction breaks ties.
+    SELECT line, max_by(first_offset, weight) AS first_offset, max_by(marker_offset, weight) AS marker_offset,
+        max_by(marker_ms, weight) AS marker_ms
+    FROM (
+        SELECT /*+ BROADCAST(shown) */ *, marker_offset div width AS stretch,
+            coalesce(coalesce({_LENGTH}, -1) - marker_offset % width / width, -first_offset) AS weight
+        FROM {{partition_txn}} JOIN {{shown}} AS shown USING (copy, topic, partition) WHERE {_HAS_DATA}
+    ) GROUP BY line, stretch
+    """,
+    needs=("shown",),
+    inputs={"shown": "line int, copy int, topic string, partition int, width bigint"},
+)
+
+
+class _Behind(NamedTuple):
+    name: str
+    final_lag: int | None
+    peak: int
+    totals: Partition
+
+
+def measure_lag(select: Select, partitions: Iterable[Partition], logs: Iterable[Replica]) -> Lag:
+    """Measures the log end minus the last stable offset, before and after each marker and at the end of the copy."""
+    log_ends = {(log.copy, log.topic, log.partition): log.log_end_offset for log in logs}
+    behind = []
+    for row in partitions:
+        log_end = log_ends.get((row.copy, row.topic, row.partition))
+        final_lag = None if log_end is None or row.lso is None else log_end - row.lso
+        if peak := max(row.longest or 0, final_lag or 0):
+            name = row.name + (f" (copy {row.copy})" if row.copy else "")
+            behind.append(_Behind(name, final_lag, peak, row))
+    if not behind:
+        return Lag()
+    # Partitions that are behind at the end matter most, then those that were furthest behind.
+    behind.sort(key=lambda row: (-(row.final_lag or 0), -row.peak, row.name))
+    shown = dict(enumerate(behind[: figures.MAX_LINES]))
+    widths = [
+        (line, totals.copy, totals.topic, totals.partition, _choose_width(totals))
+        for line, (*_, totals) in shown.items()
+    ]
+    spans: dict[int, list[Span]] = {line: [] for line in shown}
+    for span in select(_SPANS, shown=widths):
+        spans[span.line].append(span)
+    highest = max(behind, key=lambda row: (row.peak, row.name))
+    return Lag(
+        lines=[
+            LagLine(row.name, row.final_lag, figures.thin_points(trace_lag(spans[line])))
+            for line, row in shown.items()
+        ],
+        highest=Amount(highest.name, highest.peak),
+        partitions_behind=sum(row.final_lag is not None for row in behind),
+    )
+
+
+def _choose_width(row: Partition) -> int:
+    """Returns the number of offsets of which one transaction is drawn."""
+    if row.transactions <= _MAX_TRANSACTIONS:
+        return 1
+    return 1 + ((row.last_marker_offset or 0) - (row.first_marker_offset or 0)) // _MAX_TRANSACTIONS
+
+
+def trace_lag(spans: Sequence[Span]) -> list[Point]:
+    """Returns the time of each marker of a partition twice, with the lag before and after it."""
+    points, lso = [], _NO_OFFSET
+    for span in sorted(spans, key=lambda span: span.marker_offset or _NO_OFFSET, reverse=True):
+        lso_after, lso = lso, min(lso, span.first_offset)
+        if span.marker_offset is not None and span.marker_ms is not None and span.marker_ms >= 0:
+            points.append(Point(span.marker_ms, max(span.marker_offset + 1 - lso_after, 0)))
+            points.append(Point(span.marker_ms, max(span.marker_offset - lso, 0)))
+    return points[::-1]
+
+
+class _Producer(NamedTuple):
+    name: str
+    total: int
+    records: list[Amount]
+    producers: int
+
+
+_PRODUCERS = Query(
+    _Producer,
+    f"""
+    WITH written AS (
+        SELECT *, coalesce(transactional_id, concat('producer ', producer_id)) AS name
+        FROM {{partition_txn}} WHERE record_count > 0
+    ), cell AS (
+        SELECT /*+ BROADCAST(shown) */ name, place, sum(record_count) AS value
+        FROM written LEFT JOIN {{shown}} AS shown USING (topic, partition) GROUP BY name, place
+    )
+    SELECT *, (SELECT count(DISTINCT name) FROM written) AS producers FROM (
+        SELECT name, sum(value) AS total,
+            collect_list(if(place IS NULL, NULL, struct(place AS name, value))) AS records
+        FROM cell GROUP BY name ORDER BY total DESC, name LIMIT {_MAP_SIZE}
+    )
+    """,
+    needs=("shown",),
+    inputs={"shown": "place string, topic string, partition int"},
+)
+
+
+def measure_writes(select: Select, partitions: Sequence[Partition]) -> Writes:
+    """Adds up all copies."""
+    records: Counter[tuple[str, str, int]] = Counter()
+    for row in partitions:
+        if row.records:
+            records[row.name, row.topic, row.partition] += row.records
+    shown = sorted(sorted(records, key=lambda place: (-records[place], place))[:_MAP_SIZE])
+    producers = sorted(select(_PRODUCERS, shown=shown), key=lambda row: (-row.total, row.name))
+    # Only the coordinators read the internal topics.
+    aborted = [
+        row
+        for row in partitions
+        if row.aborted_records is not None and row.topic not in (TXN_TOPIC, OFFSETS_TOPIC)
+    ]
+    return Writes(
+        producers=producers[0].producers if producers else 0,
+        partitions=len(records),
+        busiest_producers=[Producer(row.name, sorted(row.records)) for row in producers],
+        busiest_partitions=[name for name, _, _ in shown],
+        transactional_topics=sorted({row.topic for row in partitions if row.is_transactional}),
+        aborted_records=sum(row.aborted_records or 0 for row in aborted),
+        aborted_partitions=len({row.name for row in aborted}),
+    )
+
+
+_RECORDS = Query(
+    Amount,
+    """
+    SELECT /*+ BROADCAST(logs) */ coalesce(sum(records_count), 0) AS value,
+        CASE WHEN producer_id >= 0 THEN if(is_transactional, 'transactional', 'idempotent') ELSE 'plain' END AS name
+    FROM {batch} LEFT SEMI JOIN {logs} AS logs USING (replica_id) WHERE is_control IS NOT TRUE GROUP BY name
+    """,
+    needs=("batch", "logs"),
+    inputs={"logs": "replica_id bigint"},
+)
+"""Only batches tell this: silver has no plain records, and a segment's count includes markers, which may be empty."""
+
+
+def count_records(select: Select, logs: Iterable[Replica]) -> Records:
+    """Counts the records of user topics."""
+    user_logs = [(log.replica_id,) for log in logs if not log.topic.startswith("__")]
+    return Records(**dict(select(_RECORDS, logs=user_logs)))

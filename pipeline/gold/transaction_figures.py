@@ -1,0 +1,254 @@
+"""The figures of `silver.transaction` and `silver.owner`: outcomes, latency and open transactions; ids and epochs."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
+from typing import NamedTuple
+
+from pipeline.gold import figures, times
+from pipeline.gold.figures import Amount, Epoch, Ids, LatencyBin, Outcome, Percentiles, Point
+from pipeline.model.query import Query, Select, format_list
+from schemas.codes import TWO_PHASE_TIMEOUT_MS
+
+_BUCKETS_MS = (
+    1_000, 10_000, 60_000, 600_000, 3_600_000, 21_600_000, 86_400_000, 604_800_000, 2_592_000_000,
+)  # fmt: skip
+_MAX_BUCKETS = 60
+_STRETCHES = 4096
+"""Open transactions are counted in so many stretches of time side by side."""
+_BUSIEST_IDS = 12
+_CAUSES = format_list(("client_commit", "client_abort", "timeout", "fence", "unknown_abort"))
+_OUTCOME = f"CASE WHEN {times.IS_WAITING} THEN 'waiting' WHEN cause IN {_CAUSES} THEN cause END"
+_DECIDED_MS = f"""CASE WHEN coalesce(prepare_ms, complete_ms) >= 0 AND {_OUTCOME} IS NOT NULL
+    THEN coalesce(prepare_ms, complete_ms) END"""
+_MEASURED_MS = "if(latency_ms IS NULL, NULL, prepare_ms)"
+
+
+class _Total(NamedTuple):
+    transaction_version: int | None
+    transactions: int
+    timeout_ms: int | None
+    timed_out: int
+    waiting: int
+    not_ended: int
+    two_clocks: int
+    two_clock_ms: int | None
+    decided_ms: list[int | None]
+    measured_ms: list[int | None]
+    open_ms: list[int | None]
+
+
+_TOTALS = Query(
+    _Total,
+    f"""
+    SELECT transaction_version, count(*) AS transactions,
+        max(if(txn_timeout_ms > 0 AND txn_timeout_ms != {TWO_PHASE_TIMEOUT_MS}, txn_timeout_ms, NULL)) AS timeout_ms,
+        count_if(cause = 'timeout') AS timed_out, count_if({times.IS_WAITING}) AS waiting,
+        count_if(begin_ms IS NOT NULL AND NOT is_ended) AS not_ended,
+        count(two_clock_ms) AS two_clocks, max(two_clock_ms) AS two_clock_ms,
+        array(min(decided_ms), max(decided_ms)) AS decided_ms, array(min(measured_ms), max(measured_ms)) AS measured_ms,
+        array(min(begin_ms), max(begin_ms), max({times.END_MS})) AS open_ms
+    FROM (
+        SELECT *, {times.BEGIN_MS} AS begin_ms, {times.TWO_CLOCK_LATENCY_MS} AS two_clock_ms,
+            {_DECIDED_MS} AS decided_ms, {_MEASURED_MS} AS measured_ms
+        FROM {times.WITH_LATENCY}
+    ) GROUP BY transaction_version
+    """,
+    needs=("transaction",),
+)
+
+
+class _Group(NamedTuple):
+    """Transactions of one `bar` and outcome, of one `point`, of one `bin`, or `all`. `start_ms` is of the first two."""
+
+    kind: str
+    start_ms: int | None
+    outcome: str | None
+    transactions: int
+    shortest_ms: int
+    longest_ms: int
+    latencies_ms: list[float]
+
+
+_GROUPS = Query(
+    _Group,
+    f"""
+    WITH histogram AS (
+        SELECT ({_DECIDED_MS}) div :bar_ms * :bar_ms AS bar, {_OUTCOME} AS outcome,
+            {_MEASURED_MS} div :point_ms * :point_ms AS point, latency_ms, count(*) AS transactions
+        FROM {times.WITH_LATENCY} GROUP BY 1, 2, 3, 4
+    ), keyed AS (
+        SELECT stack(4, 'bar', bar, outcome, NULL, 'point', point, NULL, NULL, 'all', NULL, NULL, NULL,
+                'bin', NULL, NULL, rpad(left(digits, 3), length(digits), '0')
+            ) AS (kind, start_ms, outcome, bin), latency_ms, transactions
+        FROM (SELECT *, string(greatest(latency_ms, 1) - 1) AS digits FROM histogram)
+    )
+    SELECT kind, start_ms, outcome, sum(transactions) AS transactions, min(latency_ms) AS shortest_ms,
+        max(latency_ms) AS longest_ms, percentile(latency_ms, {times.FRACTIONS}, transactions) AS latencies_ms
+    FROM keyed WHERE if(kind = 'bar', start_ms, latency_ms) IS NOT NULL GROUP BY kind, start_ms, outcome, bin
+    """,
+    needs=("transaction",),
+)
+
+
+class _Stretch(NamedTuple):
+    """`peak` and `change` count from the transactions that were open before the stretch."""
+
+    peak_ms: int
+    peak: int
+    last_ms: int
+    change: int
+
+
+_OPEN = Query(
+    _Stretch,
+    f"""
+    WITH event AS (
+        SELECT time_ms div :stretch_ms AS stretch, time_ms, change
+        FROM (SELECT stack(2, {times.BEGIN_MS}, 1, {times.END_MS}, -1) AS (time_ms, change) FROM {{transaction}})
+        WHERE time_ms IS NOT NULL
+    ), with_level AS (
+        -- Within one millisecond the ends come first.
+        SELECT *, sum(change) OVER (PARTITION BY stretch ORDER BY time_ms, change ROWS UNBOUNDED PRECEDING) AS level
+        FROM event
+    )
+    SELECT max_by(time_ms, level) AS peak_ms, max(level) AS peak, max(time_ms) AS last_ms, sum(change) AS change
+    FROM with_level GROUP BY stretch
+    """,
+    needs=("transaction",),
+)
+
+
+def measure_transactions(select: Select) -> figures.Transactions:
+    """A first pass finds the spans of time, from which the buckets are chosen."""
+    totals = sorted(select(_TOTALS), key=lambda row: row.transaction_version or 0)
+    bar_ms = choose_bucket_ms(_measure_span(row.decided_ms for row in totals))
+    point_ms = choose_bucket_ms(_measure_span(row.measured_ms for row in totals))
+    stretch_ms = _measure_span(row.open_ms for row in totals) // _STRETCHES + 1
+    groups = list(select(_GROUPS, bar_ms=bar_ms, point_ms=point_ms))
+    return figures.Transactions(
+        versions=[figures.Version(row.transaction_version, row.transactions) for row in totals],
+        longest_timeout_ms=max(filter(None, (row.timeout_ms for row in totals)), default=None),
+        timed_out=sum(row.timed_out for row in totals),
+        waiting=sum(row.waiting for row in totals),
+        not_ended=sum(row.not_ended for row in totals),
+        two_clocks=sum(row.two_clocks for row in totals),
+        longest_two_clock_ms=max((row.two_clock_ms or 0 for row in totals), default=0),
+        bar_ms=bar_ms,
+        outcomes=sorted(
+            Outcome(row.start_ms, row.outcome, row.transactions)
+            for row in groups
+            if row.outcome and row.start_ms is not None
+        ),
+        latencies_ms=next((row.latencies_ms for row in groups if row.kind == "all"), []),
+        latency_line=sorted(
+            Percentiles(row.start_ms + point_ms / 2, row.latencies_ms)
+            for row in groups
+            if row.kind == "point" and row.start_ms is not None
+        ),
+        latency_bins=sorted(
+            LatencyBin(row.shortest_ms, row.longest_ms, row.transactions)
+            for row in groups
+            if row.kind == "bin"
+        ),
+        open_line=figures.thin_points(list(_trace_open(select(_OPEN, stretch_ms=stretch_ms)))),
+    )
+
+
+def choose_bucket_ms(span_ms: int) -> int:
+    """Returns the shortest round width that divides a span of time into at most `_MAX_BUCKETS` bars."""
+    longest = _BUCKETS_MS[-1] * math.ceil(span_ms / _MAX_BUCKETS / _BUCKETS_MS[-1])
+    return next((width for width in _BUCKETS_MS if span_ms / width <= _MAX_BUCKETS), longest)
+
+
+def _measure_span(extremes: Iterable[list[int | None]]) -> int:
+    known = [time_ms for times_ms in extremes for time_ms in times_ms if time_ms is not None]
+    return max(known) - min(known) if known else 0
+
+
+def _trace_open(stretches: Iterable[_Stretch]) -> Iterator[Point]:
+    level = 0
+    for stretch in sorted(stretches, key=attrgetter("last_ms")):
+        yield Point(stretch.peak_ms, level + stretch.peak)
+        level += stretch.change
+        if stretch.change != stretch.peak:
+            yield Point(stretch.last_ms, level)
+
+
+class _Id(NamedTuple):
+    """One of the busiest ids, or without a name the total of all."""
+
+    transactional_id: str | None
+    ids: int
+    single_use_ids: int
+    transactions: int
+    fences: int
+    most_fences: int
+
+
+_IDS = Query(
+    _Id,
+    f"""
+    SELECT transactional_id, count(*) AS ids, count_if(used = 1) AS single_use_ids, sum(used) AS transactions,
+        sum(fenced) AS fences, max(fenced) AS most_fences
+    FROM (
+        SELECT transactional_id, count(*) AS used, count_if(cause = 'fence') AS fenced FROM {{transaction}} GROUP BY 1
+    ) GROUP BY ROLLUP (transactional_id) ORDER BY transactions DESC, transactional_id LIMIT {_BUSIEST_IDS + 1}
+    """,
+    needs=("transaction",),
+)
+_MOST_FENCED = Query(
+    Amount,
+    """
+    SELECT transactional_id AS name, count(*) AS value FROM {transaction} WHERE cause = 'fence'
+    GROUP BY 1 ORDER BY value DESC, name DESC LIMIT 1
+    """,
+    needs=("transaction",),
+)
+
+
+def measure_ids(select: Select) -> Ids:
+    """Counts the ids, and names the busiest."""
+    rows = sorted(select(_IDS), key=lambda row: (-row.transactions, row.transactional_id or ""))
+    if not rows:
+        return Ids()
+    total, *busiest = rows
+    is_suspect = total.most_fences >= figures.MANY_FENCES
+    return Ids(
+        ids=total.ids,
+        single_use_ids=total.single_use_ids,
+        transactions=total.transactions,
+        fences=total.fences,
+        most_fences=total.most_fences,
+        most_fenced=next(select(_MOST_FENCED)).name if is_suspect else None,
+        busiest=[Amount(row.transactional_id or "", row.transactions) for row in busiest],
+    )
+
+
+_EPOCHS = Query(
+    Epoch,
+    f"""
+    WITH highest AS (
+        SELECT transactional_id, producer_epoch FROM {{owner}} WHERE is_current AND producer_epoch IS NOT NULL
+        ORDER BY producer_epoch DESC, transactional_id LIMIT {figures.MAX_LINES}
+    ), producer AS (
+        SELECT /*+ BROADCAST(highest) */ transactional_id, max(start_ms) AS last_ms,
+            max(start_ms) - min(start_ms) AS span_ms, bigint(max(producer_epoch)) - min(producer_epoch) AS epochs
+        FROM {{transaction}} LEFT SEMI JOIN highest USING (transactional_id)
+        WHERE start_ms >= 0 GROUP BY transactional_id, producer_id
+    ), newest AS (
+        SELECT transactional_id,
+            max_by(if(epochs >= {figures.FORECAST_EPOCHS}, try_divide(span_ms, epochs), NULL), last_ms) AS epoch_ms
+        FROM (SELECT /*+ COALESCE(1) */ * FROM producer) GROUP BY transactional_id
+    )
+    SELECT /*+ SHUFFLE_HASH(newest) */ * FROM highest LEFT JOIN newest USING (transactional_id)
+    """,
+    needs=("owner",),
+)
+
+
+def measure_epochs(select: Select) -> list[Epoch]:
+    """Returns the highest epochs, each with the rate of the id's newest producer id."""
+    return sorted(select(_EPOCHS), key=lambda row: (-row.producer_epoch, row.transactional_id))
