@@ -12,12 +12,11 @@ from pyspark.sql import DataFrame
 
 from pipeline.gold.group_metrics import compute_group_metrics
 from pipeline.gold.times import (
-    BEGIN_MS,
     DAY_MS,
-    END_MS,
     FRACTIONS,
     HOUR_MS,
     QUANTILES,
+    STEPS,
     WITH_LATENCY,
 )
 from pipeline.replay.application import identify_application
@@ -36,40 +35,46 @@ WITH application AS (
         SELECT application FROM {{ids}} GROUP BY application ORDER BY sum(count) DESC, application LIMIT {{limit}}
     ) AS busiest USING (application)
 ), event AS (
-    SELECT copy, transactional_id, stack(7,
+    SELECT copy, transactional_id, stack(5,
         'transactions_begun', ongoing_ms, 1L,
         CASE WHEN NOT is_ended THEN 'transactions_prepared' WHEN outcome = 1 THEN 'transactions_committed'
             WHEN outcome = 0 THEN 'transactions_aborted' END, prepare_ms, 1L,
         CASE WHEN is_ended AND cause = 'timeout' THEN 'transactions_timed_out'
             WHEN is_ended AND cause = 'fence' THEN 'transactions_fenced' END, prepare_ms, 1L,
         if(prepare_epoch > producer_epoch, 'epochs_burnt', NULL), prepare_ms, bigint(prepare_epoch - producer_epoch),
-        'commit_latency', prepare_ms, latency_ms,
-        'transactions_ongoing', {BEGIN_MS}, 1L,
-        'transactions_ongoing', {END_MS}, -1L
+        'commit_latency', prepare_ms, latency_ms
     ) AS (name, time_ms, amount) FROM {WITH_LATENCY}
     UNION ALL
     SELECT copy, transactional_id, 'marker_latency', prepare_ms, try_subtract(marker_ms, prepare_ms) FROM {{markers}}
 ), histogram AS (
-    -- Only begins and ends keep their exact time.
     SELECT copy, coalesce(application, '{OTHER}') AS application, name, amount, count(*) AS count,
-        time_ms - time_ms % decode(name, 'transactions_ongoing', 1, 'epochs_burnt', {DAY_MS}, {HOUR_MS}) AS time_ms
+        time_ms - time_ms % if(name = 'epochs_burnt', {DAY_MS}, {HOUR_MS}) AS bucket_start_ms
     FROM event LEFT JOIN application USING (transactional_id)
     WHERE name IS NOT NULL AND time_ms IS NOT NULL AND amount IS NOT NULL GROUP BY ALL
-), with_level AS (
-    -- Within one millisecond the ends come first. The level of an end is the one before it.
-    SELECT *, sum(sign(amount) * count) OVER (
-        PARTITION BY copy, application, name ORDER BY time_ms, amount ROWS UNBOUNDED PRECEDING
-    ) + if(amount < 0, count, 0) AS level
-    FROM histogram
+), step AS (
+    SELECT copy, coalesce(application, '{OTHER}') AS application, time_ms, change,
+        time_ms - time_ms % {HOUR_MS} AS bucket_start_ms
+    FROM (SELECT copy, transactional_id, {STEPS} FROM {{transaction}}) LEFT JOIN application USING (transactional_id)
+    WHERE time_ms IS NOT NULL
+), hour AS (
+    -- Each hour counts from 0. Within one millisecond the ends come first. The level of an end is the one before it.
+    SELECT copy, application, bucket_start_ms, max(level) AS peak, sum(change) AS change FROM (
+        SELECT *, sum(change) OVER (
+            PARTITION BY copy, application, bucket_start_ms ORDER BY time_ms, change ROWS UNBOUNDED PRECEDING
+        ) - least(change, 0) AS level FROM step
+    ) GROUP BY ALL
 ), bucket AS (
-    SELECT copy, application, name, time_ms - time_ms % {HOUR_MS} AS bucket_start_ms,
-        sum(double(amount) * count) AS total, max(level) AS peak,
+    SELECT copy, application, name, bucket_start_ms, sum(double(amount) * count) AS total,
         percentile(amount, {FRACTIONS}, count) AS percentiles
-    FROM with_level GROUP BY ALL
+    FROM histogram GROUP BY ALL
+    UNION ALL
+    SELECT copy, application, 'transactions_ongoing', bucket_start_ms,
+        peak - change + sum(change) OVER (PARTITION BY copy, application ORDER BY bucket_start_ms), NULL
+    FROM hour
 )
 SELECT copy, name, application, quantile, bucket_start_ms,
     bigint(if(name = 'epochs_burnt', {DAY_MS}, {HOUR_MS})) AS bucket_ms,
-    coalesce(percentiles[position], if(name = 'transactions_ongoing', peak, total)) AS value,
+    coalesce(percentiles[position], total) AS value,
     CASE WHEN quantile IS NOT NULL THEN 'ms' WHEN name = 'epochs_burnt' THEN 'epochs' ELSE 'transactions' END AS unit
 FROM bucket LATERAL VIEW OUTER posexplode(if(endswith(name, 'latency'), array{QUANTILES}, NULL)) AS position, quantile
 """

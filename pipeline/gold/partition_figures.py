@@ -218,4 +218,4 @@ _RECORDS = Query(
 def count_records(select: Select, logs: Iterable[Replica]) -> Records:
     """Counts the records of user topics."""
     user_logs = [(log.replica_id,) for log in logs if not log.topic.startswith("__")]
-    return Records(**dict(select(_RECORDS, logs=user_logs)))
+    return Records(**{row.name: row.value for row in select(_RECORDS, logs=user_logs)})

@@ -20,6 +20,8 @@ END_MS = (
     f"if(is_ended AND {BEGIN_MS} IS NOT NULL, greatest({BEGIN_MS}, prepare_ms, complete_ms), NULL)"
 )
 """The time of Complete*. If the cleaner removed that record, it is the last time that is left of the transaction."""
+STEPS = f"stack(2, {BEGIN_MS}, 1, {END_MS}, -1) AS (time_ms, change)"
+"""A row for the begin and one for the end, with the change in the number of open transactions."""
 IS_WAITING = "(NOT is_ended AND prepare_ms IS NOT NULL)"
 """The transaction is decided, and Prepare* is the last that its coordinator wrote of it."""
 _COMPLETION_MS = "try_subtract(complete_ms, prepare_ms)"

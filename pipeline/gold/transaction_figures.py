@@ -72,12 +72,11 @@ class _Group(NamedTuple):
     latencies_ms: list[float]
 
 
-_GROUPS = Query(
-    _Group,
-    f"""
+def _make_groups_query(bar_ms: int, point_ms: int) -> Query[_Group]:
+    sql = f"""
     WITH histogram AS (
-        SELECT ({_DECIDED_MS}) div :bar_ms * :bar_ms AS bar, {_OUTCOME} AS outcome,
-            {_MEASURED_MS} div :point_ms * :point_ms AS point, latency_ms, count(*) AS transactions
+        SELECT ({_DECIDED_MS}) div {bar_ms} * {bar_ms} AS bar, {_OUTCOME} AS outcome,
+            {_MEASURED_MS} div {point_ms} * {point_ms} AS point, latency_ms, count(*) AS transactions
         FROM {times.WITH_LATENCY} GROUP BY 1, 2, 3, 4
     ), keyed AS (
         SELECT stack(4, 'bar', bar, outcome, NULL, 'point', point, NULL, NULL, 'all', NULL, NULL, NULL,
@@ -88,9 +87,8 @@ _GROUPS = Query(
     SELECT kind, start_ms, outcome, sum(transactions) AS transactions, min(latency_ms) AS shortest_ms,
         max(latency_ms) AS longest_ms, percentile(latency_ms, {times.FRACTIONS}, transactions) AS latencies_ms
     FROM keyed WHERE if(kind = 'bar', start_ms, latency_ms) IS NOT NULL GROUP BY kind, start_ms, outcome, bin
-    """,
-    needs=("transaction",),
-)
+    """
+    return Query(_Group, sql, needs=("transaction",))
 
 
 class _Stretch(NamedTuple):
@@ -102,12 +100,11 @@ class _Stretch(NamedTuple):
     change: int
 
 
-_OPEN = Query(
-    _Stretch,
-    f"""
+def _make_open_query(stretch_ms: int) -> Query[_Stretch]:
+    sql = f"""
     WITH event AS (
-        SELECT time_ms div :stretch_ms AS stretch, time_ms, change
-        FROM (SELECT stack(2, {times.BEGIN_MS}, 1, {times.END_MS}, -1) AS (time_ms, change) FROM {{transaction}})
+        SELECT time_ms div {stretch_ms} AS stretch, time_ms, change
+        FROM (SELECT {times.STEPS} FROM {{transaction}})
         WHERE time_ms IS NOT NULL
     ), with_level AS (
         -- Within one millisecond the ends come first.
@@ -116,9 +113,8 @@ _OPEN = Query(
     )
     SELECT max_by(time_ms, level) AS peak_ms, max(level) AS peak, max(time_ms) AS last_ms, sum(change) AS change
     FROM with_level GROUP BY stretch
-    """,
-    needs=("transaction",),
-)
+    """
+    return Query(_Stretch, sql, needs=("transaction",))
 
 
 def measure_transactions(select: Select) -> figures.Transactions:
@@ -127,7 +123,8 @@ def measure_transactions(select: Select) -> figures.Transactions:
     bar_ms = choose_bucket_ms(_measure_span(row.decided_ms for row in totals))
     point_ms = choose_bucket_ms(_measure_span(row.measured_ms for row in totals))
     stretch_ms = _measure_span(row.open_ms for row in totals) // _STRETCHES + 1
-    groups = list(select(_GROUPS, bar_ms=bar_ms, point_ms=point_ms))
+    groups = list(select(_make_groups_query(bar_ms, point_ms)))
+    stretches = select(_make_open_query(stretch_ms))
     return figures.Transactions(
         versions=[figures.Version(row.transaction_version, row.transactions) for row in totals],
         longest_timeout_ms=max(filter(None, (row.timeout_ms for row in totals)), default=None),
@@ -153,7 +150,7 @@ def measure_transactions(select: Select) -> figures.Transactions:
             for row in groups
             if row.kind == "bin"
         ),
-        open_line=figures.thin_points(list(_trace_open(select(_OPEN, stretch_ms=stretch_ms)))),
+        open_line=figures.thin_points(list(_trace_open(stretches))),
     )
 
 

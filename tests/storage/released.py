@@ -9,7 +9,12 @@ from __future__ import annotations
 import json
 import tarfile
 from pathlib import Path
+from unittest import mock
 
+import pytest
+
+from pipeline.model.errors import UnsupportedEnvironment
+from pipeline.spark import session
 from pipeline.storage import store
 
 RELEASES = ["9a8810f", "afb2346"]
@@ -21,6 +26,11 @@ def unpack(folder: Path, release: str = RELEASES[0]) -> str:
     with tarfile.open(Path(__file__).with_name(f"output-{release}.tar.xz")) as archive:
         archive.extractall(folder, filter="data")
     return str(folder / "audit-output")
+
+
+def refuse_spark(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lets `report` and `gate` fail to start Spark, with which they would compute the figures that these runs lack."""
+    monkeypatch.setattr(session, "build", mock.Mock(side_effect=UnsupportedEnvironment("no Java")))
 
 
 def upload(folder: Path, address: str) -> None:

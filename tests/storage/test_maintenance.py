@@ -21,7 +21,7 @@ from schemas.codes import TXN_TOPIC
 from schemas.table import Table
 from tests import stored_output
 from tests.recordings import recording
-from tests.storage.released import unpack
+from tests.storage.released import refuse_spark, unpack
 from tests.unit.inputs.test_exports import SCHEMA, exported
 
 RUN = "tuesday"
@@ -47,7 +47,8 @@ def render(output: str) -> list[str]:
     return Path(output, "runs", RUN, "report.html").read_text().splitlines()
 
 
-def test_optimize_and_vacuum_change_nothing(tmp_path: Path) -> None:
+def test_optimize_and_vacuum_change_nothing(tmp_path: Path, monkeypatch) -> None:
+    refuse_spark(monkeypatch)
     output = unpack(tmp_path)
     rows = [read_rows(table, output) for table in TABLES]
     counts, page = build_profile(output, RUN), render(output)

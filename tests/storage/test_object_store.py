@@ -73,7 +73,10 @@ def run_audit(output: str, *options: str, killed_at: str = "") -> subprocess.Com
     return run_module("tests.reliability.one_run", killed_at, "--run-id", "thursday", *arguments)
 
 
-def test_commands_work_on_a_stored_output(output: str, tmp_path: Path, capsys: Capture) -> None:
+def test_commands_work_on_a_stored_output(
+    output: str, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    released.refuse_spark(monkeypatch)
     released.upload(tmp_path, output)
     finding_id = next(iter(released.read_statuses(output, "wednesday")))
     local = str(tmp_path / "audit-output")

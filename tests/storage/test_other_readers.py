@@ -1,6 +1,7 @@
 """Every documented table is a Delta table that `deltalake` and `delta-spark` read without this package."""
 
 import re
+import shutil
 from pathlib import Path
 
 import pyarrow as pa
@@ -112,5 +113,6 @@ def test_one_call_registers_the_tables_in_a_catalog(spark, output, tmp_path):
         catalog.register_tables(spark, str(tmp_path), "audit")
     for table in TABLES:
         stored.replace_rows([], stored.get_physical_table(table), str(tmp_path), "night")
+    shutil.rmtree(stored.locate(gold.FIGURE, str(tmp_path)))  # Earlier versions did not write it.
     with pytest.raises(UsageError, match="use another schema"):
         catalog.register_tables(spark, str(tmp_path), "audit")

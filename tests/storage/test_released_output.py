@@ -8,7 +8,6 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
-from unittest import mock
 
 import pytest
 from deltalake import DeltaTable
@@ -16,7 +15,6 @@ from pyspark.sql import SparkSession
 
 from jobs import cli
 from pipeline import catalog
-from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.report.figures.facts import NO_FIGURES
 from pipeline.run import rejudge
 from pipeline.spark import session
@@ -24,7 +22,14 @@ from pipeline.storage import stored
 from schemas import bronze, gold, silver
 from tests.recordings import recording
 from tests.spark.audits import run_audit
-from tests.storage.released import RELEASES, RUNS, predict_next_night, read_statuses, unpack
+from tests.storage.released import (
+    RELEASES,
+    RUNS,
+    predict_next_night,
+    read_statuses,
+    refuse_spark,
+    unpack,
+)
 
 
 @pytest.fixture(params=RELEASES)
@@ -52,7 +57,7 @@ def test_show_finds_every_finding(output: str, capsys: pytest.CaptureFixture[str
 def test_without_spark_report_and_gate_give_the_same_answer(
     output: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "build", mock.Mock(side_effect=UnsupportedEnvironment("no Java")))
+    refuse_spark(monkeypatch)
     folder, statuses = Path(output, "runs", "tuesday"), read_statuses(output, "tuesday")
     before = json.loads((folder / "summary.json").read_text())
     shutil.rmtree(folder)
@@ -60,7 +65,7 @@ def test_without_spark_report_and_gate_give_the_same_answer(
     page = (folder / "report.html").read_text()
     assert "h-topic-3" in page
     assert NO_FIGURES in page
-    assert 'class="answer good"' not in page
+    assert page.count(f"cannot tell</span></td><td>{NO_FIGURES}") == 9
     assert "no Java" in (folder / "figures.log").read_text()
     assert cli.run(["gate", "--output", output, "--run-id", "tuesday"]) == 1
     after = json.loads((folder / "summary.json").read_text())
