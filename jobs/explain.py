@@ -1,10 +1,10 @@
-"""`explain NAME` prints the page of a detector or of a client's error. It imports no detector, so it starts fast."""
+"""`explain NAME` prints the page of a detector or of a client's error."""
 
 from __future__ import annotations
 
 import textwrap
 
-from pipeline.model.detector_pages import CLASSES, PAGES
+from pipeline.detect.pages import CLASSES, PAGES
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.report import client_errors
@@ -29,7 +29,9 @@ def run(name: str | None) -> int:
         _print_page(PAGES[word])
     elif classes:
         for code, entry in classes:
-            _print_page(f"{code}/{label} ({entry.severity}; {entry.certainty}): {entry.meaning}")
+            _print_page(
+                f"{code}/{label} ({entry.format_severities()}; {entry.certainty}): {entry.meaning}"
+            )
             _print_page(PAGES[code])
     elif errors := client_errors.find_errors(name):
         for error in errors:

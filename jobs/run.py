@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from jobs import explain, lock, self_check
 from jobs.progress import StageCallback, show_progress
-from pipeline.model.detector_pages import describe_unknown_class
+from pipeline.detect.pages import describe_unknown_class
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import CONF
 from pipeline.model.text import sanitise

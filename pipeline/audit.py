@@ -16,6 +16,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.coverage.fetched_copies import list_notes
 from pipeline.detect import DETECTORS
+from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.policy import suppress
 from pipeline.gate.records.formats import load_decoder
 from pipeline.gate.records.measure import measure_records
@@ -57,6 +58,9 @@ from schemas.codes import INTERNAL_TOPICS
 from schemas.table import Table
 
 __all__ = ["VERSION", "AuditResult", "run"]
+
+_QUERIES_AT_ONCE = 6
+"""Spark plans some queries while it runs the tasks of others."""
 
 
 class Progress(Protocol):
@@ -170,10 +174,10 @@ def _detect_and_judge(
 
     begin_stage("detecting")
     unmet_needs = coverage.find_unmet_needs(facts)
-    with ThreadPoolExecutor(2) as pool:
+    with ThreadPoolExecutor(_QUERIES_AT_ONCE) as pool:
         writing = pool.submit(metrics.write_metrics, current_run)
         drawing = pool.submit(write_figures, current_run)
-        detected = finding_rows.detect(facts, unmet_needs)
+        detected = finding_rows.detect(facts, unmet_needs, pool.map)
         writing.result()
         drawing.result()
     findings = finding_rows.assign_statuses(
@@ -193,6 +197,7 @@ def _detect_and_judge(
 
     begin_stage("judging")
     summary = _collect_summary_facts(current_run, unmet_needs, earlier_runs)
+    summary["duplicate_keys"] = count_duplicate_keys(current_run.select)
     summary |= redaction_facts | measure_records(current_run)
     retained_ids = expiry.list_retained_runs(config.output, current_run.run_id, config.keep_runs)
     retained_runs = [row for row in earlier_runs if row["run_id"] in retained_ids]

@@ -48,6 +48,12 @@ FINDING = Table(
         Column("advice", "string", "What to do, with the command where there is a safe one."),
         Column("refuted_by", "string", "What evidence would prove this finding wrong."),
         Column("evidence", EVIDENCE_TYPE, "Where it stands in the files."),
+        Column(
+            "advice_steps",
+            "array<struct<instruction:string,command:string>>",
+            "`advice` in its order: words, and the command after them if there is one. The words say when it is safe.",
+            True,
+        ),
     ),
     ("run_id", "finding_id"),
 )

@@ -1,32 +1,44 @@
 """What all tests share: one Spark session, made when the first test asks for it."""
 
-from __future__ import annotations
-
 import os
 import sys
-from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
-if TYPE_CHECKING:
-    from pyspark.sql import SparkSession
+from tests import together
 
 os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
 
+_USE_SPARK = (
+    "tests.harness",
+    "tests.producer_history",
+    "tests.unit.detect.handmade",
+    "tests.unit.detect.small",
+)
+
 
 @pytest.fixture(scope="session")
-def spark(tmp_path_factory: pytest.TempPathFactory) -> SparkSession:
-    """The session of all Spark tests: one shuffle partition, no adaptive execution."""
-    from pipeline.spark import session
+def spark():
+    return together.get_spark()
 
-    options = []
-    for setting in (
-        "spark.sql.shuffle.partitions=1",
-        "spark.sql.adaptive.enabled=false",
-        "spark.databricks.delta.snapshotPartitions=1",
-    ):
-        options += ["--conf", setting]
-    log: Path = tmp_path_factory.mktemp("spark") / "spark.log"
-    return session.build(options=options, log=log)
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """Marks the tests of each module that imports the harness or something built on it."""
+    for item in items:
+        imported = (
+            getattr(value, "__module__", None) or getattr(value, "__name__", None)
+            for value in vars(item.module).values()
+        )
+        if any(name in _USE_SPARK for name in imported):
+            item.add_marker("spark")
+            item.add_marker("together")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem):
+    if not together.can_run_together(pyfuncitem):
+        return None
+    together.run_test(pyfuncitem)
+    return True

@@ -1,13 +1,12 @@
-"""An audit without a JVM: the product's own tasks and detectors, with tables in memory in place of Spark and Delta.
+"""An audit in stages, so that many share one Spark run (`tests.together`). It holds no rule.
 
-It holds no rule. `tests/spark/test_audit_recordings.py` checks that it gives the rows and findings of a real audit.
+The functions that Spark's tasks call, which decode and replay, are called directly. Every query and every window
+function runs in Spark. `tests/spark/test_audit_recordings.py` checks that this gives what a whole audit stores.
 """
 
 import json
-import sys
+from dataclasses import dataclass
 from functools import cached_property
-from types import SimpleNamespace
-from unittest import mock
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -19,15 +18,25 @@ from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
-from pipeline.silver import arrow_shuffle, build, cluster_tables, content_repeats, sequence_events
+from pipeline.silver import (
+    arrow_shuffle,
+    build,
+    cluster_tables,
+    content_repeats,
+    replica_comparison,
+    sequence_events,
+)
 from pipeline.silver.facts import Facts
-from pipeline.storage import stored
-from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage import queries, stored
+from pipeline.storage.arrow import build_arrow_schema, to_arrow
+from pipeline.storage.derived_columns import derive_columns
+from pipeline.storage.tables import make_local_frame
 from schemas import bronze, cluster, silver
+from tests.together import Asker, get_spark
 
 
 def find(root, config=None):
-    """Returns the findings of a first audit of a tree of log directories."""
+    """Returns the findings of a first audit of a tree of log directories, as rows of `gold.finding`."""
     return read(root, config).findings
 
 
@@ -41,71 +50,137 @@ def find_faults(root, config=None):
 
 def read(root, config=None):
     """Decodes a tree of log directories. It is replayed when a silver table is first asked for."""
+    return prepare(*decode(root), config)
+
+
+def decode(root):
+    """The part of `read` that opens files. It never waits for Spark, so a test may patch something around it."""
     planned, tables = build_plan([str(root)]), Tables()
 
-    def decode(spark, planned, output, run_id, whole, *_):
+    def read_files(whole):
         tasks = list_tasks(planned, whole=whole)
         tables.put(bronze.ENTRY, (batch for task in tasks for batch in read_task(task)))
         return tables.parse("scan"), tables.parse("unreadable")
 
-    spark = SimpleNamespace(conf={"spark.default.parallelism": "1"})
-    with mock.patch.object(ingest, "_decode", decode), tables.replace_storage():
-        ingested = ingest.ingest(spark, planned, "", "")
-        tables.run = build.prepare_run(spark, planned, ingested, config or Config(), "", None)
-        return Audit(**vars(tables.run.to_facts()))
+    return planned, ingest.read_segments(planned, read_files), tables
 
 
-class Tables(dict):
-    """Name of a logical table -> its rows."""
+def prepare(planned, ingested, tables, config=None):
+    tables.run = build.prepare_run(
+        get_spark(),
+        planned,
+        ingested,
+        config or Config(),
+        "",
+        tables.select,
+        list_readers=tables.divide,
+    )
+    return Audit(**vars(tables.run.to_facts()), tables=tables)
 
-    run = None
 
-    def __missing__(self, name):
-        (table,) = (
-            stored.MADE_TOGETHER.get(table, table) for table in silver.TABLES if table.name == name
+class Tables(Asker):
+    """The rows of one audit's tables, by name."""
+
+    def __init__(self):
+        super().__init__()
+        self.run, self.rows, self._answers = None, {}, {}
+
+    def __getitem__(self, name):
+        if name not in self.rows:
+            self._build(queries.TABLES[name])
+        return self.rows[name]
+
+    def _build(self, table):
+        run = self.run
+        if table is silver.SEQUENCE_EVENT:
+            is_regular = pc.all(
+                self["partition_txn"]["last_irregular_offset"].is_null(), min_count=0
+            ).as_py()
+            overlaps = sequence_events.OVERLAPS, list(run.ingested.keep_from.items())
+            names = ("batch", "partition_txn", "replica")
+            self._derive(
+                table,
+                not is_regular,
+                sequence_events.derive_sequence_event,
+                names,
+                overlaps=overlaps,
+            )
+        elif table is silver.REPLICA_COMPARISON:
+            pairs = replica_comparison.find_unequal(run.facts, self.select)
+            derive, names = (
+                replica_comparison.derive_replica_comparison,
+                ("batch", "txn_state", "offset_commit"),
+            )
+            self._derive(table, pairs, derive, names, pairs=(replica_comparison.PAIRS, pairs))
+        elif table is silver.REPLICA or table in cluster.TABLES:
+            is_replica = table is silver.REPLICA
+            rows = (
+                build.list_replica_rows(run)
+                if is_replica
+                else cluster_tables.list_rows(run.plan, table)
+            )
+            self.rows[table.name] = to_arrow(rows, build_arrow_schema(table))
+        elif table is silver.CONTENT_REPEAT:
+            self.put(table, _compare_contents(run, self))
+        else:
+            table = stored.MADE_TOGETHER.get(table, table)
+            if table is silver.PARTITION_HISTORY:
+                self["owner"]
+            self.put(table, self.run_job(build.PLANNERS[table](run)))
+
+    def _derive(self, table, has_rows, derive, names, **inputs):
+        def run(views, rows):
+            frames = {name: get_spark().table(view) for name, view in views.items()}
+            frames |= {
+                name: make_local_frame(get_spark(), rows[name], ddl)
+                for name, (ddl, _) in inputs.items()
+            }
+            return derive(**frames).select(*table.names).toArrow()
+
+        self.put_rows(
+            table, self.ask((derive,), names, inputs, run).to_pylist() if has_rows else ()
         )
-        with self.replace_storage():
-            if table is silver.SEQUENCE_EVENT:
-                facts = self.run.to_facts()
-                batches = sequence_events.read_batches(facts, sys.maxsize)
-                self.put_rows(table, sequence_events.find_in_driver(facts, batches))
-            elif table in cluster.TABLES:
-                rows = cluster_tables.list_rows(self.run.plan, table)
-                self.put_rows(table, (dict(zip(table.names, row)) for row in rows))
-            elif table is silver.CONTENT_REPEAT:
-                self.put(table, _compare_contents(self.run, self))
-            else:
-                self.put(table, self.run_job(build.PLANNERS[table](self.run)))
-        return self[name]
 
-    def replace_storage(self):
-        """Inside the block, the product reads these tables."""
-        return mock.patch.object(stored, "list_share_readers", self.divide)
+    def select(self, query, /, **arguments):
+        """Does what `RunQueries.select` does."""
+        arguments = queries.freeze_arguments(query, arguments)
+        if queries.lacks_rows(query, arguments, lambda table: len(self[table.name]) > 0):
+            return iter(())
+        key = query, *sorted(arguments.items())
+        if key not in self._answers:
+            values = {name: value for name, value in arguments.items() if name not in query.inputs}
+            self._answers[key] = self.ask(
+                (query, *sorted(values.items())),
+                sorted(query.table_names),
+                {name: (ddl, arguments[name]) for name, ddl in query.inputs.items()},
+                lambda views, inputs: queries.fetch_rows(
+                    get_spark(), query, views, values | inputs
+                ),
+                is_shared=not {"copy", "replica_id"}.isdisjoint(query.columns),
+            )
+        return queries.iterate_rows(query, self._answers[key])
 
     def put(self, table, batches):
         rows = pa.Table.from_batches(batches, build_arrow_schema(table)).combine_chunks()
-        self[table.name] = rows
+        self.rows[table.name] = rows
         for kind, columns in table.parts:
-            self[kind] = rows.select(columns).filter(pc.equal(rows["kind"], kind))
+            part = rows.select(columns).filter(pc.equal(rows["kind"], kind))
+            self.rows[kind] = derive_columns(part, kind, part.schema) if len(part) else part
 
     def put_rows(self, table, rows):
-        self[table.name] = pa.Table.from_pylist(list(rows), build_arrow_schema(table))
+        self.rows[table.name] = pa.Table.from_pylist(list(rows), build_arrow_schema(table))
 
-    def read(self, table, output="", run_id="", columns=(), only=None, where=None):
-        only = only or {}
-        rows = self[table.name].select(list(dict.fromkeys([*columns, *only])))
-        for name, values in only.items():
+    def read(self, table, columns, only=None):
+        rows = self[table.name]
+        for name, values in (only or {}).items():
             rows = rows.filter(pc.is_in(rows[name], pa.array(list(values), rows[name].type)))
-        rows = rows if where is None else rows.filter(where)
-        return [rows.select(list(columns))] if len(rows) else []
+        return rows.select(list(columns))
 
-    def divide(self, *arguments, **keywords):
+    def divide(self, table, columns):
         """Returns two shares out of order and an empty one, so that every test also checks how results are merged."""
-        return [
-            ([share] if len(share) else []).__iter__
-            for rows in self.read(*arguments, **keywords)
-            for share in (rows[len(rows) // 2 :], rows[:0], rows[: len(rows) // 2])
-        ]
+        rows = self.read(table, columns)
+        shares = (rows[len(rows) // 2 :], rows[:0], rows[: len(rows) // 2])
+        return [([share] if len(share) else []).__iter__ for share in shares]
 
     def parse(self, kind):
         rows = self[kind].select(["segment_id", "replica_id", "detail"]).to_pylist()
@@ -116,11 +191,11 @@ class Tables(dict):
         ]
 
     def run_job(self, job):
-        """Does in memory what `arrow_shuffle.shuffle` does in Spark."""
+        """Hands each task its packs, as `arrow_shuffle.shuffle` has Spark do."""
         packs = [[] for _ in job.shares]
         for source in job.sources if job.shares else ():
-            for piece in self.read(source.table, columns=source.columns, only=source.only):
-                for number, pack in arrow_shuffle.split_into_packs(source.route(piece)):
+            if len(rows := self.read(source.table, source.columns, source.only)):
+                for number, pack in arrow_shuffle.split_into_packs(source.route(rows)):
                     packs[number].append(pack)
         for share, share_packs in zip(job.shares, packs, strict=True):
             share_packs.sort(key=lambda pack: (pack.place, pack.first_offset))
@@ -128,11 +203,14 @@ class Tables(dict):
 
 
 def _rows_of(table):
-    return property(lambda audit: audit.read_in_order(table))
+    return property(lambda audit: audit.read_rows(table))
 
 
+@dataclass(frozen=True)
 class Audit(Facts):
     """The facts of a run, with its findings, and with whole tables as lists of rows."""
+
+    tables: Tables
 
     states = _rows_of(bronze.TXN_STATE)
     commits = _rows_of(bronze.OFFSET_COMMIT)
@@ -148,14 +226,13 @@ class Audit(Facts):
             findings.detect(self, coverage_report.find_unmet_needs(self)), [], None
         )
 
-    def read_in_order(self, table, columns=()):
-        """Returns all rows in the order in which they were written. `Tables.divide` reverses the shares."""
-        readers = reversed(self.list_readers(table, columns=columns or table.names))
-        return [row for read in readers for piece in read() for row in piece.to_pylist()]
+    def read_rows(self, table, columns=(), **only):
+        """Returns the rows with some values, in the order in which they were made."""
+        return self.tables.read(table, columns or table.names, only).to_pylist()
 
     def read_details(self, table, column, value):
         """Returns the rows with a certain text in one column, of a table that is stored as JSON."""
-        details = [json.loads(row["detail"]) for row in self.read_in_order(table, ["detail"])]
+        details = [json.loads(row["detail"]) for row in self.read_rows(table, ["detail"])]
         return [row for row in details if row[column] == value]
 
     def list_replayed(self, topic):

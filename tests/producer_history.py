@@ -1,20 +1,39 @@
-"""Runs the product's producer history on the batches of one replica, without a JVM."""
+"""Runs the product's producer history on the batches of one replica."""
 
 from collections import namedtuple
 from functools import cached_property
+from operator import itemgetter
 
 import pyarrow as pa
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import partitions, sequence_events
+from pipeline.silver import history, partitions, sequence_events
 from pipeline.silver.arrow_shuffle import Pack
-from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.arrow import build_arrow_schema, parse_ddl
+from pipeline.storage.tables import make_local_frame
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze
 from tests.builders import ABORT
+from tests.together import Asker, get_spark
 
 PartitionTransaction = namedtuple("PartitionTransaction", partitions.NO_PARTITION_TXNS)
 _SCHEMA = pa.schema([build_arrow_schema(bronze.BATCH).field(name) for name in INPUT])
+
+
+_BATCHES = (
+    "replica_id bigint, history_start_offset bigint, is_offsets boolean, "
+    + bronze.BATCH._replace(
+        columns=tuple(
+            column for column in bronze.BATCH.columns if column.name in history.BATCH_COLUMNS
+        )
+    ).ddl()
+)
+
+
+def _find_steps(views, inputs):
+    return sequence_events.find_steps(
+        make_local_frame(get_spark(), inputs["batches"], _BATCHES)
+    ).toArrow()
 
 
 def pack(batches):
@@ -48,9 +67,12 @@ class History:
 
     @cached_property
     def events(self):
-        return sequence_events.query_sqlite(
-            batch._asdict() | self.replica | {"replica_id": 0} for batch in self.batches
-        )
+        get_row = itemgetter(*parse_ddl(_BATCHES).names)
+        rows = [
+            get_row(batch._asdict() | self.replica | {"replica_id": 0}) for batch in self.batches
+        ]
+        events = Asker().ask((_find_steps,), (), {"batches": (_BATCHES, rows)}, _find_steps)
+        return events.sort_by("offset").to_pylist()
 
     @cached_property
     def open_offsets(self):

@@ -146,6 +146,7 @@ def summary(**changed: Any) -> Row:
                  "max_copy_age_ms": None, "failing": 0},
         "counts": {"by_severity": {}, "by_certainty": {}, "by_class": {}, "by_status": {}},
         "could_not_judge": [],
+        "duplicate_keys": {"bronze.batch": 0, "silver.owner": 0, "gold.finding": 0},
         "detectors": {detector.code: "judged" for detector in DETECTORS},
         "coverage": {
             "brokers": [1], "copies": 1, "partitions": 3, "replicas": 3, "segments": 3, "bytes": 600,

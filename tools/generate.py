@@ -10,7 +10,7 @@ import re
 from pathlib import Path
 
 from jobs import explain
-from pipeline.model.detector_pages import CLASSES, PAGES
+from pipeline.detect.pages import CLASSES, PAGES
 from pipeline.report import client_errors
 from schemas import bronze, gold, silver
 from schemas.table import Table
@@ -103,7 +103,8 @@ def render_detector_page(code: str, text: str) -> str:
         lines += [f"## {name}", "", parts[name], ""]
     lines += ["## Classes", "", "| class | severity | certainty | meaning |", "|---|---|---|---|"]
     lines += [
-        f"| `{finding_class.name}` | {finding_class.severity} | {finding_class.certainty} | {finding_class.meaning} |"
+        f"| `{finding_class.name}` | {finding_class.format_severities()} | {finding_class.certainty} | "
+        f"{finding_class.meaning} |"
         for finding_class in CLASSES[code]
     ]
     lines += ["", "## Fixed in", "", parts["Fixed in"], ""]

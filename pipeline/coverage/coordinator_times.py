@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from functools import partial
 
 import numpy as np
 import pyarrow as pa
@@ -15,7 +14,7 @@ from pipeline.replay.coordinator.activity import (
     find_needed_records,
     measure_activity,
 )
-from pipeline.storage import stored
+from pipeline.storage import stored, workers
 from pipeline.wire.arrays import Array
 from schemas import bronze
 
@@ -23,7 +22,7 @@ _APPEND = ["replica_id", "partition_leader_epoch", "base_offset", "max_timestamp
 
 
 def read_coordinator_times(
-    output: str, run_id: str, starts: Mapping[int, int]
+    list_readers: stored.ListReaders, starts: Mapping[int, int]
 ) -> tuple[dict[int, dict[int, CoordinatorActivity]], dict[int, int | None], int]:
     """Reads the append times of `__transaction_state`.
 
@@ -35,8 +34,8 @@ def read_coordinator_times(
         the longest transaction timeout, or 0. All times are in ms.
     """
     columns = [*_APPEND, "txn_timeout_ms"]
-    reduce = partial(_reduce_records, starts)
-    shares = stored.aggregate(reduce, bronze.TXN_STATE, output, run_id, columns)
+    readers = list_readers(bronze.TXN_STATE, columns)
+    shares = workers.run_tasks(lambda read: _reduce_records(starts, read()), readers)
     pieces = [piece for piece in shares if piece is not None]
     if not pieces:
         return {}, {}, 0

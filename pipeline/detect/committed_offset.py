@@ -24,47 +24,76 @@ Refuted by: A tombstone between the two commits that is not in the copy.
 
 from __future__ import annotations
 
-from bisect import bisect
 from collections import defaultdict
 from collections.abc import Iterator
-from functools import partial
-from operator import itemgetter
-
-import pyarrow as pa
-import pyarrow.compute as pc
-from pyarrow.compute import field
+from dataclasses import replace
+from typing import NamedTuple
 
 from pipeline.detect.common.detector import Cause, Detector, Ending, Need
-from pipeline.detect.common.finding import Finding, cite_offsets, describe, pick, pick_commit
 from pipeline.detect.common.open_transactions import (
     HANGING,
-    add_deadlines,
-    advise_deciding,
+    Outlook,
     contains_offset,
+    list_outlooks,
     rate_open_transaction,
 )
-from pipeline.silver.facts import Facts, Row, select_details
-from pipeline.silver.joins import Query
-from schemas import bronze, silver
-from schemas.codes import OFFSETS_TOPIC
+from pipeline.detect.common.rows import (
+    UNUSUAL_COMMITS,
+    UNUSUAL_TXNS,
+    CommittedOffset,
+)
+from pipeline.model.advice import Advice, format_option, make_command
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    CRITICAL,
+    INFO,
+    MAJOR,
+    MINOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query
+from pipeline.model.text import (
+    format_value,
+    plural,
+)
+from pipeline.silver.facts import Facts
+from schemas import silver
+from schemas.codes import (
+    OFFSETS_TOPIC,
+)
 
 CODE = "committed_offset"
-CLASSES = {
-    ("minor, or info", "proven"): {
-        "regressed": "a commit below the one it replaces; info when it is a plain one"
-    },
-    ("critical, or info", "proven"): {
-        "blocked": "offsets wait for the end of a transaction; info while that is legally open"
-    },
-    ("info", "proven"): {"mixed": "plain and transactional commits take turns"},
-    ("minor", "proven"): {"beyond_end": "committed past the end of every replica"},
-    ("major", "consistent_with"): {
-        "no_group": "the group was deleted while its commit waited for the marker: the broker has no offset"
-    },
-    ("info", "consistent_with"): {
-        "deleted_at_join": "an old offset was deleted just as the group got members again"
-    },
-}
+CLASSES = (
+    FindingClass(
+        "regressed",
+        (MINOR, INFO),
+        PROVEN,
+        "a commit below the one it replaces; info when it is a plain one",
+    ),
+    FindingClass(
+        "blocked",
+        (CRITICAL, INFO),
+        PROVEN,
+        "offsets wait for the end of a transaction; info while that is legally open",
+    ),
+    FindingClass("mixed", (INFO,), PROVEN, "plain and transactional commits take turns"),
+    FindingClass("beyond_end", (MINOR,), PROVEN, "committed past the end of every replica"),
+    FindingClass(
+        "no_group",
+        (MAJOR,),
+        CONSISTENT_WITH,
+        "the group was deleted while its commit waited for the marker: the broker has no offset",
+    ),
+    FindingClass(
+        "deleted_at_join",
+        (INFO,),
+        CONSISTENT_WITH,
+        "an old offset was deleted just as the group got members again",
+    ),
+)
 FIXED_IN = {
     "no_group": "KAFKA-19163 in 4.0.1, 4.1.0 (the new group coordinator)",
     "deleted_at_join": "KAFKA-13636 in 2.8.2, 3.0.1, 3.1.1, 3.2.0 (brokers from 2.4 on)",
@@ -75,250 +104,271 @@ _LEGAL = (
     "Nothing yet: the transaction is not known to have passed its timeout. Its coordinator ends it at its timeout "
     "(transaction.timeout.ms); audit a later copy."
 )
-_KEY = ["copy", "group_id", "topic", "partition"]
-_GENERATION = ("base_offset", "member_count", "generation_or_epoch", "max_timestamp_ms")
 _RETENTION_MS = 86_400_000
 """The shortest default that `offsets.retention.minutes` ever had."""
 _REBALANCE_MS = 300_000
 """The default of `max.poll.interval.ms`, which limits a rebalance."""
 
 
+class _GroupPartition(NamedTuple):
+    """The history of one group's offset for one partition. A turn changes between plain and transactional commits."""
+
+    copy: int
+    group_id: str
+    topic: str
+    partition: int
+    offsets_partition: int
+    turn_count: int
+    first_turn_offset: int | None
+    last_record_offset: int
+    committed_offset: int | None
+    log_end_offset: int | None
+    is_beyond_end: bool | None
+    has_tombstone: bool
+
+
+_NOTABLE_HISTORIES = Query(
+    _GroupPartition,
+    """
+    WITH history AS (
+        SELECT copy, group_id, topic, partition, max_by(offsets_partition, record_offset) AS offsets_partition,
+            count_if(is_turn) AS turn_count, min(if(is_turn, record_offset, NULL)) AS first_turn_offset,
+            max(record_offset) AS last_record_offset, max_by(committed_offset, record_offset) AS committed_offset,
+            bool_or(outcome = 'deleted' AND previous_record_offset IS NOT NULL) AS has_tombstone
+        FROM (
+            SELECT *, outcome = 'materialised' AND is_transactional <> previous_is_transactional AS is_turn
+            FROM {committed_offset} WHERE outcome IN ('materialised', 'deleted', 'no_group')
+        )
+        GROUP BY copy, group_id, topic, partition
+    )
+    SELECT * FROM (
+        SELECT *, committed_offset > log_end_offset AS is_beyond_end
+        FROM history LEFT JOIN {log_ends} USING (copy, topic, partition)
+    )
+    WHERE turn_count > 0 OR is_beyond_end OR has_tombstone""",
+    needs=("committed_offset",),
+    inputs={"log_ends": "copy int, topic string, partition int, log_end_offset bigint"},
+)
+
+_DELETED_AT_JOIN = Query(
+    CommittedOffset,
+    f"""
+    WITH generation AS (
+        SELECT /*+ BROADCAST(log) */ copy, partition AS offsets_partition, group_id, base_offset, member_count,
+            generation_or_epoch, max_timestamp_ms,
+            lead(struct(base_offset, member_count, generation_or_epoch, max_timestamp_ms))
+                OVER (PARTITION BY replica_id, group_id ORDER BY base_offset) AS next
+        FROM {{group_metadata}} JOIN {{replica}} AS log USING (replica_id)
+        WHERE is_replayed AND protocol_type = 'consumer'
+            AND member_count IS NOT NULL AND generation_or_epoch IS NOT NULL AND max_timestamp_ms IS NOT NULL
+    ), at_join AS (
+        SELECT tombstone.*
+        FROM {{committed_offset}} AS tombstone JOIN generation USING (copy, offsets_partition, group_id)
+        WHERE outcome = 'deleted' AND record_offset BETWEEN base_offset AND next.base_offset
+            AND member_count = 0 AND next.member_count > 0
+            -- A group that was deleted as a whole counts its generations from 1 again.
+            AND next.generation_or_epoch > generation_or_epoch
+            AND try_subtract(append_ms, max_timestamp_ms) < {_RETENTION_MS}
+            AND try_subtract(next.max_timestamp_ms, append_ms) <= {_REBALANCE_MS}
+    )
+    SELECT /*+ BROADCAST(at_join) */ at_join.*
+    FROM at_join JOIN {{committed_offset}} AS deleted USING (copy, offsets_partition)
+    WHERE deleted.record_offset = at_join.previous_record_offset
+        AND try_subtract(at_join.append_ms, deleted.commit_timestamp_ms) >= {_RETENTION_MS}""",
+    needs=("committed_offset", "group_metadata"),
+)
+"""The tombstones of old offsets between an empty generation of a classic group and its next one.
+
+While the first member joined, `GroupMetadata.removeExpiredOffsets` took all topics for unsubscribed.
+"""
+
+
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each record; for `mixed`, one for each group and partition."""
-    open_rows = [
-        row
-        for row in facts.unusual_transactions
-        if row["topic"] == OFFSETS_TOPIC and row["is_open"]
+    open_txns = [
+        txn for txn in facts.select(UNUSUAL_TXNS) if txn.topic == OFFSETS_TOPIC and txn.is_open
     ]
-    open_transactions = {
-        (row["copy"], row["partition"], row["producer_id"]): row
-        for row in add_deadlines(facts, open_rows)
+    outlooks: dict[tuple[int, int, int | None], Outlook] = {
+        (outlook.txn.copy, outlook.txn.partition, outlook.txn.producer_id): outlook
+        for outlook in list_outlooks(facts, open_txns)
     }
-    is_lower = field("committed_offset") < field("previous_committed_offset")
-    is_unusual = field("outcome").isin(["pending", "no_group"]) | (
-        (field("outcome") == "materialised") & is_lower
-    )
-    for row in facts.read_rows(silver.COMMITTED_OFFSET, where=is_unusual):
-        if row["outcome"] == "pending":
-            key = (row["copy"], row["offsets_partition"], row["producer_id"])
-            yield describe_blocked(row, open_transactions.get(key, {}))
-        elif row["outcome"] == "no_group":
-            yield _describe_no_group(row)
-        else:
-            yield _describe_regressed(row)
-    yield from _find_deleted_at_join(facts)
-    yield from _find_mixed(facts)
-    yield from _find_beyond_end(facts)
-
-
-def _describe_no_group(row: Row) -> Finding:
-    return describe(
-        row,
-        label="no_group",
-        title="{group_id} has no committed offset for {topic}-{partition}: the group was deleted too early",
-        explanation="Producer {producer_id} committed offset {committed_offset} for group {group_id}. The group was "
-        "deleted before the marker came, and nothing shows that it exists again. The new group coordinator then says "
-        "that there is no committed offset, also after a restart; the older one does so until it reads the log again.",
-        advice="Before a consumer of this group starts, commit the offset again; otherwise it may begin where "
-        "auto.offset.reset says: kafka-consumer-groups.sh --bootstrap-server <host:port> --group {group_id:shell} "
-        "--topic {topic:shell}:{partition} --reset-offsets --to-offset {committed_offset} --execute",
-        refuted_by="a later commit or generation of the group that is not in the copy",
-        places=[
-            cite_offsets(row, "record_offset", "commit"),
-            cite_offsets(row, "marker_offset", "its marker, after the group's deletion"),
-        ],
-        **pick_commit(row),
-    )
-
-
-def _describe_regressed(row: Row) -> Finding:
-    """It is never major: `offset_race` reports the defect of the broker, and one cause would count twice."""
-    return describe(
-        row,
-        label="regressed",
-        severity="minor" if row["is_transactional"] else "info",
-        title="{group_id} went back on {topic}-{partition}: {previous_committed_offset} -> {committed_offset}",
-        explanation="Group {group_id} had committed {previous_committed_offset} for {topic}-{partition}; the "
-        "record at offset {record_offset} of __consumer_offsets-{offsets_partition} committed "
-        "{committed_offset}.",
-        advice="Ask the application whether it meant to go back. If a consumer started from the lower offset, what "
-        "lies between the two was processed twice.",
-        refuted_by="a tombstone between the two commits that is not in the copy",
-        places=[
-            cite_offsets(row, "previous_record_offset", "higher commit"),
-            cite_offsets(row, "record_offset", "lower commit"),
-        ],
-        **pick_commit(row),
-    )
-
-
-def describe_blocked(row: Row, transaction: Row) -> Finding:
-    """Makes the finding about a pending row of `silver.committed_offset` and its open transaction."""
-    judgement = transaction.get("judgement")
-    severity, certainty = rate_open_transaction(judgement)
-    hangs = f" and will not end by itself ({judgement})" if judgement in HANGING else ""
-    return describe(
-        row | {"hangs": hangs, "deadline": " " + transaction["deadline"] if transaction else ""},
-        label="blocked",
-        severity=severity,
-        certainty=certainty,
-        title="{group_id} cannot fetch {topic}-{partition}: offset {committed_offset} is pending",
-        explanation="Producer {producer_id} committed offset {committed_offset} for group {group_id} inside a "
-        "transaction that is still open{hangs}.{deadline} OffsetFetch with requireStable answers "
-        "UNSTABLE_OFFSET_COMMIT until it ends.",
-        advice=(advise_deciding(transaction) or _LEGAL) if severity == "info" else _HANGS,
-        refuted_by="the marker, in a file that was copied too early",
-        places=[cite_offsets(row, "record_offset", "pending commit")],
-        transactional_id=transaction.get("transactional_id"),
-        **pick_commit(row),
-    )
-
-
-def _find_deleted_at_join(facts: Facts) -> Iterator[Finding]:
-    """While the first member joined, `GroupMetadata.removeExpiredOffsets` took all topics for unsubscribed."""
-    tombstones = _read_tombstones_at_join(facts)
-    place = ("copy", "offsets_partition", "record_offset")
-    commits = facts.read_rows(
-        silver.COMMITTED_OFFSET,
-        (*place, "commit_timestamp_ms"),
-        record_offset={row["previous_record_offset"] for row in tombstones},
-    )
-    commit_times = {itemgetter(*place)(row): row["commit_timestamp_ms"] for row in commits}
-    for row in tombstones:
-        commit_ms = commit_times.get(
-            (row["copy"], row["offsets_partition"], row["previous_record_offset"])
-        )
-        if commit_ms is not None and row["append_ms"] - commit_ms >= _RETENTION_MS:
-            yield describe(
-                row,
-                label="deleted_at_join",
-                title="the offset of {group_id} for {topic}-{partition} was deleted just before a member joined",
-                explanation="Group {group_id} had committed {previous_committed_offset} more than a day earlier. That "
-                "offset was deleted although the group had been empty for less than a day, and the group had members "
-                "again within five minutes. A consumer without an offset begins where auto.offset.reset says.",
-                advice="Nothing to do if somebody deleted the offset or the topic, or if the group no longer reads it. "
-                "Otherwise check whether the group skipped records from offset {previous_committed_offset} on, or "
-                "processed earlier ones twice.",
-                refuted_by="a deletion of the offset or of the topic by an administrator at that time",
-                places=[
-                    cite_offsets(row, "previous_record_offset", "commit"),
-                    cite_offsets(row, "record_offset", "its tombstone"),
-                ],
-                **pick_commit(row),
+    for commit in facts.select(UNUSUAL_COMMITS):
+        if commit.outcome == "pending":
+            yield describe_blocked(
+                commit, outlooks.get((commit.copy, commit.offsets_partition, commit.producer_id))
             )
+        elif commit.outcome == "no_group":
+            yield _describe_no_group(commit)
+        else:
+            yield _describe_regressed(commit)
+    histories = list(facts.select(_NOTABLE_HISTORIES, log_ends=_list_log_ends(facts)))
+    if any(history.has_tombstone for history in histories):
+        yield from map(_describe_deleted_at_join, facts.select(_DELETED_AT_JOIN))
+    yield from (_describe_mixed(history) for history in histories if history.turn_count)
+    yield from (_describe_beyond_end(history) for history in histories if history.is_beyond_end)
 
 
-def _read_tombstones_at_join(facts: Facts) -> list[Row]:
-    """Reads the tombstones of offsets between an empty generation of a classic group and its next one."""
-    table = silver.COMMITTED_OFFSET
-    deletes_commit = field("previous_record_offset").is_valid() & field("append_ms").is_valid()
-    tombstones = Query(table, table.names, deletes_commit, {"outcome": ["deleted"]})
-    group_ids = {row["group_id"] for row in facts.summarise(tombstones, ["group_id"])}
-    if not group_ids:
-        return []
-    partitions = facts.offsets_partitions
-    generations = select_details(
-        bronze.GROUP_METADATA,
-        ("replica_id", "group_id", *_GENERATION),
-        partitions,
-        lambda row: row["group_id"] in group_ids and None not in itemgetter(*_GENERATION)(row),
-        protocol_type="consumer",
-    )
-    return facts.join(partial(_keep_at_join, partitions), ["group_id"], tombstones, generations)
-
-
-def _keep_at_join(
-    partitions: dict[int, tuple[int, int]], tombstones: list[Row], generations: list[Row]
-) -> Iterator[Row]:
-    histories = defaultdict(list)
-    for generation in sorted(generations, key=itemgetter("base_offset")):
-        histories[partitions[generation["replica_id"]]].append(generation)
-    for row in tombstones:
-        history = histories[row["copy"], row["offsets_partition"]]
-        index = bisect(history, row["record_offset"], key=itemgetter("base_offset"))
-        if 0 < index < len(history):
-            before, after = history[index - 1 : index + 1]
-            if (
-                before["member_count"] == 0 < after["member_count"]
-                # A group that was deleted as a whole counts its generations from 1 again.
-                and after["generation_or_epoch"] > before["generation_or_epoch"]
-                and row["append_ms"] - before["max_timestamp_ms"] < _RETENTION_MS
-                and after["max_timestamp_ms"] - row["append_ms"] <= _REBALANCE_MS
-            ):
-                yield row
-
-
-def _find_mixed(facts: Facts) -> Iterator[Finding]:
-    kinds = ("is_transactional", "previous_is_transactional")
-    columns = (*_KEY, *kinds, "record_offset", "offsets_partition")
-    is_turn = field(kinds[0]) != field(kinds[1])
-    turns = Query(silver.COMMITTED_OFFSET, columns, is_turn, {"outcome": ["materialised"]})
-    for row in facts.summarise(turns, _KEY, order=["record_offset"], first=["offsets_partition"]):
-        yield describe(
-            row,
-            label="mixed",
-            title="{group_id} commits {topic}-{partition} with and without transactions",
-            explanation="Plain and transactional commits took turns {count:time|times}, first at offset "
-            "{record_offset}.",
-            advice="Commit the offsets of a partition in one way only, inside transactions or without them: a plain "
-            "commit overtakes a pending one.",
-            refuted_by="nothing: both kinds of record are in the log",
-            places=[cite_offsets(row, "record_offset", "first turn")],
-            **pick(row, "topic", "partition", "group_id", first_offset="record_offset"),
-        )
-
-
-def _find_beyond_end(facts: Facts) -> list[Finding]:
+def _list_log_ends(facts: Facts) -> list[tuple[int, str, int, int]]:
     log_ends: dict[tuple[int, str, int], int] = defaultdict(int)
     for replica in facts.replicas:
         if replica.is_one_instant:
             key = (replica.copy, replica.topic, replica.partition)
             log_ends[key] = max(log_ends[key], replica.log_end_offset)
+    return [(*key, offset) for key, offset in log_ends.items()]
 
-    def judge_last_commit(commits: list[Row]) -> Iterator[Finding]:
-        row = max(commits, key=itemgetter("record_offset"))
-        log_end = log_ends.get((row["copy"], row["topic"], row["partition"]))
-        if log_end is not None and (row["committed_offset"] or 0) > log_end:
-            yield describe(
-                row | {"log_end_offset": log_end},
-                label="beyond_end",
-                title="{group_id} committed {committed_offset} on {topic}-{partition}, which ends at {log_end_offset}",
-                explanation="The committed offset {committed_offset} lies past the log end {log_end_offset} of every "
-                "replica: the log lost its tail or was recreated.",
-                advice="Look for an unclean leader election or a deleted topic; reset the group before it reads again.",
-                refuted_by="a replica with a later end that is not in the copy",
-                places=[cite_offsets(row, "record_offset", "commit")],
-                **pick(row, "topic", "partition", "group_id", first_offset="record_offset"),
-            )
 
-    commits = Query(
-        silver.COMMITTED_OFFSET,
-        (*_KEY, "committed_offset", "record_offset", "offsets_partition"),
-        only={"outcome": ("materialised", "deleted", "no_group")},
-        prepare=_keep_last_commits,
+def _describe_no_group(commit: CommittedOffset) -> Finding:
+    return commit.describe(
+        label="no_group",
+        title=f"{commit.group_id} has no committed offset for {commit.name}: the group was deleted too early",
+        explanation=f"Producer {commit.producer_id} committed offset {commit.committed_offset} for group "
+        f"{commit.group_id}. The group was deleted before the marker came, and nothing shows that it exists again. The "
+        "new group coordinator then says that there is no committed offset, also after a restart; the older one does "
+        "so until it reads the log again.",
+        advice=Advice(
+            "Before a consumer of this group starts, commit the offset again; otherwise it may begin where "
+            "auto.offset.reset says: ",
+            make_command(
+                "kafka-consumer-groups.sh",
+                format_option("--group", commit.group_id),
+                format_option("--topic", commit.topic) + f":{commit.partition}",
+                f"--reset-offsets --to-offset {commit.committed_offset} --execute",
+            ),
+        ),
+        refuted_by="a later commit or generation of the group that is not in the copy",
+        places=[
+            commit.cite(commit.record_offset, "commit"),
+            commit.cite(commit.marker_offset, "its marker, after the group's deletion"),
+        ],
     )
-    return facts.join(judge_last_commit, _KEY, commits) if log_ends else []
 
 
-def _keep_last_commits(piece: pa.Table) -> pa.Table:
-    newest = piece.group_by(_KEY).aggregate([("record_offset", "max")])["record_offset_max"]
-    return piece.filter(pc.is_in(piece["record_offset"], value_set=newest))
+def _describe_regressed(commit: CommittedOffset) -> Finding:
+    """It is never major: `offset_race` reports the defect of the broker, and one cause would count twice."""
+    higher, lower = commit.previous_committed_offset, commit.committed_offset
+    return commit.describe(
+        label="regressed",
+        severity=MINOR if commit.is_transactional else INFO,
+        title=f"{commit.group_id} went back on {commit.name}: {higher} -> {lower}",
+        explanation=f"Group {commit.group_id} had committed {higher} for {commit.name}; the record at offset "
+        f"{commit.record_offset} of {OFFSETS_TOPIC}-{commit.offsets_partition} committed {lower}.",
+        advice=Advice(
+            "Ask the application whether it meant to go back. If a consumer started from the lower offset, what "
+            "lies between the two was processed twice."
+        ),
+        refuted_by="a tombstone between the two commits that is not in the copy",
+        places=[
+            commit.cite(commit.previous_record_offset, "higher commit"),
+            commit.cite(commit.record_offset, "lower commit"),
+        ],
+    )
 
 
-def _is_blocking(hanging: Row, finding: Row) -> bool:
-    is_candidate = finding["class"] == "blocked" and hanging["topic"] == OFFSETS_TOPIC
-    return is_candidate and contains_offset(hanging, finding)
+def describe_blocked(commit: CommittedOffset, outlook: Outlook | None) -> Finding:
+    """Makes the finding about a pending commit and its open transaction, if that is known."""
+    judgement = outlook.txn.judgement if outlook else None
+    severity, certainty = rate_open_transaction(judgement)
+    hangs = f" and will not end by itself ({judgement})" if judgement in HANGING else ""
+    deadline = f" {outlook.deadline}" if outlook else ""
+    waiting = (outlook.advise_deciding() if outlook else "") or _LEGAL
+    offset = format_value(commit.committed_offset)
+    finding = commit.describe(
+        label="blocked",
+        severity=severity,
+        certainty=certainty,
+        title=f"{commit.group_id} cannot fetch {commit.name}: offset {offset} is pending",
+        explanation=f"Producer {commit.producer_id} committed offset {offset} for group {commit.group_id} inside a "
+        f"transaction that is still open{hangs}.{deadline} OffsetFetch with requireStable answers "
+        "UNSTABLE_OFFSET_COMMIT until it ends.",
+        advice=Advice(waiting if severity == INFO else _HANGS),
+        refuted_by="the marker, in a file that was copied too early",
+        places=[commit.cite(commit.record_offset, "pending commit")],
+    )
+    return replace(finding, transactional_id=outlook.txn.transactional_id if outlook else None)
+
+
+def _describe_deleted_at_join(tombstone: CommittedOffset) -> Finding:
+    offset = tombstone.previous_committed_offset
+    return tombstone.describe(
+        label="deleted_at_join",
+        title=f"the offset of {tombstone.group_id} for {tombstone.name} was deleted just before a member joined",
+        explanation=f"Group {tombstone.group_id} had committed {offset} more than a day earlier. That offset was "
+        "deleted although the group had been empty for less than a day, and the group had members again within five "
+        "minutes. A consumer without an offset begins where auto.offset.reset says.",
+        advice=Advice(
+            "Nothing to do if somebody deleted the offset or the topic, or if the group no longer reads it. Otherwise "
+            f"check whether the group skipped records from offset {offset} on, or processed earlier ones twice."
+        ),
+        refuted_by="a deletion of the offset or of the topic by an administrator at that time",
+        places=[
+            tombstone.cite(tombstone.previous_record_offset, "commit"),
+            tombstone.cite(tombstone.record_offset, "its tombstone"),
+        ],
+    )
+
+
+def _describe_mixed(history: _GroupPartition) -> Finding:
+    count, offset = history.turn_count, history.first_turn_offset
+    return Finding(
+        copy=history.copy,
+        label="mixed",
+        title=f"{history.group_id} commits {history.topic}-{history.partition} with and without transactions",
+        explanation=f"Plain and transactional commits took turns {count} {plural(count, 'time')}, first at offset "
+        f"{offset}.",
+        advice=Advice(
+            "Commit the offsets of a partition in one way only, inside transactions or without them: a plain commit "
+            "overtakes a pending one."
+        ),
+        refuted_by="nothing: both kinds of record are in the log",
+        places=[Place(OFFSETS_TOPIC, history.offsets_partition, offset, "first turn")],
+        topic=history.topic,
+        partition=history.partition,
+        group_id=history.group_id,
+        first_offset=offset,
+    )
+
+
+def _describe_beyond_end(history: _GroupPartition) -> Finding:
+    offset, end = history.committed_offset, history.log_end_offset
+    return Finding(
+        copy=history.copy,
+        label="beyond_end",
+        title=f"{history.group_id} committed {offset} on {history.topic}-{history.partition}, which ends at {end}",
+        explanation=f"The committed offset {offset} lies past the log end {end} of every replica: the log lost its "
+        "tail or was recreated.",
+        advice=Advice(
+            "Look for an unclean leader election or a deleted topic; reset the group before it reads again."
+        ),
+        refuted_by="a replica with a later end that is not in the copy",
+        places=[
+            Place(OFFSETS_TOPIC, history.offsets_partition, history.last_record_offset, "commit")
+        ],
+        topic=history.topic,
+        partition=history.partition,
+        group_id=history.group_id,
+        first_offset=history.last_record_offset,
+    )
+
+
+def _is_blocking(hanging: Finding, finding: Finding) -> bool:
+    return (
+        finding.label == "blocked"
+        and hanging.topic == OFFSETS_TOPIC
+        and contains_offset(hanging, finding)
+    )
 
 
 DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     caused_by=Cause("hanging_transaction", _is_blocking),
     ending=Ending(
         silver.COMMITTED_OFFSET,
-        field("outcome") != "pending",
+        "outcome <> 'pending'",
         key=("topic", "partition", "group_id"),
         offset="record_offset",
         label="blocked",

@@ -19,28 +19,49 @@ Refuted by: The application's owners confirming that it meant to write both reco
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place
-from pipeline.model.text import format_count, plural
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    INFO,
+    MAJOR,
+    MINOR,
+    SUSPICION,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query
+from pipeline.model.text import (
+    format_count,
+    plural,
+)
 from pipeline.replay.producer.repeats import REPEATED, RESENT, Repeat, Written, select
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import NO_PRODUCER_ID
-from schemas import silver
-from schemas.codes import INTERNAL_TOPICS
+from schemas.codes import (
+    INTERNAL_TOPICS,
+)
 
 CODE = "content_duplicate"
-CLASSES = {
-    ("major, or minor", "consistent_with"): {
-        "resent": "equal CreateTime, other producer id or epoch; minor where a producer has no id"
-    },
-    ("major, or info", "suspicion"): {
-        "repeated": "consecutive records twice in the same order, by two sessions at two times; info where the earlier "
-        "session began with them"
-    },
-}
+CLASSES = (
+    FindingClass(
+        "resent",
+        (MAJOR, MINOR),
+        CONSISTENT_WITH,
+        "equal CreateTime, other producer id or epoch; minor where a producer has no id",
+    ),
+    FindingClass(
+        "repeated",
+        (MAJOR, INFO),
+        SUSPICION,
+        "consecutive records twice in the same order, by two sessions at two times; info where the earlier "
+        "session began with them",
+    ),
+)
 FIXED_IN = "depends on the client: librdkafka #4953 is open; the Java client raises its epoch too (KIP-360)"
 _ADVICE = {
     "resent": "Look for an epoch bump, an expired batch or a restart in the producer's log at that time. "
@@ -52,20 +73,30 @@ _ADVICE = {
 }
 
 
+class _Pair(NamedTuple):
+    replica_id: int
+    repeat: Repeat
+
+
+_EARLIER, _LATER = (
+    ", ".join(f"{which}_{name} AS `{name}`" for name in Written._fields)
+    for which in ("earlier", "later")
+)
+_PAIRS = Query(
+    _Pair,
+    f"""SELECT replica_id,
+        struct(label, counts, content, struct({_EARLIER}) AS earlier, struct({_LATER}) AS later) AS repeat
+    FROM {{content_repeat}}""",
+    needs=("content_repeat",),
+)
+
+
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each class and batch."""
-    pairs = defaultdict(list)
-    for row in facts.read_rows(silver.CONTENT_REPEAT):
-        earlier, later = (
-            Written(*(row[f"{which}_{name}"] for name in Written._fields))
-            for which in ("earlier", "later")
-        )
-        pairs[row["replica_id"]].append(
-            Repeat(row["label"], row["counts"], row["content"], earlier, later)
-        )
-    for replica in facts.replicas:
+    for replica_id, pairs in group_rows(facts.select(_PAIRS), attrgetter("replica_id")).items():
+        log = facts.replica_by_id[replica_id]
         yield from find_in_partition(
-            replica.copy, replica.topic, replica.partition, pairs[replica.replica_id]
+            log.copy, log.topic, log.partition, (pair.repeat for pair in pairs)
         )
 
 
@@ -92,12 +123,12 @@ def _describe_batch(
     verb = plural(len(pairs), "was", "were")
     if label == RESENT:
         has_ids = NO_PRODUCER_ID not in (later.producer_id, earlier.producer_id)
-        severity, certainty = "major" if has_ids else "minor", "consistent_with"
+        severity, certainty = MAJOR if has_ids else MINOR, CONSISTENT_WITH
         title = f"{records} of the batch at offset {batch_offset} of {topic}-{partition} {verb} written before"
         when, order = "with equal CreateTime", ""
     else:
         # A session that began with these records may have counted, or read its input, from the beginning.
-        severity, certainty = "info" if earlier.sequence == 0 else "major", "suspicion"
+        severity, certainty = INFO if earlier.sequence == 0 else MAJOR, SUSPICION
         title = f"{records} from offset {later.offset} of {topic}-{partition} {verb} written before in the same order"
         when = "at another time" if times else "at times that are not known"
         order = " An application that starts again from the beginning writes the same without any error."
@@ -132,26 +163,24 @@ def _name_writer(record: Written) -> str:
     return f"Producer {record.producer_id} epoch {record.producer_epoch}"
 
 
-def _explain_unjudged(facts: Facts) -> str | None:
+def _list_exceptions(facts: Facts) -> Iterator[str]:
     stripped = {replica.replica_id for replica in facts.plan.replicas if not replica.has_payloads}
-    count = sum(
+    if count := sum(
         replica.is_replayed and replica.topic not in INTERNAL_TOPICS
         for replica in facts.replicas
         if replica.replica_id in stripped
-    )
-    return (
-        f"judged except for {format_count(count, 'partition')} copied without payloads"
-        if count
-        else None
-    )
+    ):
+        yield f"{format_count(count, 'partition')} copied without payloads"
 
 
 DETECTOR = Detector(
     CODE,
     (Need.RECORDS, Need.DEEP),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
-    explain_unjudged=_explain_unjudged,
+    list_exceptions=_list_exceptions,
     refuted_by="the application's owners confirming that it meant to write both records",
 )

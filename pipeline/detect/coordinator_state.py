@@ -18,36 +18,59 @@ Refuted by: A record between the two that is not in the copy.
 from __future__ import annotations
 
 from collections.abc import Iterator
-
-from pyarrow.compute import field
+from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Ending, Need
-from pipeline.detect.common.finding import Finding, cite_coordinator, describe, pick, pick_record
+from pipeline.detect.common.rows import (
+    UNUSUAL_MARKERS,
+)
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    MAJOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query
+from pipeline.model.text import (
+    format_value,
+)
 from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.activity import STUCK_LIFE_MS, STUCK_MS, compute_settled_ms
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.replay.known_defects import find_fixed_leaders, is_fixed
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.joins import Query
-from pipeline.storage.grouping import Grouping
 from schemas import silver
-from schemas.codes import TXN_TOPIC
+from schemas.codes import (
+    TXN_TOPIC,
+)
 
 CODE = "coordinator_state"
-CLASSES = {
-    ("major", "proven"): {
-        "illegal_transition": "a state that may not follow the one before",
-        "partition_set_shrank": "a listed partition disappeared before the end",
-        "epoch_rule": "an epoch or producer id that may not follow",
-        "impossible_state_on_disk": "a state that is never written",
-        "wrong_partition": "the id's hash belongs to another partition",
-        "producer_id_shared": "two transactional ids hold one producer id",
-        "timeout_changed": "the timeout changed outside InitProducerId",
-        "prepare_with_all_markers": "all markers are there, and Complete* never came",
-        "double_epoch_bump": "the epoch was raised twice (KAFKA-19367)",
-    }
-}
+CLASSES = (
+    FindingClass(
+        "illegal_transition", (MAJOR,), PROVEN, "a state that may not follow the one before"
+    ),
+    FindingClass(
+        "partition_set_shrank", (MAJOR,), PROVEN, "a listed partition disappeared before the end"
+    ),
+    FindingClass("epoch_rule", (MAJOR,), PROVEN, "an epoch or producer id that may not follow"),
+    FindingClass("impossible_state_on_disk", (MAJOR,), PROVEN, "a state that is never written"),
+    FindingClass("wrong_partition", (MAJOR,), PROVEN, "the id's hash belongs to another partition"),
+    FindingClass(
+        "producer_id_shared", (MAJOR,), PROVEN, "two transactional ids hold one producer id"
+    ),
+    FindingClass("timeout_changed", (MAJOR,), PROVEN, "the timeout changed outside InitProducerId"),
+    FindingClass(
+        "prepare_with_all_markers",
+        (MAJOR,),
+        PROVEN,
+        "all markers are there, and Complete* never came",
+    ),
+    FindingClass("double_epoch_bump", (MAJOR,), PROVEN, "the epoch was raised twice (KAFKA-19367)"),
+)
 FIXED_IN = {
     "double_epoch_bump": "KAFKA-19367 in 4.0.1, 4.1.0",
     "producer_id_shared": "KAFKA-15552 in 3.5.2, 3.6.1, 3.7.0",
@@ -55,7 +78,8 @@ FIXED_IN = {
     "group coordinator)",
     "*": "no defect known",
 }
-_BROKEN = CLASSES["major", "proven"] | {
+
+_BROKEN = {entry.name: entry.meaning for entry in CLASSES} | {
     "wrong_partition": "a record is in a partition that the id does not hash to",
     "timeout_changed": "its timeout changed outside InitProducerId",
     "double_epoch_bump": "its epoch was raised twice at once",
@@ -68,87 +92,145 @@ _RELOAD = (
 )
 
 
+class _Violation(NamedTuple):
+    copy: int
+    coordinator_partition: int
+    offset: int
+    transactional_id: str
+    append_ms: int | None
+    leader_epoch: int | None
+    producer_id: int | None
+    producer_epoch: int | None
+    violation: str
+    explanation: str | None
+
+
+_VIOLATIONS = Query(
+    _Violation,
+    "SELECT * FROM {coordinator_step} WHERE violation IS NOT NULL",
+    needs=("coordinator_step",),
+)
+
+
+class _SharedProducer(NamedTuple):
+    copy: int
+    producer_id: int
+    owner_count: int
+    first_id: str
+    last_id: str
+    coordinator_partition: int
+
+
+_SHARED_PRODUCERS = Query(
+    _SharedProducer,
+    """SELECT copy, producer_id, count(*) AS owner_count, min(transactional_id) AS first_id,
+        max(transactional_id) AS last_id, min(coordinator_partition) AS coordinator_partition
+    FROM {owner} GROUP BY copy, producer_id HAVING first_id <> last_id""",
+    needs=("owner",),
+)
+
+
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each offending record, producer id or transaction."""
     yield from _find_violations(facts)
-    yield from _find_shared_producer_ids(facts)
+    yield from map(_describe_shared, facts.select(_SHARED_PRODUCERS))
     yield from _find_stuck(facts)
 
 
 def _find_violations(facts: Facts) -> Iterator[Finding]:
     get_version = broker_versions.find_proven(facts)
     fixed_leaders = find_fixed_leaders(broker_versions.find_formats(facts), TXN_TOPIC, _BUMP_ISSUE)
-    for row in facts.read_rows(silver.COORDINATOR_STEP, where=field("violation").is_valid()):
-        label = row["violation"]
-        leader_epoch = NONE if row["leader_epoch"] is None else row["leader_epoch"]
-        leader = (row["copy"], TXN_TOPIC, row["coordinator_partition"], leader_epoch)
-        version = get_version(row["copy"], row["append_ms"])
+    for step in facts.select(_VIOLATIONS):
+        label, partition = step.violation, step.coordinator_partition
+        leader = (
+            step.copy,
+            TXN_TOPIC,
+            partition,
+            NONE if step.leader_epoch is None else step.leader_epoch,
+        )
+        version = get_version(step.copy, step.append_ms)
         if label == _DOUBLE_BUMP and (leader in fixed_leaders or is_fixed(_BUMP_ISSUE, version)):
             label = "epoch_rule"  # This coordinator has the fix, so the known defect is not named.
-        yield describe(
-            row | {"broken": _BROKEN.get(label, label)},
+        yield Finding(
+            copy=step.copy,
             label=label,
-            title="transactional id {transactional_id}: {broken}",
-            explanation="Record at offset {offset} of __transaction_state-{coordinator_partition}: {explanation}.",
-            advice=_UPGRADE if label == _DOUBLE_BUMP else _RELOAD,
+            title=f"transactional id {step.transactional_id}: {_BROKEN.get(label, label)}",
+            explanation=f"Record at offset {step.offset} of {TXN_TOPIC}-{partition}: {format_value(step.explanation)}.",
+            advice=Advice(_UPGRADE if label == _DOUBLE_BUMP else _RELOAD),
             refuted_by="a record of the id between the two that is not in the copy",
-            places=[cite_coordinator(row, "offset", "offending record")],
-            **pick_record(row, "offset"),
-            **pick(
-                row, "producer_epoch", first_timestamp_ms="append_ms", last_timestamp_ms="append_ms"
-            ),
-        )
-
-
-def _find_shared_producer_ids(facts: Facts) -> Iterator[Finding]:
-    key, details = ("copy", "producer_id"), ("transactional_id", "coordinator_partition")
-    holders = Grouping(key, min=details, max=["transactional_id"])
-    (producers,) = facts.group(Query(silver.OWNER, (*key, *details)), holders)
-    is_shared = field("transactional_id_min") != field("transactional_id_max")
-    for row in producers.filter(is_shared).to_pylist():
-        yield describe(
-            row,
-            label="producer_id_shared",
-            title="producer id {producer_id} is held by {count} transactional ids",
-            explanation="Producer id {producer_id} was given to {transactional_id_min} and to "
-            "{transactional_id_max}: their sequences and transactions mix.",
-            advice="Give one of the two applications a new transactional.id: an id keeps its producer id over restarts "
-            "until it expires or its epochs end. Brokers before 3.5.2, 3.6.1 and 3.7.0 could give a block of producer "
-            "ids twice while they moved from ZooKeeper to KRaft (KAFKA-15552); those producer ids stay in use.",
-            refuted_by="only a damaged record: both records are in the log",
+            places=[Place(TXN_TOPIC, partition, step.offset, "offending record")],
             topic=TXN_TOPIC,
-            partition=row["coordinator_partition_min"],
-            **pick(row, "producer_id", transactional_id="transactional_id_min"),
+            partition=partition,
+            producer_id=step.producer_id,
+            producer_epoch=step.producer_epoch,
+            transactional_id=step.transactional_id,
+            first_offset=step.offset,
+            last_offset=step.offset,
+            first_timestamp_ms=step.append_ms,
+            last_timestamp_ms=step.append_ms,
         )
+
+
+def _describe_shared(producer: _SharedProducer) -> Finding:
+    return Finding(
+        copy=producer.copy,
+        label="producer_id_shared",
+        title=f"producer id {producer.producer_id} is held by {producer.owner_count} transactional ids",
+        explanation=f"Producer id {producer.producer_id} was given to {producer.first_id} and to {producer.last_id}: "
+        "their sequences and transactions mix.",
+        advice=Advice(
+            "Give one of the two applications a new transactional.id: an id keeps its producer id over restarts "
+            "until it expires or its epochs end. Brokers before 3.5.2, 3.6.1 and 3.7.0 could give a block of producer "
+            "ids twice while they moved from ZooKeeper to KRaft (KAFKA-15552); those producer ids stay in use."
+        ),
+        refuted_by="only a damaged record: both records are in the log",
+        topic=TXN_TOPIC,
+        partition=producer.coordinator_partition,
+        producer_id=producer.producer_id,
+        transactional_id=producer.first_id,
+    )
 
 
 def _find_stuck(facts: Facts) -> Iterator[Finding]:
-    prepared = facts.read_rows(silver.TRANSACTION_PARTITION, state=PREPARE)
-    key = ("copy", "coordinator_partition", "transactional_id", "transaction_offset")
-    for markers in group_rows(prepared, *key).values():
-        row = markers[0]
+    prepared = (marker for marker in facts.select(UNUSUAL_MARKERS) if marker.state in PREPARE)
+    get_transaction = attrgetter(
+        "copy", "coordinator_partition", "transactional_id", "transaction_offset"
+    )
+    for markers in group_rows(prepared, get_transaction).values():
+        txn = markers[0]
         life = facts.coordinator_lives.get(
-            (row["copy"], row["coordinator_partition"], row["prepare_leader_epoch"])
+            (txn.copy, txn.coordinator_partition, txn.prepare_leader_epoch)
         )
-        times = {row["prepare_ms"], *(marker["marker_ms"] for marker in markers)} - {None}
-        if life is None or not times or any(marker["status"] != "present" for marker in markers):
+        times = [
+            ms
+            for ms in (txn.prepare_ms, *(marker.marker_ms for marker in markers))
+            if ms is not None
+        ]
+        if life is None or not times or any(marker.status != "present" for marker in markers):
             continue
         last_ms, settled = max(times), compute_settled_ms(life, STUCK_LIFE_MS)
         if life.newest_ms > last_ms + STUCK_MS and settled is not None and settled >= last_ms:
-            yield describe(
-                row | {"waited": life.newest_ms - last_ms},
+            yield Finding(
+                copy=txn.copy,
                 label="prepare_with_all_markers",
-                title="transactional id {transactional_id} stays prepared although all markers are written",
-                explanation="Prepare* is at offset {prepare_offset}. The same coordinator went on for {waited} ms "
-                "after the last marker and wrote no Complete*.",
-                advice="Restart the broker that leads this coordinator partition: it sends the markers again on "
-                "loading and writes Complete*.",
+                title=f"transactional id {txn.transactional_id} stays prepared although all markers are written",
+                explanation=f"Prepare* is at offset {txn.prepare_offset}. The same coordinator went on for "
+                f"{life.newest_ms - last_ms} ms after the last marker and wrote no Complete*.",
+                advice=Advice(
+                    "Restart the broker that leads this coordinator partition: it sends the markers again on "
+                    "loading and writes Complete*."
+                ),
                 refuted_by="a Complete* record of the id that is not in the copy",
-                places=[cite_coordinator(row, "prepare_offset", "Prepare*")],
-                producer_epoch=row["prepare_epoch"],
-                first_timestamp_ms=row["prepare_ms"],
+                places=[txn.cite_decision("Prepare*")],
+                topic=TXN_TOPIC,
+                partition=txn.coordinator_partition,
+                producer_id=txn.producer_id,
+                producer_epoch=txn.prepare_epoch,
+                transactional_id=txn.transactional_id,
+                first_offset=txn.prepare_offset,
+                last_offset=txn.prepare_offset,
+                first_timestamp_ms=txn.prepare_ms,
                 last_timestamp_ms=life.newest_ms,
-                **pick_record(row, "prepare_offset"),
             )
 
 
@@ -156,10 +238,12 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     ending=Ending(
         silver.TRANSACTION,
-        field("is_ended"),
+        "is_ended",
         key=("transactional_id",),
         offset="prepare_offset",
         label="prepare_with_all_markers",

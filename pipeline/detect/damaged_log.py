@@ -26,53 +26,91 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from operator import itemgetter
-from typing import Any
+from dataclasses import replace
+from operator import attrgetter, itemgetter
+from typing import NamedTuple
 
 from pipeline.coverage.certainty_limits import find_altered_dirs
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.coverage.gaps import find_segment_gaps
+from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect.common.broker_files import (
-    FETCH_AGAIN,
     REBUILD_INDEXES,
     REBUILD_LEADER_EPOCHS,
     REPLAY_PRODUCERS,
     LogPlace,
+    advise_fetching_again,
+    describe_distrusted,
     describe_leftovers,
-    explain_distrust,
     find_log_places,
 )
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place, describe, pick
 from pipeline.detect.common.snapshot_check import find_wrong_entries
 from pipeline.ingest.segment_stats import NOTHING
-from pipeline.model.text import plural
+from pipeline.inputs.inventory import Replica
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    INFO,
+    MAJOR,
+    MINOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.text import (
+    format_value,
+    plural,
+)
 from pipeline.replay.index_check import IndexProblem
 from pipeline.silver.facts import Facts, Row, group_rows
 from pipeline.wire.batch import is_damage, is_read_failure
-from schemas.codes import INTERNAL_TOPICS
+from schemas.codes import (
+    INTERNAL_TOPICS,
+)
 
 CODE = "damaged_log"
-CLASSES = {
-    ("major", "proven"): {
-        "crc": "a batch whose checksum is wrong",
-        "unreadable": "bytes that do not form a batch",
-    },
-    ("info, or major", "proven"): {
-        "torn_tail": "the last batch is cut; info in the newest segment",
-        "zero_tail": "zeroes at the end; info in the newest segment",
-        "gap_between_segments": "a segment is missing between two others; info in a copy taken from a running broker",
-    },
-    ("info", "proven"): {"segment_overlap": "its offsets lie in the segment before it"},
-    ("major, or info", "proven"): {
-        "index_mismatch": "an entry of .index points at no batch; info if the broker was running or crashed",
-        "snapshot_mismatch": "a producer's state differs from the batches before it; info in the same cases",
-        "leader_epoch_mismatch": "the log begins an epoch that the file does not; info in the same cases",
-    },
-    ("minor, or info", "proven"): {
-        "timeindex_mismatch": "an entry of .timeindex is not its batch's time; info in the same cases"
-    },
-}
+CLASSES = (
+    FindingClass("crc", (MAJOR,), PROVEN, "a batch whose checksum is wrong"),
+    FindingClass("unreadable", (MAJOR,), PROVEN, "bytes that do not form a batch"),
+    FindingClass(
+        "torn_tail", (INFO, MAJOR), PROVEN, "the last batch is cut; info in the newest segment"
+    ),
+    FindingClass(
+        "zero_tail", (INFO, MAJOR), PROVEN, "zeroes at the end; info in the newest segment"
+    ),
+    FindingClass(
+        "gap_between_segments",
+        (INFO, MAJOR),
+        PROVEN,
+        "a segment is missing between two others; info in a copy taken from a running broker",
+    ),
+    FindingClass("segment_overlap", (INFO,), PROVEN, "its offsets lie in the segment before it"),
+    FindingClass(
+        "index_mismatch",
+        (MAJOR, INFO),
+        PROVEN,
+        "an entry of .index points at no batch; info if the broker was running or crashed",
+    ),
+    FindingClass(
+        "snapshot_mismatch",
+        (MAJOR, INFO),
+        PROVEN,
+        "a producer's state differs from the batches before it; info in the same cases",
+    ),
+    FindingClass(
+        "leader_epoch_mismatch",
+        (MAJOR, INFO),
+        PROVEN,
+        "the log begins an epoch that the file does not; info in the same cases",
+    ),
+    FindingClass(
+        "timeindex_mismatch",
+        (MINOR, INFO),
+        PROVEN,
+        "an entry of .timeindex is not its batch's time; info in the same cases",
+    ),
+)
 FIXED_IN = "no single cause: disk, copy, or a crash"
 TAILS = ("torn_tail", "zero_tail")
 _ADVICE = {
@@ -82,16 +120,24 @@ _ADVICE = {
     + REPLAY_PRODUCERS,
     "leader_epoch_mismatch": f"Followers may truncate at the wrong offset. {REBUILD_LEADER_EPOCHS}",
 }
-_WRONG_SNAPSHOT = {
-    "explanation": "Producer {producer_id}: {difference}. A broker that starts from this snapshot refuses or accepts "
-    "the wrong batches."
-}
-_LEFTOVER_SNAPSHOT = {
-    "severity": "info",
-    "explanation": "Producer {producer_id}: {difference}. The file may be left over from an earlier copy, taken "
-    "before the topic was deleted or the log was truncated.",
-    "advice": "Copy the broker into an empty folder.",
-}
+
+
+class Damage(NamedTuple):
+    """An unreadable place, an overlapping segment or a missing segment.
+
+    Attributes:
+        is_active: A running broker may have been writing there during the copy.
+    """
+
+    replica: ReplicaFacts | Replica
+    label: str
+    file: str
+    explanation: str
+    is_active: bool
+    first_offset: int | None
+    last_offset: int | None = None
+    position: int = 0
+    size_bytes: int = 0
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -105,36 +151,39 @@ def find(facts: Facts) -> Iterator[Finding]:
 def _check_snapshots(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator[Finding]:
     """A broker keeps snapshots where segments begin and where it stopped (Kafka: `removeStraySnapshots`)."""
     bases = {(segment["replica_id"], segment["base_offset"]) for segment in facts.segments}
-    wrong_entries = find_wrong_entries(facts, places)
-    for entries in group_rows(wrong_entries, "replica_id", "end_offset").values():
-        entry = min(entries, key=itemgetter("producer_id"))
-        replica_id, offset = entry["replica_id"], entry["end_offset"]
-        is_stray = (replica_id, offset) not in bases or any(row["is_foreign"] for row in entries)
-        is_leftover = is_stray and offset < places[replica_id].log_end_offset
-        yield _describe_mismatch(
-            places[replica_id],
-            entry | {"offset": offset},
-            label="snapshot_mismatch",
-            title="producer snapshot {offset} of {topic}-{partition} does not fit its log",
-            producer_id=entry["producer_id"],
-            **(_LEFTOVER_SNAPSHOT if is_leftover else _WRONG_SNAPSHOT),
+    wrong_entries = group_rows(
+        find_wrong_entries(facts, places), attrgetter("replica_id", "end_offset")
+    )
+    for (replica_id, offset), checks in wrong_entries.items():
+        place, check = places[replica_id], min(checks, key=attrgetter("producer_id"))
+        is_stray = (replica_id, offset) not in bases or any(
+            not (row.data or row.marker) for row in checks
         )
+        is_leftover = is_stray and offset < place.log_end_offset
+        effect = (
+            "The file may be left over from an earlier copy, taken before the topic was deleted or the log was "
+            "truncated."
+            if is_leftover
+            else "A broker that starts from this snapshot refuses or accepts the wrong batches."
+        )
+        finding = _describe_mismatch(
+            place,
+            offset,
+            label="snapshot_mismatch",
+            title=f"producer snapshot {offset} of {place.name} does not fit its log",
+            explanation=f"Producer {check.producer_id}: {check.describe_difference()}. {effect}",
+        )
+        if is_leftover:
+            finding = replace(
+                finding, severity=INFO, advice=Advice("Copy the broker into an empty folder.")
+            )
+        yield replace(finding, producer_id=check.producer_id)
 
 
-def list_damage(facts: Facts) -> Iterator[Row]:
-    """Lists unreadable places, overlapping segments and missing segments.
-
-    `label` is the class. `is_active` says that a running broker may have been writing there during the copy.
-    """
-    replicas = {replica.replica_id: replica for replica in facts.plan.replicas}
-
-    def locate(row: Row, **details: Any) -> Row:
-        replica = facts.replica_by_id.get(row["replica_id"]) or replicas[row["replica_id"]]
-        place = {
-            name: getattr(replica, name) for name in ("copy", "topic", "partition", "broker_id")
-        }
-        return {"position": 0, "after_offset": None, "next_offset": None, **row, **place, **details}
-
+def list_damage(facts: Facts) -> Iterator[Damage]:
+    """Lists unreadable places, overlapping segments and missing segments."""
+    planned = {replica.replica_id: replica for replica in facts.plan.replicas}
+    replicas: dict[int, ReplicaFacts | Replica] = {**planned, **facts.replica_by_id}
     bases = {segment["segment_id"]: segment["base_offset"] for segment in facts.segments}
     # A copy that was cut short, perhaps by a full disk, ends with empty files.
     newest = {
@@ -148,34 +197,47 @@ def list_damage(facts: Facts) -> Iterator[Row]:
         if row["file"] in unread:
             continue
         # The verdict names files that were altered after the copy; nothing is wrong with their broker.
-        if is_damage(row["reason"]) and replicas[row["replica_id"]].log_dir_path not in altered:
-            base = bases.get(row["segment_id"])
+        if is_damage(row["reason"]) and planned[row["replica_id"]].log_dir_path not in altered:
+            base, after, next_offset = (
+                bases.get(row["segment_id"]),
+                row.get("after_offset"),
+                row.get("next_offset"),
+            )
             is_active = base is None or base >= newest.get(row["replica_id"], -1)
-            yield locate(
-                row,
+            yield Damage(
+                replica=replicas[row["replica_id"]],
                 label=_classify(row, is_active),
+                file=row["file"],
                 explanation=row["explanation"] + _explain_cause(row),
-                base_offset=base,
                 is_active=is_active,
+                first_offset=base if after is None else after + 1,
+                last_offset=None if next_offset is None else next_offset - 1,
+                position=row["position"],
+                size_bytes=row["size_bytes"],
             )
     for segment in facts.segments:
         if segment["segment_id"] in facts.keep_from:
             why = "its offsets lie in the segment before it"
             if facts.keep_from[segment["segment_id"]] == NOTHING:
                 why = "an earlier copy left it: the log ended before it when its broker stopped"
-            yield locate(
-                pick(segment, "replica_id", "file", "base_offset", "size_bytes"),
+            yield Damage(
+                replica=replicas[segment["replica_id"]],
                 label="segment_overlap",
+                file=segment["file"],
                 explanation=why,
                 is_active=True,
+                first_offset=segment["base_offset"],
+                size_bytes=segment["size_bytes"],
             )
     for gap in find_segment_gaps(facts.plan, facts.replicas, facts.segments, facts.unreadable):
-        yield locate(
-            pick(gap.segment, "replica_id", "file", next_offset="base_offset"),
+        yield Damage(
+            replica=replicas[gap.segment["replica_id"]],
             label="gap_between_segments",
+            file=gap.segment["file"],
             explanation=f"the previous one ends at offset {gap.last_offset}",
-            after_offset=gap.last_offset,
             is_active=gap.is_running_copy,
+            first_offset=gap.last_offset + 1,
+            last_offset=gap.segment["base_offset"] - 1,
         )
 
 
@@ -202,30 +264,36 @@ def _classify(row: Row, is_active: bool) -> str:
     return "crc" if reason == "crc" else "unreadable"
 
 
-def _describe_damage(row: Row) -> Finding:
-    is_normal = row["is_active"] and row["label"] not in ("crc", "unreadable")
-    detail = (
-        "The audit skipped {size_bytes:byte|bytes} of {file} ({topic}-{partition}) from byte {position} on: "
-        "{explanation}."
+def _describe_damage(damage: Damage) -> Finding:
+    replica, is_normal = (
+        damage.replica,
+        damage.is_active and damage.label not in ("crc", "unreadable"),
     )
-    if row["label"] == "gap_between_segments":
-        detail = "A segment is missing before {file} ({topic}-{partition}): {explanation}."
-    if row["broker_id"] is not None:
-        detail += " The file is from broker {broker_id}."
-    return describe(
-        row,
-        label=row["label"],
-        severity="info" if is_normal else "major",
-        title="{label} in {file} at byte {position}",
-        explanation=detail,
-        advice="Nothing to do: this is normal in a copy of a running broker."
+    file = f"{damage.file} ({replica.topic}-{replica.partition})"
+    skipped = f"{damage.size_bytes} {plural(damage.size_bytes, 'byte')}"
+    explanation = f"The audit skipped {skipped} of {file} from byte {damage.position} on: {damage.explanation}."
+    if damage.label == "gap_between_segments":
+        explanation = f"A segment is missing before {file}: {damage.explanation}."
+    if replica.broker_id is not None:
+        explanation += f" The file is from broker {replica.broker_id}."
+    return Finding(
+        copy=replica.copy,
+        label=damage.label,
+        severity=INFO if is_normal else MAJOR,
+        title=f"{damage.label} in {damage.file} at byte {damage.position}",
+        explanation=explanation,
+        advice=Advice("Nothing to do: this is normal in a copy of a running broker.")
         if is_normal
-        else "Copy the file again and compare. If the file on broker {broker_id} is damaged too: "
-        + FETCH_AGAIN,
+        else Advice(
+            f"Copy the file again and compare. If the file on broker {format_value(replica.broker_id)} is damaged too: "
+            "",
+            advise_fetching_again(replica.topic),
+        ),
         refuted_by="another copy of the same file that is not damaged",
-        first_offset=row["base_offset"] if row["after_offset"] is None else row["after_offset"] + 1,
-        last_offset=None if row["next_offset"] is None else row["next_offset"] - 1,
-        **pick(row, "topic", "partition"),
+        topic=replica.topic,
+        partition=replica.partition,
+        first_offset=damage.first_offset,
+        last_offset=damage.last_offset,
     )
 
 
@@ -245,37 +313,45 @@ def _check_files(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator[Findi
 
 
 def _describe_mismatch(
-    place: LogPlace, row: Row, explanation: str, severity: str = "major", **columns: Any
+    place: LogPlace, offset: int, *, label: str, title: str, explanation: str
 ) -> Finding:
+    (severity, _) = next(entry.severities for entry in CLASSES if entry.name == label)
     if place.broker_id is not None:
-        explanation += " The file is from broker {broker_id}."
-    if not place.is_settled(row["offset"]):
-        severity = "info"
+        explanation += f" The file is from broker {place.broker_id}."
+    if not place.is_settled(offset):
+        severity = INFO
         explanation += " The file and its log may show different moments, because the broker was running or crashed."
-    row = row | place._asdict()
-    columns |= pick(row, "topic", "partition", first_offset="offset")
-    return describe(row, severity=severity, explanation=explanation, **columns)
+    return Finding(
+        copy=place.copy,
+        label=label,
+        severity=severity,
+        title=title,
+        explanation=explanation,
+        topic=place.topic,
+        partition=place.partition,
+        first_offset=offset,
+    )
 
 
 def check_indexes(
     place: LogPlace, file: str, problems: Iterable[IndexProblem]
 ) -> Iterator[Finding]:
     """Yields one finding for each index with wrong entries, given the problems of all parts of a segment."""
-    for kind, parts in group_rows((problem._asdict() for problem in problems), "kind").items():
-        detail = "timestamp {value}, but the largest timestamp of its batch is {expected}."
+    for kind, parts in group_rows(problems, attrgetter("kind")).items():
+        first, count = parts[0], sum(part.entry_count for part in parts)
+        detail = f"timestamp {first.value}, but the largest timestamp of its batch is {format_value(first.expected)}."
         if kind == "index":
             detail = (
-                "position {value}, where no batch begins that can hold it. The batch at that position begins at byte "
-                "{expected}."
+                f"position {first.value}, where no batch begins that can hold it. The batch at that position begins at "
+                f"byte {format_value(first.expected)}."
             )
         yield _describe_mismatch(
             place,
-            parts[0] | {"file": file, "count": sum(part["entry_count"] for part in parts)},
+            first.offset,
             label=f"{kind}_mismatch",
-            severity="major" if kind == "index" else "minor",
-            title=".{kind} of {file} does not fit its log",
-            explanation="{count:entry does|entries do} not fit. The first one gives offset {offset} the "
-            + detail,
+            title=f".{kind} of {file} does not fit its log",
+            explanation=f"{count} {plural(count, 'entry does', 'entries do')} not fit. The first one gives offset "
+            f"{first.offset} the {detail}",
         )
 
 
@@ -296,13 +372,16 @@ def check_leader_epochs(
         start = starts.get(leader_epoch)
         if offset >= from_offset and not is_newer and (start is None or start > offset):
             in_file = "does not list it" if start is None else f"starts it at {start}"
-            yield _describe_mismatch(
+            finding = _describe_mismatch(
                 place,
-                {"offset": offset},
+                offset,
                 label="leader_epoch_mismatch",
-                title="leader-epoch-checkpoint of {topic}-{partition} does not fit its log",
+                title=f"leader-epoch-checkpoint of {place.name} does not fit its log",
                 explanation=f"The batch at offset {offset} begins leader epoch {leader_epoch}, but the file {in_file}. "
                 "Followers truncate their logs according to this file (KIP-101).",
+            )
+            yield replace(
+                finding,
                 places=[
                     Place(place.topic, place.partition, offset, "first batch of the leader epoch")
                 ],
@@ -313,31 +392,32 @@ def check_leader_epochs(
 def _count_damage(facts: Facts) -> Iterator[str]:
     """Names the partitions of which a part could not be read."""
     damages = Counter(
-        (row["topic"], row["partition"], row["label"])
-        for row in list_damage(facts)
-        if row["label"] != "segment_overlap" and not (row["label"] in TAILS and row["is_active"])
+        (damage.replica.topic, damage.replica.partition, damage.label)
+        for damage in list_damage(facts)
+        if damage.label != "segment_overlap" and not (damage.label in TAILS and damage.is_active)
     )
     for (topic, partition, label), count in sorted(damages.items()):
         yield f"{topic}-{partition}: {count} damaged {plural(count, 'place')} ({label})"
 
 
-def _explain_unjudged(facts: Facts) -> str | None:
+def _list_exceptions(facts: Facts) -> Iterator[str]:
     if is_fetched(facts.plan):
-        return "judged except for indexes, snapshots and lost segments, which only the brokers' disks show"
-    distrust = explain_distrust(facts)
-    if not any(file.is_stripped and file.topic not in INTERNAL_TOPICS for file in facts.plan.files):
-        return distrust
-    checksums = "except for the checksums of batches that were copied without payloads"
-    return f"{distrust}; and {checksums}" if distrust else f"judged {checksums}"
+        yield "indexes, snapshots and lost segments, which only the brokers' disks show"
+        return
+    yield from describe_distrusted(facts)
+    if any(file.is_stripped and file.topic not in INTERNAL_TOPICS for file in facts.plan.files):
+        yield "the checksums of batches that were copied without payloads"
 
 
 DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="another copy of the same files in which they fit",
     doubts={"cases of damage": _count_damage, "leftover segments": describe_leftovers},
-    explain_unjudged=_explain_unjudged,
+    list_exceptions=_list_exceptions,
 )

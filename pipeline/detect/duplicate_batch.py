@@ -22,34 +22,34 @@ Refuted by: Only a damaged header, because both batches are in the log.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from operator import itemgetter
+from typing import NamedTuple
 
-from pyarrow.compute import field
-
-from pipeline.detect.common.broker_files import PRODUCER_KEY
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import (
+from pipeline.detect.common.rows import (
+    SEQUENCE_EVENTS,
+    SequenceEvent,
+)
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    CRITICAL,
+    PROVEN,
     Finding,
-    Place,
-    Ranges,
-    cite,
-    describe,
+    FindingClass,
+)
+from pipeline.model.query import Query
+from pipeline.model.text import (
     format_offsets,
     is_one_offset,
-    pick_batch,
+    plural,
 )
-from pipeline.silver.facts import Facts, Row, find_last_before
-from pipeline.silver.joins import Query
+from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT
-from schemas import silver
 
 CODE = "duplicate_batch"
-CLASSES = {
-    ("critical", "proven"): {
-        "exact": "first and last sequence are the same",
-        "overlap": "the ranges intersect",
-    }
-}
+CLASSES = (
+    FindingClass("exact", (CRITICAL,), PROVEN, "first and last sequence are the same"),
+    FindingClass("overlap", (CRITICAL,), PROVEN, "the ranges intersect"),
+)
 FIXED_IN = "not a broker defect by itself; seen after producer.id.expiration.ms (KIP-854, 3.4) or lost producer state"
 EARLIER_NAMED = 10
 """The evidence of a finding names at most this many earlier batches."""
@@ -58,105 +58,117 @@ _KEEP = (
     "after the broker had lost the producer's state."
 )
 
-
-def find(facts: Facts) -> list[Finding]:
-    """Returns one finding for each later batch. An aborted batch does not count: no consumer has to read it."""
-    events = Query(
-        silver.SEQUENCE_EVENT, silver.SEQUENCE_EVENT.names, only={"kind": ("exact", "overlap")}
-    )
-    producers = facts.summarise(events._replace(where=field("is_transactional")), PRODUCER_KEY)
-    aborts = Query(
-        silver.PARTITION_TXN,
-        (*PRODUCER_KEY, "first_offset", "marker_offset", "marker_type"),
-        field("first_offset").is_valid() & (field("marker_type") == CONTROL_ABORT),
-        {name: {row[name] for row in producers} for name in PRODUCER_KEY},
-    )
-    return facts.join(_judge_producer, PRODUCER_KEY, events, aborts)
+Ranges = list[tuple[int, int]]
+"""First and last offsets, in order."""
 
 
-def _judge_producer(events: list[Row], aborted: list[Row]) -> Iterator[Finding]:
-    aborted.sort(key=itemgetter("first_offset"))
-    for row in events:
-        if row["is_transactional"]:
-            row["repeated"] = [
-                part for part in row["repeated"] if not _is_within(part["other_offset"], aborted)
+class _AbortedBatch(NamedTuple):
+    replica_id: int
+    offset: int
+
+
+_ABORTED_BATCHES = Query(
+    _AbortedBatch,
+    f"""SELECT /*+ BROADCAST(batch) */ replica_id, `offset`
+    FROM {{partition_txn}} JOIN {{batches}} AS batch USING (replica_id, producer_id)
+    WHERE marker_type = {CONTROL_ABORT:d} AND `offset` BETWEEN first_offset AND marker_offset""",
+    needs=("batches",),
+    inputs={"batches": "replica_id bigint, producer_id bigint, offset bigint"},
+)
+
+
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields one finding for each later batch. An aborted batch does not count: no consumer has to read it."""
+    events = [
+        event for event in facts.select(SEQUENCE_EVENTS) if event.kind in ("exact", "overlap")
+    ]
+    batches = {
+        (event.replica_id, event.producer_id, offset)
+        for event in events
+        if event.is_transactional
+        for offset in (
+            event.offset,
+            event.other_offset,
+            *(part.other_offset for part in event.repeated),
+        )
+    }
+    aborted = set(facts.select(_ABORTED_BATCHES, batches=batches))
+    for event in events:
+        if event.is_transactional:
+            repeated = [
+                part
+                for part in event.repeated
+                if (event.replica_id, part.other_offset) not in aborted
             ]
-            if _is_within(row["offset"], aborted) or not row["repeated"]:
+            if (event.replica_id, event.offset) in aborted or not repeated:
                 continue
-            if _is_within(row["other_offset"], aborted):
-                row["kind"] = "overlap"
-        yield _describe_exact(row) if row["kind"] == "exact" else _describe_overlap(row)
+            kind = "overlap" if (event.replica_id, event.other_offset) in aborted else event.kind
+            event = event._replace(repeated=repeated, kind=kind)
+        yield _describe_exact(event) if event.kind == "exact" else _describe_overlap(event)
 
 
-def _is_within(offset: int, transactions: list[Row]) -> bool:
-    transaction = find_last_before(transactions, "first_offset", offset + 1)
-    return transaction is not None and offset <= transaction["marker_offset"]
-
-
-def _describe_exact(row: Row) -> Finding:
-    return describe(
-        row,
-        label="exact",
-        title="sequences {first_sequence}..{last_sequence} were written twice to {topic}-{partition}",
-        explanation="Producer {producer_id} epoch {producer_epoch} wrote sequences "
-        "{first_sequence}..{last_sequence} at offsets {offset}..{last_offset}; they were written before, "
-        "at offset {other_offset}. Consumers read these records twice.",
-        advice="Skip the later offsets when reprocessing. " + _KEEP,
-        places=[cite(row, "other_offset", "first time"), cite(row, "offset", "second time")],
-        **pick_batch(row),
+def _describe_write(event: SequenceEvent) -> str:
+    return (
+        f"Producer {event.producer_id} epoch {event.producer_epoch} wrote sequences "
+        f"{event.first_sequence}..{event.last_sequence} at offsets {event.offset}..{event.last_offset}"
     )
 
 
-def _describe_overlap(row: Row) -> Finding:
+def _describe_exact(event: SequenceEvent) -> Finding:
+    return event.describe(
+        label="exact",
+        title=f"sequences {event.first_sequence}..{event.last_sequence} were written twice to {event.name}",
+        explanation=f"{_describe_write(event)}; they were written before, at offset {event.other_offset}. "
+        "Consumers read these records twice.",
+        advice=Advice("Skip the later offsets when reprocessing. ", _KEEP),
+        places=[
+            event.cite(event.other_offset, "first time"),
+            event.cite(event.offset, "second time"),
+        ],
+    )
+
+
+def _describe_overlap(event: SequenceEvent) -> Finding:
     """Says of each offset of the later batch whether it is a duplicate, new, or unknown."""
     others = _find_uncovered(
-        row, [(part["first_offset"], part["last_offset"]) for part in row["repeated"]]
+        event, [(part.first_offset, part.last_offset) for part in event.repeated]
     )
-    duplicates = _find_uncovered(row, others)
-    earlier = sorted({part["other_offset"] for part in row["repeated"]})
-    title = "{again} of {topic}-{partition} " + (
+    duplicates = _find_uncovered(event, others)
+    again, rest = format_offsets(duplicates), format_offsets(others)
+    earlier = sorted({part.other_offset for part in event.repeated})
+    named = ", ".join(map(str, earlier[:EARLIER_NAMED])) + (
+        ", ..." if earlier[EARLIER_NAMED:] else ""
+    )
+    title = f"{again} of {event.name} " + (
         "is a duplicate" if is_one_offset(duplicates) else "are duplicates"
     )
     explanation = (
-        "Producer {producer_id} epoch {producer_epoch} wrote sequences "
-        "{first_sequence}..{last_sequence} at offsets {offset}..{last_offset}. The sequences of {again} are also in "
-        "{earlier_count:earlier batch|earlier batches}, at offset {named}{more}. Consumers read these records twice."
+        f"{_describe_write(event)}. The sequences of {again} are also in {len(earlier)} earlier "
+        f"{plural(len(earlier), 'batch', 'batches')}, at offset {named}. Consumers read these records twice."
     )
-    advice = "Skip {again} when reprocessing"
-    if others and row["unknown_below"] is None:
-        title += ", {rest} is new" if is_one_offset(others) else ", {rest} are new"
-        explanation += " The records at {rest} were not delivered before."
-        advice += ", but not {rest}"
+    advice = f"Skip {again} when reprocessing"
+    if others and event.unknown_below is None:
+        title += f", {rest} is new" if is_one_offset(others) else f", {rest} are new"
+        explanation += f" The records at {rest} were not delivered before."
+        advice += f", but not {rest}"
     elif others:
-        title += ", {rest} could not be judged"
-        explanation += " No remaining batch holds the sequences of {rest}, "
-        explanation += "but the log is incomplete below offset {unknown_below}."
-        advice += ". Compare {rest} with what was processed before: they may be duplicates too"
-    words = {
-        "again": format_offsets(duplicates),
-        "rest": format_offsets(others),
-        "earlier_count": len(earlier),
-        "named": ", ".join(map(str, earlier[:EARLIER_NAMED])),
-        "more": ", ..." if len(earlier) > EARLIER_NAMED else "",
-    }
-    first_times = [
-        Place(row["topic"], row["partition"], offset, "first time")
-        for offset in earlier[:EARLIER_NAMED]
-    ]
-    return describe(
-        row | words,
+        title += f", {rest} could not be judged"
+        explanation += f" No remaining batch holds the sequences of {rest}, "
+        explanation += f"but the log is incomplete below offset {event.unknown_below}."
+        advice += f". Compare {rest} with what was processed before: they may be duplicates too"
+    first_times = [event.cite(offset, "first time") for offset in earlier[:EARLIER_NAMED]]
+    return event.describe(
         label="overlap",
         title=title,
         explanation=explanation,
-        advice=f"{advice}. {_KEEP}",
-        places=[*first_times, cite(row, "offset", "second time")],
-        **pick_batch(row),
+        advice=Advice(f"{advice}. {_KEEP}"),
+        places=[*first_times, event.cite(event.offset, "second time")],
     )
 
 
-def _find_uncovered(batch: Row, ranges: Ranges) -> Ranges:
+def _find_uncovered(batch: SequenceEvent, ranges: Ranges) -> Ranges:
     """Finds the offsets of a batch that lie in none of the ranges."""
-    uncovered, start, end = [], batch["offset"], batch["last_offset"] + 1
+    uncovered, start, end = [], batch.offset, batch.last_offset + 1
     for first, last in [*ranges, (end, end)]:
         if first > start:
             uncovered.append((start, first - 1))
@@ -168,6 +180,8 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     refuted_by="only a damaged header: both batches are in the log",
 )

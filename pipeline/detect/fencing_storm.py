@@ -16,35 +16,45 @@ Refuted by: Logs of the application that show restarts one after the other, neve
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from operator import itemgetter
-from typing import Any
-
-import numpy as np
-import pyarrow as pa
-import pyarrow.compute as pc
-from pyarrow.compute import field
+from bisect import bisect_right
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, cite_coordinator, pick
-from pipeline.model.text import format_count, format_span
+from pipeline.model.finding import (
+    MINOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query, format_list
+from pipeline.model.text import (
+    format_count,
+    format_span,
+)
 from pipeline.replay.application import identify_application
 from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH
+from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts
-from pipeline.silver.joins import Query
-from pipeline.silver.transaction_times import DAY_MS
-from pipeline.storage.grouping import Grouping, sort_rows, split_rows
-from schemas import silver
-from schemas.codes import TXN_TOPIC
+from pipeline.silver.times import DAY_MS
+from schemas.codes import (
+    TXN_TOPIC,
+)
 
 CODE = "fencing_storm"
-CLASSES = {
-    ("minor", "proven"): {
-        "storm": "InitProducerId aborted many transactions of one id in a short time",
-        "epoch_burn": "the producer epochs will be used up soon",
-        "id_reuse_race": "instances of one id abort each other's transactions",
-    }
-}
+CLASSES = (
+    FindingClass(
+        "storm",
+        (MINOR,),
+        PROVEN,
+        "InitProducerId aborted many transactions of one id in a short time",
+    ),
+    FindingClass("epoch_burn", (MINOR,), PROVEN, "the producer epochs will be used up soon"),
+    FindingClass(
+        "id_reuse_race", (MINOR,), PROVEN, "instances of one id abort each other's transactions"
+    ),
+)
 FIXED_IN = "no defect: ids shared by instances, or instances that crash in a loop"
 _ADVICE = {
     "storm": "Look for an application that restarts in a loop, or for two deployments with the same transactional.id "
@@ -54,124 +64,153 @@ _ADVICE = {
     "id_reuse_race": "Give every instance a transactional.id of its own, stable over restarts; Kafka Streams does it "
     "by itself unless two clusters of instances share the application.id.",
 }
-_ID = ("copy", "transactional_id")
-_DETAILS = (*_ID, "coordinator_partition", "offset", "append_ms", "producer_id", "producer_epoch")
-_COLUMNS = (*_DETAILS, "previous_producer_epoch", "previous_state", "transaction_version", "cause")
-_CAUSES = ("fence", "init_again", "epoch_exhausted")
-"""The causes of steps that use up an epoch."""
-_IS_FENCE = field("append_ms").is_valid() & (field("cause") == "fence")
-_IS_WASTE = (
-    field("append_ms").is_valid()
-    & (field("transaction_version") < 2)
-    & ~field("previous_state").isin(COMPLETE)
-)
-"""One epoch for each transaction is intended under version 2, and if a client calls InitProducerId before each."""
-_BURNT = pc.max_element_wise(field("producer_epoch") - field("previous_producer_epoch"), 0)
+
 _EPOCHS_FOR_A_RATE = 100
+_NAMED_STEPS = 5
+
+
+class _Step(NamedTuple):
+    """A step of the coordinator. Steps sort by their time."""
+
+    append_ms: int
+    offset: int
+    coordinator_partition: int
+    producer_id: int
+    producer_epoch: int
+
+
+_STEP = "struct(append_ms, `offset`, coordinator_partition, producer_id, producer_epoch)"
+
+
+class _FencedId(NamedTuple):
+    copy: int
+    transactional_id: str
+    fences: list[_Step]
+
+
+_FENCED_IDS = Query(
+    _FencedId,
+    f"""SELECT copy, transactional_id, sort_array(collect_list({_STEP})) AS fences FROM {{coordinator_step}}
+    WHERE cause = 'fence' AND append_ms IS NOT NULL GROUP BY copy, transactional_id HAVING count(*) >= :at_least""",
+    needs=("coordinator_step",),
+)
+
+
+class _Burn(NamedTuple):
+    """The epochs that the newest producer id of an id used up without a transaction."""
+
+    copy: int
+    transactional_id: str
+    epoch_count: int
+    earliest: list[_Step]
+    latest: _Step
+
+
+_BURNS = Query(
+    _Burn,
+    f"""SELECT * FROM (
+        SELECT *, row_number() OVER (PARTITION BY copy, transactional_id ORDER BY latest DESC) AS age FROM (
+            SELECT copy, transactional_id, sum(greatest(producer_epoch - previous_producer_epoch, 0)) AS epoch_count,
+                slice(sort_array(collect_list({_STEP})), 1, {_NAMED_STEPS}) AS earliest, max({_STEP}) AS latest
+            FROM {{coordinator_step}}
+            WHERE cause IN ('fence', 'init_again', 'epoch_exhausted') AND append_ms IS NOT NULL
+                -- One epoch for each transaction is intended under version 2, and if InitProducerId precedes each.
+                AND transaction_version < 2 AND (previous_state IN {format_list(COMPLETE)}) IS NOT TRUE
+            GROUP BY copy, transactional_id, producer_id
+        )
+    ) WHERE age = 1 AND epoch_count >= {_EPOCHS_FOR_A_RATE}""",
+    needs=("coordinator_step",),
+)
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each transactional id and class."""
-    fences, producers = facts.group(
-        Query(silver.COORDINATOR_STEP, _COLUMNS, only={"cause": _CAUSES}),
-        Grouping(_ID, _IS_FENCE),
-        Grouping(
-            (*_ID, "producer_id"),
-            _IS_WASTE,
-            {"burnt": _BURNT},
-            sum=["burnt"],
-            min=["append_ms"],
-            order=("-append_ms", "-offset"),
-            first=["producer_epoch"],
-        ),
-    )
-    yield from _find_storms(facts, fences)
-    yield from _forecast_burn(facts, producers)
-
-
-def _read_steps(
-    facts: Facts, where: pc.Expression, **only: Collection[Any]
-) -> Iterator[tuple[Any, pa.Table]]:
-    """Yields the steps of a few suspects by copy and id, in the order of time."""
-    query = Query(silver.COORDINATOR_STEP, _COLUMNS, where, {"cause": _CAUSES, **only})
-    return split_rows(sort_rows(facts.read_table(query), *_ID, "append_ms", "offset"), *_ID)
-
-
-def _find_storms(facts: Facts, fence_counts: pa.Table) -> Iterator[Finding]:
     limits = facts.config.health
-    suspects = fence_counts.filter(field("count") >= min(limits.storm_fences, limits.reuse_fences))
-    ids = suspects["transactional_id"].to_pylist()
-    for (_, name), fences in _read_steps(facts, _IS_FENCE, transactional_id=ids):
-        call = f"InitProducerId of {name}, application {identify_application(name, limits.application_pattern)},"
-        burst, rate = _find_burst(fences, limits.storm_window_ms)
-        if len(burst) >= limits.storm_fences:
-            yield _describe(
-                burst,
-                "storm",
-                f"{name} was fenced {rate}",
-                f"{rate} {call} aborted an open transaction: instances start again and again, or several share the id.",
-            )
-        burst, rate = _find_burst(fences, limits.reuse_window_ms)
-        if len(burst) >= limits.reuse_fences:
-            yield _describe(
-                burst,
-                "id_reuse_race",
-                f"instances of {name} abort each other's transactions",
-                f"{rate} {call} aborted a transaction that another instance had open.",
-            )
+    for fenced in facts.select(_FENCED_IDS, at_least=min(limits.storm_fences, limits.reuse_fences)):
+        yield from _find_storms(fenced, limits)
+    for burn in facts.select(_BURNS):
+        yield from _forecast_burn(burn, limits)
 
 
-def _find_burst(fences: pa.Table, window_ms: int) -> tuple[pa.Table, str]:
-    """Returns the most fences that fit into one window, and their rate in words."""
-    times = fences["append_ms"].to_numpy()
-    counts = np.searchsorted(times, times + window_ms, side="right") - np.arange(len(times))
-    first, count = int(counts.argmax()), max(int(counts.max()), 1)
-    span = format_span(int(times[first + count - 1] - times[first]))
-    return fences.slice(first, count), f"{format_count(count, 'time')} within {span}"
-
-
-def _forecast_burn(facts: Facts, producers: pa.Table) -> Iterator[Finding]:
-    """Reports the ids whose newest producer id will soon reach the last epoch."""
-    limits = facts.config.health
-    suspects = producers.filter(field("burnt_sum") >= _EPOCHS_FOR_A_RATE)["transactional_id"]
-    producers = producers.filter(pc.is_in(producers["transactional_id"], suspects))
-    newest = {
-        itemgetter(*_ID)(row): row
-        for row in sort_rows(producers, "append_ms", "offset").to_pylist()
-    }
-    burning = {}
-    for key, row in newest.items():
-        if row["burnt_sum"] >= _EPOCHS_FOR_A_RATE:
-            span_ms = row["append_ms"] - row["append_ms_min"]
-            days = (MAX_EPOCH - row["producer_epoch"]) * max(span_ms, 1) / row["burnt_sum"] / DAY_MS
-            if days <= limits.forecast_days:
-                burning[key] = row, span_ms, days
-    producer_ids = [row["producer_id"] for row, _, _ in burning.values()]
-    steps = dict(_read_steps(facts, _IS_WASTE, producer_id=producer_ids))
-    for (copy, name), (row, span_ms, days) in burning.items():
+def _find_storms(fenced: _FencedId, limits: Health) -> Iterator[Finding]:
+    name = fenced.transactional_id
+    call = f"InitProducerId of {name}, application {identify_application(name, limits.application_pattern)},"
+    burst, rate = _find_burst(fenced.fences, limits.storm_window_ms)
+    if len(burst) >= limits.storm_fences:
         yield _describe(
-            steps[copy, name].filter(field("producer_id") == row["producer_id"]),
-            "epoch_burn",
-            f"{name} uses up its producer epochs within {days:.3g} days",
-            f"{name}, application {identify_application(name, limits.application_pattern)}: "
-            f"{format_count(row['burnt_sum'], 'epoch')} used within {format_span(span_ms)}, epoch "
-            f"{row['producer_epoch']} now. At that rate epoch {MAX_EPOCH} is reached in {days:.3g} days; the "
+            fenced,
+            burst,
+            burst[-1],
+            label="storm",
+            title=f"{name} was fenced {rate}",
+            explanation=f"{rate} {call} aborted an open transaction: instances start again and again, or several share "
+            "the id.",
+        )
+    burst, rate = _find_burst(fenced.fences, limits.reuse_window_ms)
+    if len(burst) >= limits.reuse_fences:
+        yield _describe(
+            fenced,
+            burst,
+            burst[-1],
+            label="id_reuse_race",
+            title=f"instances of {name} abort each other's transactions",
+            explanation=f"{rate} {call} aborted a transaction that another instance had open.",
+        )
+
+
+def _find_burst(fences: list[_Step], window_ms: int) -> tuple[list[_Step], str]:
+    """Returns the most fences that fit into one window, and their rate in words."""
+    times = [fence.append_ms for fence in fences]
+    windows = (range(first, bisect_right(times, ms + window_ms)) for first, ms in enumerate(times))
+    window = max(windows, key=len)
+    span = format_span(times[window[-1]] - times[window[0]])
+    return fences[window.start : window.stop], f"{format_count(len(window), 'time')} within {span}"
+
+
+def _forecast_burn(burn: _Burn, limits: Health) -> Iterator[Finding]:
+    """Reports an id whose newest producer id will soon reach the last epoch."""
+    name, producer_epoch = burn.transactional_id, burn.latest.producer_epoch
+    span_ms = burn.latest.append_ms - burn.earliest[0].append_ms
+    days = (MAX_EPOCH - producer_epoch) * max(span_ms, 1) / burn.epoch_count / DAY_MS
+    if days <= limits.forecast_days:
+        yield _describe(
+            burn,
+            burn.earliest,
+            burn.latest,
+            label="epoch_burn",
+            title=f"{name} uses up its producer epochs within {days:.3g} days",
+            explanation=f"{name}, application {identify_application(name, limits.application_pattern)}: "
+            f"{format_count(burn.epoch_count, 'epoch')} used within {format_span(span_ms)}, epoch "
+            f"{producer_epoch} now. At that rate epoch {MAX_EPOCH} is reached in {days:.3g} days; the "
             "coordinator then gives a new producer id, and instances with the old one are no longer fenced.",
         )
 
 
-def _describe(steps: pa.Table, label: str, title: str, explanation: str) -> Finding:
-    earliest, (last,) = steps[:5].to_pylist(), steps[-1:].to_pylist()
+def _describe(
+    subject: _FencedId | _Burn,
+    earliest: list[_Step],
+    latest: _Step,
+    *,
+    label: str,
+    title: str,
+    explanation: str,
+) -> Finding:
     return Finding(
+        copy=subject.copy,
         label=label,
         title=title,
         explanation=explanation,
+        places=[
+            Place(TXN_TOPIC, step.coordinator_partition, step.offset, "InitProducerId")
+            for step in earliest[:_NAMED_STEPS]
+        ],
         topic=TXN_TOPIC,
-        places=[cite_coordinator(step, "offset", "InitProducerId") for step in earliest],
-        **pick(
-            earliest[0], *_ID, partition="coordinator_partition", first_timestamp_ms="append_ms"
-        ),
-        **pick(last, "producer_id", "producer_epoch", last_timestamp_ms="append_ms"),
+        partition=earliest[0].coordinator_partition,
+        producer_id=latest.producer_id,
+        producer_epoch=latest.producer_epoch,
+        transactional_id=subject.transactional_id,
+        first_timestamp_ms=earliest[0].append_ms,
+        last_timestamp_ms=latest.append_ms,
     )
 
 
@@ -179,6 +218,8 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="logs of the application that show restarts one after the other, never two instances",

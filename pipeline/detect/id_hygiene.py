@@ -16,37 +16,46 @@ Refuted by: The application's configuration of transactional.id and transaction.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
-from itertools import pairwise
-from operator import itemgetter
-
-import pyarrow as pa
-import pyarrow.compute as pc
-from pyarrow.compute import field
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, cite, cite_coordinator, pick
-from pipeline.model.text import format_count, format_span
+from pipeline.model.finding import (
+    INFO,
+    MINOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query
+from pipeline.model.text import (
+    format_count,
+    format_span,
+)
 from pipeline.replay.application import Application, identify_application
 from pipeline.settings.sections import Health
-from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Query
-from pipeline.silver.transaction_times import HAS_DEADLINE, keep_if
-from pipeline.storage.grouping import Grouping, split_rows
-from schemas import silver
-from schemas.codes import TXN_TOPIC
+from pipeline.silver.facts import Facts, group_rows
+from schemas.codes import (
+    TWO_PHASE_TIMEOUT_MS,
+    TXN_TOPIC,
+)
 
 CODE = "id_hygiene"
-CLASSES = {
-    ("minor", "proven"): {
-        "unbounded_ids": "many new ids, most of them used once",
-        "idle_expired": "ids that expired and came back",
-        "interleaved_producers": "two producer ids of one id wrote in turn",
-    },
-    ("info", "proven"): {
-        "timeout_above_max": "timeouts above transaction_max_timeout_ms of the settings, which the brokers allow"
-    },
-}
+CLASSES = (
+    FindingClass("unbounded_ids", (MINOR,), PROVEN, "many new ids, most of them used once"),
+    FindingClass("idle_expired", (MINOR,), PROVEN, "ids that expired and came back"),
+    FindingClass(
+        "interleaved_producers", (MINOR,), PROVEN, "two producer ids of one id wrote in turn"
+    ),
+    FindingClass(
+        "timeout_above_max",
+        (INFO,),
+        PROVEN,
+        "timeouts above transaction_max_timeout_ms of the settings, which the brokers allow",
+    ),
+)
 FIXED_IN = "no defect: how applications choose their ids"
 _ADVICE = {
     "unbounded_ids": "Derive transactional.id from something stable (partition, task, instance number), never from a "
@@ -61,43 +70,154 @@ _ADVICE = {
 SINGLE_USE_SHARE = 0.9
 """If this share of ids had a single transaction, a new id is probably made for each transaction."""
 _NAMED_IDS = 3
-_ID = ("copy", "transactional_id")
+
+
+class _UsedId(NamedTuple):
+    copy: int
+    transactional_id: str
+    transaction_count: int
+    longest_timeout_ms: int | None
+
+
+_USED_IDS = Query(
+    _UsedId,
+    f"""SELECT copy, transactional_id, count(*) AS transaction_count,
+        max(nullif(txn_timeout_ms, {TWO_PHASE_TIMEOUT_MS})) AS longest_timeout_ms
+    FROM {{transaction}} GROUP BY copy, transactional_id""",
+    needs=("transaction",),
+)
+
+
+class _LongTimeouts(NamedTuple):
+    """The transactions of one copy whose timeout is above the maximum, and the example with the longest."""
+
+    copy: int
+    transaction_count: int
+    id_count: int
+    txn_timeout_ms: int
+    transactional_id: str
+    coordinator_partition: int
+    first_step_offset: int
+
+
+_LONG_TIMEOUTS = Query(
+    _LongTimeouts,
+    f"""SELECT copy, transaction_count, id_count, example.* FROM (
+        SELECT /*+ BROADCAST(log) */ copy, count(*) AS transaction_count, count(DISTINCT transactional_id) AS id_count,
+            min_by(
+                struct(txn_timeout_ms, transactional_id, coordinator_partition, first_step_offset),
+                struct(-txn_timeout_ms, coalesce(log.rank, coordinator_partition), transactional_id, first_step_offset)
+            ) AS example
+        FROM {{transaction}} LEFT JOIN {{logs}} AS log USING (copy, coordinator_partition)
+        WHERE txn_timeout_ms > greatest(:limit_ms, 0) AND txn_timeout_ms <> {TWO_PHASE_TIMEOUT_MS} GROUP BY copy
+    )""",
+    needs=("transaction",),
+    inputs={"logs": "copy int, coordinator_partition int, rank bigint"},
+)
+"""The example is part of the finding's id, so another order would turn stored findings into new ones."""
+
+
+class _ReturnedId(NamedTuple):
+    """An id that was used again after its expiry, with the offset of that record. It has another producer id then."""
+
+    copy: int
+    coordinator_partition: int
+    transactional_id: str
+    offset: int
+
+
+_RETURNED_IDS = Query(
+    _ReturnedId,
+    """SELECT copy, coordinator_partition, transactional_id, min(`offset`) AS `offset` FROM (
+        SELECT *, min(if(cause = 'expiry', `offset`, NULL))
+            OVER (PARTITION BY copy, coordinator_partition, transactional_id) AS expiry_offset
+        FROM {coordinator_step} WHERE cause IN ('expiry', 'init')
+    ) WHERE cause = 'init' AND `offset` > expiry_offset GROUP BY ALL""",
+    needs=("coordinator_step",),
+)
+
+
+class _Overlap(NamedTuple):
+    """The older producer id of an id still wrote to a partition after the newer one had begun."""
+
+    copy: int
+    transactional_id: str
+    topic: str
+    partition: int
+    newer_rank: int
+    producer_id: int
+    last_offset: int
+    newer_producer_id: int
+    newer_first_offset: int
+
+
+class _Owner(NamedTuple):
+    copy: int
+    transactional_id: str
+    producer_id: int
+    rank: int
+
+
+_SUCCESSIVE_OWNERS = Query(
+    _Owner,
+    """SELECT * FROM (
+        SELECT *, count(*) OVER (PARTITION BY copy, transactional_id) AS producer_count,
+            row_number() OVER (PARTITION BY copy, transactional_id ORDER BY is_current, append_ms, producer_id) AS rank
+        FROM {owner}
+    ) WHERE producer_count > 1""",
+    needs=("owner",),
+)
+_OVERLAPS = Query(
+    _Overlap,
+    """SELECT * FROM (
+        SELECT *, lead(rank) OVER turns AS newer_rank, lead(producer_id) OVER turns AS newer_producer_id,
+            lead(first_offset) OVER turns AS newer_first_offset
+        FROM (
+            SELECT /*+ BROADCAST(owner) */ copy, transactional_id, topic, partition, producer_id, rank,
+                min(first_offset) AS first_offset, max(last_offset) AS last_offset
+            FROM {partition_txn} JOIN {owners} AS owner USING (copy, transactional_id, producer_id)
+            WHERE first_offset IS NOT NULL GROUP BY ALL
+        ) WINDOW turns AS (PARTITION BY copy, transactional_id, topic, partition ORDER BY rank)
+    ) WHERE last_offset > newer_first_offset""",
+    needs=("owners", "partition_txn"),
+    inputs={"owners": "copy int, transactional_id string, producer_id bigint, rank int"},
+)
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each application, id or copy, depending on the class."""
-    is_above_max = HAS_DEADLINE & (
-        field("txn_timeout_ms") > facts.config.transaction_max_timeout_ms
+    limit_ms = facts.config.transaction_max_timeout_ms
+    yield from _find_unbounded(facts.select(_USED_IDS), facts.config.health)
+    if any((used.longest_timeout_ms or 0) > limit_ms for used in facts.select(_USED_IDS)):
+        logs = (
+            (log.copy, log.partition, log.replica_id)
+            for log in facts.replicas
+            if log.is_replayed and log.topic == TXN_TOPIC
+        )
+        for timeouts in facts.select(_LONG_TIMEOUTS, logs=logs, limit_ms=limit_ms):
+            yield _describe_above_max(facts, timeouts)
+    yield from map(
+        _describe_returned,
+        group_rows(sorted(facts.select(_RETURNED_IDS)), attrgetter("copy")).values(),
     )
-    columns = (*_ID, "txn_timeout_ms", "coordinator_partition", "first_step_offset")
-    longest_first = ("-txn_timeout_ms", "coordinator_partition", "first_step_offset")
-    ids, ids_above_max = facts.group(
-        Query(silver.TRANSACTION, columns),
-        Grouping(_ID),
-        Grouping(_ID, is_above_max, order=longest_first),
-    )
-    yield from _find_unbounded(ids, facts.config.health)
-    for (copy,), ids_of_copy in split_rows(ids_above_max, "copy"):
-        yield _describe_above_max(facts, copy, ids_of_copy)
-    yield from _find_expired(facts)
-    yield from _find_interleaved(facts)
+    owners = facts.select(_SUCCESSIVE_OWNERS)
+    overlaps = sorted(facts.select(_OVERLAPS, owners=owners))
+    for overlap in {
+        (overlap.copy, overlap.transactional_id): overlap for overlap in overlaps
+    }.values():
+        yield _describe_interleaved(overlap, facts.config.health)
 
 
-def _find_unbounded(ids: pa.Table, limits: Health) -> Iterator[Finding]:
+def _find_unbounded(ids: Iterable[_UsedId], limits: Health) -> Iterator[Finding]:
     """Reports applications that keep making new ids, so that no instance ever fences another."""
     id_counts: Counter[tuple[int, Application]] = Counter()
     single_use: Counter[tuple[int, Application]] = Counter()
-    examples = defaultdict(list)
-    for batch in ids.to_batches(max_chunksize=10_000):
-        for row in batch.to_pylist():
-            key = (
-                row["copy"],
-                identify_application(row["transactional_id"], limits.application_pattern),
-            )
-            id_counts[key] += 1
-            single_use[key] += row["count"] == 1
-            if id_counts[key] <= _NAMED_IDS:
-                examples[key].append(row["transactional_id"])
+    examples: dict[tuple[int, Application], list[str]] = defaultdict(list)
+    for used in ids:
+        key = used.copy, identify_application(used.transactional_id, limits.application_pattern)
+        id_counts[key] += 1
+        single_use[key] += used.transaction_count == 1
+        examples[key] = sorted([*examples[key], used.transactional_id])[:_NAMED_IDS]
     for (copy, application), count in id_counts.items():
         once, names = single_use[copy, application], examples[copy, application]
         if count >= limits.unbounded_ids and once / count >= SINGLE_USE_SHARE:
@@ -113,107 +233,86 @@ def _find_unbounded(ids: pa.Table, limits: Health) -> Iterator[Finding]:
             )
 
 
-def _choose_example(facts: Facts, copy: int, ids: pa.Table) -> Row:
-    """Returns the id with the longest timeout. Among equals, the lowest replica id and then the name decide.
-
-    The example is part of the finding's id, so another order would turn stored findings into new ones.
-    """
-    replica_ids = {
-        replica.partition: replica.replica_id
-        for replica in facts.replicas
-        if replica.is_replayed and (replica.copy, replica.topic) == (copy, TXN_TOPIC)
-    }
-    longest = ids.filter(field("txn_timeout_ms") == pc.max(ids["txn_timeout_ms"]))
-    partitions = longest["coordinator_partition"].unique().to_pylist()
-    partition = min(partitions, key=lambda number: replica_ids.get(number, number))
-    return dict(longest.filter(field("coordinator_partition") == partition)[:1].to_pylist()[0])
-
-
-def _describe_above_max(facts: Facts, copy: int, ids: pa.Table) -> Finding:
-    row, config = _choose_example(facts, copy, ids), facts.config
-    name, longest = row["transactional_id"], format_span(row["txn_timeout_ms"])
+def _describe_above_max(facts: Facts, timeouts: _LongTimeouts) -> Finding:
+    name, longest, config = (
+        timeouts.transactional_id,
+        format_span(timeouts.txn_timeout_ms),
+        facts.config,
+    )
     return Finding(
+        copy=timeouts.copy,
         label="timeout_above_max",
         title=f"transactions may stay open for up to {longest}",
-        explanation=f"{format_count(pc.sum(ids['count']).as_py(), 'transaction')} of {format_count(len(ids), 'id')}, "
-        f"for instance {name}, application {identify_application(name, config.health.application_pattern)}, had a "
-        f"timeout above {format_span(config.transaction_max_timeout_ms)}, the longest {longest}. So "
-        "transaction.max.timeout.ms of the brokers was at least that. If such a producer dies, consumers "
-        "of committed data wait that long.",
+        explanation=f"{format_count(timeouts.transaction_count, 'transaction')} of "
+        f"{format_count(timeouts.id_count, 'id')}, for instance {name}, application "
+        f"{identify_application(name, config.health.application_pattern)}, had a timeout above "
+        f"{format_span(config.transaction_max_timeout_ms)}, the longest {longest}. So transaction.max.timeout.ms of "
+        "the brokers was at least that. If such a producer dies, consumers of committed data wait that long.",
+        places=[
+            Place(
+                TXN_TOPIC,
+                timeouts.coordinator_partition,
+                timeouts.first_step_offset,
+                "its first record",
+            )
+        ],
         topic=TXN_TOPIC,
-        places=[cite_coordinator(row, "first_step_offset", "its first record")],
-        **pick(row, *_ID, partition="coordinator_partition"),
+        partition=timeouts.coordinator_partition,
+        transactional_id=name,
     )
 
 
-def _find_expired(facts: Facts) -> Iterator[Finding]:
-    """Reports ids that were used again after their expiry. They get another producer id then."""
-    key = ("copy", "coordinator_partition", "transactional_id")
-    offsets = {
-        cause: keep_if(field("cause") == cause, field("offset")) for cause in ("expiry", "init")
-    }
-    steps = Query(silver.COORDINATOR_STEP, (*key, "cause", "offset"), only={"cause": list(offsets)})
-    (ids,) = facts.group(steps, Grouping(key, computed=offsets, min=["expiry"], max=["init"]))
-    for _, returned in split_rows(ids.filter(field("init_max") > field("expiry_min")), "copy"):
-        (row,) = returned[:1].to_pylist()
-        only = {name: [row[name]] for name in key}
-        is_later = field("offset") > row["expiry_min"]
-        inits = facts.read_rows(
-            silver.COORDINATOR_STEP, ["offset"], is_later, cause=["init"], **only
-        )
-        row["offset"] = min(step["offset"] for step in inits)
-        names = returned["transactional_id"].sort()[:_NAMED_IDS].to_pylist()
-        yield Finding(
-            label="idle_expired",
-            title=f"{len(returned)} transactional ids expired and came back",
-            explanation=f"{', '.join(names)}{' and others' if len(returned) > len(names) else ''}: idle for "
-            "longer than transactional.id.expiration.ms, then in use again under another producer id. A producer "
-            "that only waited gets InvalidPidMapping: Java clients from 2.5 to 3.9 can abort and go on, others "
-            "have to be created again.",
-            topic=TXN_TOPIC,
-            transactional_id=names[0],
-            places=[cite_coordinator(row, "offset", "first record after the expiry")],
-            **pick(row, "copy", partition="coordinator_partition"),
-        )
+def _describe_returned(ids: list[_ReturnedId]) -> Finding:
+    first, names = ids[0], sorted(returned.transactional_id for returned in ids)[:_NAMED_IDS]
+    return Finding(
+        copy=first.copy,
+        label="idle_expired",
+        title=f"{len(ids)} transactional ids expired and came back",
+        explanation=f"{', '.join(names)}{' and others' if len(ids) > len(names) else ''}: idle for "
+        "longer than transactional.id.expiration.ms, then in use again under another producer id. A producer "
+        "that only waited gets InvalidPidMapping: Java clients from 2.5 to 3.9 can abort and go on, others "
+        "have to be created again.",
+        places=[
+            Place(
+                TXN_TOPIC,
+                first.coordinator_partition,
+                first.offset,
+                "first record after the expiry",
+            )
+        ],
+        topic=TXN_TOPIC,
+        partition=first.coordinator_partition,
+        transactional_id=names[0],
+    )
 
 
-def _find_interleaved(facts: Facts) -> Iterator[Finding]:
-    """Reports each id whose older producer id still wrote to a partition after the newer one had begun."""
-    (ids,) = facts.group(Query(silver.OWNER, _ID), Grouping(_ID))
-    names = ids.filter(field("count") > 1)["transactional_id"].to_pylist()
-    get_owner = itemgetter(*_ID, "producer_id")
-    ranks = {
-        get_owner(row): (row["is_current"], row["append_ms"] or 0)
-        for row in facts.read_rows(silver.OWNER, transactional_id=names)
-    }
-    place = (*_ID, "topic", "partition")
-    key, offsets = (*place, "producer_id"), ("first_offset", "last_offset")
-    has_data = field("first_offset").is_valid()
-    writes = Query(silver.PARTITION_TXN, key + offsets, has_data, {"transactional_id": names})
-    extents = facts.summarise(writes, key, min=["first_offset"], max=["last_offset"])
-    overlaps = {}
-    owned = (row for row in extents if get_owner(row) in ranks)
-    for (copy, name, *_), writers in group_rows(owned, *place).items():
-        for older, newer in pairwise(sorted(writers, key=lambda row: ranks[get_owner(row)])):
-            if older["last_offset_max"] > newer["first_offset_min"]:
-                overlaps[copy, name] = older, newer
-    for (_, name), (older, newer) in overlaps.items():
-        yield Finding(
-            label="interleaved_producers",
-            title=f"two producer ids of {name} wrote to {older['topic']}-{older['partition']} in turn",
-            explanation=f"{name}, application {identify_application(name, facts.config.health.application_pattern)}: "
-            f"producer id {older['producer_id']} wrote up to {older['last_offset_max']}, its successor "
-            f"{newer['producer_id']} from {newer['first_offset_min']} on. An epoch fences within one producer id only.",
-            first_offset=newer["first_offset_min"],
-            places=[cite(newer, "first_offset_min", "first batch of the newer producer id")],
-            **pick(older, *place, "producer_id", last_offset="last_offset_max"),
-        )
+def _describe_interleaved(overlap: _Overlap, limits: Health) -> Finding:
+    name, offset = overlap.transactional_id, overlap.newer_first_offset
+    return Finding(
+        copy=overlap.copy,
+        label="interleaved_producers",
+        title=f"two producer ids of {name} wrote to {overlap.topic}-{overlap.partition} in turn",
+        explanation=f"{name}, application {identify_application(name, limits.application_pattern)}: producer id "
+        f"{overlap.producer_id} wrote up to {overlap.last_offset}, its successor {overlap.newer_producer_id} from "
+        f"{offset} on. An epoch fences within one producer id only.",
+        places=[
+            Place(overlap.topic, overlap.partition, offset, "first batch of the newer producer id")
+        ],
+        topic=overlap.topic,
+        partition=overlap.partition,
+        producer_id=overlap.producer_id,
+        transactional_id=name,
+        first_offset=offset,
+        last_offset=overlap.last_offset,
+    )
 
 
 DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the application's configuration of transactional.id and transaction.timeout.ms",

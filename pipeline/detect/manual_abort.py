@@ -14,30 +14,48 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, cite, describe, pick_marker
+from pipeline.detect.common.rows import (
+    UNUSUAL_TXNS,
+)
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    INFO,
+    PROVEN,
+    Finding,
+    FindingClass,
+)
+from pipeline.model.text import (
+    format_value,
+)
 from pipeline.silver.facts import Facts
 
 CODE = "manual_abort"
-CLASSES = {("info", "proven"): {"manual_abort": "an operator's abort"}}
+CLASSES = (FindingClass("manual_abort", (INFO,), PROVEN, "an operator's abort"),)
 FIXED_IN = "no defect"
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each such marker."""
-    for row in facts.unusual_transactions:
-        if row["alignment"] == "manual_abort":
-            yield describe(
-                row,
+    for txn in facts.select(UNUSUAL_TXNS):
+        if txn.alignment == "manual_abort":
+            yield txn.describe_marker(
                 label="manual_abort",
-                title="{topic}-{partition} offset {marker_offset}: aborted by hand",
-                explanation="The ABORT marker of producer {producer_id} epoch {marker_epoch} (coordinator epoch "
-                "{marker_coordinator_epoch}) has no record in __transaction_state: kafka-transactions abort "
-                "wrote it. It ended the transaction that began at offset {first_offset}.",
-                advice="Nothing to do; check that the abort was intended.",
+                title=f"{txn.name} offset {txn.marker_offset}: aborted by hand",
+                explanation=f"The ABORT marker of producer {txn.producer_id} epoch {txn.marker_epoch} (coordinator "
+                f"epoch {format_value(txn.marker_coordinator_epoch)}) has no record in __transaction_state: "
+                "kafka-transactions abort wrote it. It ended the transaction that began at offset "
+                f"{format_value(txn.first_offset)}.",
+                advice=Advice("Nothing to do; check that the abort was intended."),
                 refuted_by="a Prepare* record at that time that is not in the copy",
-                places=[cite(row, "marker_offset", "ABORT marker")],
-                **pick_marker(row),
+                places=[txn.cite(txn.marker_offset, "ABORT marker")],
             )
 
 
-DETECTOR = Detector(CODE, (Need.BATCHES, Need.TRANSACTION_STATE), find, classes=CLASSES)
+DETECTOR = Detector(
+    CODE,
+    (Need.BATCHES, Need.TRANSACTION_STATE),
+    find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
+    classes=CLASSES,
+)

@@ -30,50 +30,77 @@ Refuted by: A record of `__transaction_state`, or a marker, in a file that is no
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from operator import itemgetter
-from typing import Any
-
-from pyarrow.compute import field
+from collections import Counter
+from collections.abc import Hashable, Iterator
+from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.detect.common.detector import Cause, Detector, Ending, Need
-from pipeline.detect.common.finding import (
-    Finding,
-    cite,
-    cite_coordinator,
-    describe,
-    pick,
-    pick_marker,
-)
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
-from pipeline.model.text import format_count
+from pipeline.detect.common.rows import (
+    UNJUDGED_ALIGNMENTS,
+    UNUSUAL_MARKERS,
+    UNUSUAL_TXNS,
+    PartitionTxn,
+    TransactionPartition,
+)
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    CRITICAL,
+    INFO,
+    MAJOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query, format_list
+from pipeline.model.text import (
+    format_count,
+    format_value,
+    plural,
+)
 from pipeline.replay.markers.torn import ABORTED_BY_HAND, LATE_COPY, SKIPPED
-from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Query
+from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
-from schemas.codes import OFFSETS_TOPIC
+from schemas.codes import (
+    OFFSETS_TOPIC,
+    TXN_TOPIC,
+)
 
 CODE = "marker_audit"
-CLASSES = {
-    ("critical", "proven"): {
-        "torn": "one transaction ended both ways: in different partitions, or in one",
-        "wrong_outcome": "the marker contradicts the decision",
-    },
-    ("major", "proven"): {
-        "missing": "declared complete, and a listed partition has no marker",
-        "unexpected": "a COMMIT without any coordinator transaction",
-        "wrong_epoch": "the marker's epoch is not the decided one",
-    },
-    ("major", "consistent_with"): {
-        "early_completion": "the partition's first marker came after the transaction was declared complete"
-    },
-    ("info", "proven"): {"duplicate": "the marker was sent again: legal"},
-    ("info", "consistent_with"): {
-        "other_clock": "markers not judged: the brokers' clocks differ by more than clock_skew_ms",
-        "ambiguous": "markers not judged: each fits two transactions",
-    },
-}
+CLASSES = (
+    FindingClass(
+        "torn",
+        (CRITICAL,),
+        PROVEN,
+        "one transaction ended both ways: in different partitions, or in one",
+    ),
+    FindingClass("wrong_outcome", (CRITICAL,), PROVEN, "the marker contradicts the decision"),
+    FindingClass(
+        "missing", (MAJOR,), PROVEN, "declared complete, and a listed partition has no marker"
+    ),
+    FindingClass("unexpected", (MAJOR,), PROVEN, "a COMMIT without any coordinator transaction"),
+    FindingClass("wrong_epoch", (MAJOR,), PROVEN, "the marker's epoch is not the decided one"),
+    FindingClass(
+        "early_completion",
+        (MAJOR,),
+        CONSISTENT_WITH,
+        "the partition's first marker came after the transaction was declared complete",
+    ),
+    FindingClass("duplicate", (INFO,), PROVEN, "the marker was sent again: legal"),
+    FindingClass(
+        "other_clock",
+        (INFO,),
+        CONSISTENT_WITH,
+        "markers not judged: the brokers' clocks differ by more than clock_skew_ms",
+    ),
+    FindingClass(
+        "ambiguous", (INFO,), CONSISTENT_WITH, "markers not judged: each fits two transactions"
+    ),
+)
 FIXED_IN = {
     "torn": "by a marker that was sent again: KAFKA-19446 (KIP-1228) in 4.2.0, under transaction.version 2; by a "
     "coordinator that skips partitions without a leader: KAFKA-20734, from 4.3.0 on, open in 4.4.0",
@@ -99,123 +126,158 @@ _COMPARE = (
     "the marker (kafka-transactions abort, a delayed WriteTxnMarkers)."
 )
 _LATE = " Under transaction.version 2 brokers from 4.2.0 on refuse a marker that comes so late (KAFKA-19446)."
-_UNJUDGED = {
-    "other_clock": {
-        "why": "the brokers' clocks differ",
-        "detail": "their times and those of their neighbours fit no transaction. The clocks of this partition's leader "
+
+
+class _Obstacle(NamedTuple):
+    """Why markers were not judged."""
+
+    why: str
+    detail: str
+    advice: str
+
+
+_OBSTACLES = {
+    "other_clock": _Obstacle(
+        "the brokers' clocks differ",
+        "their times and those of their neighbours fit no transaction. The clocks of this partition's leader "
         "and of the transaction coordinator differ by more than clock_skew_ms, or one of them jumped",
-        "advice": "Synchronise the brokers' clocks; set clock_skew_ms above their difference and audit again.",
-    },
-    "ambiguous": {
-        "why": "two transactions fit",
-        "detail": "each fits two transactions of its producer, one right after the other, within the tolerance of the "
+        "Synchronise the brokers' clocks; set clock_skew_ms above their difference and audit again.",
+    ),
+    "ambiguous": _Obstacle(
+        "two transactions fit",
+        "each fits two transactions of its producer, one right after the other, within the tolerance of the "
         "clocks. Therefore neither transaction is reported as missing its marker",
-        "advice": "Nothing to do. If the clocks allow it, a smaller clock_skew_ms lets the audit judge more of them.",
-    },
+        "Nothing to do. If the clocks allow it, a smaller clock_skew_ms lets the audit judge more of them.",
+    ),
 }
-_TRANSACTION = ("copy", "coordinator_partition", "transactional_id", "transaction_offset")
+
+
+class _UnjudgedMarkers(NamedTuple):
+    copy: int
+    topic: str
+    partition: int
+    alignment: str
+    marker_count: int
+    first_offset: int
+    last_offset: int
+    first_ms: int | None
+    last_ms: int | None
+
+
+_UNJUDGED_MARKERS = Query(
+    _UnjudgedMarkers,
+    f"""SELECT copy, topic, partition, alignment, count(*) AS marker_count, min(marker_offset) AS first_offset,
+        max(marker_offset) AS last_offset, min(marker_ms) AS first_ms, max(marker_ms) AS last_ms
+    FROM {{partition_txn}} WHERE alignment IN {format_list(UNJUDGED_ALIGNMENTS)} GROUP BY ALL""",
+    needs=("partition_txn",),
+)
+
+
+class _Transaction(NamedTuple):
+    copy: int
+    coordinator_partition: int | None
+    transactional_id: str | None
+    transaction_offset: int | None
+
+
+_RIGHT_ELSEWHERE = Query(
+    _Transaction,
+    f"""SELECT * FROM {{transaction_partition}} LEFT SEMI JOIN {{wrong}} USING ({", ".join(_Transaction._fields)})
+    WHERE status = 'present' AND marker_type = outcome""",
+    needs=("wrong",),
+    inputs={
+        "wrong": "copy int, coordinator_partition int, transactional_id string, transaction_offset bigint"
+    },
+)
+_get_transaction = attrgetter(*_Transaction._fields)
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each marker that is wrong or missing, and one for each partition with unjudged ones."""
-    yield from map(
-        _describe_missing, facts.read_rows(silver.TRANSACTION_PARTITION, status=["missing"])
+    yield from (
+        _describe_missing(marker)
+        for marker in facts.select(UNUSUAL_MARKERS)
+        if marker.status == "missing"
     )
-    by_alignment = group_rows(facts.unusual_transactions, "alignment")
-    as_decided = facts.read_rows(
-        silver.TRANSACTION_PARTITION,
-        (*_TRANSACTION, "marker_type", "outcome"),
-        field("marker_type") == field("outcome"),
-        status=["present"],
-        transaction_offset={row["transaction_offset"] for row in by_alignment["wrong_outcome"]},
-    )
-    right_elsewhere = group_rows(as_decided, *_TRANSACTION)
-    for row in facts.unusual_transactions:
-        label = "duplicate" if row["alignment"] == "resent" else row["alignment"]
-        if label == "wrong_outcome" and itemgetter(*_TRANSACTION)(row) in right_elsewhere:
+    txns = list(facts.select(UNUSUAL_TXNS))
+    wrong = (_get_transaction(txn) for txn in txns if txn.alignment == "wrong_outcome")
+    right_elsewhere = set(facts.select(_RIGHT_ELSEWHERE, wrong=wrong))
+    for txn in txns:
+        label = "duplicate" if txn.alignment == "resent" else txn.alignment
+        if label == "wrong_outcome" and _get_transaction(txn) in right_elsewhere:
             label = "torn"
         if label in _TITLES:
-            yield _describe_marker(row, label)
-    key, figures = ("alignment", "copy", "topic", "partition"), ("marker_offset", "marker_ms")
-    unjudged = Query(silver.PARTITION_TXN, key + figures, only={"alignment": list(_UNJUDGED)})
-    yield from map(_describe_unjudged, facts.summarise(unjudged, key, min=figures, max=figures))
+            yield _describe_marker(txn, label)
+    yield from map(_describe_unjudged, facts.select(_UNJUDGED_MARKERS))
 
 
-def _describe_missing(row: Row) -> Finding:
-    is_commit = row["outcome"] == CONTROL_COMMIT
-    advice = (
-        "If its records are still open (hanging_transaction, lso_pinned), the next marker of {transactional_id} in "
-        "{topic}-{partition} decides them too: "
-    )
+def _describe_missing(marker: TransactionPartition) -> Finding:
+    name, is_commit = f"{marker.topic}-{marker.partition}", marker.outcome == CONTROL_COMMIT
+    decided = "COMMIT" if is_commit else "ABORT"
     if is_commit:
-        advice += (
+        effect = (
             "a COMMIT shows them, an ABORT hides them for good. Do not stop or restart its application before "
-            "it has committed a transaction with a record to {topic}-{partition}. "
+            f"it has committed a transaction with a record to {name}. "
         )
     else:
-        advice += (
+        effect = (
             "a COMMIT shows them although they were aborted. Stop its application before it commits, and end "
             "them as hanging_transaction says. "
         )
-    advice += (
-        "A marker is lost if the partition had no leader at that time (KAFKA-20734: from 4.3.0 on, open in "
-        "4.4.0) or if the cleaner removed it."
-    )
-    return describe(
-        row | {"decided": "COMMIT" if is_commit else "ABORT"},
+    return Finding(
+        copy=marker.copy,
         label="missing",
-        title="no {decided} marker in {topic}-{partition}",
-        explanation="Transactional id {transactional_id} decided {decided} at offset {prepare_offset} of "
-        "__transaction_state-{coordinator_partition} and declared the transaction complete; "
-        "{topic}-{partition} has no marker for it.",
-        advice=advice,
+        title=f"no {decided} marker in {name}",
+        explanation=f"Transactional id {marker.transactional_id} decided {decided} at offset "
+        f"{format_value(marker.prepare_offset)} of {TXN_TOPIC}-{marker.coordinator_partition} and declared the "
+        f"transaction complete; {name} has no marker for it.",
+        advice=Advice(
+            "If its records are still open (hanging_transaction, lso_pinned), the next marker of "
+            f"{marker.transactional_id} in {name} decides them too: {effect}A marker is lost if the partition had no "
+            "leader at that time (KAFKA-20734: from 4.3.0 on, open in 4.4.0) or if the cleaner removed it."
+        ),
         refuted_by="the marker, in a segment that is not in the copy",
-        places=[cite_coordinator(row, "prepare_offset", "decision")],
-        **pick(row, "topic", "partition", "producer_id", "transactional_id"),
-        producer_epoch=row["prepare_epoch"],
-        first_offset=row["prepare_offset"],
-        first_timestamp_ms=row["prepare_ms"],
-        last_timestamp_ms=row["complete_ms"],
+        places=[marker.cite_decision("decision")],
+        topic=marker.topic,
+        partition=marker.partition,
+        producer_id=marker.producer_id,
+        producer_epoch=marker.prepare_epoch,
+        transactional_id=marker.transactional_id,
+        first_offset=marker.prepare_offset,
+        first_timestamp_ms=marker.prepare_ms,
+        last_timestamp_ms=marker.complete_ms,
     )
 
 
-def _describe_marker(row: Row, label: str) -> Finding:
-    is_foreign = row["reason"] in (LATE_COPY, SKIPPED, ABORTED_BY_HAND)
-    advice = _choose_foreign_advice(row, label) if is_foreign else _COMPARE
+def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
+    is_foreign = txn.reason in (LATE_COPY, SKIPPED, ABORTED_BY_HAND)
+    advice = _choose_foreign_advice(txn, label) if is_foreign else _COMPARE
+    what = _EARLY if (label, txn.reason) == ("unexpected", LATE_COPY) else _TITLES[label]
     explanation = (
-        "{kind} marker of producer {producer_id} epoch {marker_epoch} at offset {marker_offset} of "
-        "{topic}-{partition}: {what}"
+        f"{'COMMIT' if txn.marker_type == CONTROL_COMMIT else 'ABORT'} marker of producer {txn.producer_id} epoch "
+        f"{txn.marker_epoch} at offset {txn.marker_offset} of {txn.name}: {what}"
     )
-    if row["transaction_offset"] is not None:
+    if txn.transaction_offset is not None:
         explanation += (
-            ". The transaction of {transactional_id} began at offset {transaction_offset} of "
-            "__transaction_state-{coordinator_partition}"
+            f". The transaction of {txn.transactional_id} began at offset {txn.transaction_offset} of "
+            f"{TXN_TOPIC}-{format_value(txn.coordinator_partition)}"
         )
-    elif row["transactional_id"] is not None:
-        explanation += ". Its transactional id is {transactional_id}"
-    words = {
-        "kind": "COMMIT" if row["marker_type"] == CONTROL_COMMIT else "ABORT",
-        "what": _EARLY if (label, row["reason"]) == ("unexpected", LATE_COPY) else _TITLES[label],
-    }
-    return describe(
-        row | words,
+    elif txn.transactional_id is not None:
+        explanation += f". Its transactional id is {txn.transactional_id}"
+    return txn.describe_marker(
         label=label,
-        title="{what} ({topic}-{partition} offset {marker_offset})",
-        explanation=explanation + (": {reason}." if is_foreign else "."),
-        advice=_LEGAL if label == "duplicate" else advice,
+        title=f"{what} ({txn.name} offset {txn.marker_offset})",
+        explanation=explanation + (f": {txn.reason}." if is_foreign else "."),
+        advice=Advice(_LEGAL if label == "duplicate" else advice),
         refuted_by="a record of __transaction_state that is not in the copy and decided otherwise",
-        places=[
-            cite(row, "marker_offset", "marker"),
-            cite_coordinator(row, "transaction_offset", "first record of the transaction"),
-        ],
-        **pick_marker(row),
+        places=[txn.cite(txn.marker_offset, "marker"), txn.cite_transaction()],
     )
 
 
-def _choose_foreign_advice(row: Row, label: str) -> str:
+def _choose_foreign_advice(txn: PartitionTxn, label: str) -> str:
     """Says what became of the records that the marker of another transaction ended, and what is left to do."""
     is_open = label == "unexpected"
-    if row["marker_type"] == CONTROL_COMMIT:
+    if txn.marker_type == CONTROL_COMMIT:
         fate = " are committed for good. "
         effect_on_groups = "Their groups may skip records that were never processed: "
         action = "Correct what consumers did with them: no marker can hide them any more."
@@ -227,54 +289,67 @@ def _choose_foreign_advice(row: Row, label: str) -> str:
         action = "Have them sent again; a read_uncommitted consumer still gets them."
         if is_open:
             action = "Let the application abort the rest, and send all of it again."
-    if row["topic"] == OFFSETS_TOPIC:
+    if txn.topic == OFFSETS_TOPIC:
         action = effect_on_groups + "check the committed offsets of this application's groups."
-    if row["reason"] != SKIPPED:
-        cause = _LATE if row["reason"] == LATE_COPY else " " + _COMPARE
-        return "The records at offsets {first_offset}..{last_offset}" + fate + action + cause
-    records = "The records of that transaction, from offset {first_offset} on,"
-    return f"{records}{fate}{action} {SKIPPED_PARTITION}"
+    first, last = format_value(txn.first_offset), format_value(txn.last_offset)
+    if txn.reason != SKIPPED:
+        cause = _LATE if txn.reason == LATE_COPY else " " + _COMPARE
+        return f"The records at offsets {first}..{last}{fate}{action}{cause}"
+    return f"The records of that transaction, from offset {first} on,{fate}{action} {SKIPPED_PARTITION}"
 
 
-def _describe_unjudged(row: Row) -> Finding:
+def _describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
     """What could not be judged must not look clean."""
-    row |= pick(row, first_offset="marker_offset_min", last_offset="marker_offset_max")
-    return describe(
-        row | _UNJUDGED[row["alignment"]],
-        label=row["alignment"],
-        title="{count:marker|markers} of {topic}-{partition} not judged: {why}",
-        explanation="{count:marker|markers} of {topic}-{partition}, offsets {first_offset}..{last_offset}: "
-        "{detail}.",
-        advice="{advice}",
+    count, obstacle = markers.marker_count, _OBSTACLES[markers.alignment]
+    subject = f"{count} {plural(count, 'marker')} of {markers.topic}-{markers.partition}"
+    return Finding(
+        copy=markers.copy,
+        label=markers.alignment,
+        title=f"{subject} not judged: {obstacle.why}",
+        explanation=f"{subject}, offsets {markers.first_offset}..{markers.last_offset}: {obstacle.detail}.",
+        advice=Advice(obstacle.advice),
         refuted_by="clocks that were never further apart than clock_skew_ms",
-        places=[cite(row, "first_offset", "first marker that was not judged")],
-        first_timestamp_ms=row["marker_ms_min"],
-        last_timestamp_ms=row["marker_ms_max"],
-        **pick(row, "topic", "partition", "first_offset", "last_offset"),
+        places=[
+            Place(
+                markers.topic,
+                markers.partition,
+                markers.first_offset,
+                "first marker that was not judged",
+            )
+        ],
+        topic=markers.topic,
+        partition=markers.partition,
+        first_offset=markers.first_offset,
+        last_offset=markers.last_offset,
+        first_timestamp_ms=markers.first_ms,
+        last_timestamp_ms=markers.last_ms,
     )
 
 
 def _describe_untimed(facts: Facts) -> Iterator[str]:
     """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
-    query = Query(silver.PARTITION_TXN, ["topic"], only={"alignment": ["other_clock"]})
-    for row in facts.summarise(query, ["topic"]):
+    counts: Counter[str] = Counter()
+    for markers in facts.select(_UNJUDGED_MARKERS):
+        if markers.alignment == "other_clock":
+            counts[markers.topic] += markers.marker_count
+    for topic, count in sorted(counts.items()):
         yield (
-            f"{format_count(row['count'], 'marker')} of {row['topic']} not judged: "
+            f"{format_count(count, 'marker')} of {topic} not judged: "
             "the brokers' clocks differ by more than clock_skew_ms"
         )
 
 
-def _get_cause_key(finding: Row) -> tuple[Any, ...] | None:
+def _get_cause_key(finding: Finding) -> Hashable | None:
     """All markers that are missing for one decision have one cause."""
-    decision = (finding["transactional_id"], finding["first_offset"])
-    return decision if finding["class"] == "missing" and None not in decision else None
+    decision = (finding.transactional_id, finding.first_offset)
+    return decision if finding.label == "missing" and None not in decision else None
 
 
-def _lacks_marker(hanging: Row, finding: Row) -> bool:
+def _lacks_marker(hanging: Finding, finding: Finding) -> bool:
     """Whether a missing marker would have ended the hanging transaction."""
-    if finding["class"] != "missing" or not is_same_partition(hanging, finding):
+    if finding.label != "missing" or not is_same_partition(hanging, finding):
         return False
-    ended_ms, began_ms = finding["last_timestamp_ms"], hanging["first_timestamp_ms"]
+    ended_ms, began_ms = finding.last_timestamp_ms, hanging.first_timestamp_ms
     return ended_ms is None or began_ms is None or ended_ms >= began_ms
 
 
@@ -282,11 +357,13 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     after_lost_tail=("missing",),
     ending=Ending(
         silver.TRANSACTION_PARTITION,
-        field("status") == "present",
+        "status = 'present'",
         key=("topic", "partition", "transactional_id"),
         offset="prepare_offset",
         label="missing",

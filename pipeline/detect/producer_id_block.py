@@ -15,15 +15,24 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector
-from pipeline.detect.common.finding import Finding
 from pipeline.detect.common.metadata_evidence import cite_metadata
-from pipeline.model.text import format_utc
+from pipeline.model.finding import (
+    MAJOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+)
+from pipeline.model.text import (
+    format_utc,
+)
 from pipeline.replay.cluster_history import ProducerIdBlock
 from pipeline.silver.facts import Facts
-from schemas.codes import METADATA_TOPIC
+from schemas.codes import (
+    METADATA_TOPIC,
+)
 
 CODE = "producer_id_block"
-CLASSES = {("major", "proven"): {"overlap": "two blocks of producer ids overlap"}}
+CLASSES = (FindingClass("overlap", (MAJOR,), PROVEN, "two blocks of producer ids overlap"),)
 FIXED_IN = "KAFKA-15552 (migration from ZooKeeper) in 3.5.2, 3.6.1, 3.7.0"
 _ADVICE = (
     "Look for these producer ids in the other findings and in silver.owner. Find out whether the metadata log was "
@@ -87,6 +96,8 @@ DETECTOR = Detector(
     CODE,
     (),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice={"overlap": _ADVICE},
     refuted_by="a metadata log that was put together from the files of different clusters",

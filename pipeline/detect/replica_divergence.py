@@ -20,38 +20,65 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
+from operator import attrgetter
 from typing import NamedTuple
-
-import pyarrow as pa
-import pyarrow.compute as pc
-from pyarrow.compute import field
 
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.elections import UncleanElection, find_unclean_elections
-from pipeline.detect.common.finding import Finding, cite, describe, fill, format_offsets, pick
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    CRITICAL,
+    INFO,
+    MAJOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query
+from pipeline.model.text import (
+    format_offsets,
+    format_value,
+    plural,
+)
 from pipeline.replay.cluster_history import UNCLEAN
-from pipeline.silver.facts import Facts, Row, to_arrays
-from pipeline.silver.joins import Query
-from pipeline.storage.grouping import Grouping
+from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import CONTROL_COMMIT
-from schemas import bronze, silver
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.codes import (
+    OFFSETS_TOPIC,
+    TXN_TOPIC,
+)
 
 CODE = "replica_divergence"
-CLASSES = {
-    ("critical", "proven"): {
-        "same_offset_other_bytes": "the same offset has other bytes or another leader epoch",
-        "lost_tail": "the replica of the newer leader epoch lacks an acknowledged tail",
-    },
-    ("major", "consistent_with"): {
-        "unclean_election": "a leader was elected outside the ISR, so records may be lost"
-    },
-    ("info", "proven"): {"uncommitted_tail": "the difference was never acknowledged"},
-    ("info", "consistent_with"): {
-        "other_incarnation": "without topic ids: perhaps left over from a deleted topic of the same name"
-    },
-}
+CLASSES = (
+    FindingClass(
+        "same_offset_other_bytes",
+        (CRITICAL,),
+        PROVEN,
+        "the same offset has other bytes or another leader epoch",
+    ),
+    FindingClass(
+        "lost_tail",
+        (CRITICAL,),
+        PROVEN,
+        "the replica of the newer leader epoch lacks an acknowledged tail",
+    ),
+    FindingClass(
+        "unclean_election",
+        (MAJOR,),
+        CONSISTENT_WITH,
+        "a leader was elected outside the ISR, so records may be lost",
+    ),
+    FindingClass("uncommitted_tail", (INFO,), PROVEN, "the difference was never acknowledged"),
+    FindingClass(
+        "other_incarnation",
+        (INFO,),
+        CONSISTENT_WITH,
+        "without topic ids: perhaps left over from a deleted topic of the same name",
+    ),
+)
 FIXED_IN = {
     "same_offset_other_bytes": "unclean.leader.election.enable=false; KAFKA-18723 in 3.9.1, 4.0.1, 4.1.0",
     "lost_tail": "unclean.leader.election.enable=false; KAFKA-17076 in 4.0.0",
@@ -59,254 +86,98 @@ FIXED_IN = {
 }
 WRITERS_NAMED = 3
 """A finding names at most this many writers of lost records."""
-_SAVE = (
-    "Save {topic}-{partition} of broker {other_broker_id} before that broker runs again: as a follower it "
-    "truncates what differs. These files hold acknowledged records that the leader lost. From them, write again the "
-    "committed records that no producer has resent since. Set unclean.leader.election.enable=false."
-)
-_AFTER_ELECTION = (
-    "If a broker that was in sync has not run since, save its {topic}-{partition} before it starts, and audit it with "
-    "this copy. Otherwise compare what the producers sent before the election with what the partition holds. Set "
-    "unclean.leader.election.enable=false, unless an operator forced the election."
-)
 _NEEDS_PAIR = "needs the same partition from two brokers"
-_LOSS = (
-    " Broker {broker_id} lacks {count:record|records} that broker {other_broker_id} has at {offsets}, "
-    "written by {writers}{more}."
-)
 _ADVICE = {
     "other_incarnation": "Nothing shows that these directories ever held the same topic. If it was deleted and created "
     "again, leave the old directory out of the copy; if not, the older replica's files hold lost records.",
     "uncommitted_tail": "Nothing to do: under acks=all, records that were not replicated were not acknowledged.",
 }
 """The advice of the classes that show no loss."""
-_PLACE = ("copy", "topic", "partition", "broker_id")
-_IDENTITY = ("producer_id", "producer_epoch", "base_sequence", "crc")
-_DIFFERING = Query(
-    silver.REPLICA_COMPARISON, silver.REPLICA_COMPARISON.names, field("result") != "same"
+
+
+class _Difference(NamedTuple):
+    """The batches of a replica that the replayed one lacks or has with other bytes."""
+
+    replica_id: int
+    replayed_id: int
+    first_offset: int
+    last_offset: int | None
+    has_other_bytes: bool
+    shares_batches: bool
+
+
+_DIFFERENCES = Query(
+    _Difference,
+    """SELECT replica_id, replayed_id, min(if(result = 'same', NULL, base_offset)) AS first_offset,
+        max(if(result = 'same', NULL, last_offset)) AS last_offset, bool_or(result = 'different') AS has_other_bytes,
+        bool_or(result = 'same') AS shares_batches
+    FROM {replica_comparison} GROUP BY replica_id, replayed_id HAVING first_offset IS NOT NULL""",
+    needs=("replica_comparison",),
 )
-_IS_DATA = (field("result") != "same") & (field("is_control").is_null() | ~field("is_control"))
+_IS_DIFFERING_DATA = "result <> 'same' AND is_control IS NOT TRUE"
 
 
-def find(facts: Facts) -> Iterator[Finding]:
-    """Yields a finding for each replica that differs from the replayed one, and for each further unclean election."""
-    elections, explained = find_unclean_elections(facts), set()
-    for row in _compare_replicas(facts):
-        epochs = range((row["older_epoch"] or 0) + 1, (row["newer_epoch"] or 0) + 1)
-        of_partition = elections.get((row["copy"], row["topic"], row["partition"]), [])
-        cause = next((found for found in of_partition if found.state.leader_epoch in epochs), None)
-        if row["label"] not in _ADVICE:
-            explained.add(cause)
-        yield _describe_difference(row, cause)
-    for (copy, _, _), of_partition in elections.items():
-        yield from (
-            _describe_election(copy, found) for found in of_partition if found not in explained
-        )
+class _Replica(NamedTuple):
+    replica_id: int
 
 
-def _compare_replicas(facts: Facts) -> list[Row]:
-    key = ("replayed_id", "replica_id")
-    pairs = facts.summarise(_DIFFERING, key, min=["base_offset"], max=["last_offset", "result"])
-    if not pairs:
-        return []
-    of_other_topic, committed = _find_other_topics(facts, pairs), _find_committed(facts)
-    for row in pairs:
-        replayed, other = (facts.replica_by_id[row[name]] for name in key)
-        row |= pick(replayed._asdict(), *_PLACE, newer_epoch="max_leader_epoch")
-        row |= pick(other._asdict(), other_broker_id="broker_id", older_epoch="max_leader_epoch")
-        row |= {"offset": row["base_offset_min"], "high_watermark": other.high_watermark or 0}
-        if other.replica_id in of_other_topic:
-            row["label"] = "other_incarnation"
-        elif row["offset"] < row["high_watermark"] or other.replica_id in committed:
-            has_other_bytes = row["result_max"] == "different"  # It sorts after "beyond_end".
-            row["label"] = "same_offset_other_bytes" if has_other_bytes else "lost_tail"
-        else:
-            row["label"] = "uncommitted_tail"
-    losses = _explain_losses(facts, [row for row in pairs if row["label"] not in _ADVICE])
-    return [row | {"loss": losses.get(row["replica_id"], "")} for row in pairs]
-
-
-def _describe_difference(row: Row, cause: UncleanElection | None) -> Finding:
-    advice = _ADVICE.get(row["label"], _SAVE)
-    if cause and row["label"] == "uncommitted_tail":
-        advice = _AFTER_ELECTION  # The checkpoint of the high watermark may be some seconds old.
-    return describe(
-        row
-        | {
-            "cause": f" The cause: {cause.describe()}." if cause else "",
-            "after": f": {cause.describe()}" if cause else "",
-        },
-        label=row["label"],
-        title="replicas {broker_id} and {other_broker_id} of {topic}-{partition} differ from offset {offset} on{after}",
-        explanation="Broker {broker_id} (leader epoch {newer_epoch}) and broker {other_broker_id} (leader "
-        "epoch {older_epoch}) hold different batches from offset {offset} on; the older replica's high "
-        "watermark is {high_watermark}.{loss}{cause}",
-        advice=advice,
-        refuted_by="a copy in which the older replica had been truncated before",
-        places=[
-            cite(row, "offset", "first offset that differs"),
-            *([cause.place] if cause else []),
-        ],
-        **pick(row, "topic", "partition", first_offset="offset", last_offset="last_offset_max"),
+_ACKNOWLEDGED = Query(
+    _Replica,
+    f"""
+    WITH writer AS (
+        SELECT DISTINCT replica_id, replayed_id, start_offset, producer_id, producer_epoch
+        FROM {{replica_comparison}} JOIN {{starts}} USING (replica_id) WHERE {_IS_DIFFERING_DATA} AND is_transactional
     )
+    SELECT /*+ BROADCAST(writer) */ writer.replica_id FROM writer JOIN {{partition_txn}} AS txn
+        ON txn.replica_id = replayed_id AND txn.producer_id = writer.producer_id AND transaction_epoch = producer_epoch
+    WHERE marker_offset >= start_offset AND alignment <> 'resent'
+    GROUP BY writer.replica_id, writer.producer_id, producer_epoch
+    HAVING min_by(
+        marker_type = {CONTROL_COMMIT:d} AND first_offset IS NULL AND alignment = 'aligned', marker_offset
+    )""",
+    needs=("starts", "partition_txn"),
+    inputs={"starts": "replica_id bigint, start_offset bigint"},
+)
+"""The replicas with data of a producer whose next marker in the replayed replica is a COMMIT without data.
+
+Any other empty COMMIT proves nothing. It may be resent, or end another transaction of the same epoch.
+"""
 
 
-def _describe_election(copy: int, election: UncleanElection) -> Finding:
-    state, offset = election.state, election.start_offset
-    row = state._asdict() | {
-        "copy": copy,
-        "election": election.describe(),
-        "start_offset": offset,
-        "where": "its own log end" if offset is None else f"offset {offset}",
-        "old_leader": "the old leader"
-        if state.previous_leader is None
-        else f"broker {state.previous_leader}",
-    }
-    return describe(
-        row,
-        label="unclean_election",
-        title="{topic}-{partition}: {election}",
-        explanation="In {topic}-{partition}, {election}. It continued the log at {where}, in leader epoch "
-        "{leader_epoch}. Any records and markers that {old_leader} had acknowledged from there on are lost. The "
-        "election alone does not show whether there were any.",
-        advice=_AFTER_ELECTION,
-        refuted_by="a copy of the old leader, taken before it ran again, that ends where the new leader continued",
-        places=[election.place, cite(row, "start_offset", "where the new leader continued")],
-        first_offset=offset,
-        **pick(
-            row,
-            "topic",
-            "partition",
-            first_timestamp_ms="timestamp_ms",
-            last_timestamp_ms="timestamp_ms",
-        ),
+class _Loss(NamedTuple):
+    """The records of one producer that the replayed replica has at no offset, and the producer's latest owner."""
+
+    replica_id: int
+    producer_id: int
+    transactional_id: str | None
+    record_count: int
+    first_offset: int
+    last_offset: int
+
+
+_LOSSES = Query(
+    _Loss,
+    f"""
+    WITH differing AS (
+        -- A batch is known by its sequence, or by its checksum if it has no producer id.
+        SELECT *, if(producer_id >= 0, base_sequence, crc) AS identity
+        FROM {{replica_comparison}} JOIN {{logs}} USING (replica_id) WHERE {_IS_DIFFERING_DATA}
+    ), replayed AS (
+        SELECT replica_id AS replayed_id, producer_id, producer_epoch,
+            if(producer_id >= 0, base_sequence, crc) AS identity
+        FROM {{batch}} LEFT SEMI JOIN {{replayed_logs}} USING (replica_id) WHERE NOT is_control
+    ), lost AS (
+        SELECT /*+ MERGE(replayed) */ copy, replica_id, coalesce(producer_id, -1) AS producer_id,
+            min(base_offset) AS first_offset, max(coalesce(last_offset, base_offset)) AS last_offset,
+            sum(coalesce(last_offset, base_offset) - base_offset + 1) AS record_count
+        FROM differing LEFT ANTI JOIN replayed USING (replayed_id, producer_id, producer_epoch, identity) GROUP BY ALL
     )
-
-
-def _find_committed(facts: Facts) -> set[int]:
-    """Finds the replicas with data of a producer whose next marker in the replayed replica is a COMMIT without data.
-
-    Any other empty COMMIT proves nothing. It may be resent, or end another transaction of the same epoch.
-    """
-    data = _DIFFERING._replace(where=_IS_DATA & field("is_transactional"))
-    key = ("replayed_id", "replica_id", "producer_id", "producer_epoch")
-    (writers,) = facts.group(data, Grouping(key))
-    if not writers:
-        return set()
-    (starts,) = facts.group(_DIFFERING, Grouping(["replica_id"], min=["base_offset"]))
-    writers = writers.drop_columns("count").join(starts.drop_columns("count"), "replica_id")
-    producer = {"replayed_id": "replica_id", "producer_id": "producer_id"}
-
-    def add_writers(piece: pa.Table) -> pa.Table:
-        return writers.join(piece, list(producer), list(producer.values()), "inner")
-
-    details = ("marker_type", "alignment", "first_offset", "transaction_epoch")
-    only = {name: writers[source].unique().to_pylist() for source, name in producer.items()}
-    markers = Query(
-        silver.PARTITION_TXN, (*only, "marker_offset", *details), None, only, add_writers
-    )
-    is_later = field("marker_offset") >= field("base_offset_min")
-    is_later &= field("transaction_epoch") == field("producer_epoch")
-    is_later &= field("alignment") != "resent"
-    (next_markers,) = facts.group(
-        markers, Grouping(key, is_later, order=["marker_offset"], first=details)
-    )
-    is_empty_commit = (field("marker_type") == CONTROL_COMMIT) & field("first_offset").is_null()
-    proofs = next_markers.filter(is_empty_commit & (field("alignment") == "aligned"))
-    return set(proofs["replica_id"].to_pylist())
-
-
-def _explain_losses(facts: Facts, pairs: list[Row]) -> dict[int, str]:
-    """Describes, by replica id, the lost records and their writers. Resent records are not lost."""
-    pair_of = {
-        row["replica_id"]: row for row in pairs if row["topic"] not in (TXN_TOPIC, OFFSETS_TOPIC)
-    }
-    lost = _read_lost_batches(facts, pair_of)
-    if not lost:
-        return {}
-    names = _name_producers(facts, lost["producer_id"].drop_null().unique().to_pylist())
-
-    def name_writer(copy: int, producer_id: int) -> str:
-        if producer_id < 0:
-            return "a producer without id"
-        return names.get((copy, producer_id), f"producer {producer_id}")
-
-    losses = {}
-    for replica_id in lost["replica_id"].unique().to_pylist():
-        row = pair_of[replica_id]
-        batches = lost.filter(field("replica_id") == replica_id)
-        columns = to_arrays(batches.select(["producer_id", "base_offset", "last_offset"]))
-        producer_ids, firsts, lasts = columns.values()
-        writers = sorted(
-            {name_writer(row["copy"], number) for number in set(producer_ids.tolist())}
-        )
-        words = {
-            "count": int((lasts - firsts + 1).sum()),
-            "offsets": format_offsets([(firsts.min(), lasts.max())]),
-            "writers": ", ".join(writers[:WRITERS_NAMED]),
-            "more": " and others" if len(writers) > WRITERS_NAMED else "",
-        }
-        losses[replica_id] = fill(_LOSS, row | words)
-    return losses
-
-
-def _read_lost_batches(facts: Facts, pair_of: dict[int, Row]) -> pa.Table:
-    """Returns the differing data batches of some replicas that the replayed replica has at no offset."""
-    data = _DIFFERING._replace(where=_IS_DATA, only={"replica_id": pair_of}, prepare=_add_identity)
-    if not (differing := facts.read_table(data)):
-        return differing
-    key = ["replayed_id", "producer_id", "producer_epoch", "identity"]
-    wanted = differing.select(key)
-
-    def keep_resent(piece: pa.Table) -> pa.Table:
-        return wanted.join(_add_identity(piece), key, ["replica_id", *key[1:]], "left semi")
-
-    only = {"replica_id": {row["replayed_id"] for row in pair_of.values()}, "is_control": {False}}
-    batches = Query(bronze.BATCH, ("replica_id", *_IDENTITY), only=only, prepare=keep_resent)
-    resent = facts.read_table(batches)
-    return differing.join(resent, key, join_type="left anti") if resent else differing
-
-
-def _add_identity(batches: pa.Table) -> pa.Table:
-    """A batch is known by its sequence, or by its checksum if it has no producer id."""
-    has_producer = pc.greater_equal(batches["producer_id"], 0)
-    return batches.append_column(
-        "identity", pc.if_else(has_producer, batches["base_sequence"], batches["crc"])
-    )
-
-
-def _name_producers(facts: Facts, producer_ids: list[int]) -> dict[tuple[int, int], str]:
-    """Names the latest owner of each copy and producer id."""
-    owners = sorted(
-        facts.read_rows(silver.OWNER, producer_id=producer_ids),
-        key=lambda row: (row["is_current"], row["append_ms"] or 0, row["transactional_id"]),
-    )
-    return {
-        (row["copy"], row["producer_id"]): f"transactional id {row['transactional_id']}"
-        for row in owners
-    }
-
-
-def _find_other_topics(facts: Facts, pairs: list[Row]) -> set[int]:
-    """Finds the replicas without a topic id that share no batch with the replayed one and may be of a deleted topic.
-
-    A broker that was down while a topic was deleted and created again keeps the old directory (KIP-516).
-    """
-    replayed_ids = {
-        row["replica_id"]: row["replayed_id"]
-        for row in pairs
-        if facts.replica_by_id[row["replayed_id"]].topic_id is None
-    }
-    only = {"replica_id": set(replayed_ids), "result": {"same"}}
-    for row in facts.read_rows(silver.REPLICA_COMPARISON, ["replica_id"], **only):
-        replayed_ids.pop(row["replica_id"], None)
-    lineages = _read_lineages(facts, {*replayed_ids, *replayed_ids.values()})
-    return {
-        other
-        for other, replayed in replayed_ids.items()
-        if {other, replayed} <= lineages.keys()
-        and not is_continuation(lineages[replayed], lineages[other])
-    }
+    SELECT replica_id, producer_id, first_offset, last_offset, record_count,
+        max_by(transactional_id, struct(is_current, append_ms, transactional_id)) AS transactional_id
+    FROM lost LEFT JOIN {{owner}} USING (copy, producer_id) GROUP BY ALL""",
+    needs=("logs",),
+    inputs={"logs": "copy int, replica_id bigint", "replayed_logs": "replica_id bigint"},
+)
 
 
 class Lineage(NamedTuple):
@@ -318,6 +189,216 @@ class Lineage(NamedTuple):
     first_ms: int | None
 
 
+class _Log(NamedTuple):
+    replica_id: int
+    lineage: Lineage
+
+
+_TIMES = "replica_id, base_offset, partition_leader_epoch, max_timestamp_ms"
+_LINEAGES = Query(
+    _Log,
+    f"""SELECT replica_id, struct(
+        min(base_offset) AS first_offset, min(partition_leader_epoch) AS first_epoch,
+        max(partition_leader_epoch) AS last_epoch, min(max_timestamp_ms) AS first_ms
+    ) AS lineage
+    FROM (
+        SELECT {_TIMES} FROM {{batch}} UNION ALL SELECT {_TIMES} FROM {{txn_state}}
+        UNION ALL SELECT {_TIMES} FROM {{offset_commit}}
+    ) LEFT SEMI JOIN {{logs}} USING (replica_id)
+    GROUP BY replica_id HAVING count(partition_leader_epoch) > 0""",
+    needs=("logs",),
+    inputs={"logs": "replica_id bigint"},
+)
+
+
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields a finding for each replica that differs from the replayed one, and for each further unclean election."""
+    elections, explained = find_unclean_elections(facts), set()
+    labels = _classify(facts, list(facts.select(_DIFFERENCES)))
+    losses = _select_losses(
+        facts, [difference for difference, label in labels.items() if label not in _ADVICE]
+    )
+    for difference, label in labels.items():
+        replayed, other = (
+            facts.replica_by_id[difference.replayed_id],
+            facts.replica_by_id[difference.replica_id],
+        )
+        epochs = range((other.max_leader_epoch or 0) + 1, (replayed.max_leader_epoch or 0) + 1)
+        of_partition = elections.get((replayed.copy, replayed.topic, replayed.partition), [])
+        cause = next(
+            (election for election in of_partition if election.state.leader_epoch in epochs), None
+        )
+        if label not in _ADVICE:
+            explained.add(cause)
+        yield _describe_difference(facts, difference, label, cause, losses[difference.replica_id])
+    for (copy, _, _), of_partition in elections.items():
+        yield from (
+            _describe_election(copy, election)
+            for election in of_partition
+            if election not in explained
+        )
+
+
+def _classify(facts: Facts, differences: list[_Difference]) -> dict[_Difference, str]:
+    of_other_topic = _find_other_topics(facts, differences)
+    starts = ((difference.replica_id, difference.first_offset) for difference in differences)
+    committed = {row.replica_id for row in facts.select(_ACKNOWLEDGED, starts=starts)}
+    labels = {}
+    for difference in differences:
+        other = facts.replica_by_id[difference.replica_id]
+        if other.replica_id in of_other_topic:
+            labels[difference] = "other_incarnation"
+        elif difference.first_offset < (other.high_watermark or 0) or other.replica_id in committed:
+            labels[difference] = (
+                "same_offset_other_bytes" if difference.has_other_bytes else "lost_tail"
+            )
+        else:
+            labels[difference] = "uncommitted_tail"
+    return labels
+
+
+def _select_losses(facts: Facts, differences: list[_Difference]) -> defaultdict[int, list[_Loss]]:
+    """Returns the lost records of user topics by replica id. Resent records are not lost."""
+    logs = {
+        (log.copy, log.replica_id): difference.replayed_id
+        for difference in differences
+        if (log := facts.replica_by_id[difference.replica_id]).topic
+        not in (TXN_TOPIC, OFFSETS_TOPIC)
+    }
+    losses = facts.select(_LOSSES, logs=logs, replayed_logs=zip(logs.values()))
+    return group_rows(losses, attrgetter("replica_id"))
+
+
+def _advise_after_election(name: str) -> Advice:
+    return Advice(
+        f"If a broker that was in sync has not run since, save its {name} before it starts, and audit it with "
+        "this copy. Otherwise compare what the producers sent before the election with what the partition holds. Set "
+        "unclean.leader.election.enable=false, unless an operator forced the election."
+    )
+
+
+def _describe_difference(
+    facts: Facts,
+    difference: _Difference,
+    label: str,
+    cause: UncleanElection | None,
+    losses: list[_Loss],
+) -> Finding:
+    replayed, other = (
+        facts.replica_by_id[difference.replayed_id],
+        facts.replica_by_id[difference.replica_id],
+    )
+    name, offset = f"{replayed.topic}-{replayed.partition}", difference.first_offset
+    broker, other_broker = format_value(replayed.broker_id), format_value(other.broker_id)
+    advice = Advice(
+        _ADVICE.get(label)
+        or f"Save {name} of broker {other_broker} before that broker runs again: as a follower it truncates what "
+        "differs. These files hold acknowledged records that the leader lost. From them, write again the committed "
+        "records that no producer has resent since. Set unclean.leader.election.enable=false."
+    )
+    if cause and label == "uncommitted_tail":
+        advice = _advise_after_election(
+            name
+        )  # The checkpoint of the high watermark may be some seconds old.
+    title = f"replicas {broker} and {other_broker} of {name} differ from offset {offset} on"
+    explanation = (
+        f"Broker {broker} (leader epoch {format_value(replayed.max_leader_epoch)}) and broker {other_broker} (leader "
+        f"epoch {format_value(other.max_leader_epoch)}) hold different batches from offset {offset} on; the older "
+        f"replica's high watermark is {other.high_watermark or 0}."
+    )
+    if losses:
+        count, writers = (
+            sum(loss.record_count for loss in losses),
+            sorted(set(map(_name_writer, losses))),
+        )
+        offsets = (
+            min(loss.first_offset for loss in losses),
+            max(loss.last_offset for loss in losses),
+        )
+        explanation += (
+            f" Broker {broker} lacks {count} {plural(count, 'record')} that broker {other_broker} has at "
+            f"{format_offsets([offsets])}, written by {', '.join(writers[:WRITERS_NAMED])}"
+            f"{' and others' if writers[WRITERS_NAMED:] else ''}."
+        )
+    places = [Place(replayed.topic, replayed.partition, offset, "first offset that differs")]
+    if cause:
+        title += f": {cause.describe()}"
+        explanation += f" The cause: {cause.describe()}."
+        places.append(cause.place)
+    return Finding(
+        copy=replayed.copy,
+        label=label,
+        title=title,
+        explanation=explanation,
+        advice=advice,
+        refuted_by="a copy in which the older replica had been truncated before",
+        places=places,
+        topic=replayed.topic,
+        partition=replayed.partition,
+        first_offset=offset,
+        last_offset=difference.last_offset,
+    )
+
+
+def _name_writer(loss: _Loss) -> str:
+    if loss.producer_id < 0:
+        return "a producer without id"
+    if loss.transactional_id is None:
+        return f"producer {loss.producer_id}"
+    return f"transactional id {loss.transactional_id}"
+
+
+def _describe_election(copy: int, election: UncleanElection) -> Finding:
+    state, offset = election.state, election.start_offset
+    name, where = (
+        f"{state.topic}-{state.partition}",
+        "its own log end" if offset is None else f"offset {offset}",
+    )
+    old_leader = (
+        "the old leader" if state.previous_leader is None else f"broker {state.previous_leader}"
+    )
+    return Finding(
+        copy=copy,
+        label="unclean_election",
+        title=f"{name}: {election.describe()}",
+        explanation=f"In {name}, {election.describe()}. It continued the log at {where}, in leader epoch "
+        f"{state.leader_epoch}. Any records and markers that {old_leader} had acknowledged from there on are lost. The "
+        "election alone does not show whether there were any.",
+        advice=_advise_after_election(name),
+        refuted_by="a copy of the old leader, taken before it ran again, that ends where the new leader continued",
+        places=[
+            election.place,
+            Place(state.topic, state.partition, offset, "where the new leader continued"),
+        ],
+        topic=state.topic,
+        partition=state.partition,
+        first_offset=offset,
+        first_timestamp_ms=state.timestamp_ms,
+        last_timestamp_ms=state.timestamp_ms,
+    )
+
+
+def _find_other_topics(facts: Facts, differences: list[_Difference]) -> set[int]:
+    """Finds the replicas without a topic id that share no batch with the replayed one and may be of a deleted topic.
+
+    A broker that was down while a topic was deleted and created again keeps the old directory (KIP-516).
+    """
+    replayed_ids = {
+        difference.replica_id: difference.replayed_id
+        for difference in differences
+        if facts.replica_by_id[difference.replayed_id].topic_id is None
+        and not difference.shares_batches
+    }
+    logs = facts.select(_LINEAGES, logs=zip({*replayed_ids, *replayed_ids.values()}))
+    lineages = {log.replica_id: log.lineage for log in logs}
+    return {
+        other
+        for other, replayed in replayed_ids.items()
+        if {other, replayed} <= lineages.keys()
+        and not is_continuation(lineages[replayed], lineages[other])
+    }
+
+
 def is_continuation(replica: Lineage, other: Lineage) -> bool:
     """Whether one log begins at offset 0 with later leader epochs and times than the other.
 
@@ -326,21 +407,6 @@ def is_continuation(replica: Lineage, other: Lineage) -> bool:
     older, newer = sorted((replica, other), key=lambda lineage: lineage.last_epoch)
     is_later = newer.first_ms is None or older.first_ms is None or newer.first_ms >= older.first_ms
     return newer.first_offset == 0 and newer.first_epoch > older.last_epoch and is_later
-
-
-def _read_lineages(facts: Facts, replica_ids: set[int]) -> dict[int, Lineage]:
-    columns = ("base_offset", "partition_leader_epoch", "max_timestamp_ms")
-    extremes: dict[int, list[set[int]]] = defaultdict(lambda: [set() for _ in columns])
-    for table in (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT):
-        batches = Query(table, ("replica_id", *columns), only={"replica_id": replica_ids})
-        for row in facts.summarise(batches, ["replica_id"], min=columns, max=columns):
-            for name, values in zip(columns, extremes[row["replica_id"]]):
-                values |= {row[f"{name}_min"], row[f"{name}_max"]} - {None}
-    return {
-        replica_id: Lineage(min(offsets), min(epochs), max(epochs), min(times, default=None))
-        for replica_id, (offsets, epochs, times) in extremes.items()
-        if epochs
-    }
 
 
 def _has_pair(facts: Facts) -> bool:
@@ -364,6 +430,8 @@ DETECTOR = Detector(
     CODE,
     (),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     explain_skip=_explain_skip,
     explain_unjudged=lambda facts: (

@@ -17,19 +17,37 @@ Refuted by: A batch with the missing numbers in a segment that is not in the cop
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, cite, describe, pick_batch
-from pipeline.silver.facts import Facts, Row, group_rows, select_details
-from schemas import bronze, silver
+from pipeline.detect.common.rows import (
+    SEQUENCE_EVENTS,
+    SequenceEvent,
+)
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    INFO,
+    MAJOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+)
+from pipeline.model.query import Query
+from pipeline.model.text import (
+    format_value,
+)
+from pipeline.silver.facts import Facts
 
 CODE = "sequence_gap"
-CLASSES = {
-    ("major, or info", "proven"): {
-        "lost": "sequence numbers are missing; info for the first batch in a partition (consistent_with)"
-    },
-    ("info", "proven"): {"reset": "sequences restart at another number"},
-}
+CLASSES = (
+    FindingClass(
+        "lost",
+        (MAJOR, INFO),
+        PROVEN,
+        "sequence numbers are missing; info for the first batch in a partition (consistent_with)",
+    ),
+    FindingClass("reset", (INFO,), PROVEN, "sequences restart at another number"),
+)
 FIXED_IN = (
     "depends on the cause: producer expiry (KIP-854, 3.4), unclean election (configuration), a batch in the wrong "
     "topic (KAFKA-19012 in the Java clients 4.0.2, 4.1.2, 4.2.0)"
@@ -52,80 +70,84 @@ CAUSES = {
     "unexplained": "the log does not show it; a broker accepts this only if it has lost the producer's state",
 }
 """The short name of each probable cause, and its explanation."""
-_RESET = "sequences of producer {producer_id} restart in {topic}-{partition}: {cause}"
-_TITLES = {
-    "gap": "sequences {first_missing}..{last_missing} are missing in {topic}-{partition}: {cause}",
-    "first": "the first batch of producer {producer_id} in {topic}-{partition} begins at sequence {first_sequence}",
-    "reset": _RESET,
-    "bump_not_zero": _RESET,
-}
+
+_KINDS = ("gap", "first", "reset", "bump_not_zero")
 """The kinds of `silver.sequence_event` that are reported here. The others are duplicates and zombie writes."""
 
 
-def find(facts: Facts) -> Iterator[Finding]:
-    """Yields one finding for each batch after a gap. A first batch counts only in a log that lacks nothing."""
-    complete = [replica.replica_id for replica in facts.replicas if replica.is_complete]
-    events = [
-        *facts.read_rows(silver.SEQUENCE_EVENT, kind=_TITLES.keys() - {"first"}),
-        *facts.read_rows(silver.SEQUENCE_EVENT, kind=["first"], replica_id=complete),
-    ]
-    gaps = group_rows((row for row in events if row["kind"] in ("gap", "reset")), "replica_id")
+class _Expiry(NamedTuple):
+    replica_id: int
+    offset: int
 
-    def find_expired(entries: list[Row]) -> Iterator[tuple[int, int]]:
-        """Yields the gaps that span this snapshot although it does not list their producer."""
-        replica_id, end = entries[0]["replica_id"], entries[0]["end_offset"]
-        producer_ids = {entry["producer_id"] for entry in entries}
-        for gap in gaps[replica_id]:
-            if (
-                gap["previous_offset"] < end <= gap["offset"]
-                and gap["producer_id"] not in producer_ids
-            ):
-                yield replica_id, gap["offset"]
 
-    key = ("replica_id", "end_offset")
-    entries = select_details(
-        bronze.SIDECAR, (*key, "producer_id"), gaps, entry_kind="producer_snapshot"
+_EXPIRIES = Query(
+    _Expiry,
+    """
+    WITH entry AS (
+        SELECT replica_id, end_offset, producer_id FROM {sidecar} LEFT SEMI JOIN {gaps} USING (replica_id)
+        WHERE entry_kind = 'producer_snapshot'
+    ), spanned AS (
+        SELECT * FROM {gaps} JOIN (SELECT DISTINCT replica_id, end_offset FROM entry) USING (replica_id)
+        WHERE previous_offset < end_offset AND end_offset <= `offset`
     )
-    expired = set(facts.join(find_expired, key, entries))
-    for row in events:
-        yield _describe(row, _choose_cause(row, (row["replica_id"], row["offset"]) in expired))
+    SELECT * FROM spanned LEFT ANTI JOIN entry USING (replica_id, end_offset, producer_id)""",
+    needs=("gaps", "sidecar"),
+    inputs={"gaps": "replica_id bigint, producer_id bigint, previous_offset bigint, offset bigint"},
+)
+"""The gaps that span a snapshot which does not list their producer."""
 
 
-def _choose_cause(row: Row, has_expired: bool) -> str:
-    if row["kind"] == "first":
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields one finding for each batch after a gap."""
+    events = [event for event in facts.select(SEQUENCE_EVENTS) if event.kind in _KINDS]
+    gaps = (
+        (event.replica_id, event.producer_id, event.previous_offset, event.offset)
+        for event in events
+        if event.kind in ("gap", "reset")
+    )
+    expiries = set(facts.select(_EXPIRIES, gaps=gaps))
+    for event in events:
+        yield _describe(event, _choose_cause(event, (event.replica_id, event.offset) in expiries))
+
+
+def _choose_cause(event: SequenceEvent, has_expired: bool) -> str:
+    if event.kind == "first":
         return "first batch"
-    if row["kind"] == "bump_not_zero":
+    if event.kind == "bump_not_zero":
         return "epoch bump"
     if has_expired:
         return "producer expiry"
-    return "leader change" if row["leader_epoch"] != row["previous_leader_epoch"] else "unexplained"
+    return "leader change" if event.leader_epoch != event.previous_leader_epoch else "unexplained"
 
 
-def _describe(row: Row, cause: str) -> Finding:
-    kind = row["kind"]
-    words = {
-        "cause": cause,
-        "first_missing": 0 if row["previous_sequence"] is None else row["previous_sequence"] + 1,
-        "last_missing": row["first_sequence"] - 1,
-    }
-    before = (
-        "Its previous batch, at offset {previous_offset}, ends with sequence {previous_sequence}"
-    )
-    if row["previous_offset"] is None:
-        before = "The log has no earlier batch of this producer"
-    return describe(
-        row | words,
+def _describe(event: SequenceEvent, cause: str) -> Finding:
+    kind, producer = event.kind, f"producer {event.producer_id}"
+    title = f"sequences of {producer} restart in {event.name}: {cause}"
+    if kind == "gap":
+        first_missing = 0 if event.previous_sequence is None else event.previous_sequence + 1
+        title = f"sequences {first_missing}..{event.first_sequence - 1} are missing in {event.name}: {cause}"
+    elif kind == "first":
+        title = f"the first batch of {producer} in {event.name} begins at sequence {event.first_sequence}"
+    before = "The log has no earlier batch of this producer"
+    if event.previous_offset is not None:
+        before = (
+            f"Its previous batch, at offset {event.previous_offset}, ends with sequence "
+            f"{format_value(event.previous_sequence)}"
+        )
+    return event.describe(
         label="lost" if kind in ("gap", "first") else "reset",
-        severity="major" if kind == "gap" else "info",
-        certainty="consistent_with" if kind == "first" else "proven",
-        title=_TITLES[kind],
-        explanation="Producer {producer_id} epoch {producer_epoch} wrote sequence {first_sequence} at offset {offset}. "
-        f"{before}. Probable cause: {CAUSES[cause]}. Only the client can tell whether records were lost.",
+        severity=MAJOR if kind == "gap" else INFO,
+        certainty=CONSISTENT_WITH if kind == "first" else PROVEN,
+        title=title,
+        explanation=f"Producer {event.producer_id} epoch {event.producer_epoch} wrote sequence {event.first_sequence} "
+        f"at offset {event.offset}. {before}. Probable cause: {CAUSES[cause]}. Only the client can tell whether "
+        "records were lost.",
         places=[
-            cite(row, "previous_offset", "last batch before it"),
-            cite(row, "offset", "its first batch" if kind == "first" else "first batch after it"),
+            event.cite(event.previous_offset, "last batch before it"),
+            event.cite(
+                event.offset, "its first batch" if kind == "first" else "first batch after it"
+            ),
         ],
-        **pick_batch(row),
     )
 
 
@@ -133,6 +155,8 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     after_lost_tail=("lost",),
     advice=_ADVICE,

@@ -18,42 +18,60 @@ Refuted by: A clock of the coordinator's broker that was set in between.
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections.abc import Iterator, Mapping
-from functools import partial
-from operator import itemgetter
-
-import pyarrow as pa
-import pyarrow.compute as pc
-from pyarrow.compute import field
+from collections.abc import Iterator
+from dataclasses import replace
+from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place, cite, cite_coordinator, pick
-from pipeline.detect.common.left_behind import find_left_behind
-from pipeline.model.text import format_count, format_span, plural
+from pipeline.detect.common.left_behind import select_left_behind
+from pipeline.detect.common.rows import (
+    ONGOING_TRANSACTIONS,
+)
+from pipeline.model.finding import (
+    MINOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query, format_list
+from pipeline.model.text import (
+    format_count,
+    format_span,
+    plural,
+)
 from pipeline.replay.application import FLINK, identify_application
 from pipeline.replay.columns import NONE
-from pipeline.replay.coordinator.activity import CoordinatorActivity, compute_waited_ms
+from pipeline.replay.coordinator.activity import compute_waited_ms
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.settings.sections import Health
-from pipeline.silver import transaction_times
-from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Query
-from pipeline.silver.transaction_times import HAS_DEADLINE, is_one_clock, keep_if
-from pipeline.storage.grouping import Grouping, compute_percentiles, select_rows, split_rows
+from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.times import ONE_CLOCK_LATENCY_MS
 from pipeline.wire.batch import CONTROL_ABORT
-from schemas import silver
-from schemas.codes import INTERNAL_TOPICS, TWO_PHASE_TIMEOUT_MS, TXN_TOPIC
+from schemas.codes import (
+    INTERNAL_TOPICS,
+    TWO_PHASE_TIMEOUT_MS,
+    TXN_TOPIC,
+)
 
 CODE = "slow_transaction"
-CLASSES = {
-    ("minor", "proven"): {
-        "timed_out": "aborted by the coordinator at their timeout; their records are hidden for good",
-        "long_running": "open for long before they were ended",
-        "slow_markers": "long from the decision to Complete*",
-        "near_timeout": "ended shortly before the coordinator would have aborted them",
-    }
-}
+CLASSES = (
+    FindingClass(
+        "timed_out",
+        (MINOR,),
+        PROVEN,
+        "aborted by the coordinator at their timeout; their records are hidden for good",
+    ),
+    FindingClass("long_running", (MINOR,), PROVEN, "open for long before they were ended"),
+    FindingClass("slow_markers", (MINOR,), PROVEN, "long from the decision to Complete*"),
+    FindingClass(
+        "near_timeout",
+        (MINOR,),
+        PROVEN,
+        "ended shortly before the coordinator would have aborted them",
+    ),
+)
 FIXED_IN = {
     "long_running": "no defect, unless the coordinator never ends one: KAFKA-8803 in 2.5.0",
     "*": "no defect: client and broker settings, load, or a broker that was down",
@@ -73,182 +91,167 @@ _ADVICE = {
 _NEVER_ENDED_MS = 120_000
 """A running coordinator that has not ended a transaction this long after its timeout never will."""
 _NAMED_PARTITIONS = 5
-_BLOCK_OFFSETS = 65_536
-"""Transactions are joined in blocks of the coordinator's offsets, so that a busy id does not fill a task's memory."""
-_ID = ("copy", "transactional_id")
-_ID_IN_LOG = (*_ID, "coordinator_partition")
-_DETAILS = ("coordinator_partition", "producer_id", "producer_epoch", "ongoing_ms", "complete_ms")
-_OFFSETS = ("first_step_offset", "prepare_offset", "complete_offset")
-_KEPT = (*_ID, *_DETAILS, *_OFFSETS, "ongoing_leader_epoch", "txn_timeout_ms", "cause")
-_IS_TIMED_OUT = field("cause").isin(["timeout"])
-_MEASURES = {name: field(name) for name in _KEPT} | {
-    "is_open": (field("state") == ONGOING) & ~field("is_ended"),
-    "open_ms": keep_if(
-        is_one_clock("ongoing_leader_epoch", "prepare_leader_epoch"),
-        pc.subtract(field("prepare_ms"), field("ongoing_ms")),
-    ),
-    "latency_ms": transaction_times.ONE_CLOCK_LATENCY_MS,
-}
+
+
+class _Example(NamedTuple):
+    took_ms: int
+    coordinator_partition: int
+    first_step_offset: int
+    producer_id: int
+    producer_epoch: int
+    txn_timeout_ms: int
+    ongoing_ms: int | None
+    complete_ms: int | None
+    is_open: bool
+
+
+class _Slow(NamedTuple):
+    """The transactions of one id and class. `slowest` is the first one of those that took longest."""
+
+    copy: int
+    transactional_id: str
+    label: str
+    transaction_count: int
+    median_ms: float
+    timeouts_ms: list[int]
+    slowest: _Example
+
+
+_SLOW = Query(
+    _Slow,
+    f"""
+    WITH measured AS (
+        SELECT /*+ BROADCAST(wait) */ *, state = {ONGOING:d} AND NOT is_ended AS is_open,
+            CASE WHEN state = {ONGOING:d} AND NOT is_ended THEN waited_ms
+                WHEN ongoing_leader_epoch <=> prepare_leader_epoch THEN try_subtract(prepare_ms, ongoing_ms)
+            END AS open_ms,
+            {ONE_CLOCK_LATENCY_MS} AS latency_ms
+        FROM {{transaction}} LEFT JOIN {{waits}} AS wait USING (copy, coordinator_partition, first_step_offset)
+    ), rated AS (
+        SELECT *, cause <=> 'timeout' AS is_timed_out, latency_ms > :commit_latency_ms AS is_late,
+            open_ms > :long_running_ms AND txn_timeout_ms <> {TWO_PHASE_TIMEOUT_MS} AS is_long,
+            open_ms >= txn_timeout_ms * :near_timeout_share AND cause IN ('client_commit', 'client_abort')
+                AND NOT is_open AND txn_timeout_ms > 0 AND txn_timeout_ms <> {TWO_PHASE_TIMEOUT_MS} AS is_near
+        FROM measured
+    ), slow AS (
+        SELECT *, stack(4,
+            'long_running', is_long AND NOT is_timed_out, open_ms, prepare_offset,
+            'slow_markers', is_late, latency_ms, complete_offset,
+            'near_timeout', is_near, open_ms, prepare_offset,
+            'timed_out', is_timed_out, 0L, NULL
+        ) AS (label, applies, took_ms, until_offset)
+        FROM rated WHERE is_long OR is_late OR is_near OR is_timed_out
+    )
+    SELECT copy, transactional_id, label, count(*) AS transaction_count, percentile(took_ms, 0.5) AS median_ms,
+        sort_array(collect_set(txn_timeout_ms)) AS timeouts_ms,
+        max_by(struct({", ".join(_Example._fields)}), struct(took_ms, -first_step_offset)) AS slowest
+    FROM slow LEFT ANTI JOIN {{coordinator_step}} AS step
+        ON step.cause = 'repeated_append' AND step.copy = slow.copy AND step.transactional_id = slow.transactional_id
+        AND step.coordinator_partition = slow.coordinator_partition
+        AND step.offset > first_step_offset AND step.offset <= until_offset
+    WHERE applies GROUP BY copy, transactional_id, label""",
+    needs=("transaction",),
+    inputs={
+        "waits": "copy int, coordinator_partition int, first_step_offset bigint, waited_ms bigint"
+    },
+)
+
+
+class _Total(NamedTuple):
+    copy: int
+    transactional_id: str
+    transaction_count: int
+
+
+_TOTALS = Query(
+    _Total,
+    """SELECT copy, transactional_id, count(*) AS transaction_count
+    FROM {transaction} LEFT SEMI JOIN {ids} USING (copy, transactional_id) GROUP BY ALL""",
+    needs=("ids",),
+    inputs={"ids": "copy int, transactional_id string"},
+)
+
+
+class _Hidden(NamedTuple):
+    """What the timed-out transactions of one id wrote to one partition."""
+
+    copy: int
+    transactional_id: str
+    topic: str
+    partition: int
+    record_count: int
+    first_offset: int
+    last_offset: int
+
+
+_HIDDEN = Query(
+    _Hidden,
+    f"""SELECT txn.copy, txn.transactional_id, topic, partition, sum(record_count) AS record_count,
+        min(first_offset) AS first_offset, max(last_offset) AS last_offset
+    FROM {{transaction}} AS txn JOIN {{partition_txn}} AS data
+        ON data.copy = txn.copy AND data.coordinator_partition = txn.coordinator_partition
+        AND transaction_offset = first_step_offset
+    WHERE cause = 'timeout' AND marker_type = {CONTROL_ABORT:d} AND record_count > 0
+        AND topic NOT IN {format_list(sorted(INTERNAL_TOPICS))}
+    GROUP BY ALL""",
+    needs=("transaction", "partition_txn"),
+)
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each transactional id and class."""
-    limits = facts.config.health
-    key = (*_ID, "label")
-    select_slow = partial(_select_slow, limits, facts.coordinator_lives, _read_repeats(facts))
-    columns = (*_KEPT, *transaction_times.TIME_COLUMNS, "state")
-    details = (*_DETAILS, "txn_timeout_ms", "is_open")
-    examples, histograms, timed_out = facts.group(
-        Query(silver.TRANSACTION, columns, prepare=select_slow),
-        Grouping(key, order=("-took_ms", "first_step_offset"), first=details),
-        Grouping((*key, "took_ms", "txn_timeout_ms")),
-        Grouping(["producer_id"], field("label") == "timed_out"),
+    limits, get_id = facts.config.health, attrgetter("copy", "transactional_id")
+    rows = facts.select(
+        _SLOW,
+        waits=_measure_waits(facts),
+        long_running_ms=limits.long_running_ms,
+        commit_latency_ms=limits.commit_latency_ms,
+        near_timeout_share=limits.near_timeout_share,
     )
-    if not examples:
-        return
-    only = {"transactional_id": examples["transactional_id"].to_pylist()}
-    counts = facts.summarise(Query(silver.TRANSACTION, _ID, only=only), _ID)
-    totals = {itemgetter(*_ID)(row): row["count"] for row in counts}
-    hidden = group_rows(_count_hidden_records(facts, timed_out["producer_id"].to_pylist()), *_ID)
-    open_ids = set(examples.filter(field("is_open"))["transactional_id"].to_pylist())
-    left_behind = find_left_behind(facts.list_readers, open_ids)
-    for row, (_, histogram) in zip(examples.to_pylist(), split_rows(histograms, *key), strict=True):
-        copy, name = itemgetter(*_ID)(row)
-        row["subject"] = (
-            f"{row['count']} of {format_count(totals[copy, name], 'transaction')} of {name}"
-        )
-        row["application"] = identify_application(name, limits.application_pattern)
-        overtaken = left_behind.get((copy, name)) if row["is_open"] else None
-        row["advice"] = overtaken.advise() if overtaken else _ADVICE[row["label"]]
-        if row["label"] == "timed_out":
-            yield _describe_timed_out(row, histogram, hidden[copy, name])
+    slow_ids = sorted(rows)
+    totals = {get_id(total): total for total in facts.select(_TOTALS, ids=map(get_id, slow_ids))}
+    has_timeouts = any(slow.label == "timed_out" for slow in slow_ids)
+    hidden = group_rows(sorted(facts.select(_HIDDEN)) if has_timeouts else (), get_id)
+    left_behind = (
+        select_left_behind(facts) if any(slow.slowest.is_open for slow in slow_ids) else {}
+    )
+    for slow in slow_ids:
+        total = format_count(totals[get_id(slow)].transaction_count, "transaction")
+        subject = f"{slow.transaction_count} of {total} of {slow.transactional_id}"
+        if slow.label == "timed_out":
+            finding = _describe_timed_out(slow, subject, hidden[get_id(slow)], limits)
         else:
-            yield _describe_slow(row, histogram, limits)
+            finding = _describe_slow(slow, subject, limits)
+        overtaken = left_behind.get(get_id(slow)) if slow.slowest.is_open else None
+        yield replace(finding, advice=overtaken.advise()) if overtaken else finding
 
 
-def _read_repeats(facts: Facts) -> dict[tuple[int, str, int], list[int]]:
-    """Returns the sorted offsets at which the coordinator had to append a step of an id again."""
-    steps = facts.read_rows(
-        silver.COORDINATOR_STEP, (*_ID_IN_LOG, "offset"), cause=["repeated_append"]
-    )
-    return {
-        key: sorted(row["offset"] for row in rows)
-        for key, rows in group_rows(steps, *_ID_IN_LOG).items()
-    }
+def _measure_waits(facts: Facts) -> Iterator[tuple[int, int, int, int]]:
+    """Yields how long each open transaction has certainly been open."""
+    for txn in facts.select(ONGOING_TRANSACTIONS):
+        leader_epoch = NONE if txn.ongoing_leader_epoch is None else txn.ongoing_leader_epoch
+        life = facts.coordinator_lives.get((txn.copy, txn.coordinator_partition, leader_epoch))
+        if life is not None and txn.ongoing_ms is not None:
+            yield (
+                txn.copy,
+                txn.coordinator_partition,
+                txn.first_step_offset,
+                compute_waited_ms(life, txn.ongoing_ms),
+            )
 
 
-def _select_slow(
-    limits: Health,
-    lives: Mapping[tuple[int, int, int], CoordinatorActivity],
-    repeats: Mapping[tuple[int, str, int], list[int]],
-    transactions: pa.Table,
-) -> pa.Table:
-    """Returns a row with `label` and `took_ms` for each class that a transaction belongs to."""
-    rows = select_rows(transactions, _MEASURES)
-    repeating_ids = pa.array([name for _, name, _ in repeats], pa.string())
-    is_special = pc.or_(rows["is_open"], pc.is_in(rows["transactional_id"], repeating_ids))
-    if corrected := [
-        _correct_times(row, lives, repeats) for row in rows.filter(is_special).to_pylist()
-    ]:
-        rows = pa.concat_tables(
-            [rows.filter(pc.invert(is_special)), pa.Table.from_pylist(corrected, rows.schema)]
-        )
-    open_ms, latency_ms, timeout_ms = field("open_ms"), field("latency_ms"), field("txn_timeout_ms")
-    is_long = (open_ms > limits.long_running_ms) & (timeout_ms != TWO_PHASE_TIMEOUT_MS)
-    is_near = (
-        open_ms.cast(pa.float64(), safe=False)
-        >= timeout_ms.cast(pa.float64()) * limits.near_timeout_share
-    )
-    is_ended_by_client = field("cause").isin(["client_commit", "client_abort"]) & ~field("is_open")
-    rules = {
-        "long_running": (open_ms, is_long & ~_IS_TIMED_OUT),
-        "slow_markers": (latency_ms, latency_ms > limits.commit_latency_ms),
-        "near_timeout": (open_ms, is_near & is_ended_by_client & HAS_DEADLINE),
-        "timed_out": (pc.scalar(0), _IS_TIMED_OUT),  # With equal times, the first one is shown.
-    }
-    columns = {name: field(name) for name in _MEASURES}
-    return pa.concat_tables(
-        select_rows(rows, columns | {"label": pc.scalar(label), "took_ms": took_ms}, condition)
-        for label, (took_ms, condition) in rules.items()
-    )
-
-
-def _correct_times(
-    row: Row,
-    lives: Mapping[tuple[int, int, int], CoordinatorActivity],
-    repeats: Mapping[tuple[int, str, int], list[int]],
-) -> Row:
-    """Measures a transaction that is still open, and drops the times that include a repeated append."""
-    if row["is_open"]:
-        leader_epoch = NONE if row["ongoing_leader_epoch"] is None else row["ongoing_leader_epoch"]
-        life = lives.get((row["copy"], row["coordinator_partition"], leader_epoch))
-        begin_ms = row["ongoing_ms"]
-        row["open_ms"] = (
-            None if life is None or begin_ms is None else compute_waited_ms(life, begin_ms)
-        )
-    offsets = repeats.get(itemgetter(*_ID_IN_LOG)(row), [])
-    earlier = bisect_right(offsets, row["first_step_offset"])
-    for time, until in (("open_ms", "prepare_offset"), ("latency_ms", "complete_offset")):
-        if row[until] is not None and bisect_right(offsets, row[until]) > earlier:
-            row[time] = None
-    return row
-
-
-def _count_hidden_records(facts: Facts, producer_ids: list[int]) -> list[Row]:
-    """Returns what the timed-out transactions of each id wrote to each partition, most records first."""
-    log = ("copy", "coordinator_partition")
-    timeouts = Query(
-        silver.TRANSACTION,
-        (*_ID_IN_LOG, "first_step_offset"),
-        only={"producer_id": producer_ids, "cause": ["timeout"]},
-        prepare=partial(_add_block, "first_step_offset"),
-    )
-    data = ("topic", "partition", "first_offset", "last_offset", "record_count")
-    has_records = (field("record_count") > 0) & ~field("topic").isin(INTERNAL_TOPICS)
-    aborts = Query(
-        silver.PARTITION_TXN,
-        (*log, "transaction_offset", *data),
-        has_records
-        & field("coordinator_partition").is_valid()
-        & field("transaction_offset").is_valid(),
-        only={"producer_id": producer_ids, "marker_type": [CONTROL_ABORT]},
-        prepare=partial(_add_block, "transaction_offset"),
-    )
-    subtotals = facts.join(_sum_timed_out, (*log, "block"), timeouts, aborts)
-    return sorted(_sum_by_partition(subtotals), key=lambda row: -row["record_count"])
-
-
-def _add_block(offset: str, rows: pa.Table) -> pa.Table:
-    return rows.append_column("block", pc.divide(rows[offset], _BLOCK_OFFSETS))
-
-
-def _sum_timed_out(timeouts: list[Row], aborts: list[Row]) -> Iterator[Row]:
-    ids = {row["first_step_offset"]: pick(row, "transactional_id") for row in timeouts}
-    return _sum_by_partition(
-        [row | ids[row["transaction_offset"]] for row in aborts if row["transaction_offset"] in ids]
-    )
-
-
-def _sum_by_partition(rows: list[Row]) -> Iterator[Row]:
-    for _, parts in sorted(group_rows(rows, *_ID, "topic", "partition").items()):
-        yield parts[0] | {
-            "record_count": sum(part["record_count"] for part in parts),
-            "first_offset": min(part["first_offset"] for part in parts),
-            "last_offset": max(part["last_offset"] for part in parts),
-        }
-
-
-def _describe_slow(row: Row, histogram: pa.Table, limits: Health) -> Finding:
-    name, margin_ms = row["transactional_id"], row["txn_timeout_ms"] - row["took_ms"]
-    longest, timeout = format_span(row["took_ms"]), format_span(row["txn_timeout_ms"])
+def _describe_slow(slow: _Slow, subject: str, limits: Health) -> Finding:
+    name, slowest = slow.transactional_id, slow.slowest
+    margin_ms = slowest.txn_timeout_ms - slowest.took_ms
+    longest, timeout = format_span(slowest.took_ms), format_span(slowest.txn_timeout_ms)
     ending = f", with a timeout of {timeout}."
-    if row["label"] == "slow_markers":
+    if slow.label == "slow_markers":
         title = f"markers of transactions of {name} take up to {longest}"
         fault = (
             f"took more than {format_span(limits.commit_latency_ms)} from the decision to Complete*"
         )
         ending = "."
-    elif row["label"] == "near_timeout":
+    elif slow.label == "near_timeout":
         title = f"transactions of {name} take up to {longest}, their timeout is {timeout}"
         if margin_ms > 0:
             title = f"transactions of {name} come within {format_span(margin_ms)} of their timeout"
@@ -256,32 +259,38 @@ def _describe_slow(row: Row, histogram: pa.Table, limits: Health) -> Finding:
     else:
         title = f"transactions of {name} stay open for up to {longest}"
         fault = f"stayed open for more than {format_span(limits.long_running_ms)}"
-        if row["is_open"] and -margin_ms > _NEVER_ENDED_MS:
+        if slowest.is_open and -margin_ms > _NEVER_ENDED_MS:
             ending += (
                 " It is still open, and its coordinator did not end it. Brokers before 2.5.0 forget the timeout of a "
                 "transaction that began while their clock went back (KAFKA-8803): the id is blocked then until the "
                 "coordinator's broker starts again."
             )
     times = f"it took {longest}"
-    if row["count"] > 1:
-        (median_ms,) = compute_percentiles(histogram, "took_ms", [50])
-        times = f"half of these took {format_span(int(median_ms))} or more, the longest {longest}"
-    place = cite_coordinator(row, "first_step_offset", "first record of the slowest transaction")
-    return _describe(row, title, f"{fault}; {times}{ending}", [place])
+    if slow.transaction_count > 1:
+        times = (
+            f"half of these took {format_span(int(slow.median_ms))} or more, the longest {longest}"
+        )
+    application = identify_application(name, limits.application_pattern)
+    explanation = f"{subject}, application {application}, {fault}; {times}{ending}"
+    return _describe(slow, title, explanation, "first record of the slowest transaction")
 
 
-def _describe_timed_out(row: Row, histogram: pa.Table, hidden: list[Row]) -> Finding:
-    was, its, them = ("was", "its", "it") if row["count"] == 1 else ("were", "their", "them")
-    application = row["application"]
+def _describe_timed_out(
+    slow: _Slow, subject: str, hidden: list[_Hidden], limits: Health
+) -> Finding:
+    was, its, them = (
+        ("was", "its", "it") if slow.transaction_count == 1 else ("were", "their", "them")
+    )
+    application = identify_application(slow.transactional_id, limits.application_pattern)
     of_application = f", application {application}," if application.framework else ""
-    title = f"{row['subject']}{of_application} {was} aborted at {its} timeout"
-    timeouts = " or ".join(map(format_span, histogram["txn_timeout_ms"].to_pylist()[-2:]))
+    title = f"{subject}{of_application} {was} aborted at {its} timeout"
+    timeouts = " or ".join(map(format_span, slow.timeouts_ms[-2:]))
     fault = f"{was} aborted by the coordinator at {its} timeout of {timeouts}. "
-    named = hidden[:_NAMED_PARTITIONS]
+    named = sorted(hidden, key=lambda part: -part.record_count)[:_NAMED_PARTITIONS]
     if hidden:
-        count = sum(part["record_count"] for part in hidden)
+        count = sum(part.record_count for part in hidden)
         ranges = "; ".join(
-            f"{part['topic']}-{part['partition']}, offsets {part['first_offset']} to {part['last_offset']}"
+            f"{part.topic}-{part.partition}, offsets {part.first_offset} to {part.last_offset}"
             for part in named
         )
         if len(hidden) > len(named):
@@ -296,27 +305,36 @@ def _describe_timed_out(row: Row, histogram: pa.Table, hidden: list[Row]) -> Fin
             fault += " If a Flink job was restored later from a checkpoint that includes them, they are lost."
     else:
         fault += "The copy holds none of the records."
-    places = [cite_coordinator(row, "first_step_offset", "first record of the first one")]
-    places += [cite(part, "first_offset", "first hidden record") for part in named]
-    return _describe(row, title, fault, places)
+    places = (
+        Place(part.topic, part.partition, part.first_offset, "first hidden record")
+        for part in named
+    )
+    explanation = f"{subject}, application {application}, {fault}"
+    return _describe(slow, title, explanation, "first record of the first one", *places)
 
 
-def _describe(row: Row, title: str, fault: str, places: list[Place]) -> Finding:
+def _describe(
+    slow: _Slow, title: str, explanation: str, first_record: str, *places: Place
+) -> Finding:
+    slowest = slow.slowest
     return Finding(
+        copy=slow.copy,
+        label=slow.label,
         title=title,
-        explanation=f"{row['subject']}, application {row['application']}, {fault}",
+        explanation=explanation,
+        places=[
+            Place(
+                TXN_TOPIC, slowest.coordinator_partition, slowest.first_step_offset, first_record
+            ),
+            *places,
+        ],
         topic=TXN_TOPIC,
-        places=places,
-        **pick(
-            row,
-            *_ID,
-            "label",
-            "advice",
-            "producer_id",
-            "producer_epoch",
-            partition="coordinator_partition",
-        ),
-        **pick(row, first_timestamp_ms="ongoing_ms", last_timestamp_ms="complete_ms"),
+        partition=slowest.coordinator_partition,
+        producer_id=slowest.producer_id,
+        producer_epoch=slowest.producer_epoch,
+        transactional_id=slow.transactional_id,
+        first_timestamp_ms=slowest.ongoing_ms,
+        last_timestamp_ms=slowest.complete_ms,
     )
 
 
@@ -324,6 +342,8 @@ DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="a clock of the coordinator's broker that was set in between",

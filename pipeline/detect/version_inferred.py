@@ -16,39 +16,70 @@ Refuted by: Only a copy that is not of this cluster.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, Place
+from pipeline.model.advice import Advice, make_command
+from pipeline.model.finding import (
+    INFO,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query
 from pipeline.replay import version_bounds, version_times
 from pipeline.replay.version_bounds import Evidence, format_version
 from pipeline.replay.version_times import ClusterVersions
 from pipeline.silver import broker_versions
-from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Query
-from schemas import silver
+from pipeline.silver.facts import Facts, group_rows
 
 CODE = "version_inferred"
-CLASSES = {
-    ("info", "proven"): {
-        "transaction_version": "which transaction.version the transactions have",
-        "broker_version": "a lower bound of all brokers' version, or of one that led a partition",
-        "group_coordinator": "the group coordinator of KIP-848 led a partition",
-    }
-}
+CLASSES = (
+    FindingClass(
+        "transaction_version", (INFO,), PROVEN, "which transaction.version the transactions have"
+    ),
+    FindingClass(
+        "broker_version",
+        (INFO,),
+        PROVEN,
+        "a lower bound of all brokers' version, or of one that led a partition",
+    ),
+    FindingClass(
+        "group_coordinator", (INFO,), PROVEN, "the group coordinator of KIP-848 led a partition"
+    ),
+)
 FIXED_IN = "no defect"
-_ADVICE = {
-    "transaction_version": "Nothing to do if all use version 2. If some do not, and all brokers and clients "
-    "are 4.0 or later: kafka-features.sh --bootstrap-server <host:port> upgrade --feature transaction.version=2.",
+
+_ADVICE: dict[str, str | Advice] = {
+    "transaction_version": Advice(
+        "Nothing to do if all use version 2. If some do not, and all brokers and clients are 4.0 or later: ",
+        make_command("kafka-features.sh", "upgrade --feature transaction.version=2"),
+        ".",
+    ),
     "broker_version": "Give --kafka-version if the brokers are newer than this proves.",
     "group_coordinator": "Nothing to do.",
 }
 
 
+class _VersionCount(NamedTuple):
+    copy: int
+    transaction_version: int
+    transaction_count: int
+
+
+_VERSION_COUNTS = Query(
+    _VersionCount,
+    "SELECT copy, transaction_version, count(*) AS transaction_count FROM {transaction} GROUP BY ALL",
+    needs=("transaction",),
+)
+
+
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each class and copy."""
-    columns = ("copy", "transaction_version")
-    counts = facts.summarise(Query(silver.TRANSACTION, columns), columns)
-    yield from map(_describe_transactions, group_rows(counts, "copy").values())
+    counts = sorted(facts.select(_VERSION_COUNTS))
+    yield from map(_describe_transactions, group_rows(counts, attrgetter("copy")).values())
     yield from describe_versions(
         broker_versions.find_formats(facts), broker_versions.find_known(facts)
     )
@@ -112,13 +143,15 @@ def _describe_record(record: Evidence, label: str, title: str, reason: str) -> F
     )
 
 
-def _describe_transactions(counts: list[Row]) -> Finding:
+def _describe_transactions(counts: list[_VersionCount]) -> Finding:
     """Versions 0 and 1 differ only in the format of the value. Version 2 shows in its tag or in the raised epoch."""
-    listed = ", ".join(f"{row['count']} of version {row['transaction_version']}" for row in counts)
+    listed = ", ".join(
+        f"{row.transaction_count} of version {row.transaction_version}" for row in counts
+    )
     return Finding(
-        copy=counts[0]["copy"],
+        copy=counts[0].copy,
         label="transaction_version",
-        title=f"transactions run under transaction.version {counts[-1]['transaction_version']}"
+        title=f"transactions run under transaction.version {counts[-1].transaction_version}"
         + ("" if len(counts) == 1 else " and below"),
         explanation=f"Transactions: {listed}. Below version 2 a late write can join the producer's next transaction "
         "(KIP-890); clients older than 4.0 and librdkafka keep the older behaviour on newer brokers.",
@@ -129,6 +162,8 @@ DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="only a copy that is not of this cluster",

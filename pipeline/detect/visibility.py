@@ -25,40 +25,59 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from functools import partial
+from dataclasses import replace
 from operator import itemgetter
-
-from pyarrow.compute import field
+from typing import NamedTuple
 
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.coverage.missing_pieces import find_cut_txn_indexes
 from pipeline.detect.common.broker_files import (
-    PRODUCER_KEY,
     REBUILD_TXN_INDEXES,
     LogPlace,
-    explain_distrust,
+    describe_distrusted,
     find_log_places,
 )
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, cite, describe, pick
 from pipeline.detect.common.txn_index_gaps import find_index_gaps
-from pipeline.model.text import format_count
-from pipeline.silver.facts import Facts, Row, select_details
-from pipeline.silver.joins import Query
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    CRITICAL,
+    INFO,
+    MINOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
+from pipeline.model.query import Query, Select
+from pipeline.model.text import (
+    format_count,
+)
+from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
-from schemas import bronze, silver
 
 CODE = "visibility"
-CLASSES = {
-    ("critical", "proven"): {
-        "aborted_exposed": "an aborted transaction that .txnindex does not list",
-        "committed_hidden": "a committed transaction that .txnindex lists as aborted",
-    },
-    ("critical, or minor, or info", "proven"): {
-        "index_wrong": "an entry of .txnindex with another beginning or without its marker; minor in the file of "
-        "another segment, info if its producer is not in the log"
-    },
-}
+CLASSES = (
+    FindingClass(
+        "aborted_exposed",
+        (CRITICAL,),
+        PROVEN,
+        "an aborted transaction that .txnindex does not list",
+    ),
+    FindingClass(
+        "committed_hidden",
+        (CRITICAL,),
+        PROVEN,
+        "a committed transaction that .txnindex lists as aborted",
+    ),
+    FindingClass(
+        "index_wrong",
+        (CRITICAL, MINOR, INFO),
+        PROVEN,
+        "an entry of .txnindex with another beginning or without its marker; minor in the file of "
+        "another segment, info if its producer is not in the log",
+    ),
+)
 FIXED_IN = {
     "aborted_exposed": "by the cleaner: KAFKA-13727 in 2.8.2, 3.0.2, 3.1.1, 3.2.0; where the index could not be "
     "written: KAFKA-7866 in 2.2.1, 2.3.0",
@@ -71,16 +90,111 @@ _ADVICE = {
     + REBUILD_TXN_INDEXES,
     "index_wrong": REBUILD_TXN_INDEXES,
 }
-_LISTED = ".txnindex lists offsets {first_offset} to {last_offset} of producer {producer_id} as aborted, but "
-_TRANSACTION = ("first_offset", "marker_offset", "marker_type", "marker_epoch", "is_transactional")
-_ENTRY = (*PRODUCER_KEY, "first_offset", "last_offset", "end_offset")
-"""`last_offset` is the offset of the ABORT marker, and `end_offset` the base offset of the file's segment."""
 Segments = list[tuple[int, bool]]
 """The base offset of each segment of a replica, in order, and whether its `.txnindex` has entries."""
 
 
-def find(facts: Facts) -> list[Finding]:
-    """Returns one finding for each transaction. A replica with an unreadable `.txnindex` is not judged."""
+class Abort(NamedTuple):
+    """An ABORT marker of the log, or an entry of `.txnindex` that names one, or both.
+
+    Attributes:
+        marker_epoch: None if the log has no such marker.
+        data_offset: Where the transactional data that the marker ends begins.
+        listed_offset: The entry's first offset; None without an entry.
+        segment_offset: The base offset of the segment whose file holds the entry.
+    """
+
+    replica_id: int
+    producer_id: int
+    marker_offset: int
+    marker_epoch: int | None
+    data_offset: int | None
+    listed_offset: int | None
+    segment_offset: int | None
+
+
+_UNEQUAL_ABORTS = Query(
+    Abort,
+    f"""
+    WITH marker AS (
+        SELECT /*+ BROADCAST(log) */ replica_id, producer_id, marker_offset, coalesce(marker_epoch, -1) AS marker_epoch,
+            if(is_transactional AND first_offset >= start_offset, first_offset, NULL) AS data_offset
+        FROM {{partition_txn}} JOIN {{logs}} AS log USING (replica_id) WHERE marker_type = {CONTROL_ABORT:d}
+    ), entry AS (
+        SELECT /*+ BROADCAST(log) */ replica_id, producer_id, last_offset AS marker_offset, start_offset,
+            first_offset AS listed_offset, end_offset AS segment_offset
+        FROM {{sidecar}} JOIN {{logs}} AS log USING (replica_id) WHERE entry_kind = 'aborted_txn'
+    )
+    SELECT * FROM marker FULL JOIN entry USING (replica_id, producer_id, marker_offset)
+    WHERE if(
+        listed_offset IS NULL,
+        data_offset IS NOT NULL,
+        listed_offset >= start_offset
+            AND (marker_epoch IS NULL OR listed_offset <> data_offset OR marker_offset < segment_offset)
+    )""",
+    needs=("logs",),
+    inputs={"logs": "replica_id bigint, start_offset bigint"},
+)
+"""The aborts that begin in the complete part of their log, and on which log and index do not plainly agree."""
+
+
+class _Covered(NamedTuple):
+    """The first committed transaction among the offsets of an entry without a marker, if there is one."""
+
+    replica_id: int
+    producer_id: int
+    marker_offset: int
+    listed_offset: int
+    hidden_offset: int | None
+    commit_offset: int | None
+
+
+_COVERED = Query(
+    _Covered,
+    f"""SELECT replica_id, producer_id, marker_offset, listed_offset, min(hidden_offset) AS hidden_offset,
+        min_by(commit_offset, hidden_offset) AS commit_offset
+    FROM (
+        SELECT /*+ BROADCAST(entry) */ entry.*, txn.marker_offset AS commit_offset,
+            CASE WHEN is_transactional AND marker_type = {CONTROL_COMMIT:d} AND listed_offset <= txn.marker_offset
+                AND first_offset <= entry.marker_offset THEN first_offset END AS hidden_offset
+        FROM {{partition_txn}} AS txn JOIN {{entries}} AS entry USING (replica_id, producer_id)
+    ) GROUP BY ALL""",
+    needs=("entries",),
+    inputs={
+        "entries": "replica_id bigint, producer_id bigint, marker_offset bigint, listed_offset bigint"
+    },
+)
+"""It has no row for an entry whose producer is not in the log."""
+
+
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields one finding for each transaction."""
+    return judge(facts.select, _list_judged_replicas(facts))
+
+
+def judge(select: Select, replicas: Mapping[int, tuple[LogPlace, Segments]]) -> Iterator[Finding]:
+    """Compares the `.txnindex` entries of some replicas with their markers."""
+    logs = ((replica_id, place.history_start_offset) for replica_id, (place, _) in replicas.items())
+    unmatched = {}
+    for abort in select(_UNEQUAL_ABORTS, logs=logs):
+        place, segments = replicas[abort.replica_id]
+        if not place.is_settled(abort.marker_offset):
+            continue
+        if abort.marker_epoch is not None:
+            yield from _judge_marker(place, segments, abort)
+        elif abort.marker_offset < place.log_end_offset:
+            unmatched[
+                abort.replica_id, abort.producer_id, abort.marker_offset, abort.listed_offset
+            ] = abort
+    covered: dict[tuple[int | None, ...], _Covered] = {
+        row[:4]: row for row in select(_COVERED, entries=unmatched)
+    }
+    for key, abort in unmatched.items():
+        yield _describe_unmatched(replicas[abort.replica_id][0], abort, covered.get(key))
+
+
+def _list_judged_replicas(facts: Facts) -> dict[int, tuple[LogPlace, Segments]]:
+    """Leaves out the replicas with an unreadable `.txnindex`, or without any."""
     files = facts.plan.files
     broken = {row["replica_id"] for row in facts.unreadable if ".txnindex" in row["file"]}
     # If the swap of a segment was interrupted, the broker rebuilds its index when it starts.
@@ -95,137 +209,95 @@ def find(facts: Facts) -> list[Finding]:
         logs, indexes = base_offsets[replica_id, "log"], base_offsets[replica_id, "txnindex"]
         if indexes and facts.replica_by_id[replica_id].is_replayed and replica_id not in broken:
             replicas[replica_id] = place, [(base, base in indexes) for base in sorted(logs)]
-    entries = select_details(bronze.SIDECAR, _ENTRY, replicas, entry_kind="aborted_txn")
-    is_abort = field("marker_type") == CONTROL_ABORT
-    aborts = Query(silver.PARTITION_TXN, PRODUCER_KEY + _TRANSACTION, is_abort, entries.only)
-    compare = partial(facts.join, partial(_judge_producer, replicas), PRODUCER_KEY, entries)
-    findings = compare(aborts)
-    # Most transactions commit. They are read only to see whether a wrong entry hides one of them.
-    if suspects := {finding.producer_id for finding in findings if finding.label == "index_wrong"}:
-        return compare(aborts._replace(where=is_abort | field("producer_id").isin(suspects)))
-    return findings
+    return replicas
 
 
-def _judge_producer(
-    replicas: Mapping[int, tuple[LogPlace, Segments]], entries: list[Row], transactions: list[Row]
-) -> Iterator[Finding]:
-    place, segments = replicas[(entries or transactions)[0]["replica_id"]]
-    return judge(place, segments, entries, transactions)
+def _judge_marker(place: LogPlace, segments: Segments, abort: Abort) -> Iterator[Finding]:
+    if abort.listed_offset is None:
+        # A .txnindex without any entry may not have been copied.
+        begun = bisect_right(segments, abort.marker_offset, key=itemgetter(0))
+        if begun and segments[begun - 1][1]:
+            yield _describe_exposed(place, abort)
+        return
+    if abort.data_offset not in (None, abort.listed_offset):
+        yield _describe_wrong(place, abort, f"the transaction begins at offset {abort.data_offset}")
+    if abort.marker_offset < (abort.segment_offset or 0):
+        misplaced = _describe_entry(
+            place,
+            abort,
+            f"an entry of .txnindex of {place.name} is in the file of another segment",
+            f"the file belongs to the segment that begins at {abort.segment_offset}. Until the broker restarts, its "
+            "fetch responses may lack this entry.",
+        )
+        yield replace(misplaced, severity=MINOR)
 
 
-def judge(
-    place: LogPlace, segments: Segments, entries: list[Row], transactions: list[Row]
-) -> Iterator[Finding]:
-    """Compares the `.txnindex` entries of one producer with its rows of `silver.partition_txn`."""
-    start = place.history_start_offset
-    aborts = {txn["marker_offset"] for txn in transactions if txn["marker_type"] == CONTROL_ABORT}
-    with_data = [
-        txn for txn in transactions if txn["is_transactional"] and txn["first_offset"] is not None
-    ]
-    entry_by_marker = {entry["last_offset"]: entry for entry in entries}
-    for txn in with_data:
-        first, marker = txn["first_offset"], txn["marker_offset"]
-        if marker not in aborts or first < start or not place.is_settled(marker):
-            continue
-        entry = entry_by_marker.get(marker)
-        if entry is None:
-            # A .txnindex without any entry may not have been copied.
-            begun = bisect_right(segments, marker, key=itemgetter(0))
-            if begun and segments[begun - 1][1]:
-                yield _describe_exposed(place, txn)
-        elif entry["first_offset"] != first and entry["first_offset"] >= start:
-            yield _describe_wrong(place, entry, f"the transaction begins at offset {first}")
-    for entry in entries:
-        marker = entry["last_offset"]
-        if (
-            entry["first_offset"] < start
-            or marker >= place.log_end_offset
-            or not place.is_settled(marker)
-        ):
-            continue
-        if not transactions:
-            yield _describe_foreign(place, entry)
-        elif marker not in aborts:
-            yield _describe_unmatched(place, entry, with_data)
-        elif marker < entry["end_offset"]:
-            yield _describe_misplaced(place, entry)
-
-
-def _describe_exposed(place: LogPlace, txn: Row) -> Finding:
-    return _describe(
-        place,
-        txn | pick(txn, last_offset="marker_offset"),
+def _describe_exposed(place: LogPlace, abort: Abort) -> Finding:
+    first = abort.data_offset
+    title = (
+        f"aborted records of {place.name} from offset {first} are shown to read_committed consumers"
+    )
+    return replace(
+        _describe_entry(place, abort._replace(listed_offset=first), title, ""),
         label="aborted_exposed",
-        title="aborted records of {topic}-{partition} from offset {first_offset} are shown to read_committed consumers",
-        explanation="The ABORT marker at offset {marker_offset} ends a transaction of producer {producer_id} that "
-        "began at {first_offset}, and no .txnindex lists it.",
-        producer_epoch=txn["marker_epoch"],
+        explanation=f"The ABORT marker at offset {abort.marker_offset} ends a transaction of producer "
+        f"{abort.producer_id} that began at {first}, and no .txnindex lists it.",
+        producer_epoch=abort.marker_epoch,
     )
 
 
-def _describe_unmatched(place: LogPlace, entry: Row, transactions: list[Row]) -> Finding:
-    hidden = [
-        txn
-        for txn in transactions
-        if txn["marker_type"] == CONTROL_COMMIT
-        and entry["first_offset"] <= txn["marker_offset"]
-        and txn["first_offset"] <= entry["last_offset"]
-    ]
-    if not hidden:
-        return _describe_wrong(place, entry, "there is no ABORT marker at offset {last_offset}")
-    txn = min(hidden, key=itemgetter("first_offset"))
-    return _describe(
+def _describe_unmatched(place: LogPlace, abort: Abort, covered: _Covered | None) -> Finding:
+    if covered is None:
+        title = f"an entry of .txnindex of {place.name} is of a producer that is not in its log"
+        return replace(
+            _describe_entry(
+                place,
+                abort,
+                title,
+                "that producer has no transaction in the log, so nothing is hidden.",
+            ),
+            severity=INFO,
+            advice=Advice(
+                "The file may be left over from an earlier copy of a deleted topic: copy into an empty folder."
+            ),
+        )
+    if covered.hidden_offset is None:
+        return _describe_wrong(
+            place, abort, f"there is no ABORT marker at offset {abort.marker_offset}"
+        )
+    title = f"committed records of {place.name} from offset {covered.hidden_offset} are hidden"
+    hiding = _describe_entry(
+        place, abort, title, f"the marker at {covered.commit_offset} is a COMMIT."
+    )
+    return replace(hiding, label="committed_hidden")
+
+
+def _describe_wrong(place: LogPlace, abort: Abort, contradiction: str) -> Finding:
+    title = f"an entry of .txnindex of {place.name} does not fit its log"
+    return _describe_entry(
         place,
-        entry | pick(txn, "marker_offset", hidden_offset="first_offset"),
-        label="committed_hidden",
-        title="committed records of {topic}-{partition} from offset {hidden_offset} are hidden",
-        explanation=_LISTED + "the marker at {marker_offset} is a COMMIT.",
+        abort,
+        title,
+        f"{contradiction}. read_committed consumers skip too much or too little.",
     )
 
 
-def _describe_wrong(place: LogPlace, entry: Row, contradiction: str) -> Finding:
-    return _describe(
-        place,
-        entry,
+def _describe_entry(place: LogPlace, abort: Abort, title: str, contradiction: str) -> Finding:
+    return Finding(
+        copy=place.copy,
         label="index_wrong",
-        severity="critical",
-        title="an entry of .txnindex of {topic}-{partition} does not fit its log",
-        explanation=f"{_LISTED}{contradiction}. read_committed consumers skip too much or too little.",
-    )
-
-
-def _describe_foreign(place: LogPlace, entry: Row) -> Finding:
-    return _describe(
-        place,
-        entry,
-        label="index_wrong",
-        severity="info",
-        title="an entry of .txnindex of {topic}-{partition} is of a producer that is not in its log",
-        explanation=_LISTED + "that producer has no transaction in the log, so nothing is hidden.",
-        advice="The file may be left over from an earlier copy of a deleted topic: copy into an empty folder.",
-    )
-
-
-def _describe_misplaced(place: LogPlace, entry: Row) -> Finding:
-    return _describe(
-        place,
-        entry,
-        label="index_wrong",
-        severity="minor",
-        title="an entry of .txnindex of {topic}-{partition} is in the file of another segment",
-        explanation=_LISTED
-        + "the file belongs to the segment that begins at {end_offset}. Until the broker restarts, "
-        "its fetch responses may lack this entry.",
-    )
-
-
-def _describe(place: LogPlace, row: Row, **columns: object) -> Finding:
-    row = row | place._asdict()
-    return describe(
-        row,
-        places=[cite(row, "first_offset", "first batch"), cite(row, "last_offset", "marker")],
-        **pick(row, "topic", "partition", "producer_id", "first_offset", "last_offset"),
-        **columns,
+        title=title,
+        explanation=f".txnindex lists offsets {abort.listed_offset} to {abort.marker_offset} of producer "
+        f"{abort.producer_id} as aborted, but {contradiction}",
+        places=[
+            Place(place.topic, place.partition, abort.listed_offset, "first batch"),
+            Place(place.topic, place.partition, abort.marker_offset, "marker"),
+        ],
+        topic=place.topic,
+        partition=place.partition,
+        producer_id=abort.producer_id,
+        first_offset=abort.listed_offset,
+        last_offset=abort.marker_offset,
     )
 
 
@@ -238,28 +310,28 @@ def _describe_index_gaps(facts: Facts) -> Iterator[str]:
             )
 
 
-def _explain_unjudged(facts: Facts) -> str | None:
-    distrust = explain_distrust(facts)
-    if not (gaps := find_index_gaps(facts)):
-        return distrust
-    start = f"{distrust}; and" if distrust else "judged"
-    return (
-        f"{start} except for {format_count(len(gaps), 'segment')} with aborted transactions and a missing or empty "
-        f".txnindex, such as {gaps[0].file}"
-    )
+def _list_exceptions(facts: Facts) -> Iterator[str]:
+    yield from describe_distrusted(facts)
+    if gaps := find_index_gaps(facts):
+        yield (
+            f"{format_count(len(gaps), 'segment')} with aborted transactions and a missing or empty .txnindex, such as "
+            f"{gaps[0].file}"
+        )
 
 
 DETECTOR = Detector(
     CODE,
     (Need.SEGMENTS,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="the .txnindex of the same segment in another copy that lists it right",
     explain_skip=lambda facts: (
         "needs the brokers' .txnindex files" if is_fetched(facts.plan) else None
     ),
-    explain_unjudged=_explain_unjudged,
+    list_exceptions=_list_exceptions,
     doubts={"missing transaction indexes": _describe_index_gaps},
     affects_reads=True,
     kafka_issues={"aborted_exposed": (7866, 13727)},

@@ -20,20 +20,45 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import Finding, cite, describe, pick_transaction
 from pipeline.detect.common.open_transactions import INSIDE_HANGING_TRANSACTION
+from pipeline.detect.common.rows import (
+    UNUSUAL_TXNS,
+)
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    CRITICAL,
+    MAJOR,
+    PROVEN,
+    SUSPICION,
+    Finding,
+    FindingClass,
+)
+from pipeline.model.text import (
+    format_value,
+)
 from pipeline.silver.facts import Facts
 
 CODE = "write_outside_transaction"
-CLASSES = {
-    ("critical", "proven"): {
-        "partition_not_added": "the partition was never added to the transaction",
-        "after_completion": "the data came after the marker, and no new transaction had begun",
-    },
-    ("major", "suspicion"): {
-        "swallowed": "the producer's next transaction ended late data; LogAppendTime topics only"
-    },
-}
+CLASSES = (
+    FindingClass(
+        "partition_not_added",
+        (CRITICAL,),
+        PROVEN,
+        "the partition was never added to the transaction",
+    ),
+    FindingClass(
+        "after_completion",
+        (CRITICAL,),
+        PROVEN,
+        "the data came after the marker, and no new transaction had begun",
+    ),
+    FindingClass(
+        "swallowed",
+        (MAJOR,),
+        SUSPICION,
+        "the producer's next transaction ended late data; LogAppendTime topics only",
+    ),
+)
 FIXED_IN = {
     "partition_not_added": "KIP-890: verification in 3.6, of offsets in 3.7; transaction.version 2 in 4.0",
     "after_completion": "KIP-890: verification in 3.6, of offsets in 3.7; transaction.version 2 in 4.0",
@@ -43,26 +68,26 @@ FIXED_IN = {
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each partition transaction."""
-    for row in facts.unusual_transactions:
-        if row["outside"] is None:
+    for txn in facts.select(UNUSUAL_TXNS):
+        if txn.outside is None:
             continue
-        yield describe(
-            row,
-            label=row["outside"],
-            title="{topic}-{partition} offset {first_offset} was written outside a transaction",
-            explanation="Producer {producer_id} epoch {max_epoch} of transactional id {transactional_id} wrote "
-            "offsets {first_offset}..{last_offset}, and no transaction of that id lists {topic}-{partition} "
-            "there: {outside}.",
-            advice="Set transaction.partition.verification.enable=true (3.6 or later) and move to "
-            "transaction.version 2 (4.0). Check whether the application counts these records as written.",
+        yield txn.describe_data(
+            label=txn.outside,
+            title=f"{txn.name} offset {txn.first_offset} was written outside a transaction",
+            explanation=f"Producer {txn.producer_id} epoch {txn.max_epoch} of transactional id "
+            f"{format_value(txn.transactional_id)} wrote offsets {txn.first_offset}..{format_value(txn.last_offset)}, "
+            f"and no transaction of that id lists {txn.name} there: {txn.outside}.",
+            advice=Advice(
+                "Set transaction.partition.verification.enable=true (3.6 or later) and move to "
+                "transaction.version 2 (4.0). Check whether the application counts these records as written."
+            ),
             refuted_by="an Ongoing record that lists the partition, in a part of __transaction_state not in the copy",
             places=[
-                cite(row, "first_offset", "first batch outside a transaction"),
-                cite(row, "marker_offset", "marker that ended it"),
+                txn.cite(txn.first_offset, "first batch outside a transaction"),
+                txn.cite(txn.marker_offset, "marker that ended it"),
             ],
-            producer_epoch=row["max_epoch"],
-            last_timestamp_ms=row["after_ms"] if row["marker_ms"] is None else row["marker_ms"],
-            **pick_transaction(row),
+            producer_epoch=txn.max_epoch,
+            until_ms=txn.after_ms if txn.marker_ms is None else txn.marker_ms,
         )
 
 
@@ -70,6 +95,8 @@ DETECTOR = Detector(
     CODE,
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     cause_rank=2,
     caused_by=INSIDE_HANGING_TRANSACTION,

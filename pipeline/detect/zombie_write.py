@@ -18,37 +18,53 @@ Refuted by: A marker between the two epochs that was removed from the copy.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Hashable, Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.finding import (
-    Finding,
-    cite,
-    describe,
-    fill,
-    pick_batch,
-    pick_marker,
-    pick_transaction,
-)
 from pipeline.detect.common.open_transactions import INSIDE_HANGING_TRANSACTION
-from pipeline.silver.facts import Facts, Row
-from schemas import silver
+from pipeline.detect.common.rows import (
+    SEQUENCE_EVENTS,
+    UNUSUAL_TXNS,
+    PartitionTxn,
+    SequenceEvent,
+)
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    CRITICAL,
+    PROVEN,
+    Finding,
+    FindingClass,
+)
+from pipeline.model.text import (
+    format_value,
+)
+from pipeline.silver.facts import Facts
 
 CODE = "zombie_write"
-CLASSES = {
-    ("critical", "proven"): {
-        "epoch_regressed": "data below an epoch already seen for the producer in the partition",
-        "after_fence": "records of the old epoch that no transaction of its epoch can own",
-        "stale_coordinator": "a marker whose coordinator epoch goes back",
-    }
-}
+CLASSES = (
+    FindingClass(
+        "epoch_regressed",
+        (CRITICAL,),
+        PROVEN,
+        "data below an epoch already seen for the producer in the partition",
+    ),
+    FindingClass(
+        "after_fence",
+        (CRITICAL,),
+        PROVEN,
+        "records of the old epoch that no transaction of its epoch can own",
+    ),
+    FindingClass(
+        "stale_coordinator", (CRITICAL,), PROVEN, "a marker whose coordinator epoch goes back"
+    ),
+)
 FIXED_IN = {
     "epoch_regressed": "KAFKA-9144 in 2.4.1, 2.5.0; transaction.version 2 in 4.0",
     "after_fence": "KAFKA-9144 in 2.4.1, 2.5.0; KIP-890: verification in 3.6, transaction.version 2 in 4.0",
     "stale_coordinator": "KAFKA-9144 in 2.4.1, 2.5.0",
 }
-_ADVICE = (
+
+_ADVICE = Advice(
     "Find the old instance and stop it; treat its records at these offsets as not written by the application. To "
     "prevent this, give each instance its own transactional id and use transaction.version 2 (4.0)."
 )
@@ -57,96 +73,89 @@ _ADVICE = (
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each offending batch or marker."""
     regressed = set()
-    for row in facts.read_rows(silver.SEQUENCE_EVENT, kind=["epoch_regressed"]):
-        regressed.add((row["replica_id"], row["producer_id"], row["offset"]))
-        yield _describe_regressed(row)
-    for row in facts.unusual_transactions:
-        is_reported = (row["replica_id"], row["producer_id"], row["first_offset"]) in regressed
-        if row["zombie"] and not is_reported:
-            yield _describe_fenced(row)
-        now, before = row["marker_coordinator_epoch"], row["coordinator_epoch_before"]
-        may_be_manual = row["alignment"] in ("manual_abort", "context")
-        if None not in (now, before) and now < before and not may_be_manual:
-            yield _describe_stale(row)
+    for event in facts.select(SEQUENCE_EVENTS):
+        if event.kind == "epoch_regressed":
+            regressed.add((event.replica_id, event.producer_id, event.offset))
+            yield _describe_regressed(event)
+    for txn in facts.select(UNUSUAL_TXNS):
+        if txn.zombie and (txn.replica_id, txn.producer_id, txn.first_offset) not in regressed:
+            yield _describe_fenced(txn, txn.zombie)
+        if txn.has_stale_coordinator and txn.alignment not in ("manual_abort", "context"):
+            yield _describe_stale(txn)
 
 
-def _describe_regressed(row: Row) -> Finding:
-    return describe(
-        row,
+def _describe_regressed(event: SequenceEvent) -> Finding:
+    return event.describe(
         label="epoch_regressed",
-        title="epoch {producer_epoch} after epoch {previous_epoch} in {topic}-{partition}",
-        explanation="Producer {producer_id} wrote offsets {offset}..{last_offset} with epoch {producer_epoch} "
-        "although epoch {previous_epoch} had been seen in this partition before.",
+        title=f"epoch {event.producer_epoch} after epoch {event.previous_epoch} in {event.name}",
+        explanation=f"Producer {event.producer_id} wrote offsets {event.offset}..{format_value(event.last_offset)} "
+        f"with epoch {event.producer_epoch} although epoch {event.previous_epoch} had been seen in this partition "
+        "before.",
         advice=_ADVICE,
         refuted_by="only a damaged header: the order of epochs is in the log",
         places=[
-            cite(row, "previous_offset", "the producer's batch before it"),
-            cite(row, "offset", "write of the older epoch"),
+            event.cite(event.previous_offset, "the producer's batch before it"),
+            event.cite(event.offset, "write of the older epoch"),
         ],
-        **pick_batch(row),
     )
 
 
-def _describe_fenced(row: Row) -> Finding:
-    if row["marker_offset"] is not None:
+def _describe_fenced(txn: PartitionTxn, label: str) -> Finding:
+    if txn.marker_offset is not None:
+        ending_epoch = txn.marker_epoch if txn.transaction_epoch is None else txn.transaction_epoch
         how = (
-            "in a transaction that reaches epoch {max_epoch} and whose marker at offset {marker_offset} belongs to "
-            "epoch {ending_epoch}"
+            f"in a transaction that reaches epoch {txn.max_epoch} and whose marker at offset {txn.marker_offset} "
+            f"belongs to epoch {ending_epoch}"
         )
-    elif row["min_epoch"] < row["max_epoch"]:
-        how = "in an open transaction that reaches epoch {max_epoch}"
+    elif txn.min_epoch != txn.max_epoch:
+        how = f"in an open transaction that reaches epoch {txn.max_epoch}"
     else:
-        how = "and no transaction of that epoch is left ({reason})"
-    ending_epoch = row["marker_epoch" if row["transaction_epoch"] is None else "transaction_epoch"]
-    return describe(
-        row | {"how": fill(how, row | {"ending_epoch": ending_epoch})},
-        label=row["zombie"],
-        title="epoch {min_epoch} wrote to {topic}-{partition} after it was fenced",
-        explanation="Producer {producer_id} wrote from offset {first_offset} on with epoch {min_epoch}, {how}: the "
-        "newer instance had already started.",
+        how = f"and no transaction of that epoch is left ({format_value(txn.reason)})"
+    return txn.describe_data(
+        label=label,
+        title=f"epoch {txn.min_epoch} wrote to {txn.name} after it was fenced",
+        explanation=f"Producer {txn.producer_id} wrote from offset {txn.first_offset} on with epoch {txn.min_epoch}, "
+        f"{how}: the newer instance had already started.",
         advice=_ADVICE,
         refuted_by="a marker between the two epochs that is missing from the copy",
         places=[
-            cite(row, "first_offset", "write of the fenced epoch"),
-            cite(row, "marker_offset", "marker that ended it"),
+            txn.cite(txn.first_offset, "write of the fenced epoch"),
+            txn.cite(txn.marker_offset, "marker that ended it"),
         ],
-        producer_epoch=row["min_epoch"],
-        last_timestamp_ms=row["marker_ms"],
-        **pick_transaction(row),
+        producer_epoch=txn.min_epoch,
+        until_ms=txn.marker_ms,
     )
 
 
-def _describe_stale(row: Row) -> Finding:
-    return describe(
-        row,
+def _describe_stale(txn: PartitionTxn) -> Finding:
+    return txn.describe_marker(
         label="stale_coordinator",
-        title="marker of an older coordinator in {topic}-{partition}",
-        explanation="The marker at offset {marker_offset} carries coordinator epoch "
-        "{marker_coordinator_epoch} although {coordinator_epoch_before} had been seen for producer "
-        "{producer_id}.",
-        advice="A coordinator that had lost its partition still wrote markers: check the brokers' "
-        "clocks and leader changes.",
+        title=f"marker of an older coordinator in {txn.name}",
+        explanation=f"The marker at offset {txn.marker_offset} carries coordinator epoch "
+        f"{txn.marker_coordinator_epoch} although {txn.coordinator_epoch_before} had been seen for producer "
+        f"{txn.producer_id}.",
+        advice=Advice(
+            "A coordinator that had lost its partition still wrote markers: check the brokers' clocks and leader "
+            "changes."
+        ),
         refuted_by="only a damaged marker",
-        places=[cite(row, "marker_offset", "marker of the older coordinator")],
-        **pick_marker(row),
+        places=[txn.cite(txn.marker_offset, "marker of the older coordinator")],
     )
 
 
-def _get_cause_key(finding: Row) -> tuple[Any, ...] | None:
+def _get_cause_key(finding: Finding) -> Hashable | None:
     """Everything that one old instance wrote has one cause."""
-    if finding["producer_id"] is None:
+    if finding.producer_id is None:
         return None
-    return (
-        finding["class"] == "stale_coordinator",
-        finding["producer_id"],
-        finding["producer_epoch"],
-    )
+    return finding.label == "stale_coordinator", finding.producer_id, finding.producer_epoch
 
 
 DETECTOR = Detector(
     CODE,
     (Need.BATCHES,),
     find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
     classes=CLASSES,
     cause_rank=1,
     caused_by=INSIDE_HANGING_TRANSACTION,

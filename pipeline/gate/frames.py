@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -29,6 +29,7 @@ class Judged(NamedTuple):
         doubts: What could not be judged although it is in scope.
         as_of_ms: The newest time that a broker wrote, if any log holds one.
         name_finding: Returns the class and place of a finding, as the reports write them.
+        duplicate_keys: What `keys.count_duplicate_keys` gave in the audit.
         records: The measurements for `gate.records`, if the audit had such rules.
     """
 
@@ -40,6 +41,7 @@ class Judged(NamedTuple):
     as_of_ms: int | None
     now_ms: int | None
     name_finding: Callable[[Finding], str]
+    duplicate_keys: Mapping[str, int]
     records: Row | None = None
 
 
@@ -59,9 +61,9 @@ def tabulate_columns(layer: str, profile: Profile, run: Judged) -> Iterator[Row]
 
 def tabulate_keys(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:
     """Yields the number of duplicate keys of each table in a layer."""
-    for table, counts in profile.tables.items():
-        if table.layer == layer:
-            yield {"what": f"{layer}.{table.name}", "duplicates": counts.duplicate_keys}
+    for name, count in run.duplicate_keys.items():
+        if name.partition(".")[0] == layer:
+            yield {"what": name, "duplicates": count}
 
 
 def tabulate_bronze_counts(profile: Profile, run: Judged) -> Iterator[Row]:

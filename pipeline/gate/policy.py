@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from types import MappingProxyType
 from typing import Any
 
+from pipeline.detect.pages import describe_unknown_class
 from pipeline.gold.findings import Finding
-from pipeline.model.detector_pages import describe_unknown_class
 from pipeline.model.text import sanitise
 from pipeline.settings.patterns import find_unmatched, fits, suggest
 from pipeline.settings.sections import Gate

@@ -7,7 +7,7 @@ receives totals by table and by segment.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -23,12 +23,9 @@ from pipeline.storage.search import Search
 from schemas import bronze, gold, silver
 from schemas.table import Table
 
-KEYS_CHECKED = 100_000
-"""How many rows at the start of each share of a table are searched for duplicate keys."""
-
-_ENTRIES = (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT)
+ENTRIES = (bronze.BATCH, bronze.TXN_STATE, bronze.OFFSET_COMMIT)
 TABLES = (
-    *_ENTRIES,
+    *ENTRIES,
     bronze.SEGMENT,
     silver.REPLICA,
     silver.COORDINATOR_STEP,
@@ -62,7 +59,6 @@ class TableCounts:
     """
 
     rows: int = 0
-    duplicate_keys: int = 0
     nulls: Counter[str] = field(default_factory=Counter)
     outside: Counter[str] = field(default_factory=Counter)
     sums: Counter[str] = field(default_factory=Counter)
@@ -71,7 +67,6 @@ class TableCounts:
     def add(self, other: TableCounts) -> None:
         """Adds the counts of other rows of the same table."""
         self.rows += other.rows
-        self.duplicate_keys += other.duplicate_keys
         self.nulls.update(other.nulls)
         self.outside.update(other.outside)
         self.sums.update(other.sums)
@@ -146,14 +141,15 @@ def format_type(kind: pa.DataType) -> str:
 def _count_share(share: tuple[Table, list[DataFile]]) -> TableCounts:
     table, files = share
     schema = build_arrow_schema(stored.get_physical_table(table))
-    # Overlapping segments hold an offset twice, so an entry is identified by its position.
-    key_of = bronze.ENTRY if table in _ENTRIES else table
-    key = [name for name in key_of.key if name not in _IN_FOLDER_NAMES]
-    totals = TableCounts(duplicate_keys=_count_duplicate_keys(Search(schema, key).read(files)))
-
+    totals = TableCounts()
+    first_key = (
+        "segment_id"
+        if table in ENTRIES
+        else next(name for name in table.key if name != parquet.RUN)
+    )
     required, restricted = _find_columns_to_check(table, files)
     accepted, summed = ACCEPTED.get(table, {}), _SUMMED.get(table, [])
-    columns = {key[0], *required, *restricted, *summed}
+    columns = {first_key, *required, *restricted, *summed}
     if table == bronze.BATCH:
         columns |= {*_BATCH_NUMBERS, "is_control"}
     for piece in Search(schema, sorted(columns)).read(files):
@@ -164,7 +160,7 @@ def _count_share(share: tuple[Table, list[DataFile]]) -> TableCounts:
                 {name: _count_outside(piece[name], accepted[name]) for name in restricted}
             ),
             sums=Counter({name: pc.sum(piece[name], min_count=0).as_py() for name in summed}),
-            by_segment=_count_by_segment(table, piece) if table in _ENTRIES else {},
+            by_segment=_count_by_segment(table, piece) if table in ENTRIES else {},
         )
         totals.add(counts)
     return totals
@@ -208,18 +204,6 @@ def _is_range_accepted(statistics: pq.Statistics | None, accepted: Sequence[Any]
 def _count_outside(values: pa.ChunkedArray, accepted: Sequence[Any]) -> int:
     is_accepted = pc.is_in(values, pa.array([*accepted, None], values.type))
     return len(values) - int(pc.sum(is_accepted).as_py())
-
-
-def _count_duplicate_keys(pieces: Iterable[pa.Table]) -> int:
-    first_pieces = []
-    for piece in pieces:
-        first_pieces.append(piece)
-        if sum(map(len, first_pieces)) >= KEYS_CHECKED:
-            break
-    if not first_pieces:
-        return 0
-    keys = pa.concat_tables(first_pieces)
-    return len(keys) - len(keys.group_by(keys.column_names, use_threads=False).aggregate([]))
 
 
 def _count_by_segment(table: Table, piece: pa.Table) -> dict[int, dict[str, int]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from operator import attrgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 from pipeline.coverage import fetched_copies
 from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
@@ -16,11 +16,11 @@ from pipeline.detect import BY_CODE, DETECTORS
 from pipeline.detect.common.detector import Need
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import EXPORT, Skipped
+from pipeline.model.detector_state import DetectorState, Extent
+from pipeline.model.query import Query
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
-from pipeline.silver.joins import Query
 from pipeline.wire.batch import is_damage
-from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import CURRENT
 
@@ -29,6 +29,18 @@ NAMED = 20
 MAX_DOUBTS = 200
 """How many doubts of one kind are listed. A large cluster can have one for each replica."""
 _get_partition = attrgetter("copy", "topic", "partition")
+
+
+class _Listed(NamedTuple):
+    copy: int
+    partition: int
+
+
+_LISTED_OFFSETS_PARTITIONS = Query(
+    _Listed,
+    f"SELECT DISTINCT copy, partition FROM {{transaction_partition}} WHERE topic = '{OFFSETS_TOPIC}'",
+    needs=("transaction_partition",),
+)
 
 
 def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
@@ -91,9 +103,7 @@ def _sum_segments(facts: Facts, column: str) -> int:
 def _describe_missing(facts: Facts, pieces: list[MissingPiece]) -> list[str]:
     """Names what is certainly missing. An absent offsets partition matters only if a transaction lists it."""
     optional = {piece for piece in pieces if (piece.kind, piece.topic) == (ABSENT, OFFSETS_TOPIC)}
-    only = {"topic": {piece.topic for piece in optional}}
-    query = Query(silver.TRANSACTION_PARTITION, ["partition"], only=only)
-    listed = {row["partition"] for row in facts.summarise(query, ["partition"])}
+    listed = {row.partition for row in facts.select(_LISTED_OFFSETS_PARTITIONS)} if optional else ()
     return [
         piece.what
         for piece in pieces
@@ -139,11 +149,18 @@ def count_findings(findings: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 def describe_detectors(facts: Facts, attempts: dict[str, str | None]) -> dict[str, str]:
-    """Returns for each detector code `judged`, or why it judged nothing or only a part."""
-    return {
-        code: reason or BY_CODE[code].explain_unjudged(facts) or "judged"
-        for code, reason in attempts.items()
-    }
+    """Returns for each detector code how much it judged."""
+    return {code: _describe_detector(facts, code, reason).text for code, reason in attempts.items()}
+
+
+def _describe_detector(facts: Facts, code: str, unmet_need: str | None) -> DetectorState:
+    if unmet_need:
+        return DetectorState(Extent.NOT_ATTEMPTED, unmet_need)
+    if unjudged := BY_CODE[code].explain_unjudged(facts):
+        return DetectorState(Extent.PART, unjudged)
+    if exceptions := "; and except for ".join(BY_CODE[code].list_exceptions(facts)):
+        return DetectorState(Extent.WITH_EXCEPTIONS, f"judged except for {exceptions}")
+    return DetectorState(Extent.WHOLE, "judged")
 
 
 def find_as_of_ms(facts: Facts) -> int | None:

@@ -5,18 +5,19 @@ from __future__ import annotations
 import hashlib
 import json
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from functools import reduce
-from operator import attrgetter, methodcaller
-from typing import Any
-
-import pyarrow as pa
+from typing import Any, NamedTuple
 
 from pipeline.coverage import certainty_limits
 from pipeline.detect import DETECTORS, get_detector
 from pipeline.detect.common.detector import Detector
-from pipeline.detect.common.elections import find_unclean_elections
-from pipeline.detect.common.finding import Finding as DetectorFinding
+from pipeline.detect.common.elections import Elections, find_unclean_elections
+from pipeline.model.advice import Advice
+from pipeline.model.finding import Evidence, Place
+from pipeline.model.finding import Finding as Typed
+from pipeline.model.query import Query
 from pipeline.model.text import sanitise
 from pipeline.replay import known_defects
 from pipeline.settings.patterns import fits
@@ -24,22 +25,17 @@ from pipeline.settings.sections import Selection
 from pipeline.silver import broker_versions
 from pipeline.silver.broker_versions import Proven
 from pipeline.silver.facts import Facts
-from pipeline.silver.joins import Query
-from schemas import bronze, gold
+from schemas import gold
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 Finding = dict[str, Any]
-Positions = dict[tuple[int, str, int, int], set[tuple[int | None, str | None, int | None]]]
-"""(copy, topic, partition, offset) -> the broker, file and byte position in each replica that holds it."""
-_EVIDENCE = ("broker", "file", "position", "offset", "what")
-_EVIDENCE_TABLES = (
-    (bronze.BATCH, None),
-    (bronze.TXN_STATE, TXN_TOPIC),
-    (bronze.OFFSET_COMMIT, OFFSETS_TOPIC),
-)
+Position = tuple[int | None, str | None, int | None]
+"""A broker, its file, and a byte position in it."""
+MapDetectors = Callable[[Callable[[Detector], list[Typed]], list[Detector]], Iterable[list[Typed]]]
+
 _ID_FIELDS = (
     "code",
-    "class",
+    "label",
     "topic",
     "partition",
     "producer_id",
@@ -47,88 +43,107 @@ _ID_FIELDS = (
     "transactional_id",
     "group_id",
 )
-_TEXTS = tuple(column.name for column in gold.FINDING.columns if column.type == "string")
 
 
-def compute_finding_id(finding: Finding) -> str:
+class _Entry(NamedTuple):
+    replica_id: int
+    base_offset: int
+    segment_id: int
+    position: int
+
+
+_ENTRIES = Query(
+    _Entry,
+    " UNION ALL ".join(
+        f"""SELECT replica_id, base_offset, segment_id, position
+        FROM {{{table}}} LEFT SEMI JOIN (SELECT * FROM {{places}} WHERE {condition}) USING (replica_id, base_offset)"""
+        for table, condition in (
+            ("batch", "true"),
+            ("txn_state", f"topic = '{TXN_TOPIC}'"),
+            ("offset_commit", f"topic = '{OFFSETS_TOPIC}'"),
+        )
+    ),
+    needs=("places",),
+    inputs={"places": "replica_id bigint, topic string, base_offset bigint"},
+)
+
+
+def compute_finding_id(finding: Typed) -> str:
     """Hashes what the fault is. The id does not depend on broker, segment, certainty or last offset."""
-    left_out = get_detector(finding["code"]).not_in_id
-    fields = [name for name in _ID_FIELDS if name not in left_out]
-    text = json.dumps([finding[name] for name in fields], separators=(",", ":"))
-    return hashlib.sha256(text.encode()).hexdigest()
+    left_out = get_detector(finding.code).not_in_id
+    values = [getattr(finding, name) for name in _ID_FIELDS if name not in left_out]
+    return hashlib.sha256(json.dumps(values, separators=(",", ":")).encode()).hexdigest()
 
 
-def detect(facts: Facts, attempted: dict[str, str | None]) -> list[Finding]:
-    """Runs each detector for which `attempted` holds no reason against it. The findings have no status yet."""
-    rows = [
-        row
-        for detector in DETECTORS
-        if attempted.get(detector.code) is None
-        for row in run_detector(detector, facts)
-    ]
-    _name_elections(facts, rows)
-    positions = _locate_evidence(facts, rows)
+def detect(
+    facts: Facts, attempted: Mapping[str, str | None], map_detectors: MapDetectors = map
+) -> list[Finding]:
+    """Runs each detector for which `attempted` holds no reason against it. The findings have no status yet.
+
+    With the `map` of a thread pool, Spark works on the queries of several detectors at once.
+    """
+    detectors = [detector for detector in DETECTORS if attempted.get(detector.code) is None]
+    by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
+    findings = [finding for of_detector in by_detector for finding in of_detector]
+    elections, positions = find_unclean_elections(facts), _locate_evidence(facts, findings)
     ceilings = certainty_limits.max_certainty_by_copy(facts.plan)
     get_version = broker_versions.find_proven(facts)
     by_id: dict[str, list[Finding]] = defaultdict(list)
-    for row in _sort_newest_first(facts, rows):
-        row["advice"] = complete_advice(row, get_version)
-        finding = _finish(row, positions)
-        finding["certainty"] = certainty_limits.cap_certainty(
-            finding["certainty"], ceilings.get(row["copy"])
+    for finding in _sort_newest_first(facts, findings):
+        finding = replace(
+            finding,
+            advice=Advice(
+                _name_election(finding, elections), complete_advice(finding, get_version)
+            ),
+            certainty=certainty_limits.cap_certainty(finding.certainty, ceilings.get(finding.copy)),
         )
-        by_id[finding["finding_id"]].append(finding)
+        finding = _finish(finding, lambda copy, place: positions.get((copy, *place[:3]), ()))
+        by_id[finding.finding_id].append(finding.to_row())
     return sort_by_severity([reduce(_merge, same) for same in by_id.values()])
 
 
-def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
-    """Yields the findings of one detector as rows of `gold.finding`, with their `copy` and `places`."""
-    return _build_rows(detector, detector.find(facts))
+def run_detector(detector: Detector, facts: Facts) -> Iterator[Typed]:
+    """Yields the findings of one detector, with what it declares for them."""
+    return (_apply_declaration(detector, finding) for finding in detector.find(facts))
 
 
-def complete_finding(code: str, found: DetectorFinding, broker: int) -> Finding:
-    """Returns the row of `gold.finding` for a finding whose evidence is a broker's answer instead of a file."""
-    (row,) = _build_rows(get_detector(code), [found])
-    places = (
-        (found.copy, place.topic, place.partition, place.offset or 0) for place in found.places
+def complete_finding(code: str, finding: Typed, broker: int) -> Typed:
+    """Completes a finding whose evidence is a broker's answer instead of a file."""
+    return _finish(
+        _apply_declaration(get_detector(code), finding), lambda *_: [(broker, None, None)]
     )
-    return _finish(row, {place: {(broker, None, None)} for place in places})
 
 
-def _build_rows(detector: Detector, found: Iterable[DetectorFinding]) -> Iterator[Finding]:
-    nulls = dict.fromkeys(gold.FINDING.names)
-    ratings = {
-        label: {"severity": severity, "certainty": certainty}
-        for (severity, certainty), labels in detector.classes.items()
-        for label in labels
-    }
-    for finding in found:
-        yield {
-            **nulls,
-            "code": detector.code,
-            "class": finding.label,
-            "advice": detector.advice.get(finding.label),
-            "refuted_by": detector.refuted_by,
-            **ratings.get(finding.label, {}),
-            **finding.columns,
-            "copy": finding.copy,
-            "places": finding.places,
-        }
+def _apply_declaration(detector: Detector, finding: Typed) -> Typed:
+    (declared,) = (entry for entry in detector.classes if entry.name == finding.label)
+    return replace(
+        finding,
+        code=detector.code,
+        severity=finding.severity or declared.severities[0],
+        certainty=finding.certainty or declared.certainty,
+        advice=finding.advice or Advice(detector.advice[finding.label]),
+        refuted_by=finding.refuted_by or detector.refuted_by,
+        places=[place for place in finding.places if place.offset is not None],
+    )
 
 
-def _name_elections(facts: Facts, rows: list[Finding]) -> None:
-    """Begins the advice with an unclean election that can have caused the finding."""
-    elections = find_unclean_elections(facts)
-    for row in rows:
-        if row["class"] in get_detector(row["code"]).after_lost_tail:
-            for election in elections.get((row["copy"], row["topic"], row["partition"]), ()):
-                if election.may_explain(row["last_timestamp_ms"] or row["first_timestamp_ms"]):
-                    cause = f"Probable cause: {election.describe()}, so what it had not fetched is lost."
-                    row["advice"] = f"{cause} {row['advice']}"
-                    break
+def _name_election(finding: Typed, elections: Elections) -> str:
+    """Returns the beginning of the advice if an unclean election can have caused the finding."""
+    topic, partition = finding.topic, finding.partition
+    if (
+        finding.label in get_detector(finding.code).after_lost_tail
+        and topic
+        and partition is not None
+    ):
+        for election in elections.get((finding.copy, topic, partition), ()):
+            if election.may_explain(finding.last_timestamp_ms or finding.first_timestamp_ms):
+                return (
+                    f"Probable cause: {election.describe()}, so what it had not fetched is lost. "
+                )
+    return ""
 
 
-def _sort_newest_first(facts: Facts, rows: list[Finding]) -> list[Finding]:
+def _sort_newest_first(facts: Facts, findings: list[Typed]) -> list[Typed]:
     """Puts the findings of the newest copy first, so that a fault in several copies is described as last seen.
 
     Stored rows have no order, so the texts decide within one copy.
@@ -136,64 +151,67 @@ def _sort_newest_first(facts: Facts, rows: list[Finding]) -> list[Finding]:
     until: dict[int, int] = defaultdict(int)
     for replica in facts.replicas:
         until[replica.copy] = max(until[replica.copy], replica.read_until_ms or 0)
+    return sorted(
+        findings,
+        key=lambda finding: (
+            -until[finding.copy],
+            -finding.copy,
+            finding.title,
+            finding.explanation,
+        ),
+    )
 
-    def rank(row: Finding) -> tuple[Any, ...]:
-        return -until[row["copy"]], -row["copy"], row["title"], row["explanation"]
 
-    return sorted(rows, key=rank)
-
-
-def complete_advice(row: Finding, get_version: Proven) -> str:
+def complete_advice(finding: Typed, get_version: Proven) -> Advice:
     """Returns the advice with the known causes that the brokers may have had at the time of the finding."""
-    issues = get_detector(row["code"]).kafka_issues.get(row["class"], ())
-    version = get_version(row["copy"], row["last_timestamp_ms"] or row["first_timestamp_ms"])
-    return known_defects.add_known_causes(row["advice"], issues, version)
+    issues = get_detector(finding.code).kafka_issues.get(finding.label, ())
+    version = get_version(finding.copy, finding.last_timestamp_ms or finding.first_timestamp_ms)
+    return known_defects.add_known_causes(finding.advice, issues, version)
 
 
-def _locate_evidence(facts: Facts, rows: list[Finding]) -> Positions:
+def _locate_evidence(
+    facts: Facts, findings: list[Typed]
+) -> dict[tuple[object, ...], set[Position]]:
+    """Returns the positions of each cited copy, topic, partition and offset, in all replicas that hold it."""
     offsets = defaultdict(set)
-    for row in rows:
-        for place in row["places"]:
-            offsets[row["copy"], place.topic, place.partition].add(place.offset)
-    get_partition = attrgetter("copy", "topic", "partition")
+    for finding in findings:
+        for place in finding.places:
+            offsets[finding.copy, place.topic, place.partition].add(place.offset)
+    places = (
+        (log.replica_id, log.topic, offset)
+        for log in facts.replicas
+        for offset in offsets.get((log.copy, log.topic, log.partition), ())
+    )
     files = {segment["segment_id"]: sanitise(segment["file"]) for segment in facts.segments}
-    positions: Positions = defaultdict(set)
-    key = ["replica_id", "base_offset"]
-    for table, topic in _EVIDENCE_TABLES:
-        wanted = [
-            {"replica_id": replica.replica_id, "base_offset": offset}
-            for replica in facts.replicas
-            if topic in (None, replica.topic)
-            for offset in offsets.get(get_partition(replica), ())
-        ]
-        batches = Query(
-            table,
-            (*key, "position", "segment_id"),
-            only={name: {row[name] for row in wanted} for name in key},
-            prepare=methodcaller("join", pa.Table.from_pylist(wanted), key, join_type="left semi"),
-        )
-        for row in facts.read_table(batches).to_pylist():
-            replica = facts.replica_by_id[row["replica_id"]]
-            position = replica.broker_id, files.get(row["segment_id"]), row["position"]
-            positions[*get_partition(replica), row["base_offset"]].add(position)
+    positions: dict[tuple[object, ...], set[Position]] = defaultdict(set)
+    for entry in facts.select(_ENTRIES, places=places):
+        log = facts.replica_by_id[entry.replica_id]
+        position = log.broker_id, files.get(entry.segment_id), entry.position
+        positions[log.copy, log.topic, log.partition, entry.base_offset].add(position)
     return positions
 
 
-def _finish(row: Finding, positions: Positions) -> Finding:
-    finding: Finding = {name: row.get(name) for name in gold.FINDING.names}
-    finding["finding_id"] = compute_finding_id(row)
-    finding["evidence"] = [
-        dict(zip(_EVIDENCE, (*position, place.offset, place.what)))
-        for place in row["places"]
+def _finish(finding: Typed, list_positions: Callable[[int, Place], Collection[Position]]) -> Typed:
+    """Adds id and evidence, and makes all texts safe to print."""
+    evidence = (
+        Evidence(*position, place.offset, place.what)
+        for place in finding.places
         for position in sorted(
-            positions.get((row["copy"], *place[:3]), {(None, None, None)}),
+            list_positions(finding.copy, place) or [(None, None, None)],
             key=lambda position: (position[0] or 0, position[1] or "", position[2] or 0),
         )
-    ]
-    for name in _TEXTS:
-        if finding[name] is not None:
-            finding[name] = sanitise(finding[name])
-    return finding
+    )
+    return replace(
+        finding,
+        finding_id=compute_finding_id(finding),
+        evidence=tuple(evidence),
+        title=sanitise(finding.title),
+        explanation=sanitise(finding.explanation),
+        advice=finding.advice.convert(sanitise),
+        topic=finding.topic and sanitise(finding.topic),
+        transactional_id=finding.transactional_id and sanitise(finding.transactional_id),
+        group_id=finding.group_id and sanitise(finding.group_id),
+    )
 
 
 def _merge(row: Finding, other: Finding) -> Finding:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
-from pipeline.gold.times import HOUR_MS
+from pipeline.silver.times import HOUR_MS
 from schemas.codes import GROUP_RECORDS
 
 

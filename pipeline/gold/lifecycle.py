@@ -8,12 +8,28 @@ pending offset or a stuck coordinator.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from operator import itemgetter
+from functools import cache
+from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.detect import BY_CODE
 from pipeline.detect.common.detector import Ending
+from pipeline.model.finding import (
+    Finding,
+)
+from pipeline.model.query import Query
 from pipeline.silver.facts import Facts, Row, group_rows
-from pipeline.silver.joins import Query
+
+
+class _Resolved(NamedTuple):
+    finding_id: str
+
+
+_FINDINGS = (
+    "finding_id string, topic string, partition int, producer_id bigint, transactional_id string, group_id string, "
+    "first_offset bigint"
+)
+_get_columns = attrgetter(*(column.split()[0] for column in _FINDINGS.split(",")))
 
 
 def find_resolved(
@@ -21,33 +37,28 @@ def find_resolved(
 ) -> set[str]:
     """Finds the ids of the earlier findings whose end this run shows, by the `Ending` of their detector."""
     resolved: set[str] = set()
-    for code, findings in group_rows(previous, "code").items():
+    for code, findings in group_rows(map(Finding.from_row, previous), attrgetter("code")).items():
         ending = BY_CODE[code].ending if attempts.get(code, "unknown detector") is None else None
-        if ending is None:
-            continue
-        if ending.is_later:
-            resolved.update(_find_followed(facts, ending, findings))
-            continue
-        waiting = group_rows(
-            (finding for finding in findings if ending.label in (None, finding["class"])),
-            *ending.key,
-            "first_offset",
-        )
-        offsets = {key[-1] for key in waiting} - {None}
-        for row in facts.read_rows(ending.table, (), ending.is_ended, **{ending.offset: offsets}):
-            key = itemgetter(*ending.key, ending.offset)(row)
-            resolved.update(finding["finding_id"] for finding in waiting[key])
+        if ending is not None:
+            waiting = (
+                _get_columns(finding)
+                for finding in findings
+                if ending.label in (None, finding.label)
+            )
+            resolved.update(
+                row.finding_id for row in facts.select(_build_query(ending), findings=waiting)
+            )
     return resolved
 
 
-def _find_followed(facts: Facts, ending: Ending, findings: list[Row]) -> list[str]:
-    """Returns the ids of the findings that any later row ends."""
-    only = {name: {finding[name] for finding in findings} - {None} for name in ending.key}
-    query = Query(ending.table, (*ending.key, ending.offset), ending.is_ended, only)
-    waiting = group_rows(findings, *ending.key)
-    return [
-        finding["finding_id"]
-        for row in facts.summarise(query, ending.key, max=[ending.offset])
-        for finding in waiting[itemgetter(*ending.key)(row)]
-        if finding["first_offset"] < row[f"{ending.offset}_max"]
-    ]
+@cache
+def _build_query(ending: Ending) -> Query[_Resolved]:
+    return Query(
+        _Resolved,
+        f"""SELECT /*+ BROADCAST(finding) */ DISTINCT finding_id
+        FROM (SELECT * FROM {{{ending.table.name}}} WHERE {ending.is_ended}) AS ended
+            JOIN {{findings}} AS finding USING ({", ".join(ending.key)})
+        WHERE ended.{ending.offset} {">" if ending.is_later else "="} finding.first_offset""",
+        needs=("findings", ending.table.name),
+        inputs={"findings": _FINDINGS},
+    )

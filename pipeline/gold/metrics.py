@@ -11,7 +11,9 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 
 from pipeline.gold.group_metrics import compute_group_metrics
-from pipeline.gold.times import (
+from pipeline.replay.application import identify_application
+from pipeline.silver.run import Run
+from pipeline.silver.times import (
     DAY_MS,
     FRACTIONS,
     HOUR_MS,
@@ -19,8 +21,6 @@ from pipeline.gold.times import (
     STEPS,
     WITH_LATENCY,
 )
-from pipeline.replay.application import identify_application
-from pipeline.silver.run import Run
 from pipeline.storage import stored, tables
 from schemas import bronze, gold, silver
 

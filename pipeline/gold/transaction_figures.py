@@ -7,9 +7,10 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.gold import figures, times
+from pipeline.gold import figures
 from pipeline.gold.figures import Amount, Epoch, Ids, LatencyBin, Outcome, Percentiles, Point
 from pipeline.model.query import Query, Select, format_list
+from pipeline.silver import times
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 
 _BUCKETS_MS = (

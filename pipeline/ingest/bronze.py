@@ -53,10 +53,19 @@ def ingest(
     The same commit removes the rows of an earlier attempt of this run.
     """
     read = read_task if cache is None else cache.read
-    scans, unreadable = _decode(spark, plan, output, run_id, (), names, read)
+    return read_segments(
+        plan, lambda whole: _decode(spark, plan, output, run_id, whole, names, read)
+    )
+
+
+def read_segments(
+    plan: Plan, decode: Callable[[Collection[int]], tuple[list[Row], list[Row]]]
+) -> Ingested:
+    """Sums up a pass over the files. It is repeated if an index was wrong, with these segments in one piece."""
+    scans, unreadable = decode(())
     disjointed = find_disjointed(scans)
     if disjointed:
-        scans, unreadable = _decode(spark, plan, output, run_id, disjointed, names, read)
+        scans, unreadable = decode(disjointed)
     whole = merge_parts(scans)
     segments, keep_from = resolve_overlaps(whole, find_leftovers(plan, whole))
     unreadable.sort(key=lambda row: (row["file"], row["position"]))

@@ -9,7 +9,7 @@ from string import Formatter
 from typing import Any, Generic, Protocol, TypeVar, get_args, get_origin, get_type_hints
 
 RowT = TypeVar("RowT", bound=tuple[Any, ...])
-Argument = Iterable[tuple[Any, ...]] | int | float | str | None
+Argument = Iterable[tuple[Any, ...]] | float
 
 
 @dataclass(frozen=True, eq=False)
@@ -18,8 +18,8 @@ class Query(Generic[RowT]):
 
     Attributes:
         row_type: A `NamedTuple`. Its fields name the columns to fetch; a struct is a `NamedTuple` too.
-        sql: `{name}` is this run's part of a bronze or silver table, or one of the `inputs`. `:name` is a value.
-            Names from the logs belong in inputs and values, never in this text.
+        sql: `{name}` is this run's part of a table, or one of the `inputs`. `:name` is a number.
+            Names from the logs belong in inputs, never in this text.
         needs: Tables and inputs without whose rows there is no result, so that Spark need not be asked.
         inputs: The columns, in DDL, of each small table that the caller passes as tuples.
         keep: A condition in Python, which tasks apply before the rows are fetched.
@@ -42,7 +42,7 @@ class Query(Generic[RowT]):
 
 
 class Select(Protocol):
-    """Returns the rows of a query in no particular order. The keywords are its inputs and values."""
+    """Returns the rows of a query in no particular order. The keywords are its inputs and numbers."""
 
     def __call__(self, query: Query[RowT], /, **arguments: Argument) -> Iterator[RowT]: ...
 

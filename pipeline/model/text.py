@@ -74,6 +74,21 @@ def format_count(count: int, singular: str, many: str = "") -> str:
     return f"{count:,} {plural(count, singular, many)}"
 
 
+def format_value(value: object) -> str:
+    """Formats a value that may be missing."""
+    return "none" if value is None else str(value)
+
+
+def is_one_offset(ranges: Sequence[tuple[int, int]]) -> bool:
+    return len(ranges) == 1 and ranges[0][0] == ranges[0][1]
+
+
+def format_offsets(ranges: Sequence[tuple[int, int]]) -> str:
+    """Formats first and last offsets: `offset 3`, or `offsets 3..5, 9`."""
+    parts = (str(first) if first == last else f"{first}..{last}" for first, last in ranges)
+    return ("offset " if is_one_offset(ranges) else "offsets ") + ", ".join(parts)
+
+
 def format_size(size_bytes: int) -> str:
     """Formats a number of bytes in a suitable unit."""
     for unit, size in (("TB", 10**12), ("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):

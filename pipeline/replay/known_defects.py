@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from pipeline.model.advice import Advice
 from pipeline.replay.version_bounds import Evidence, Leader, Version
 
 
@@ -57,7 +58,7 @@ def find_fixed_leaders(formats: Iterable[Evidence], topic: str, issue: int) -> d
     return fixed
 
 
-def add_known_causes(advice: str, issues: Iterable[int], version: Version | None) -> str:
+def add_known_causes(advice: Advice, issues: Iterable[int], version: Version | None) -> Advice:
     """Appends the defects that brokers of at least this version may still have."""
     causes = []
     for issue in issues:
@@ -68,5 +69,5 @@ def add_known_causes(advice: str, issues: Iterable[int], version: Version | None
     if not causes:
         return advice
     # If the advice ends with a command, a semicolon shows where the command ends.
-    opening = " Known" if advice.endswith(".") else "; known"
-    return f"{advice}{opening} causes in older brokers: {'; '.join(causes)}."
+    opening = " Known" if str(advice).endswith(".") else "; known"
+    return Advice(advice, f"{opening} causes in older brokers: {'; '.join(causes)}.")

@@ -69,9 +69,17 @@ def fill_address(finding: Row, bootstrap_server: str, command_config: str | None
     """Puts a cluster's address into the commands, unless an id holds the placeholder's text itself."""
     options = ["--bootstrap-server", bootstrap_server]
     options += ["--command-config", command_config] if command_config else []
-    advice = finding["advice"]
+    advice, steps = finding["advice"], finding.get("advice_steps")
     if advice and not any(
         ANY_CLUSTER in (finding[name] or "") for name in ("transactional_id", "group_id")
     ):
         advice = advice.replace(ANY_CLUSTER, shlex.join(options))
-    return {**finding, "advice": advice}
+        steps = steps and [
+            step
+            | {
+                "command": step["command"]
+                and step["command"].replace(ANY_CLUSTER, shlex.join(options))
+            }
+            for step in steps
+        ]
+    return {**finding, "advice": advice, "advice_steps": steps}

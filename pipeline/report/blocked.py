@@ -5,33 +5,34 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 
 from rich.console import Console
 
 from pipeline.cluster.pending_commits import PendingCommits
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
-from pipeline.detect.common.finding import Finding, cite, pick
 from pipeline.detect.common.open_transactions import (
     HANGING,
     MAY_HANG,
+    Outlook,
     rate_open_transaction,
 )
-from pipeline.detect.common.visited import build_row
+from pipeline.detect.common.rows import CommittedOffset
+from pipeline.detect.common.visited import build_outlook
 from pipeline.gold import findings
+from pipeline.model.advice import ANY_CLUSTER, Advice
+from pipeline.model.finding import INFO, Finding
 from pipeline.model.text import format_count
 from pipeline.model.verdict import Verdict
 from pipeline.model.version import VERSION
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import OUTCOME_UNKNOWN
-from pipeline.report.advice import ANY_CLUSTER
 from pipeline.report.examples import group_by_cause, sort_findings
 from pipeline.report.finding_text import print_list_entry
 from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
 from pipeline.report.words import join_some, shorten
 from pipeline.settings.config import Config
-from pipeline.silver.facts import Row
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 
@@ -75,8 +76,9 @@ class Blocked:
             "findings": self._list_findings(),
             "could_not_judge": self._list_doubts(),
             "open_transactions": [
-                asdict(txn) | {"judgement": row["judgement"], "deadline_ms": _find_deadline(txn)}
-                for txn, row in self._rows.items()
+                asdict(txn)
+                | {"judgement": outlook.txn.judgement, "deadline_ms": _find_deadline(txn)}
+                for txn, outlook in self._outlooks.items()
             ],
             "notes": self.visit.notes,
             "cluster_id": self.visit.cluster_id,
@@ -102,7 +104,7 @@ class Blocked:
             "Blocked": list(map(self._introduce, hanging)),
             "Unchecked": self._list_doubts(),
             "Open": [
-                f"{self._introduce(txn)}. It is legal. {self._advise_waiting(self._rows[txn])}"
+                f"{self._introduce(txn)}. It is legal. {_advise_waiting(self._outlooks[txn])}"
                 for txn in legal
             ],
         }
@@ -126,20 +128,22 @@ class Blocked:
         return sum(map(len, self.visit.examined.values()))
 
     def _select(self, *judgements: str) -> list[OpenTransaction]:
-        return [txn for txn, row in self._rows.items() if row["judgement"] in judgements]
+        return [
+            txn for txn, outlook in self._outlooks.items() if outlook.txn.judgement in judgements
+        ]
 
     def _introduce(self, txn: OpenTransaction) -> str:
         text = f"{txn.topic}-{txn.partition}@{txn.first_offset}: producer {txn.producer_id}"
         if txn.owner is not None:
             text += f", transactional id {txn.owner.transactional_id}"
-        if groups := sorted({commit["group_id"] for commit in self._list_commits(txn)}):
+        if groups := sorted({commit.group_id for commit in self._list_commits(txn)}):
             text += f", offsets of group {join_some(groups)}"
         return text
 
     def _list_doubts(self) -> list[str]:
         by_reason = defaultdict(list)
         for txn in self._select(UNACCOUNTED):
-            by_reason[self._rows[txn]["reason"]].append(self._introduce(txn))
+            by_reason[self._outlooks[txn].txn.reason].append(self._introduce(txn))
         undecided = (
             f"{MAY_HANG}: {join_some(names, '; ')}. {_UNDECIDED.format(reason=reason)}"
             for reason, names in by_reason.items()
@@ -147,62 +151,72 @@ class Blocked:
         return [*undecided, *self.visit.doubts]
 
     @cached_property
-    def _rows(self) -> dict[OpenTransaction, Row]:
-        return {txn: self._build_row(txn) for txn in self.visit.open_transactions}
+    def _outlooks(self) -> dict[OpenTransaction, Outlook]:
+        return {txn: self._build_outlook(txn) for txn in self.visit.open_transactions}
 
-    def _build_row(self, txn: OpenTransaction) -> Row:
-        row, deadline_ms = build_row(txn, self.visit, self.config), _find_deadline(txn)
+    def _build_outlook(self, txn: OpenTransaction) -> Outlook:
+        outlook, deadline_ms = build_outlook(txn, self.visit, self.config), _find_deadline(txn)
         is_overdue = deadline_ms and deadline_ms + OVERDUE_MS < (self.config.now_ms or 0)
-        if row["judgement"] == "open" and is_overdue:
-            return row | {"judgement": UNACCOUNTED, "reason": _OVERDUE}
-        return row
+        if outlook.txn.judgement == "open" and is_overdue:
+            return outlook._replace(
+                txn=outlook.txn._replace(judgement=UNACCOUNTED, reason=_OVERDUE)
+            )
+        return outlook
 
-    def _list_commits(self, txn: OpenTransaction) -> list[Row]:
-        """Returns the pending rows of `silver.committed_offset`."""
+    def _list_commits(self, txn: OpenTransaction) -> list[CommittedOffset]:
         commits = self.pending[txn].commits if txn in self.pending else {}
         return [
-            {
-                **commit._asdict(),
-                **pick(self._rows[txn], "copy", "producer_id", "producer_epoch"),
-                "committed_offset": commit.offset,
-                "offsets_partition": txn.partition,
-                "record_offset": record_offset,
-                "append_ms": None,
-            }
+            CommittedOffset(
+                copy=0,
+                offsets_partition=txn.partition,
+                record_offset=record_offset,
+                group_id=commit.group_id,
+                topic=commit.topic,
+                partition=commit.partition,
+                committed_offset=commit.offset,
+                commit_timestamp_ms=commit.commit_timestamp_ms,
+                producer_id=txn.producer_id,
+                producer_epoch=txn.producer_epoch,
+                is_transactional=True,
+                outcome="pending",
+            )
             for record_offset, commit in commits.items()
         ]
 
     def _list_findings(self) -> list[findings.Finding]:
-        oldest = {(txn.topic, txn.partition): txn for txn in reversed(self._rows)}
+        oldest = {(txn.topic, txn.partition): txn for txn in reversed(self._outlooks)}
         rows = []
-        for txn in self._rows:
+        for txn, outlook in self._outlooks.items():
             for code, finding in self._describe(txn, txn is oldest[txn.topic, txn.partition]):
-                row = findings.complete_finding(code, finding, txn.broker)
-                advice = row["advice"].replace(ANY_CLUSTER, self.tool_options)
-                if row["severity"] == "info":
-                    advice = self._advise_waiting(self._rows[txn])
-                rows.append(row | {"advice": advice, "refuted_by": _REFUTED_BY, "status": "new"})
+                finding = findings.complete_finding(code, finding, txn.broker)
+                advice = finding.advice.convert(
+                    lambda text: text.replace(ANY_CLUSTER, self.tool_options)
+                )
+                if finding.severity == INFO:
+                    advice = Advice(_advise_waiting(outlook))
+                rows.append(
+                    replace(finding, advice=advice, refuted_by=_REFUTED_BY, status="new").to_row()
+                )
         return findings.sort_by_severity(rows)
 
     def _describe(self, txn: OpenTransaction, is_oldest: bool) -> Iterator[tuple[str, Finding]]:
-        row = self._rows[txn]
-        if row["judgement"] in HANGING:
-            is_renamed = self.config.redact or ANY_CLUSTER in (row["transactional_id"] or "")
-            finding = hanging_transaction.describe_hanging(row, is_redacted=is_renamed)
-            if row["reason"].endswith(OUTCOME_UNKNOWN):
-                finding.columns["explanation"] += (
-                    f" {_AUDIT_TELLS} whether they were committed: {self.audit_command}"
-                )
+        outlook = self._outlooks[txn]
+        if outlook.txn.judgement in HANGING:
+            is_renamed = self.config.redact or ANY_CLUSTER in (outlook.txn.transactional_id or "")
+            finding = hanging_transaction.describe_hanging(outlook, is_redacted=is_renamed)
+            if (outlook.txn.reason or "").endswith(OUTCOME_UNKNOWN):
+                hint = f"{_AUDIT_TELLS} whether they were committed: {self.audit_command}"
+                finding = replace(finding, explanation=f"{finding.explanation} {hint}")
             yield hanging_transaction.CODE, finding
         if is_oldest:
-            yield lso_pinned.CODE, _describe_pin(row)
+            yield lso_pinned.CODE, _describe_pin(txn, outlook)
         for commit in self._list_commits(txn):
-            yield committed_offset.CODE, committed_offset.describe_blocked(commit, row)
+            yield committed_offset.CODE, committed_offset.describe_blocked(commit, outlook)
 
-    @staticmethod
-    def _advise_waiting(row: Row) -> str:
-        template = _LEGAL if row["judgement"] == "open" else _UNDECIDED
-        return f"{template.format_map(row)} {row['rescue']}".rstrip()
+
+def _advise_waiting(outlook: Outlook) -> str:
+    template = _LEGAL if outlook.txn.judgement == "open" else _UNDECIDED
+    return f"{template.format(deadline=outlook.deadline, reason=outlook.txn.reason)} {outlook.rescue}".rstrip()
 
 
 def _find_deadline(txn: OpenTransaction) -> int | None:
@@ -212,18 +226,18 @@ def _find_deadline(txn: OpenTransaction) -> int | None:
     return owner.start_ms + owner.timeout_ms
 
 
-def _describe_pin(row: Row) -> Finding:
-    lso = max(row["first_offset"], row["log_start_offset"])
-    severity, certainty = rate_open_transaction(row["judgement"])
-    title, holder = lso_pinned.introduce_pin(row, lso, row["high_watermark"])
-    return Finding(
+def _describe_pin(seen: OpenTransaction, outlook: Outlook) -> Finding:
+    txn, lso = outlook.txn, max(seen.first_offset, seen.log_start_offset)
+    severity, certainty = rate_open_transaction(txn.judgement)
+    title, holder = lso_pinned.introduce_pin(txn, lso, seen.high_watermark)
+    return txn.describe_data(
         label="pinned",
         severity=severity,
         certainty=certainty,
         title=title,
-        explanation=f"{holder}. {row['deadline']}",
-        advice=lso_pinned.END_IT,
-        places=[cite(row, "first_offset", "first batch of the open transaction")],
-        **pick(row, "copy", "topic", "partition", "producer_id", "producer_epoch"),
-        **pick(row, "transactional_id", "first_offset", "last_offset"),
+        explanation=f"{holder}. {outlook.deadline}",
+        advice=Advice(lso_pinned.END_IT),
+        places=[txn.cite(txn.first_offset, "first batch of the open transaction")],
+        producer_epoch=seen.producer_epoch,
+        until_ms=None,
     )

@@ -12,6 +12,7 @@ from typing import Any
 
 from pipeline.detect import get_detector
 from pipeline.gold.findings import Finding
+from pipeline.model.finding import Finding as Typed
 from schemas.gold import CURRENT, SEVERITIES
 
 
@@ -20,7 +21,7 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
     first_by_key: dict[tuple[Any, ...], Finding] = {}
     root_by_effect: dict[str, str] = {}
     for finding, cause in _pair_with_causes(findings):
-        if key := get_detector(finding["code"]).get_cause_key(finding):
+        if key := get_detector(finding["code"]).get_cause_key(Typed.from_row(finding)):
             cause = cause or first_by_key.get((finding["code"], key))
             first_by_key.setdefault((finding["code"], key), finding)
         if cause is not None:
@@ -53,7 +54,14 @@ def _pair_with_causes(findings: Iterable[Finding]) -> Iterator[tuple[Finding, Fi
             by_place[place].append(finding)
         if cause is None and (rule := detector.caused_by):
             candidates = by_producer[rule.code, finding["producer_id"]]
-            cause = next((row for row in candidates if rule.explains(row, finding)), None)
+            cause = next(
+                (
+                    row
+                    for row in candidates
+                    if rule.explains(Typed.from_row(row), Typed.from_row(finding))
+                ),
+                None,
+            )
         by_producer[finding["code"], finding["producer_id"]].append(finding)
         yield finding, cause
 

@@ -6,21 +6,20 @@ They are not findings, but a run that did not mention them would look clean.
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any
 
-from pyarrow.compute import field
-
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.detect import get_detector
+from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.gold.coverage_report import limit_doubts
 from pipeline.model.text import format_count, plural
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.report.examples import format_reference
-from pipeline.report.words import join_some, name_partition
+from pipeline.report.words import join_some
 from pipeline.settings.patterns import fits
-from pipeline.silver.joins import Query
 from pipeline.silver.run import Run
 from pipeline.storage import stored
 from schemas import silver
@@ -40,17 +39,16 @@ def list_questions(run: Run, earlier: Sequence[dict[str, Any]], as_of_ms: int | 
 
 def _describe_incomplete(run: Run, before_ms: int | None) -> Iterator[str]:
     """Names the absent partitions of transactions that were decided before a time, but never completed."""
-    key, prepare_ms = ("topic", "partition"), field("prepare_ms")
-    query = Query(
-        silver.TRANSACTION_PARTITION,
-        (*key, "prepare_ms"),
-        where=None if before_ms is None else prepare_ms.is_null() | (prepare_ms < before_ms),
-        only={"state": PREPARE, "status": ["not_copied"]},
+    counts = Counter(
+        f"{marker.topic}-{marker.partition}"
+        for marker in run.select(UNUSUAL_MARKERS)
+        if marker.state in PREPARE
+        and marker.status == "not_copied"
+        and (before_ms is None or marker.prepare_ms is None or marker.prepare_ms < before_ms)
     )
-    for row in sorted(run.to_facts().summarise(query, key), key=name_partition):
-        count = row["count"]
+    for name, count in sorted(counts.items()):
         yield (
-            f"{name_partition(row)} is in no copy, and {format_count(count, 'transaction')} that "
+            f"{name} is in no copy, and {format_count(count, 'transaction')} that "
             f"{plural(count, 'lists it was', 'list it were')} decided and never completed"
         )
 

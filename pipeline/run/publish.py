@@ -123,6 +123,7 @@ def conclude(
         as_of_ms=facts["coverage"]["last_broker_ms"],
         now_ms=config.now_ms,
         name_finding=format_reference,
+        duplicate_keys=facts["duplicate_keys"],
         records=facts.get("records"),
     )
     # This import takes seconds, so `jobs.run` starts it in the background.

@@ -115,6 +115,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     facts = {key: value for key, value in summary.items() if key not in _JUDGEMENT_KEYS}
     unmet = publish.explain_unmet_requirements(summary["gate"].get("require"), summary["detectors"])
     lost = facts.setdefault("lost_proofs", {})
+    facts.setdefault("duplicate_keys", _recall_key_checks(summary))
     policy_doubts = {*unmet, *lost.values(), _UNFINISHED}
     facts["could_not_judge"] = [
         why for why in summary["could_not_judge"] if why not in policy_doubts
@@ -170,6 +171,15 @@ def _compute_figures(
     spark = session.build(options=spark_options, log=log, input_bytes=size_bytes, with_delta=False)
     with closing(RunQueries(spark, output, run.run_id)) as queries:
         store_figures(compute_figures(queries.select, output, run.run_id), output, run.run_id)
+
+
+def _recall_key_checks(summary: dict[str, Any]) -> dict[str, int]:
+    """Earlier versions stored only the outcome for each layer."""
+    return {
+        check["name"].removesuffix(".keys"): check["offences"]
+        for check in summary["expectations"]
+        if check["name"].endswith(".keys") and check["outcome"] in ("passed", "failed")
+    }
 
 
 def _check_is_newest(output: str) -> None:

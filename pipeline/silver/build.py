@@ -50,12 +50,16 @@ def prepare_run(
     run_id: str,
     select: Select,
     earlier: Sequence[dict[str, Any]] = (),
+    list_readers: stored.ListReaders | None = None,
 ) -> Run:
     """Computes replica facts and coverage from the segments and the times of the coordinators' records.
 
     `earlier` holds the rows of `gold.run` of completed runs that name topics as this one does, oldest first.
     """
     output = config.output
+    list_readers = list_readers or (
+        lambda table, columns: stored.list_share_readers(table, output, run_id, columns)
+    )
     if config.copy_started_ms is None:
         started_ms = find_copy_started_ms(log_dir.manifest for log_dir in plan.log_dirs)
         config = config.model_copy(update={"copy_started_ms": started_ms})
@@ -84,7 +88,7 @@ def prepare_run(
         for replica in facts
         if replica.is_replayed and replica.topic == TXN_TOPIC
     }
-    newest, first, longest_ms = read_coordinator_times(output, run_id, starts)
+    newest, first, longest_ms = read_coordinator_times(list_readers, starts)
     facts = set_frontiers(facts, first)
     before = read_stored_ends(output, earlier, facts)
     coverage = read_ranges.compute_coverage(plan, facts, newest, counts, config, longest_ms, before)
@@ -96,23 +100,34 @@ def prepare_run(
         and replica.copy not in logged
         and coverage.everything[replica.copy].is_read
     }
-    coverage = mark_absent_coordinators(coverage, output, run_id, unproven)
+    coverage = mark_absent_coordinators(coverage, select, unproven)
     facts = set_current(facts, coverage)
     run = Run(
-        spark, plan, ingested, output, run_id, config, facts, coverage, newest, counts, select
+        spark,
+        plan,
+        ingested,
+        output,
+        run_id,
+        config,
+        facts,
+        coverage,
+        newest,
+        counts,
+        select,
+        list_readers,
     )
     return run._replace(coverage=set_abort_scan(run.to_facts()))
 
 
 def build(run: Run, begin_stage: Callable[[str], None]) -> None:
     """Writes all silver tables of the run, and its segments. Independent writes overlap."""
+    stored.replace_rows(list_replica_rows(run), silver.REPLICA, run.output, run.run_id)
     with ThreadPoolExecutor(3) as pool:
         background = [
             pool.submit(_write, run, silver.COMMITTED_OFFSET),
             pool.submit(bronze.write_segments, run.ingested, run.output, run.run_id),
-            pool.submit(write_replicas, run),
             pool.submit(write_cluster_tables, run),
-            pool.submit(_write, run, silver.REPLICA_COMPARISON),
+            pool.submit(replica_comparison.write_comparison, run),
         ]
         _write(run, silver.COORDINATOR)
         begin_stage("replaying producers and aligning markers")
@@ -137,13 +152,10 @@ def _write_derived(run: Run, table: Table) -> None:
     tables.replace(DERIVED[table](run.silver(silver.PARTITION_TXN)), table, run.output, run.run_id)
 
 
-def write_replicas(run: Run) -> None:
-    """Writes `silver.replica`. Folder names are sanitised only here, because the facts use them as keys."""
+def list_replica_rows(run: Run) -> list[tuple[object, ...]]:
+    """Returns `silver.replica`. Folder names are sanitised only here, because the facts use them as keys."""
     count = len(silver.REPLICA.columns)
-    rows = [
-        tuple(replica._replace(log_dir=sanitise(replica.log_dir)))[:count] for replica in run.facts
-    ]
-    stored.replace_rows(rows, silver.REPLICA, run.output, run.run_id)
+    return [replica._replace(log_dir=sanitise(replica.log_dir))[:count] for replica in run.facts]
 
 
 def _plan_coordinator_job(run: Run) -> arrow_shuffle.Job:
@@ -158,6 +170,5 @@ PLANNERS = {
     silver.COORDINATOR: _plan_coordinator_job,
     silver.PARTITION_HISTORY: partitions.plan_job,
     silver.COMMITTED_OFFSET: offset_rows.plan_job,
-    silver.REPLICA_COMPARISON: replica_comparison.plan_job,
 }
 """The tables that are made by one shuffle of packs."""

@@ -1,6 +1,6 @@
 """Finds the batches that are not their producer's plain next step, by window functions over sequences and epochs.
 
-The rule is one query in standard SQL, which `sequence_events` runs. Every frame has to end at the current row: one that
+The rule is one query, which `sequence_events` runs. Every frame has to end at the current row: one that
 looks ahead is quadratic, and a producer's batches after its last irregular one are not passed in.
 
 Kinds of an irregular step:

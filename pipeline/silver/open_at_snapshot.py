@@ -8,16 +8,32 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
+from typing import NamedTuple
 
 import numpy as np
 
+from pipeline.model.query import Query
 from pipeline.replay.columns import Longs
 from pipeline.replay.coverage import ProducerState
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import LOW
-from pipeline.silver.facts import Facts, Row, select_details
+from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
-from schemas import bronze
+
+
+class _OpenEntry(NamedTuple):
+    replica_id: int
+    entry: SnapshotEntry
+
+
+_OPEN_BELOW_HISTORY = Query(
+    _OpenEntry,
+    f"""SELECT /*+ BROADCAST(snapshot) */ replica_id, struct({", ".join(SnapshotEntry._fields)}) AS entry
+    FROM {{sidecar}} JOIN {{snapshots}} AS snapshot USING (replica_id, end_offset)
+    WHERE entry_kind = 'producer_snapshot' AND current_txn_first_offset < history_start_offset""",
+    needs=("snapshots", "sidecar"),
+    inputs={"snapshots": "replica_id bigint, end_offset bigint, history_start_offset bigint"},
+)
 
 
 def read_producer_states(facts: Facts) -> dict[Key, ProducerState]:
@@ -43,20 +59,10 @@ def read_producer_states(facts: Facts) -> dict[Key, ProducerState]:
         is_usable = log and log.unbroken_offset <= file.base_offset <= log.log_end_offset
         if is_usable and file.name not in unreadable:
             newest[file.replica_id] = max(file.base_offset, newest.get(file.replica_id, 0))
-    limits = {key: (offset, logs[key].history_start_offset) for key, offset in newest.items()}
-
-    def is_open_below_history(row: Row) -> bool:
-        snapshot_offset, history_start = limits[row["replica_id"]]
-        first = row["current_txn_first_offset"]
-        return row["end_offset"] == snapshot_offset and first is not None and first < history_start
-
-    columns = ("replica_id", *SnapshotEntry._fields)
-    query = select_details(
-        bronze.SIDECAR, columns, limits, is_open_below_history, entry_kind="producer_snapshot"
-    )
+    wanted = ((key, offset, logs[key].history_start_offset) for key, offset in newest.items())
     entries = defaultdict(list)
-    for row in facts.read_table(query).to_pylist():
-        entries[row.pop("replica_id")].append(SnapshotEntry(**row))
+    for row in facts.select(_OPEN_BELOW_HISTORY, snapshots=wanted):
+        entries[row.replica_id].append(row.entry)
     snapshots = defaultdict(list)
     for replica_id, offset in newest.items():
         log = logs[replica_id]

@@ -25,12 +25,11 @@ from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransacti
 from pipeline.silver import arrow_shuffle
 from pipeline.silver.alignment import judge_partition
 from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
-from pipeline.silver.joins import ShareReader
 from pipeline.silver.open_at_snapshot import read_producer_states, restore_open
 from pipeline.silver.run import Run, count_tasks, sum_by_replica
-from pipeline.storage import stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_longs
+from pipeline.storage.stored import ShareReader
 from pipeline.storage.workers import balance
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -118,7 +117,7 @@ def plan_job(run: Run) -> Job:
         ),
         Source(silver.TRANSACTION, _TRANSACTION, route_transactions),
     ]
-    owner_readers = stored.list_share_readers(silver.OWNER, run.output, run.run_id, _OWNER_COLUMNS)
+    owner_readers = run.list_readers(silver.OWNER, _OWNER_COLUMNS)
     return Job(
         sources, shares, partial(_judge_share, owner_readers, run.coverage._replace(partitions={}))
     )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from functools import partial
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
@@ -39,6 +38,7 @@ class Run(NamedTuple):
     newest: dict[int, dict[int, CoordinatorActivity]]
     counts: dict[int, int | None]
     select: Select
+    list_readers: stored.ListReaders
 
     def bronze(self, table: Table) -> DataFrame:
         """Returns a logical bronze table of this run."""
@@ -59,7 +59,7 @@ class Run(NamedTuple):
             keep_from=self.ingested.keep_from,
             coverage=self.coverage,
             newest=self.newest,
-            list_readers=partial(stored.list_share_readers, output=self.output, run_id=self.run_id),
+            select=self.select,
         )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import groupby
 from operator import itemgetter
 from typing import Any, NamedTuple
 
@@ -11,7 +10,7 @@ import pyarrow as pa
 from pyspark import cloudpickle
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.ingest.shares import count_cores, pack_shares, send_to_shares, unpack_shares
+from pipeline.ingest.shares import count_cores, pack_shares, unpack_shares
 from pipeline.model.errors import AuditError
 from pipeline.storage.parquet import Function
 from pipeline.storage.workers import Result, Share
@@ -43,23 +42,6 @@ class SparkTasks(NamedTuple):
                 if isinstance(result, AuditError):
                     raise result
                 yield result
-
-    def shuffle(
-        self,
-        divide: Callable[[Share], Iterable[tuple[int, Any]]],
-        shares: Sequence[Share],
-        combine: Callable[[list[Any]], Iterable[Result]],
-    ) -> list[Result]:
-        """See `workers.run_shuffle`."""
-
-        def combine_parts(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-            for number, parts in groupby(_unpickle_rows(batches), itemgetter(0)):
-                yield _pickle_row(number, list(combine([part for _, part in parts])))
-
-        parts = pack_shares(self.spark, shares).mapInArrow(_apply_to_shares(divide), _NUMBERED)
-        parts = send_to_shares(parts, len(shares)).sortWithinPartitions("share")
-        combined = _collect(parts.mapInArrow(combine_parts, _NUMBERED))
-        return [result for results in combined for result in results]
 
 
 def _apply_to_shares(function: Callable[[Any], Iterable[tuple[int, Any]]]) -> Function:

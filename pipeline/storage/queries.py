@@ -15,10 +15,10 @@ from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.model.query import Argument, Query, RowT, build_row
 from pipeline.storage import store, stored, tables
-from schemas import bronze, silver
+from schemas import bronze, gold, silver
 from schemas.table import Table
 
-TABLES = {table.name: table for table in (*bronze.TABLES, *silver.TABLES)}
+TABLES = {table.name: table for table in (*bronze.TABLES, *silver.TABLES, *gold.TABLES)}
 Arguments = Mapping[str, Any]
 
 _PYTHON_ROWS = 10_000
@@ -102,7 +102,8 @@ def fetch_rows(
     spark: SparkSession, query: Query[Any], views: Mapping[str, str], arguments: Arguments
 ) -> pa.Table:
     """Runs a query, given the view of each table that it reads."""
-    values = {name: value for name, value in arguments.items() if name not in query.inputs}
+    # Spark's own parameters stay unbound in a session with Delta's parser.
+    sql = re.sub(r"(?<![\w:']):(\w+)", lambda name: _format_number(arguments[name[1]]), query.sql)
     with ExitStack() as stack:
         inputs = {
             name: stack.enter_context(
@@ -111,11 +112,14 @@ def fetch_rows(
             for name, ddl in query.inputs.items()
         }
         columns = ", ".join(f"`{name}`" for name in query.columns)
-        text = f"SELECT {columns} FROM ({query.sql.format(**views, **inputs)}\n)"
-        rows = spark.sql(text, values or None)
+        rows = spark.sql(f"SELECT {columns} FROM ({sql.format(**views, **inputs)}\n)")
         if query.keep is not None:
             rows = rows.mapInArrow(partial(_filter_batches, query), rows.schema)
         return rows.toArrow()
+
+
+def _format_number(value: float) -> str:
+    return f"double('{value!r}')" if isinstance(value, float) else f"bigint({value:d})"
 
 
 def _filter_batches(

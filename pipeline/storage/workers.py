@@ -1,13 +1,13 @@
 """Runs plain functions as Spark tasks during an audit, and in this process at any other time.
 
-Code that plans the input or counts rows is thereby written once. It scales with the cluster in an audit, and it needs
-no JVM in `doctor`, `gate`, `report` and tests.
+Code that plans the input or filters stored rows is thereby written once. It scales with the cluster in an audit, and
+it needs no JVM in `doctor`, `gate`, `report` and tests.
 """
 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from operator import itemgetter
 from typing import Any, Protocol, TypeVar
@@ -22,14 +22,6 @@ class Engine(Protocol):
 
     def map(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
         """See `run_tasks`."""
-
-    def shuffle(
-        self,
-        divide: Callable[[Share], Iterable[tuple[int, Any]]],
-        shares: Sequence[Share],
-        combine: Callable[[list[Any]], Iterable[Result]],
-    ) -> list[Result]:
-        """See `run_shuffle`."""
 
 
 _engine: Engine | None = None
@@ -60,23 +52,6 @@ def run_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> I
     if _engine is not None and is_distributed(shares):
         return _engine.map(function, shares)
     return map(function, shares)
-
-
-def run_shuffle(
-    divide: Callable[[Share], Iterable[tuple[int, Any]]],
-    shares: Sequence[Share],
-    combine: Callable[[list[Any]], Iterable[Result]],
-    *,
-    in_spark: bool,
-) -> list[Result]:
-    """Divides each share into numbered parts, and combines all parts that have the same number."""
-    if _engine is not None and in_spark:
-        return _engine.shuffle(divide, shares, combine)
-    parts: dict[int, list[Any]] = {}
-    for share in shares:
-        for number, part in divide(share):
-            parts.setdefault(number, []).append(part)
-    return [result for number in sorted(parts) for result in combine(parts[number])]
 
 
 def balance(items: Sequence[Item], costs: Sequence[int], share_count: int) -> list[list[Item]]:

@@ -12,7 +12,7 @@ import pytest
 
 from jobs import explain
 from pipeline import detect
-from pipeline.model.detector_pages import CLASSES
+from pipeline.detect.pages import CLASSES
 from schemas import bronze, gold, silver
 from tools import generate
 

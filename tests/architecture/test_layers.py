@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pipeline.detect import BY_CODE
-from pipeline.model.detector_pages import PAGES
+from pipeline.detect.pages import PAGES
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("jobs", "pipeline", "schemas")

@@ -154,7 +154,7 @@ def test_a_real_snapshot_stands_for_its_log_and_no_secret_is_stored(version, tmp
     compare_with_dump([log, *snapshots])
     assert SECRET.encode() in log.read_bytes()
     audit = harness.read(copied.folder)
-    rows = [audit.read_in_order(table) for table in (bronze.ENTRY, *cluster.TABLES)]
+    rows = [audit.read_rows(table) for table in (bronze.ENTRY, *cluster.TABLES)]
     assert not re.search(f"{SECRET}|alice|password|127.0.0.1", repr([rows, audit.findings]))
     log.unlink()
     whole, from_snapshots = audit.plan.histories[0], build_plan([str(copied.folder)]).histories[0]

@@ -1,12 +1,14 @@
-"""The producer history is the same in steps of any size, and on Spark as on SQLite."""
+"""The producer history is the same in steps of any size, and arrays and window functions agree."""
 
 import random
+from functools import cache
+from operator import attrgetter
 
 import pyarrow as pa
 import pytest
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import arrow_shuffle, history, partitions, sequence_events, views
+from pipeline.silver import arrow_shuffle, partitions, views
 from pipeline.silver.arrow_shuffle import Pack
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.batch import MAX_SEQUENCE
@@ -14,6 +16,7 @@ from schemas import bronze, silver
 from tests import builders, harness
 from tests.log_layout import LogDir
 from tests.producer_history import History, pack
+from tests.together import map_together
 from tests.unit.replay.rows import ABORT, COMMIT, data, marker
 
 KINDS = {"first", "exact", "overlap", "reset", "gap", "bump_not_zero", "epoch_regressed"}
@@ -56,17 +59,30 @@ def test_steps_and_overlapping_packs_change_nothing(size, monkeypatch):
         assert pa.table(rows).to_pylist() == [run._asdict() for run in log.runs]
 
 
+@cache
+def generate_with_events():
+    logs = generate(300)
+    map_together(attrgetter("events"), logs)
+    return logs
+
+
+@pytest.mark.alone
 def test_every_irregular_step_is_counted():
     """In a later life of an epoch, the count may be higher than the number of steps."""
-    for log in generate(300):
+    logs = generate_with_events()
+    for log in logs:
         for producer in {batch.producer_id for batch in log.batches}:
             count = sum(run.irregular_count for run in log.runs if run.producer_id == producer)
             kinds = [row["kind"] for row in log.events if row["producer_id"] == producer]
             assert count >= len(kinds) if "reset" in kinds else count == len(kinds)
+    events = [row for log in logs for row in log.events]
+    assert {row["kind"] for row in events} == KINDS
+    assert {row["unknown_below"] is None for row in events} == {True, False}
 
 
+@pytest.mark.alone
 def test_batches_after_the_last_irregular_one_change_no_step():
-    for log in generate(100):
+    def find_in_needed(log):
         last_offsets = {
             txn.producer_id: txn.last_irregular_offset for txn in log.runs if txn.irregular_count
         }
@@ -75,10 +91,13 @@ def test_batches_after_the_last_irregular_one_change_no_step():
             for batch in log.batches
             if batch.base_offset <= last_offsets.get(batch.producer_id, -1)
         ]
-        assert History(needed, **log.replica).events == log.events
+        return History(needed, **log.replica).events
+
+    logs = generate_with_events()[:100]
+    assert map_together(find_in_needed, logs) == [log.events for log in logs]
 
 
-def test_after_retention_the_query_gets_one_batch_of_each_healthy_producer(tmp_path):
+def test_after_retention_the_first_batch_of_each_producer_is_a_step(tmp_path):
     batches = [
         builders.batch(offset, producer_id=offset % 3, producer_epoch=0, base_sequence=offset // 3)
         for offset in range(30, 90)
@@ -87,31 +106,9 @@ def test_after_retention_the_query_gets_one_batch_of_each_healthy_producer(tmp_p
     log.segment("orders", 0, batches)
     log.finish()
     audit = harness.read(tmp_path)
-    assert len(sequence_events.read_batches(audit, limit=3)) == 3
-    assert sequence_events.read_batches(audit, limit=2) is None
-    steps = [(row["kind"], row["offset"]) for row in audit.read_in_order(silver.SEQUENCE_EVENT)]
-    assert steps == [("first", 30), ("first", 31), ("first", 32)]
-
-
-@pytest.mark.spark
-def test_spark_finds_the_same_steps(spark):
-    logs = generate(300)
-    fields = [build_arrow_schema(bronze.BATCH).field(name) for name in history.BATCH_COLUMNS]
-    fields += zip(history.REPLICA_COLUMNS, (pa.int64(), pa.int64(), pa.bool_()))
-    rows = [
-        {"replica_id": number, **log.replica, **batch._asdict()}
-        for number, log in enumerate(logs)
-        for batch in log.batches
-    ]
-    batches = spark.createDataFrame(pa.Table.from_pylist(rows, pa.schema(fields)))
-    events = (
-        sequence_events.query_spark(batches).orderBy("replica_id", "offset").toArrow().to_pylist()
-    )
-    assert events == [
-        row | {"replica_id": number} for number, log in enumerate(logs) for row in log.events
-    ]
-    assert {row["kind"] for row in events} == KINDS
-    assert {row["unknown_below"] is None for row in events} == {True, False}
+    assert sorted(row["last_irregular_offset"] for row in audit.runs) == [30, 31, 32]
+    steps = [(row["kind"], row["offset"]) for row in audit.read_rows(silver.SEQUENCE_EVENT)]
+    assert sorted(steps) == [("first", 30), ("first", 31), ("first", 32)]
 
 
 @pytest.mark.spark

@@ -70,7 +70,7 @@ def test_the_broker_agrees_with_the_log_after_a_restart():
 
 
 def test_a_pending_offset_and_a_regression():
-    by_outcome = group_rows(harness.read(recording("16a") / "logs").offsets, "outcome")
+    by_outcome = group_rows(harness.read(recording("16a") / "logs").offsets, itemgetter("outcome"))
     assert set(by_outcome) >= {"aborted", "superseded", "materialised"}
     describe = itemgetter("group_id", "topic", "partition", "committed_offset")
     assert list(map(describe, by_outcome["pending"])) == [("g-pending", "o-in", 0, 4)]

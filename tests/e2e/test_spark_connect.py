@@ -25,7 +25,6 @@ spark = SparkSession.builder.remote("local[2]").config(map={
     "spark.sql.shuffle.partitions": "2",
 }).getOrCreate()
 assert cli.run(["--input", sys.argv[1], "--output", "out", "--run-id", "night", "--conf", "audit.yaml"]) == 1
-assert SparkTasks(spark).shuffle(lambda n: [(n % 2, n)], [1, 2, 3], lambda parts: [sum(parts)]) == [2, 4]
 catalog.open_tables(spark, "out")
 assert spark.sql("SELECT * FROM silver_lso WHERE pinned_to_offset IS NULL").count() == 4
 """

@@ -39,7 +39,7 @@ def served(monkeypatch):
 
 def _check_copy(served, root, start=0):
     audit = harness.read(root)
-    rows = audit.read_in_order(bronze.BATCH)
+    rows = audit.read_rows(bronze.BATCH)
     assert [(row["base_offset"], row["partition_leader_epoch"]) for row in rows] == [
         (batch.base_offset, batch.leader_epoch)
         for batch, _ in served[ORDERS].batches

@@ -1,19 +1,24 @@
 """Runs the suites on a small healthy run, and with one fault of each kind."""
 
 import json
+from contextlib import closing
 from unittest import mock
 
 import pytest
 
 from pipeline.gate import checkpoint
 from pipeline.gate.frames import Judged
+from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.profile import build_profile
 from pipeline.gate.result import combine_outcomes
 from pipeline.model.verdict import Verdict
 from pipeline.settings.sections import Gate
 from pipeline.storage import parquet, stored, workers
+from pipeline.storage.queries import RunQueries
 from tests import stored_output
 from tests.stored_output import RUN_ID, START_MS, finding
+
+NO_DUPLICATES = dict.fromkeys(("bronze.batch", "silver.owner", "gold.finding"), 0)
 
 
 def judge(folder, *changes, max_copy_age_ms=None, **fields):
@@ -22,7 +27,9 @@ def judge(folder, *changes, max_copy_age_ms=None, **fields):
     for change in changes:
         change(tables)
     output = stored_output.write(folder, tables, stored_output.summary())
-    run = Judged(output, RUN_ID, [], [], [], START_MS, START_MS, str)._replace(**fields)
+    run = Judged(output, RUN_ID, [], [], [], START_MS, START_MS, str, NO_DUPLICATES)._replace(
+        **fields
+    )
     checks = checkpoint.judge(run, Gate(max_copy_age_ms=max_copy_age_ms))
     return {check.name: check for check in checks}
 
@@ -73,18 +80,14 @@ FAULTS = [
     ("bronze.offsets_contiguous", HOLE, "missing 1"),
     ("bronze.accepted_values", update("batch", codec=9), "batch.codec"),
     ("bronze.not_null", update("batch", position=None), "batch.position"),
-    ("bronze.keys", repeat("batch"), "batch: duplicates 1"),
-    ("bronze.keys", repeat("segment"), "segment: duplicates 1"),
     ("silver.accepted_values", update("transaction", state=9), "transaction.state"),
     ("silver.not_null", update("owner", transactional_id=None), "owner.transactional_id"),
-    ("silver.keys", repeat("owner"), "owner: duplicates 1"),
     ("silver.row_counts", remove("coordinator_step"), "coordinator_step: rows: found 2"),
     ("silver.row_counts", remove("transaction_partition"), "transactions list: found 1"),
     ("silver.row_counts", remove("partition_txn"), "records of producers: found 1"),
     ("gold.row_counts", add_findings(finding()), "found 1, expected 0"),
     ("gold.accepted_values", add_findings(finding(severity="fatal")), "finding.severity"),
     ("gold.not_null", add_findings(finding(title=None)), "finding.title"),
-    ("gold.keys", add_findings(finding(), finding()), "finding: duplicates 1"),
 ]
 
 
@@ -93,6 +96,37 @@ def test_a_fault_fails_its_expectation_with_evidence(tmp_path, name, change, evi
     check = judge(tmp_path, change)[name]
     assert (check.outcome, check.offences) == ("failed", len(check.evidence))
     assert evidence in check.evidence[0]
+
+
+@pytest.mark.spark
+def test_duplicate_keys_are_counted_exactly(spark, tmp_path):
+    """All 100,000 keys of a table occur twice, far apart. Two batches at one offset of a file are no duplicates."""
+    tables = stored_output.tables()
+    owners, owner = locate(tables, "owner")
+    owners[:] = [owner | {"producer_id": number} for number in range(100_000)] * 2
+    for change in (
+        repeat("batch", position=9_999),
+        repeat("txn_state"),
+        add_findings(finding(), finding()),
+    ):
+        change(tables)
+    output = stored_output.write(tmp_path, tables, stored_output.summary())
+    with closing(RunQueries(spark, output, RUN_ID)) as queries:
+        counts = count_duplicate_keys(queries.select)
+    assert {name: count for name, count in counts.items() if count} == {
+        "bronze.txn_state": 1,
+        "silver.owner": 100_000,
+        "gold.finding": 1,
+    }
+    checks = judge(tmp_path / "judged", duplicate_keys=counts)
+    assert [checks[f"{layer}.keys"].outcome for layer in ("bronze", "silver", "gold")] == [
+        "failed"
+    ] * 3
+    assert checks["silver.keys"].evidence == ("silver.owner: duplicates 100000",)
+
+
+def test_keys_that_were_not_counted_are_unknown(tmp_path):
+    assert judge(tmp_path, duplicate_keys={})["silver.keys"].outcome == "unknown"
 
 
 def test_counts_are_the_same_with_one_task_for_each_row(tmp_path, monkeypatch):

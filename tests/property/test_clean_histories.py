@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import random
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from tests.property import model_output
 from tests.property.model_clients import life
 from tests.property.model_hardships import hard_life
 from tests.score import format_finding, is_alarm, matches
+from tests.together import map_together
 
 pytestmark = pytest.mark.slow
 HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "200"))
@@ -27,7 +29,7 @@ AFTER_LOSS = [
 ]
 """These are true after an unclean election. A group has read records that are lost, or starts again before them, and
 a broker that has forgotten a producer accepts its next batch."""
-AT_ONCE = 20
+AT_ONCE = 100
 """The number of histories in one test case."""
 
 
@@ -72,5 +74,7 @@ def divide_seeds(first: int, last: int) -> list[range]:
     ids=str,
 )
 def test_a_clean_history_raises_no_false_alarm(seeds, moving, tmp_path):
-    for seed in seeds:
-        assert find_false_alarms(seed, tmp_path / str(seed), moving=moving) == []
+    alarms = map_together(
+        lambda seed: find_false_alarms(seed, tmp_path / str(seed), moving=moving), seeds
+    )
+    assert list(chain.from_iterable(alarms)) == []

@@ -13,6 +13,7 @@ from tests.property import model_output
 from tests.property.model_faults import FAULTS, plant
 from tests.score import format_finding, is_alarm, matches
 from tests.tally import Tally
+from tests.together import map_together
 
 pytestmark = pytest.mark.slow
 LIVES = 4
@@ -25,8 +26,9 @@ DOUBTFUL = ("manual_abort", "unexpected_commit")
 @pytest.mark.parametrize("name", sorted(FAULTS))
 def test_a_planted_fault_is_found_and_nothing_else(name: str, moving: bool, tmp_path: Path) -> None:
     """On clocks that stand apart, and on clocks that drift and are stepped."""
-    detections = []
-    for seed, model, allowed in islice(plant(name, moving=moving), LIVES):
+
+    def audit(life):
+        seed, model, allowed = life
         root = tmp_path / str(seed)
         model_output.write(model, model_output.at_once(model), root, rng=random.Random(seed))
         findings = harness.find(root)
@@ -35,12 +37,15 @@ def test_a_planted_fault_is_found_and_nothing_else(name: str, moving: bool, tmp_
             for finding in findings
             if is_alarm(finding) and not matches(finding, allowed)
         ] == []
-        detections.append(TALLY.add(allowed[0]["code"], allowed[:1], findings, allowed))
+        return TALLY.add(allowed[0]["code"], allowed[:1], findings, allowed)
+
+    detections = map_together(audit, islice(plant(name, moving=moving), LIVES))
     print(name, "moving" if moving else "still", sum(detections), "of", len(detections))
     assert len(detections) == LIVES
     assert sum(detections) >= LIVES - (name in DOUBTFUL)
 
 
+@pytest.mark.alone
 def test_recall_and_precision_of_each_detector() -> None:
     """Sums up the histories of the test above."""
     print("\n".join(["", *TALLY.lines()]))

@@ -37,8 +37,9 @@ import hashlib, sys
 from pipeline.settings.config import Config
 from pipeline.inputs.plan import build_plan
 from tests import harness
-for folder in sys.argv[1:]:
-    print(hashlib.sha256(repr((build_plan([folder]), harness.find(folder, Config()))).encode()).hexdigest())
+from tests.together import map_together
+for answer in map_together(lambda folder: (build_plan([folder]), harness.find(folder, Config())), sys.argv[1:]):
+    print(hashlib.sha256(repr(answer).encode()).hexdigest())
 """
 MAX = 2**63 - 1
 TIMES = (-1, 0, MAX)
@@ -46,7 +47,7 @@ BASE_AT, MAX_AT = 27, 35
 """The positions of the first and the greatest time in a batch header."""
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_hash_seed_time_zone_and_locale() -> None:
     folders = [str(recording(number) / "logs") for number in ("06", "08a", "14a")]
     outputs = [

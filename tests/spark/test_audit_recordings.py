@@ -14,17 +14,15 @@ from typing import Any
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.detect.common.finding import pick
 from pipeline.settings.config import Config
-from pipeline.silver import sequence_events
 from pipeline.storage import stored
-from schemas import gold, silver
+from schemas import silver
 from tests import harness
 from tests.recordings import all_recordings, recording
 from tests.score import find_mismatches, read_expectation
 from tests.spark.audits import copy_side_by_side, list_findings, run_audit
 
-pytestmark = pytest.mark.spark
+pytestmark = [pytest.mark.spark, pytest.mark.alone]
 GROUPS = {
     "version 0": (
         "08a", "09a", "10a", "13a", "15a", "16a", "19", "20a", "23", "26a", "37a", "51a"
@@ -41,11 +39,8 @@ IS_FULL = os.environ.get("AUDIT_FULL") == "1"
 
 @pytest.mark.parametrize("name", GROUPS)
 def test_recordings_hold_what_they_are_expected_to_hold(
-    spark: SparkSession, name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    spark: SparkSession, name: str, tmp_path: Path
 ) -> None:
-    if name == "version 0":
-        # Spark runs the window functions, as for a large input.
-        monkeypatch.setattr(sequence_events, "MAX_SQLITE_BATCHES", 0)
     folders = [recording(number) for number in GROUPS[name]]
     tree = copy_side_by_side({path.name: path / "logs" for path in folders}, tmp_path / "in")
     result = run_audit(spark, tree, tmp_path / "out", deep=True)
@@ -54,11 +49,8 @@ def test_recordings_hold_what_they_are_expected_to_hold(
     assert find_mismatches(findings, _merge_expectations(folders)) == []
     assert [mistake for finding in findings for mistake in _find_bad_texts(finding)] == []
     in_memory = harness.read(tree, Config(deep=True))
-    names = [name for name in gold.FINDING.names if name != "run_id"]
-    assert [pick(row, *names) for row in findings] == [
-        pick(row, *names) for row in in_memory.findings
-    ]
-    for table in set(silver.TABLES) - {silver.REPLICA, silver.LSO, silver.PRODUCER_EPOCH}:
+    assert [row | {"run_id": None} for row in findings] == in_memory.findings
+    for table in set(silver.TABLES) - {silver.LSO, silver.PRODUCER_EPOCH}:
         rows = stored.read_rows(table, str(tmp_path / "out"), result.run_id).to_pylist()
         assert sorted(map(repr, rows)) == sorted(map(repr, in_memory.read_rows(table))), table.name
 

@@ -10,7 +10,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline import catalog
-from pipeline.detect.common.finding import fill
+from pipeline.model.advice import format_option
 from tests.report.hostile import corpus
 
 pytestmark = pytest.mark.spark
@@ -27,18 +27,12 @@ def test_each_id_is_one_word() -> None:
     hostile = [text for text in corpus() if text.isprintable() or text.isascii()]
     pairs = [*NESTED, *zip(hostile, reversed(hostile), strict=True)]
     for topic, name in pairs:
-        command = fill(
-            "run --id {name:shell} --topic {topic:shell}", {"name": name, "topic": topic}
-        )
+        command = f"run {format_option('--id', name)} {format_option('--topic', topic)}"
         words = ["run"]
         for option, value in (("--id", name), ("--topic", topic)):
             words += [f"{option}={value}"] if value.startswith("-") else [option, value]
         assert shlex.split(command) == words
         assert all(shlex.quote(value) in command for value in (name, topic))
-
-
-def test_a_missing_id_is_printed_as_none() -> None:
-    assert fill("{topic:shell}", {"topic": None}) == "none"
 
 
 @pytest.mark.parametrize("is_vertical", [False, True])

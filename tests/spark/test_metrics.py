@@ -7,7 +7,7 @@ import pyarrow as pa
 import pytest
 
 from pipeline.gold import metrics
-from pipeline.gold.times import HOUR_MS
+from pipeline.silver.times import HOUR_MS
 from pipeline.storage.arrow import build_arrow_schema
 from schemas import silver
 from schemas.codes import TXN_TOPIC

@@ -9,7 +9,7 @@ import yaml
 
 from jobs import cli, doctor
 from jobs.run import load_config
-from pipeline.detect.common.finding import fill
+from pipeline.model.advice import format_option
 from pipeline.model.errors import ConfigError
 from pipeline.model.installation import ROOT
 from tests.recordings import recording
@@ -71,7 +71,7 @@ def test_doctor_checks_what_the_settings_name(tmp_path, capsys, monkeypatch):
     [("a b", ["--group", "a b"]), ("-a", ["--group=-a"]), ("--a b", ["--group=--a b"])],
 )
 def test_a_name_in_a_command_is_no_option(name, words):
-    assert shlex.split(fill("--group {name:shell}", {"name": name})) == words
+    assert shlex.split(format_option("--group", name)) == words
 
 
 def test_the_gitlab_job_gets_the_audit_beside_its_cache(tmp_path):

@@ -17,6 +17,7 @@ from pipeline.coverage.certainty_limits import find_altered_dirs
 from pipeline.coverage.clean_stops import identify_broker
 from pipeline.coverage.gaps import find_cleaned_topics
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED
+from pipeline.model.advice import Advice, format_option, make_command
 from pipeline.silver.facts import Facts
 
 REBUILD_INDEXES = (
@@ -37,15 +38,6 @@ REBUILD_LEADER_EPOCHS = (
     "Stop the broker, move leader-epoch-checkpoint and all .index files of the partition away and start it: it "
     "rebuilds them from the log."
 )
-FETCH_AGAIN = (
-    "kafka-topics.sh --bootstrap-server <host:port> --describe --topic {topic:shell}; only when Isr lists another "
-    "broker: stop this one, move the partition's folder away and start it: it fetches the partition again. Keep the "
-    "old folder until Isr lists this broker, too. If no other broker is in sync, change nothing: a start "
-    "without the .index or .kafka_cleanshutdown cuts the log off at the damage."
-)
-"""This is a template for `fill`."""
-PRODUCER_KEY = ("replica_id", "producer_id")
-"""A broker keeps the state of a producer separately for each replica."""
 
 
 class LogPlace(NamedTuple):
@@ -71,6 +63,11 @@ class LogPlace(NamedTuple):
     recovery_point: int | None
     is_cleaned: bool
     is_distrusted: bool = False
+
+    @property
+    def name(self) -> str:
+        """The name of its partition."""
+        return f"{self.topic}-{self.partition}"
 
     def is_settled(self, offset: int) -> bool:
         """Whether log and sidecars have to agree there: a clean stop, or flushed and never replaced."""
@@ -126,16 +123,24 @@ def find_log_places(facts: Facts) -> dict[int, LogPlace]:
     return places
 
 
-def explain_distrust(facts: Facts) -> str | None:
+def advise_fetching_again(topic: str) -> Advice:
+    """Says how a broker replaces its damaged log."""
+    return Advice(
+        make_command("kafka-topics.sh", "--describe", format_option("--topic", topic)),
+        "; only when Isr lists another broker: stop this one, move the partition's folder away and start it: it "
+        "fetches the partition again. Keep the old folder until Isr lists this broker, too. If no other broker is in "
+        "sync, change nothing: a start without the .index or .kafka_cleanshutdown cuts the log off at the damage.",
+    )
+
+
+def describe_distrusted(facts: Facts) -> Iterator[str]:
     """Names the brokers whose sidecars were not judged. A cut log is no doubt if another replica is whole."""
     brokers = {place.broker_id for place in find_log_places(facts).values() if place.is_distrusted}
-    if not brokers:
-        return None
-    names = sorted("without an id" if broker is None else str(broker) for broker in brokers)
-    return (
-        f"judged except for the indexes and snapshots of broker {', '.join(names)}: a log there is cut short, or "
-        "files of two copies are mixed; copy the broker again into an empty folder"
-    )
+    if names := sorted("without an id" if broker is None else str(broker) for broker in brokers):
+        yield (
+            f"the indexes and snapshots of broker {', '.join(names)}: a log there is cut short, or files of two copies "
+            "are mixed; copy the broker again into an empty folder"
+        )
 
 
 def describe_leftovers(facts: Facts) -> Iterator[str]:

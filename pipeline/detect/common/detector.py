@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from enum import Enum
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-import pyarrow.compute as pc
-
-from pipeline.detect.common.finding import Finding
-from pipeline.silver.facts import Facts, Row
+from pipeline.model.advice import Advice
+from pipeline.model.finding import (
+    Finding,
+    FindingClass,
+)
+from pipeline.silver.facts import Facts
 from schemas.table import Table
 
 
@@ -30,7 +32,7 @@ class Ending(NamedTuple):
 
     Attributes:
         table: The silver table of the row.
-        is_ended: What has to be true of the row.
+        is_ended: What has to be true of the row, in SQL.
         key: Columns in which row and finding are equal.
         offset: The column of the row that equals the finding's `first_offset`.
         label: The class of findings that end this way; None for all classes.
@@ -38,7 +40,7 @@ class Ending(NamedTuple):
     """
 
     table: Table
-    is_ended: pc.Expression
+    is_ended: str
     key: tuple[str, ...]
     offset: str
     label: str | None = None
@@ -54,7 +56,7 @@ class Cause(NamedTuple):
     """
 
     code: str
-    explains: Callable[[Row, Row], bool]
+    explains: Callable[[Finding, Finding], bool]
 
 
 class Detector(NamedTuple):
@@ -64,23 +66,25 @@ class Detector(NamedTuple):
         code: Its name.
         needs: What the input has to hold.
         find: Its rule.
+        page: The module's docstring, with the paragraphs Promise, Rule, Normal and Refuted by.
+        fixed_in: The releases of Kafka with a fix, for all classes or for each. `*` stands for the other classes.
         advice: Class -> what to do, for findings without advice of their own.
         refuted_by: What would prove a finding wrong, for findings that do not say it themselves.
-        classes: The module's `CLASSES`. A finding gets the severity and certainty of its class unless it sets them.
+        classes: A finding gets the severity and certainty of its class unless it sets them.
         kafka_issues: Class -> the numbers of Kafka's defects that can cause it (`pipeline.replay.known_defects`).
         after_lost_tail: Classes that an unclean leader election can cause.
         affects_reads: A finding above `info` means that consumers may get something else than the replayed log holds.
         is_about_health: Its minor findings are remarks on the use of transactions, which a healthy cluster can have.
         second_instance: For each class that shows two instances of one id, what the health checklist says.
         ending: How a finding is resolved; None for faults that stay in the log.
-        not_in_id: Columns that may change from run to run while the fault stays the same.
+        not_in_id: Fields that may change from run to run while the fault stays the same.
         cause_rank: Of several findings about the same bytes, the one with the lowest rank is the cause.
         caused_by: Which finding about other bytes can be the cause of one of its findings.
         offset_elsewhere: Classes whose `first_offset` is an offset of `__transaction_state`, not of their partition.
         get_cause_key: Gives equal keys to those of its findings that have one cause, and None to all others.
         explain_skip: Says why it need not run although its needs are met.
-        explain_unjudged: Says which part of the input it could not judge. A text that begins with "judged" is only a
-            remark, and still satisfies `gate.require`.
+        explain_unjudged: Says which part of the input it could not judge. Then it does not satisfy `gate.require`.
+        list_exceptions: Names what this kind of copy does not let it judge. It still satisfies `gate.require`.
         doubts: A kind of doubt, in the plural -> a function that lists them. A run with a doubt cannot pass.
         compares_brokers: A finding can only be checked again if all brokers of its evidence are in the copy.
     """
@@ -88,9 +92,11 @@ class Detector(NamedTuple):
     code: str
     needs: tuple[Need, ...]
     find: Callable[[Facts], Iterable[Finding]]
-    advice: Mapping[str, str] = MappingProxyType({})
+    page: str | None = None
+    fixed_in: str | Mapping[str, str] = ""
+    advice: Mapping[str, str | Advice] = MappingProxyType({})
     refuted_by: str = ""
-    classes: Mapping[tuple[str, str], Mapping[str, str]] = MappingProxyType({})
+    classes: Sequence[FindingClass] = ()
     kafka_issues: Mapping[str, tuple[int, ...]] = MappingProxyType({})
     after_lost_tail: tuple[str, ...] = ()
     affects_reads: bool = False
@@ -101,8 +107,9 @@ class Detector(NamedTuple):
     cause_rank: int = 100
     caused_by: Cause | None = None
     offset_elsewhere: tuple[str, ...] = ()
-    get_cause_key: Callable[[Row], tuple[Any, ...] | None] = lambda finding: None
+    get_cause_key: Callable[[Finding], Hashable | None] = lambda finding: None
     explain_skip: Callable[[Facts], str | None] = lambda facts: None
     explain_unjudged: Callable[[Facts], str | None] = lambda facts: None
+    list_exceptions: Callable[[Facts], Iterable[str]] = lambda facts: ()
     doubts: Mapping[str, Callable[[Facts], Iterable[str]]] = MappingProxyType({})
     compares_brokers: bool = False

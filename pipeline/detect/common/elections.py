@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
-from pipeline.detect.common.finding import Place
 from pipeline.detect.common.metadata_evidence import cite_metadata
 from pipeline.inputs.inventory import Replica
+from pipeline.model.finding import Place
 from pipeline.model.text import format_utc
 from pipeline.replay.cluster_history import UNCLEAN, ClusterHistory, PartitionState
 from pipeline.silver.facts import Facts

@@ -6,20 +6,27 @@ A subtask commits its transactions in order. Once it has committed a later one, 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-import pyarrow.compute as pc
-
+from pipeline.detect.common.rows import (
+    ONGOING_TRANSACTIONS,
+    UNUSUAL_TXNS,
+    OngoingTransaction,
+    PartitionTxn,
+)
+from pipeline.model.advice import Advice, Step, make_command
+from pipeline.model.query import Query
 from pipeline.replay.application import FLINK_SINK_ID
-from pipeline.silver.joins import ShareReader
-from pipeline.storage.grouping import Grouping, group_table
-from schemas import silver
-from schemas.codes import TWO_PHASE_TIMEOUT_MS, ControlType
+from pipeline.silver.facts import Facts
+from pipeline.wire.batch import CONTROL_COMMIT
+from schemas.codes import (
+    TWO_PHASE_TIMEOUT_MS,
+)
 
 _MIN_AGE_MS = 30_000
 """Producers that only have similar ids overtake each other all the time, but not by so much."""
-_TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
+_TOOL = "kafka-transactions.sh"
 LEFT_BEHIND = (
     "Ids with the same prefix and subtask have committed later transactions. If this is a Flink job, it went on and "
     "left this one behind, and a restore will not commit it."
@@ -32,89 +39,98 @@ class LeftBehind(NamedTuple):
     transactional_id: str
     start_ms: int
 
-    def list_steps(self) -> list[tuple[str, str]]:
-        """Returns how to end it early: each instruction with its command."""
+    def list_steps(self) -> list[Step]:
+        """Returns how to end it early."""
         name = shlex.quote(self.transactional_id)
         return [
-            (
+            Step(
                 "Ending it before its deadline aborts its records for good, as the deadline would: they are lost "
                 "unless the job wrote them again. First make sure that the id belongs to a Flink job, and that it "
                 f"is still Ongoing with start time {self.start_ms}:",
-                f"{_TOOL} describe --transactional-id={name}",
+                make_command(_TOOL, "describe", f"--transactional-id={name}").command,
             ),
-            (
+            Step(
                 "only then fence the id, by initTransactions of any producer or with the tools of Kafka 4.1 or later:",
-                f"{_TOOL} forceTerminateTransaction --transactionalId={name}",
+                make_command(
+                    _TOOL, "forceTerminateTransaction", f"--transactionalId={name}"
+                ).command,
             ),
         ]
 
-    def advise(self) -> str:
+    def advise(self) -> Advice:
         """Returns the advice of a finding."""
-        return f"{LEFT_BEHIND} " + "; ".join(map(" ".join, self.list_steps()))
+        check, fence = (Step(f"{words} ", command) for words, command in self.list_steps())
+        return Advice(f"{LEFT_BEHIND} ", check, "; ", fence)
+
+
+class LastCommit(NamedTuple):
+    """The highest first offset and marker time of the transactions that one subtask committed in one replica."""
+
+    replica_id: int
+    subtask: str
+    first_offset: int | None
+    marker_ms: int | None
+
+
+SUBTASK_END = "[0-9]+$"
+"""The ids of one subtask differ only in this part."""
+_LAST_COMMITS = Query(
+    LastCommit,
+    f"""SELECT replica_id, regexp_replace(transactional_id, '{SUBTASK_END}', '') AS subtask,
+        max(first_offset) AS first_offset, max(marker_ms) AS marker_ms
+    FROM {{partition_txn}} LEFT SEMI JOIN {{logs}} USING (replica_id)
+    WHERE marker_type = {CONTROL_COMMIT:d} AND is_transactional GROUP BY ALL""",
+    needs=("logs",),
+    inputs={"logs": "replica_id bigint"},
+)
+
+
+def select_left_behind(facts: Facts) -> dict[tuple[int, str], LeftBehind]:
+    """Applies `find_left_behind` to a run."""
+    return find_left_behind(
+        facts.select(UNUSUAL_TXNS),
+        lambda: facts.select(ONGOING_TRANSACTIONS),
+        lambda replica_ids: facts.select(_LAST_COMMITS, logs=zip(sorted(replica_ids))),
+    )
 
 
 def find_left_behind(
-    list_readers: Callable[..., Sequence[ShareReader]], open_ids: set[str]
+    partition_txns: Iterable[PartitionTxn],
+    read_ongoing: Callable[[], Iterable[OngoingTransaction]],
+    read_last_commits: Callable[[set[int]], Iterable[LastCommit]],
 ) -> dict[tuple[int, str], LeftBehind]:
-    """Looks at the open transactions of these ids. Returns those left behind, by copy and id.
+    """Returns the open transactions that were left behind, by copy and id. The functions are called only if need be.
 
     Both transactions have to be in one partition, so the order in which logs were copied does not matter.
     """
-    ids = set(filter(FLINK_SINK_ID.fullmatch, open_ids))
-    if not ids:
+    writes = [
+        (txn, txn.transactional_id, txn.last_offset)
+        for txn in partition_txns
+        if txn.judgement == "open"
+        and txn.last_offset is not None
+        and txn.transactional_id is not None
+        and FLINK_SINK_ID.fullmatch(txn.transactional_id)
+    ]
+    if not writes:
         return {}
-    writer = ("copy", "transactional_id")
-    columns = (*writer, "start_ms", "txn_timeout_ms", "outcome")
-    is_ongoing = (
-        pc.field("outcome").is_null()
-        & (pc.field("start_ms") > 0)
-        & (pc.field("txn_timeout_ms") != TWO_PHASE_TIMEOUT_MS)
-    )
-    (ongoing,) = group_table(
-        list_readers,
-        silver.TRANSACTION,
-        columns,
-        Grouping(writer, is_ongoing, max=["start_ms"]),
-        transactional_id=ids,
-        is_ended=[False],
-    )
-    place = (*writer, "replica_id", "last_offset")
-    (places,) = group_table(
-        list_readers,
-        silver.PARTITION_TXN,
-        place,
-        Grouping(place, pc.field("last_offset").is_valid()),
-        transactional_id=ids,
-        judgement=["open"],
-    )
-    subtask = pc.replace_substring_regex(pc.field("transactional_id"), r"\d+$", "")
-    (commits,) = group_table(
-        list_readers,
-        silver.PARTITION_TXN,
-        ("replica_id", "transactional_id", "first_offset", "marker_ms"),
-        Grouping(
-            ["replica_id", "subtask"],
-            computed={"subtask": subtask},
-            max=["first_offset", "marker_ms"],
-        ),
-        replica_id=set(places["replica_id"].to_pylist()),
-        marker_type=[ControlType.COMMIT],
-        is_transactional=[True],
-    )
     starts = {
-        (row["copy"], row["transactional_id"]): row["start_ms_max"] for row in ongoing.to_pylist()
+        (txn.copy, txn.transactional_id): txn.start_ms
+        for txn in sorted(read_ongoing(), key=lambda txn: txn.start_ms or 0)
+        if txn.start_ms and txn.start_ms > 0 and txn.txn_timeout_ms != TWO_PHASE_TIMEOUT_MS
     }
-    newest = {(row["replica_id"], row["subtask"]): row for row in commits.to_pylist()}
+    replica_ids = {txn.replica_id for txn, _, _ in writes}
+    commits = {
+        (commit.replica_id, commit.subtask): commit for commit in read_last_commits(replica_ids)
+    }
     left_behind = {}
-    for row in places.to_pylist():
-        key = row["copy"], row["transactional_id"]
-        commit = newest.get((row["replica_id"], key[1].rstrip("0123456789")))
-        is_overtaken = commit is not None and commit["first_offset_max"] > row["last_offset"]
+    for txn, name, last_offset in writes:
+        commit = commits.get((txn.replica_id, name.rstrip("0123456789")))
+        start_ms = starts.get((txn.copy, name))
         if (
             commit
-            and is_overtaken
-            and key in starts
-            and (commit["marker_ms_max"] or 0) > starts[key] + _MIN_AGE_MS
+            and start_ms
+            and (commit.first_offset or 0) > last_offset
+            and (commit.marker_ms or 0) > start_ms + _MIN_AGE_MS
         ):
-            left_behind[key] = LeftBehind(key[1], starts[key])
+            left_behind[txn.copy, name] = LeftBehind(name, start_ms)
     return left_behind

@@ -2,36 +2,44 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
 from collections.abc import Mapping
+from typing import NamedTuple
 
-from pyarrow.compute import field
-
-from pipeline.detect.common.finding import Place
+from pipeline.model.finding import (
+    Place,
+)
+from pipeline.model.query import Query
 from pipeline.silver.facts import Facts
-from schemas import bronze
-from schemas.codes import METADATA_TOPIC
+from schemas.codes import (
+    METADATA_TOPIC,
+)
+
+
+class _Record(NamedTuple):
+    copy: int
+    offset: int
+    base_offset: int
+
+
+_BATCHES_OF_RECORDS = Query(
+    _Record,
+    """SELECT copy, `offset`, base_offset FROM {batch} JOIN {records} USING (replica_id)
+    WHERE base_offset < `offset` AND `offset` <= last_offset""",
+    needs=("records",),
+    inputs={"records": "copy int, replica_id bigint, offset bigint"},
+)
 
 
 def cite_metadata(facts: Facts, copy: int, records: Mapping[int, str]) -> dict[int, Place]:
     """Takes what the records at some offsets are, and returns the place of each one's batch."""
-    offsets = sorted(records)
-    if not offsets:
-        return {}
-    logs = [
-        log.replica_id for log in facts.replicas if (log.copy, log.topic) == (copy, METADATA_TOPIC)
-    ]
-    first, last = field("base_offset"), field("last_offset")
-    may_hold = (first < last) & (first <= offsets[-1]) & (last >= offsets[0])
-    bases: dict[int, int] = {}
-    for batch in facts.read_rows(
-        bronze.BATCH, ("base_offset", "last_offset"), may_hold, replica_id=logs
-    ):
-        start, end = (
-            bisect_left(offsets, batch["base_offset"]),
-            bisect_right(offsets, batch["last_offset"]),
-        )
-        bases |= dict.fromkeys(offsets[start:end], int(batch["base_offset"]))
+    wanted = (
+        (copy, log.replica_id, offset)
+        for offset in records
+        for log in facts.replicas
+        if (log.copy, log.topic) == (copy, METADATA_TOPIC)
+    )
+    rows = sorted(facts.select(_BATCHES_OF_RECORDS, records=wanted))
+    bases = {row.offset: row.base_offset for row in rows}
     return {
         offset: Place(
             METADATA_TOPIC,

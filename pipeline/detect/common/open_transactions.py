@@ -2,23 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from operator import itemgetter
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
+from typing import NamedTuple
 
 import numpy as np
-from pyarrow.compute import field
 
 from pipeline.detect.common.detector import Cause, Ending
-from pipeline.model.text import format_span
+from pipeline.detect.common.rows import (
+    ONGOING_TRANSACTIONS,
+    PartitionTxn,
+)
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    CRITICAL,
+    INFO,
+    MAJOR,
+    PROVEN,
+    Finding,
+)
+from pipeline.model.text import (
+    format_span,
+)
 from pipeline.replay.application import FLINK, identify_application
-from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.replay.coverage import NO_COORDINATOR, NOT_COPIED
 from pipeline.replay.markers.txn_judgement import BROKEN_LOG, DISPUTED, LAST_EPOCH, UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import LISTED_LATER
-from pipeline.silver.facts import Facts, Row
+from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas import silver
-from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
+from schemas.codes import (
+    OFFSETS_TOPIC,
+    TWO_PHASE_TIMEOUT_MS,
+)
 
 HANGING = (
     "orphan_producer",
@@ -36,7 +52,7 @@ MAY_HANG = "may hang"
 """Each doubt about an open transaction begins with these words."""
 ENDS_WITH_MARKER = Ending(
     silver.PARTITION_TXN,
-    field("marker_offset").is_valid(),
+    "marker_offset IS NOT NULL",
     key=("topic", "partition", "producer_id"),
     offset="marker_offset",
     is_later=True,
@@ -56,16 +72,41 @@ _RESTORE = (
 )
 
 
-def contains_offset(transaction: Row, finding: Row) -> bool:
+class Timing(NamedTuple):
+    """When a transaction began by its coordinator's clock, and its timeout."""
+
+    start_ms: int | None
+    timeout_ms: int
+
+
+class Outlook(NamedTuple):
+    """An open partition transaction, and what can become of it.
+
+    Attributes:
+        deadline: A sentence for the explanation.
+        rescue: Advice that saves the records of a Flink job, which does not send them again. It is empty unless a
+            restored job could still commit them.
+        step: What decides whether the transaction hangs. It is empty if the copy does.
+    """
+
+    txn: PartitionTxn
+    deadline: str
+    rescue: str
+    step: str = ""
+
+    def advise_deciding(self) -> str:
+        """Returns the advice if it may hang, or else an empty text."""
+        return f"Do not abort yet. It may hang; to decide, {self.step}." if self.step else ""
+
+
+def contains_offset(transaction: Finding, finding: Finding) -> bool:
     """Whether the first offset of a finding lies among the offsets of a finding about a transaction."""
-    offset, last_offset = finding["first_offset"], transaction["last_offset"]
-    return (
-        None not in (offset, last_offset) and transaction["first_offset"] <= offset <= last_offset
-    )
+    first, last, offset = transaction.first_offset, transaction.last_offset, finding.first_offset
+    return first is not None and last is not None and offset is not None and first <= offset <= last
 
 
-def is_same_partition(finding: Row, other: Row) -> bool:
-    return all(finding[name] == other[name] for name in ("topic", "partition"))
+def is_same_partition(finding: Finding, other: Finding) -> bool:
+    return (finding.topic, finding.partition) == (other.topic, other.partition)
 
 
 INSIDE_HANGING_TRANSACTION = Cause(
@@ -74,55 +115,43 @@ INSIDE_HANGING_TRANSACTION = Cause(
 )
 
 
-def add_deadlines(facts: Facts, rows: Sequence[Row]) -> list[Row]:
-    """Adds three texts to open rows of `silver.partition_txn`.
-
-    `deadline` is a sentence for the explanation. `rescue` is advice that saves the records of a Flink job, which does
-    not send them again; it is empty unless a restored job could still commit them. `step` decides whether the
-    transaction hangs, and is empty if the copy does.
-    """
-    key = ("copy", "transactional_id", "producer_id")
-    ongoing = facts.read_rows(
-        silver.TRANSACTION,
-        (*key, "first_step_offset", "start_ms", "txn_timeout_ms"),
-        state=[ONGOING],
-        is_ended=[False],
-        producer_id={row["producer_id"] for row in rows if row["judgement"] in _ONGOING},
-    )
-    newest = {
-        itemgetter(*key)(row): row for row in sorted(ongoing, key=itemgetter("first_step_offset"))
+def list_outlooks(facts: Facts, txns: Sequence[PartitionTxn]) -> Iterator[Outlook]:
+    """Yields the outlook of each open partition transaction. A visit to the cluster knows its owner best."""
+    has_deadlines = any(txn.judgement in _ONGOING for txn in txns)
+    ongoing = facts.select(ONGOING_TRANSACTIONS) if has_deadlines else iter(())
+    timings: dict[tuple[int, str | None, int], Timing] = {
+        (row.copy, row.transactional_id, row.producer_id): Timing(row.start_ms, row.txn_timeout_ms)
+        for row in sorted(ongoing, key=attrgetter("first_step_offset"))
     }
-    extended = []
-    for row in rows:
-        seen, times = _find_visited(facts, row), None
-        if row["judgement"] in _ONGOING:
-            times = get_times(seen) or newest.get(itemgetter(*key)(row))
-        named = row
+    for txn in txns:
+        seen, timing = _find_visited(facts, txn), None
+        if txn.judgement in _ONGOING:
+            timing = get_timing(seen) or timings.get(
+                (txn.copy, txn.transactional_id, txn.producer_id)
+            )
+        step = choose_deciding_step(facts, txn) if txn.judgement in UNDECIDED else ""
         if seen and seen.owner:
-            named = row | {"transactional_id": seen.owner.transactional_id}
-        deadline = explain_deadline(row["judgement"], times, row["reason"])
-        rescue = advise_rescue(named, facts.config.health.application_pattern)
-        step = choose_deciding_step(facts, row) if row["judgement"] in UNDECIDED else ""
-        extended.append(named | {"deadline": deadline, "rescue": rescue, "step": step})
-    return extended
+            txn = txn._replace(transactional_id=seen.owner.transactional_id)
+        rescue = advise_rescue(txn, facts.config.health.application_pattern)
+        yield Outlook(txn, explain_deadline(txn, timing), rescue, step)
 
 
-def _find_visited(facts: Facts, row: Row) -> OpenTransaction | None:
-    log = facts.coverage.partitions.get((row["copy"], row["topic"], row["partition"]), NOT_COPIED)
-    return log.visit.find_open(row["producer_id"], row["first_offset"]) if log.visit else None
+def _find_visited(facts: Facts, txn: PartitionTxn) -> OpenTransaction | None:
+    log = facts.coverage.partitions.get((txn.copy, txn.topic, txn.partition), NOT_COPIED)
+    return log.visit.find_open(txn.producer_id, txn.open_offset) if log.visit else None
 
 
-def get_times(seen: OpenTransaction | None) -> Row | None:
-    """Returns what `explain_deadline` needs of a transaction that was seen on the running cluster."""
-    owner = seen.owner if seen else None
-    return {"start_ms": owner.start_ms, "txn_timeout_ms": owner.timeout_ms} if owner else None
+def get_timing(seen: OpenTransaction | None) -> Timing | None:
+    """Returns the times of a transaction that was seen on the running cluster."""
+    return Timing(seen.owner.start_ms, seen.owner.timeout_ms) if seen and seen.owner else None
 
 
-def advise_rescue(row: Row, application_pattern: str | None) -> str:
-    """Returns `rescue` of `add_deadlines`."""
-    owner = identify_application(row["transactional_id"] or "", application_pattern)
-    is_ongoing = row["judgement"] in _ONGOING
-    can_commit = is_ongoing and row["reason"] != LAST_EPOCH and row["topic"] != OFFSETS_TOPIC
+def advise_rescue(txn: PartitionTxn, application_pattern: str | None) -> str:
+    """Returns `Outlook.rescue`."""
+    owner = identify_application(txn.transactional_id or "", application_pattern)
+    can_commit = (
+        txn.judgement in _ONGOING and txn.reason != LAST_EPOCH and txn.topic != OFFSETS_TOPIC
+    )
     return _RESTORE if can_commit and owner.framework == FLINK else ""
 
 
@@ -133,20 +162,16 @@ def name_possible_hangs(places: set[tuple[str, int, int]]) -> str:
     return f"{MAY_HANG}: {names}{more}"
 
 
-def advise_deciding(row: Row) -> str:
-    """Returns the advice for a row of `add_deadlines` that may hang, or else an empty text."""
-    return f"Do not abort yet. It may hang; to decide, {row['step']}." if row.get("step") else ""
-
-
-def choose_deciding_step(facts: Facts, row: Row) -> str:
-    """Returns the one step that decides whether an open row of `silver.partition_txn` hangs."""
-    coverage, copy = facts.coverage, row["copy"]
-    log = coverage.partitions.get((copy, row["topic"], row["partition"]), NOT_COPIED)
-    everything = coverage.everything.get(copy, NO_COORDINATOR)
-    coordinator = coverage.coordinators.get((copy, row["coordinator_partition"]), everything)
-    if (seen := _find_visited(facts, row)) and seen.doubt:
+def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
+    """Returns the one step that decides whether an open partition transaction hangs."""
+    coverage, copy = facts.coverage, txn.copy
+    log = coverage.partitions.get((copy, txn.topic, txn.partition), NOT_COPIED)
+    coordinator = coverage.everything.get(copy, NO_COORDINATOR)
+    if txn.coordinator_partition is not None:
+        coordinator = coverage.coordinators.get((copy, txn.coordinator_partition), coordinator)
+    if (seen := _find_visited(facts, txn)) and seen.doubt:
         return f"{FETCH_AGAIN}: {seen.doubt}"
-    if row["reason"] == BROKEN_LOG:
+    if txn.reason == BROKEN_LOG:
         return "copy the whole folder of the partition and audit again"
     if not coordinator.is_read or coordinator.lacks_segment:
         return "copy every partition of __transaction_state, from all brokers, and audit again"
@@ -155,39 +180,35 @@ def choose_deciding_step(facts: Facts, row: Row) -> str:
     earlier, was_read_beyond = log.earlier, coverage.tolerances.was_read_beyond
     was_seen_twice = (
         earlier is not None
-        and row["first_offset"] < earlier.offset
+        and txn.open_offset < earlier.offset
         and was_read_beyond(earlier.copied_ms, min(coordinator.copied_ms, log.copied_ms))
     )
-    if was_seen_twice or row["reason"] == DISPUTED:
+    if was_seen_twice or txn.reason == DISPUTED:
         return "ask the running cluster with the command `blocked`"
     if facts.config.copy_started_ms is not None:
         return _SECOND_COPY
-    if row["after_ms"] is not None and was_read_beyond(row["after_ms"], log.seen_ms):
+    if txn.after_ms is not None and was_read_beyond(txn.after_ms, log.seen_ms):
         return "audit this copy again with --copy-started and the time at which copying began"
     return _SECOND_COPY + (" with --copy-started" if earlier else "")
 
 
-def explain_deadline(judgement: str | None, transaction: Row | None, reason: str | None) -> str:
-    if reason == LISTED_LATER:
+def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
+    if txn.reason == LISTED_LATER:
         return "The marker of that later transaction will end it."
-    if judgement in HANGING and judgement not in _ONGOING:
+    if txn.judgement in HANGING and txn.judgement not in _ONGOING:
         return "It has no deadline: no timeout will end it."
-    if transaction is not None and transaction["txn_timeout_ms"] == TWO_PHASE_TIMEOUT_MS:
+    start_ms, timeout_ms = timing or Timing(None, 0)
+    if timeout_ms == TWO_PHASE_TIMEOUT_MS:
         return "It is a two-phase commit and has no deadline."
-    if (
-        transaction is None
-        or (transaction["start_ms"] or 0) <= 0
-        or not transaction["txn_timeout_ms"]
-    ):
+    if start_ms is None or start_ms <= 0 or not timeout_ms:
         return "No deadline is known for it."
-    timeout_ms = transaction["txn_timeout_ms"]
-    day, time = str(np.datetime64((transaction["start_ms"] + timeout_ms) // 1000, "s")).split("T")
-    verb = "was" if judgement == "past_deadline" else "is"
+    day, time = str(np.datetime64((start_ms + timeout_ms) // 1000, "s")).split("T")
+    verb = "was" if txn.judgement == "past_deadline" else "is"
     return f"Its deadline {verb} {day} {time}Z, {format_span(timeout_ms)} after it began."
 
 
 def rate_open_transaction(judgement: str | None) -> tuple[str, str]:
     """Gives the severity and the certainty of whatever an open transaction holds up."""
     if judgement == LATE:
-        return "major", "consistent_with"
-    return "critical" if judgement in HANGING else "info", "proven"
+        return MAJOR, CONSISTENT_WITH
+    return CRITICAL if judgement in HANGING else INFO, PROVEN

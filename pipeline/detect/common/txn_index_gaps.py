@@ -5,24 +5,16 @@ Either the file was not copied, or the broker shows these records to read_commit
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
-from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
-import pyarrow as pa
-from pyarrow.compute import field
-
 from pipeline.coverage.clean_stops import group_into_logs
 from pipeline.detect.common.broker_files import find_log_places
-from pipeline.detect.common.snapshot_check import count_boundaries
 from pipeline.inputs.inventory import LOG
-from pipeline.silver.facts import Facts, Row, group_rows, to_arrays
-from pipeline.silver.joins import Query
+from pipeline.model.query import Query
+from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT
-from schemas import silver
 
 _get_partition = attrgetter("copy", "topic", "topic_id", "partition")
 
@@ -36,6 +28,26 @@ class IndexGap(NamedTuple):
     file: str
     marker_offset: int
     is_due: bool
+
+
+class _LastAbort(NamedTuple):
+    replica_id: int
+    base_offset: int
+    last_offset: int
+    marker_offset: int
+
+
+_LAST_ABORTS = Query(
+    _LastAbort,
+    f"""SELECT /*+ BROADCAST(part) */ replica_id, part.base_offset, part.last_offset,
+        max(marker_offset) AS marker_offset
+    FROM {{partition_txn}} JOIN {{ranges}} AS part USING (replica_id)
+    WHERE marker_type = {CONTROL_ABORT:d} AND is_transactional AND first_offset IS NOT NULL
+        AND marker_offset BETWEEN part.base_offset AND part.last_offset
+    GROUP BY ALL""",
+    needs=("ranges", "partition_txn"),
+    inputs={"ranges": "replica_id bigint, base_offset bigint, last_offset bigint"},
+)
 
 
 def find_index_gaps(facts: Facts) -> list[IndexGap]:
@@ -52,38 +64,18 @@ def find_index_gaps(facts: Facts) -> list[IndexGap]:
                 has_entries = sizes.get((replica_id, "txnindex", segment["base_offset"]))
                 is_rebuilt = segment["file"].endswith(".swap")
                 if replayed_id and segment["marker_count"] and not has_entries and not is_rebuilt:
-                    segments[replayed_id].append(segment)
+                    segments[replayed_id, segment["base_offset"], segment["last_offset"]].append(
+                        segment
+                    )
     gaps = {}
-    for segment, marker_offset in _find_aborts(facts, segments):
-        replica_id, base = segment["replica_id"], segment["base_offset"]
-        place = places[replica_id]
-        if marker_offset > place.history_start_offset:
-            has_indexes = any((replica_id, kind, base) in sizes for kind in ("index", "txnindex"))
-            is_due = has_indexes and place.is_settled(marker_offset)
-            gaps[segment["file"]] = IndexGap(segment["file"], marker_offset, is_due)
+    for abort in facts.select(_LAST_ABORTS, ranges=segments):
+        for segment in segments[abort.replica_id, abort.base_offset, abort.last_offset]:
+            replica_id, base = segment["replica_id"], segment["base_offset"]
+            place = places[replica_id]
+            if abort.marker_offset > place.history_start_offset:
+                has_indexes = any(
+                    (replica_id, kind, base) in sizes for kind in ("index", "txnindex")
+                )
+                is_due = has_indexes and place.is_settled(abort.marker_offset)
+                gaps[segment["file"]] = IndexGap(segment["file"], abort.marker_offset, is_due)
     return sorted(gaps.values())
-
-
-def _find_aborts(facts: Facts, segments: Mapping[int, list[Row]]) -> Iterator[tuple[Row, int]]:
-    """Yields each segment in whose offsets the replayed replica aborts data, with the last such marker."""
-    ends = {key: sorted({row["last_offset"] + 1 for row in rows}) for key, rows in segments.items()}
-    has_data = field("is_transactional") & field("first_offset").is_valid()
-    query = Query(
-        silver.PARTITION_TXN,
-        ("replica_id", "marker_offset", "marker_type", "first_offset", "is_transactional"),
-        has_data & (field("marker_type") == CONTROL_ABORT),
-        {"replica_id": ends},
-        partial(_number_ranges, ends),
-    )
-    aborts = facts.summarise(query, ["replica_id", "range"], max=["marker_offset"]) if ends else []
-    for rows in group_rows(aborts, "replica_id").values():
-        markers = sorted(row["marker_offset_max"] for row in rows)
-        for segment in segments[rows[0]["replica_id"]]:
-            count = bisect_right(markers, segment["last_offset"])
-            if count and markers[count - 1] >= segment["base_offset"]:
-                yield segment, markers[count - 1]
-
-
-def _number_ranges(ends: Mapping[int, list[int]], piece: pa.Table) -> pa.Table:
-    columns = to_arrays(piece.select(["replica_id", "marker_offset"]))
-    return pa.table(columns | {"range": count_boundaries(ends, *columns.values())})

@@ -4,58 +4,68 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import asdict
-from operator import itemgetter
+from operator import attrgetter
 
 from pipeline.coverage.visits import find_visits
 from pipeline.detect.common.open_transactions import (
     FETCH_AGAIN,
+    Outlook,
     advise_rescue,
     explain_deadline,
-    get_times,
+    get_timing,
     name_possible_hangs,
+)
+from pipeline.detect.common.rows import (
+    UNUSUAL_TXNS,
+    PartitionTxn,
 )
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
-from pipeline.silver.facts import Facts, Row
+from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
-from schemas.codes import OFFSETS_TOPIC
+from schemas.codes import (
+    OFFSETS_TOPIC,
+)
 
 
-def build_row(txn: OpenTransaction, visit: Visit, config: Config, copy: int = 0) -> Row:
-    """Returns a row of `silver.partition_txn` with the texts of `add_deadlines`, as far as a visit shows it."""
-    result = judge_visited(txn, visit.transaction_version)
-    times = get_times(txn) if result.judgement == "open" else None
-    is_deleted = txn.first_offset < txn.log_start_offset == txn.high_watermark
-    row: Row = {
-        **asdict(txn),
-        **result._asdict(),
-        **dict.fromkeys(("batch_count", "record_count"), 0 if is_deleted else None),
-        **dict.fromkeys(("before_ms", "after_ms", "step")),
-        "copy": copy,
-        "transactional_id": txn.owner.transactional_id if txn.owner else None,
-        "max_epoch": txn.producer_epoch,
-        "coordinator_epoch_before": txn.coordinator_epoch,
-        "last_offset": max(txn.high_watermark - 1, txn.first_offset),
-        "deadline": explain_deadline(result.judgement, times, result.reason),
-    }
-    return row | {"rescue": advise_rescue(row, config.health.application_pattern)}
+def build_outlook(seen: OpenTransaction, visit: Visit, config: Config, copy: int = 0) -> Outlook:
+    """Describes an open transaction as far as a visit shows it."""
+    result = judge_visited(seen, visit.transaction_version)
+    is_deleted = seen.first_offset < seen.log_start_offset == seen.high_watermark
+    txn = PartitionTxn(
+        copy=copy,
+        topic=seen.topic,
+        partition=seen.partition,
+        producer_id=seen.producer_id,
+        is_open=True,
+        first_offset=seen.first_offset,
+        last_offset=max(seen.high_watermark - 1, seen.first_offset),
+        batch_count=0 if is_deleted else None,
+        record_count=0 if is_deleted else None,
+        max_epoch=seen.producer_epoch,
+        coordinator_epoch_before=seen.coordinator_epoch,
+        transactional_id=seen.owner.transactional_id if seen.owner else None,
+        judgement=result.judgement,
+        reason=result.reason,
+    )
+    deadline = explain_deadline(txn, get_timing(seen) if txn.judgement == "open" else None)
+    return Outlook(txn, deadline, advise_rescue(txn, config.health.application_pattern))
 
 
-def list_unreplayed(facts: Facts) -> Iterator[Row]:
+def list_unreplayed(facts: Facts) -> Iterator[Outlook]:
     """Yields what was open at a fetch's visit but is not in its logs, for example because retention emptied them."""
-    get_key = itemgetter("copy", "topic", "partition", "producer_id", "first_offset")
-    replayed = set(map(get_key, facts.unusual_transactions))
+    get_key = attrgetter("copy", "topic", "partition", "producer_id", "first_offset")
     for copy, visit in find_visits(facts.plan).items():
-        for txn in visit.open_transactions:
-            row = build_row(txn, visit, facts.config, copy)
-            is_read = txn.topic == OFFSETS_TOPIC or fits(
-                txn.topic, facts.config.selection.topics or "*"
+        replayed = set(map(get_key, facts.select(UNUSUAL_TXNS)))
+        for seen in visit.open_transactions:
+            outlook = build_outlook(seen, visit, facts.config, copy)
+            is_read = seen.topic == OFFSETS_TOPIC or fits(
+                seen.topic, facts.config.selection.topics or "*"
             )
-            if is_read and get_key(row) not in replayed:
-                yield row
+            if is_read and get_key(outlook.txn) not in replayed:
+                yield outlook
 
 
 def list_visit_doubts(facts: Facts) -> Iterator[str]:
@@ -63,8 +73,8 @@ def list_visit_doubts(facts: Facts) -> Iterator[str]:
     for visit in find_visits(facts.plan).values():
         yield from visit.doubts
     by_reason = defaultdict(set)
-    for row in list_unreplayed(facts):
-        if row["judgement"] == UNACCOUNTED:
-            by_reason[row["reason"]].add((row["topic"], row["partition"], row["first_offset"]))
+    for txn, *_ in list_unreplayed(facts):
+        if txn.judgement == UNACCOUNTED:
+            by_reason[txn.reason].add((txn.topic, txn.partition, txn.open_offset))
     for reason, places in by_reason.items():
         yield f"{name_possible_hangs(places)}. To decide, {FETCH_AGAIN}: {reason}"

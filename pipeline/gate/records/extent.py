@@ -6,18 +6,29 @@ import fnmatch
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-
-import pyarrow.compute as pc
+from typing import NamedTuple
 
 from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
 from pipeline.coverage.missing_pieces import find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts, has_stood_still, is_unlisted
+from pipeline.detect.common.rows import UNUSUAL_TXNS
 from pipeline.inputs.inventory import LOG
+from pipeline.model.query import Query
 from pipeline.settings.patterns import fits, suggest
-from pipeline.silver.joins import Query
 from pipeline.silver.run import Run, sum_by_replica
-from schemas import silver
 from schemas.codes import INTERNAL_TOPICS
+
+
+class _Partition(NamedTuple):
+    topic: str
+    partition: int
+
+
+_NOT_COPIED = Query(
+    _Partition,
+    "SELECT DISTINCT topic, partition FROM {transaction_partition} WHERE status = 'not_copied'",
+    needs=("transaction_partition",),
+)
 
 
 @dataclass
@@ -180,12 +191,7 @@ def _list_partitions(run: Run) -> dict[str, set[int]]:
         named.update((topic, number) for number in range(count))
     patterns = ",".join(run.config.gate.records.topics)
     topics = {topic for topic, _ in named if fits(topic, patterns)}
-    columns = ("topic", "partition")
-    only = {"status": {"not_copied"}, "topic": topics}
-    rows = run.to_facts().summarise(
-        Query(silver.TRANSACTION_PARTITION, columns, only=only), columns
-    )
-    named.update((row["topic"], row["partition"]) for row in rows)
+    named.update(row for row in run.select(_NOT_COPIED) if row.topic in topics)
     partitions = defaultdict(set)
     for topic, number in named:
         partitions[topic].add(number)
@@ -194,9 +200,7 @@ def _list_partitions(run: Run) -> dict[str, set[int]]:
 
 def _read_last_stable_offsets(run: Run) -> dict[int, int]:
     """Returns for each replica id the first offset of its oldest open transaction."""
-    columns = ("replica_id", "first_offset", "is_open")
-    query = Query(
-        silver.PARTITION_TXN, columns, pc.field("is_open") & pc.field("first_offset").is_valid()
+    open_txns = (
+        txn for txn in run.select(UNUSUAL_TXNS) if txn.is_open and txn.first_offset is not None
     )
-    rows = run.to_facts().summarise(query, ["replica_id"], min=["first_offset"])
-    return {row["replica_id"]: row["first_offset_min"] for row in rows}
+    return dict(sorted(((txn.replica_id, txn.open_offset) for txn in open_txns), reverse=True))

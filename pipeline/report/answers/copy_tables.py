@@ -11,14 +11,17 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.detect.common.left_behind import LeftBehind, find_left_behind
+from pipeline.detect.common.left_behind import SUBTASK_END, LastCommit, LeftBehind, find_left_behind
+from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
+from pipeline.model.query import RowT, build_row
 from pipeline.replay.application import Application, find_connect_groups, identify_application
+from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.report.row_counts import count_rows
 from pipeline.report.words import Row
 from pipeline.storage import stored
 from pipeline.storage.workers import Result
 from schemas import bronze, gold, silver
-from schemas.codes import OFFSETS_TOPIC
+from schemas.codes import OFFSETS_TOPIC, ControlType
 from schemas.table import Table
 
 EMPTY_FINDING: Row = dict.fromkeys(gold.FINDING.names)
@@ -148,13 +151,42 @@ class CopyTables:
     @cached_property
     def left_behind(self) -> dict[str, LeftBehind]:
         """The open transactions that later ones of the same Flink subtask have overtaken, by transactional id."""
-        list_readers = partial(stored.list_share_readers, output=self._run[0], run_id=self._run[1])
-        ids = {row["transactional_id"] or "" for row in self.open_transactions}
-        return {
-            name: txn
-            for (copy, name), txn in find_left_behind(list_readers, ids).items()
-            if copy == self._copy
-        }
+        left_behind = find_left_behind(
+            self._read_typed(PartitionTxn, silver.PARTITION_TXN, judgement=["open"]),
+            lambda: self._read_typed(
+                OngoingTransaction, silver.TRANSACTION, state=[ONGOING], is_ended=[False]
+            ),
+            self._read_last_commits,
+        )
+        return {name: txn for (_, name), txn in left_behind.items()}
+
+    def _read_typed(
+        self, row_type: type[RowT], table: Table, **only: Collection[Any]
+    ) -> Iterator[RowT]:
+        for piece in stored.read_pieces(
+            table, *self._run, table.names, only | {"copy": [self._copy]}
+        ):
+            yield from (build_row(row_type, row) for row in piece.to_pylist())
+
+    def _read_last_commits(self, replica_ids: set[int]) -> list[LastCommit]:
+        key, figures = ["replica_id", "subtask"], ["first_offset", "marker_ms"]
+        last: list[pa.Table] = []
+        for piece in self.scan(
+            silver.PARTITION_TXN,
+            replica_id=replica_ids,
+            marker_type=[ControlType.COMMIT],
+            is_transactional=[True],
+        ):
+            subtasks = pc.replace_substring_regex(piece["transactional_id"], SUBTASK_END, "")
+            rows = pa.concat_tables(
+                [*last, piece.append_column("subtask", subtasks).select(key + figures)]
+            )
+            last = [
+                rows.group_by(key)
+                .aggregate([(name, "max") for name in figures])
+                .rename_columns(key + figures)
+            ]
+        return [LastCommit(**row) for rows in last for row in rows.to_pylist()]
 
     @cached_property
     def _superseded_segments(self) -> list[int]:

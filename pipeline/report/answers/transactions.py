@@ -138,7 +138,10 @@ def list_ways_out(copy: CopyTables, open_rows: Sequence[Row]) -> Iterator[Line]:
     for row in open_rows:
         if row["judgement"] == "open" and row["transactional_id"] in copy.left_behind:
             for text, command in copy.left_behind[row["transactional_id"]].list_steps():
-                yield from (Line("To end it", text[0].upper() + text[1:]), Line(COMMAND, command))
+                yield from (
+                    Line("To end it", text[0].upper() + text[1:]),
+                    Line(COMMAND, command or ""),
+                )
             return
 
 

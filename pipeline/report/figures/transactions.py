@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from pipeline.gold.figures import Transactions
-from pipeline.gold.times import QUANTILES
 from pipeline.model.text import format_count, format_span
 from pipeline.report import charts
 from pipeline.report.charts import Alert
 from pipeline.report.figures.facts import Picture
 from pipeline.settings.sections import Report
+from pipeline.silver.times import QUANTILES
 
 _OUTCOMES = {
     "client_commit": ("commit", "#2563a8"),

@@ -1,12 +1,9 @@
 """Facts that are written down row by row, for rules whose input is hard to make from logs."""
 
-import json
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
-
-import pyarrow as pa
 
 from pipeline.settings.config import Config
 from schemas import bronze, silver
@@ -27,18 +24,12 @@ def _read_cluster():
 
 
 def make_facts(config=None, **rows):
-    """Facts with these rows, by the name of their table; the only replica is `__consumer_offsets-3` of copy 0.
-
-    The harness divides the rows into shares, so a rule has to work across them.
-    """
+    """Facts with these rows, by the name of their table; the only replica is `__consumer_offsets-3` of copy 0."""
     cluster, tables = _read_cluster(), harness.Tables()
-    tables.put(bronze.ENTRY, ())
-    for table in silver.TABLES:
-        tables.put_rows(table, rows.pop(table.name, ()))
-    replica_id = cluster.replicas[0].replica_id
-    for kind, details in rows.items():
-        tables[kind] = pa.Table.from_pylist(
-            [{"replica_id": replica_id, "detail": json.dumps(row)} for row in details]
-        )
-
-    return replace(cluster, config=config or Config(), list_readers=tables.divide)
+    tables.run = cluster.tables.run
+    in_log = {"replica_id": cluster.replicas[0].replica_id}
+    for table in bronze.TABLES:
+        tables.put_rows(table, (in_log | row for row in rows.get(table.name, ())))
+    for table in set(silver.TABLES) - {silver.REPLICA}:
+        tables.put_rows(table, rows.get(table.name, ()))
+    return replace(cluster, config=config or Config(), select=tables.select, tables=tables)

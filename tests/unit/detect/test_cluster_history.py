@@ -86,7 +86,7 @@ def test_a_missing_broker_is_a_gap_only_if_no_other_has_its_partitions(logs):
     assert (brokers, partitions) == ([2, 3], ["u-topic-0"])
     assert gap.startswith("brokers 2, 3 are not in the copy, and no other broker has u-topic-0")
     facts = harness.read(logs.path)
-    run = SimpleNamespace(plan=plan, config=facts.config, to_facts=lambda: facts)
+    run = SimpleNamespace(plan=plan, config=facts.config, select=facts.select)
     assert gap in list_questions(run, [], None)
     assert gap in [found.what for found in find_gaps(str(logs.path))]
     assert find_missing_brokers(plan, "other-*").gaps == []

@@ -9,6 +9,7 @@ import functools
 import os
 import random
 import shutil
+from unittest import mock
 
 import pytest
 
@@ -30,17 +31,10 @@ GRACE_MS = {"14a": 5_000, "26a": 25_000}
 OPEN_MS = {"14a": 60_000}
 
 
-@pytest.fixture(autouse=True)
-def _durations(monkeypatch):
-    monkeypatch.setattr(cuts, "find_time_range", _duration)
-
-
-@functools.cache
-def _duration(source):
-    return _measured(source)
-
-
-_measured = cuts.find_time_range
+@pytest.fixture(autouse=True, scope="module")
+def _remember_durations():
+    with mock.patch.object(cuts, "find_time_range", functools.cache(cuts.find_time_range)):
+        yield
 
 
 def make_config(number):

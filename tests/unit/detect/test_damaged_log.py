@@ -1,12 +1,10 @@
 """Snapshots, indexes and leader epoch files that do not fit their log, and segments that are missing."""
 
-import pyarrow as pa
 import pytest
 
 from pipeline.coverage.gaps import find_segment_gaps
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.detect import damaged_log, visibility
-from pipeline.detect.common import snapshot_check
 from pipeline.detect.common.broker_files import LogPlace
 from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.replay.index_check import IndexProblem
@@ -74,14 +72,6 @@ def test_a_snapshot_is_compared_with_the_batches_that_are_left(kept, judged, tmp
         replica = audit.replicas[0]
         assert replica.history_start_offset == replica.log_end_offset == 12
         assert not replica.is_complete
-
-
-def test_only_transactions_that_were_open_at_a_snapshot_of_their_replica_are_joined():
-    ended = [(replica_id, first, first + 2) for replica_id in (1, 2) for first in range(0, 30, 3)]
-    columns = ("replica_id", "first_offset", "marker_offset")
-    rows = pa.Table.from_pylist([dict(zip(columns, row)) for row in [*ended, (2, 30, None)]])
-    kept = snapshot_check._keep_open_at_snapshots({1: [10, 12], 2: [5, 31]}, rows)
-    assert kept["first_offset"].to_pylist() == [9, 3, 30]
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ import pytest
 
 from pipeline.gold import lifecycle
 from pipeline.gold.findings import assign_statuses
+from pipeline.model.finding import Finding
 from tests.unit.detect.handmade import make_facts
 
 JUDGED = {"hanging_transaction": None, "duplicate_batch": None}
@@ -15,7 +16,7 @@ def make_finding(name, code="hanging_transaction", **fields):
         "certainty": "proven", "topic": "t", "partition": 0, "producer_id": 7, "first_offset": 5,
         "status": "new",
     }  # fmt: skip
-    return plain | fields
+    return Finding(label="", title="", explanation="").to_row() | plain | fields
 
 
 def list_statuses(previous, attempts):

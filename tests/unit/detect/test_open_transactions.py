@@ -6,8 +6,10 @@ import pyarrow as pa
 import pytest
 
 from pipeline.detect import hanging_transaction, lso_pinned
-from pipeline.detect.common.open_transactions import add_deadlines
+from pipeline.detect.common.open_transactions import list_outlooks
+from pipeline.detect.common.rows import PartitionTxn
 from pipeline.gold.findings import run_detector
+from pipeline.model.query import build_row
 from pipeline.replay.markers.txn_judgement import LAST_EPOCH, LOST_ABORT, LOST_COMMIT, SUCCEEDED
 from pipeline.report.advice import extract_commands
 from pipeline.settings.config import Config
@@ -63,10 +65,10 @@ def test_a_two_phase_commit_has_no_deadline(tmp_path):
     ],
 )
 def test_no_restore_is_advised_where_it_cannot_commit(judgement, reason, deadline):
-    row = make_transaction(transactional_id="sink-0-1")
-    (row,) = add_deadlines(make_facts(), [row | {"judgement": judgement, "reason": reason}])
-    assert row["deadline"].startswith(deadline)
-    assert not row["rescue"]
+    row = make_transaction(transactional_id="sink-0-1", judgement=judgement, reason=reason)
+    (outlook,) = list_outlooks(make_facts(), [build_row(PartitionTxn, row)])
+    assert outlook.deadline.startswith(deadline)
+    assert not outlook.rescue
 
 
 def test_a_timeout_names_application_records_and_place(tmp_path):
@@ -144,7 +146,7 @@ def test_a_hanging_offset_commit_blocks_compaction():
 
 @pytest.mark.parametrize(
     ("lso", "records", "size_bytes"),
-    [(0, 9, 300), (3, 6, 300), (5, 4, 210), (9, 2, 50), (10, 1, 50), (11, None, None)],
+    [(0, 9, 300), (3, 6, 300), (5, 4, 210), (9, 2, 50), (10, 1, 50), (11, 0, None)],
 )
 def test_records_and_bytes_that_wait(lso, records, size_bytes):
     """Five records, two that the cleaner left of three, a marker, and two records in a later segment."""
@@ -158,8 +160,7 @@ def test_records_and_bytes_that_wait(lso, records, size_bytes):
         "segment_id": [0, 0, 0, 9],
     }
     facts = replace(
-        make_facts(),
-        list_readers=harness.Tables(batch=pa.table(batches)).divide,
+        make_facts(batch=pa.table(batches).to_pylist()),
         replicas=[make_facts().replicas[0]._replace(replica_id=1, topic="t")],
         segments=[
             {"replica_id": 1, "segment_id": base, "base_offset": base}
@@ -167,8 +168,7 @@ def test_records_and_bytes_that_wait(lso, records, size_bytes):
             for base, size in ((0, 250), (9, 50))
         ],
     )
-    waiting = lso_pinned._measure_waiting(facts, {1: lso})
-    assert [by_replica.get(1) for by_replica in waiting] == [records, size_bytes]
+    assert lso_pinned.measure_backlogs(facts, {1: lso}) == {1: (records, size_bytes)}
 
 
 TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
@@ -191,7 +191,7 @@ def advise(kafka_version=None, commits=(), **values):
     rows = {"partition_txn": [make_transaction(**values)], "committed_offset": commits}
     facts = make_facts(Config(kafka_version=kafka_version), **rows)
     (finding,) = run_detector(hanging_transaction.DETECTOR, facts)
-    return finding
+    return finding.to_row()
 
 
 @pytest.mark.parametrize("judgement", ["not_in_transaction", "epoch_mismatch", "orphan_producer"])
@@ -242,8 +242,8 @@ def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(reason, chec
 @pytest.mark.parametrize(("name", "is_redacted"), [("id-5f3a", True), ("pay\x1bments", False)])
 def test_a_name_that_the_broker_cannot_know_is_not_taken_for_expired(name, is_redacted):
     row = make_transaction(judgement="not_in_transaction", transactional_id=name)
-    (row,) = add_deadlines(make_facts(), [row])
-    advice = hanging_transaction.describe_hanging(row, is_redacted=is_redacted).advice
+    (outlook,) = list_outlooks(make_facts(), [build_row(PartitionTxn, row)])
+    advice = str(hanging_transaction.describe_hanging(outlook, is_redacted=is_redacted).advice)
     assert LIST in advice
     assert "--transactional-id" not in advice
 

@@ -5,8 +5,8 @@ import shutil
 import pytest
 
 from pipeline.detect import sequence_gap
+from pipeline.detect.pages import CLASSES
 from pipeline.detect.sequence_gap import CAUSES
-from pipeline.model.detector_pages import CLASSES
 from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.plant import OLD, PLANTS, plant
@@ -93,6 +93,7 @@ def test_each_class_has_a_plant(tmp_path):
     assert has_plant == listed
 
 
+@pytest.mark.alone
 def test_recall_and_precision_of_each_detector():
     """Counts the planted faults of the tests above."""
     print("\n".join(["", *TALLY.lines()]))

@@ -6,7 +6,6 @@ import pytest
 
 from pipeline.detect import replica_divergence
 from pipeline.detect.replica_divergence import Lineage, is_continuation
-from pipeline.silver import replica_comparison
 from schemas import silver
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
@@ -129,9 +128,7 @@ def test_logs_without_leader_epochs_show_no_continuation():
     assert not is_continuation(Lineage(0, -1, -1, 0), Lineage(0, -1, -1, 9))
 
 
-@pytest.mark.parametrize("block_offsets", [1, 3, 1_000])
-def test_a_difference_that_spans_blocks_is_one_finding(block_offsets, tmp_path, monkeypatch):
-    monkeypatch.setattr(replica_comparison, "_BLOCK_OFFSETS", block_offsets)
+def test_a_difference_of_many_batches_is_one_finding(tmp_path):
     for broker_id, leader_epochs in {1: [0] * 9, 2: [0, 0, 1, 1, 1], 3: [0, 0, 1]}.items():
         log = LogDir(tmp_path, broker_id)
         log.segment(

@@ -1,11 +1,11 @@
 """The driver reads no more rows for a long history than for a short one. Only tasks may."""
 
-from unittest import mock
+from dataclasses import replace
 
 import pytest
 
-from pipeline.storage import stored
 from tests import harness, log_layout
+from tests.together import map_together
 from tests.unit.detect.small import TOPIC
 from tests.unit.detect.two_clocks import write_history
 
@@ -17,20 +17,20 @@ def count_rows_read(root, ahead_ms, transactions):
     entries = [(1, row["first_offset"], row["marker_offset"], 0) for row in aborts]
     log.sidecar(TOPIC, 0, 0, "txnindex", log_layout.txn_index(entries))
     log.sidecar(TOPIC, 0, 2, "snapshot", log_layout.snapshot([(1, 0, 0, 0, 0, -1, -1, -1)]))
-    audit, sizes, read_shares = harness.read(root), [], stored.read_shares
-    assert audit.runs  # The replay's own reads are not counted.
+    audit, rows = harness.read(root), []
 
-    def read(readers, **options):
-        for piece in read_shares(readers, **options):
-            sizes.append(len(piece))
-            yield piece
+    def select(query, **arguments):
+        selected = list(audit.select(query, **arguments))
+        rows.extend(selected)
+        return iter(selected)
 
-    with mock.patch.object(stored, "read_shares", read):
-        assert {row["severity"] for row in audit.findings} == {"info"}
-    return sum(sizes)
+    assert {row["severity"] for row in replace(audit, select=select).findings} == {"info"}
+    return len(rows)
 
 
 @pytest.mark.parametrize("ahead_ms", [0, 3_000], ids=["healthy", "wrong clock"])
 def test_the_rows_do_not_grow_with_the_history(ahead_ms, tmp_path):
-    short, long = (count_rows_read(tmp_path / str(count), ahead_ms, count) for count in (60, 180))
-    assert short == long
+    short, long = map_together(
+        lambda count: count_rows_read(tmp_path / str(count), ahead_ms, count), (60, 180)
+    )
+    assert short == long > 0

@@ -8,8 +8,6 @@ import tempfile
 import threading
 from contextlib import chdir
 from pathlib import Path
-from types import SimpleNamespace
-from unittest import mock
 
 import pytest
 
@@ -18,8 +16,7 @@ from pipeline.ingest.entry import get_row_kind
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.input_scanner import MAX_DEPTH
-from pipeline.silver import build
-from pipeline.storage import stored
+from schemas import silver
 from tests import harness
 from tests.builders import batch
 from tests.log_layout import segment_name
@@ -63,7 +60,6 @@ def add_directories():
         (add_directories, {"d": "too_deep"}, []),
     ],
 )
-@pytest.mark.timeout(20)
 def test_odd_entries_are_named_and_the_rest_is_read_unchanged(tmp_path, add, unread, skipped):
     with chdir(write_files(tmp_path, HEALTHY) / "good-0"):
         add()
@@ -93,9 +89,11 @@ def test_unprintable_folder_names_reach_no_table(tmp_path):
     names = (os.fsdecode(b"\xff\xfe"), "two\nlines", "emoji\U0001f600")
     audit = harness.read(write_files(tmp_path, {f"{name}-0/{LOG}": batch(0, 2) for name in names}))
     assert len(find_log_places(audit)) == len(audit.replicas) == 3
-    with mock.patch.object(stored, "replace_rows") as replace_rows:
-        build.write_replicas(SimpleNamespace(facts=audit.replicas, output="", run_id=""))
-    assert all(str(value).isprintable() for row in replace_rows.call_args.args[0] for value in row)
+    assert all(
+        str(value).isprintable()
+        for row in audit.read_rows(silver.REPLICA)
+        for value in row.values()
+    )
 
 
 @pytest.mark.timeout(60)

@@ -11,6 +11,7 @@ from pipeline.gold.coverage_report import list_doubts
 from pipeline.storage import files
 from tests import harness
 from tests.recordings import recording
+from tests.together import map_together
 
 
 def refuse(path):
@@ -45,12 +46,17 @@ def test_one_file_of_each_kind_and_topic_is_refused(name):
         if path.is_file() and path.stat().st_size and "__cluster_metadata" not in str(path)
         if path.suffix not in (".checkpoint", ".deleted")
     }
-    for path in largest.values():
+
+    def check(path):
         with refuse(path):
-            audit = harness.read(logs)
-            assert list_alarms(audit) <= expected, path
-            doubt = f"{path.relative_to(logs)} could not be read: Permission denied"
-            assert doubt in list_doubts(audit)
+            decoded = harness.decode(logs)
+        audit = harness.prepare(*decoded)
+        assert list_alarms(audit) <= expected, path
+        assert f"{path.relative_to(logs)} could not be read: Permission denied" in list_doubts(
+            audit
+        )
+
+    map_together(check, largest.values())
 
 
 def test_a_failure_that_passes_leaves_no_trace(monkeypatch):

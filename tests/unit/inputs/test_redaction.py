@@ -37,28 +37,29 @@ def count_alarms(result):
     )
 
 
-def read_redacted(root, monkeypatch):
-    with monkeypatch.context() as patch:
+def read_redacted(root):
+    with pytest.MonkeyPatch.context() as patch:
         patch.setattr(
             harness, "build_plan", lambda roots: redaction.redact_plan(build_plan(roots), NAMES)
         )
         patch.setattr(
             harness, "read_task", lambda task: redaction.redact_batches(read_task(task), NAMES)
         )
-        return harness.read(root)
+        decoded = harness.decode(root)
+    return harness.prepare(*decoded)
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_findings_are_the_same_without_names(name, tmp_path, monkeypatch):
+def test_the_findings_are_the_same_without_names(name, tmp_path):
     root = tmp_path / "of-host-7" / "logs"
     root.parent.mkdir()
     plant(name, recording(PLANTS[name].recording) / "logs", root)
     plain = harness.read(root)
-    other = read_redacted(root, monkeypatch)
+    other = read_redacted(root)
     assert count_alarms(other) == count_alarms(plain)
     ids = {step["transactional_id"] for step in plain.steps}
     ids |= {row["group_id"] for row in plain.offsets}
-    tables = [rows.to_pylist() for rows in other.list_readers.func.__self__.values()]
+    tables = [rows.to_pylist() for rows in other.tables.rows.values()]
     all_text = str([tables, other.replicas, other.segments, other.unreadable, other.findings])
     assert len(ids) > 4
     assert [

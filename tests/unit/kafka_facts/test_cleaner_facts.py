@@ -14,11 +14,11 @@ import pytest
 
 from pipeline.detect import visibility
 from pipeline.detect.common.broker_files import LogPlace
-from pipeline.silver.facts import group_rows
 from pipeline.wire.batch import Batch
 from tests import builders
 from tests.producer_history import History, find_history_start
 from tests.segments import read_segment
+from tests.unit.detect.handmade import make_facts
 from tests.unit.replay.rows import ABORT, data, marker
 
 ONE, TWO, THREE, FOUR = 1, 2, 3, 4
@@ -181,15 +181,20 @@ def judge_index(left: Left, history: History, start: int) -> list[str]:
     end = left.batches[-1].last_offset + 1
     place = LogPlace(0, "test", 0, None, start, 0, end, True, None, True)
     entries = [
-        {"producer_id": producer_id, "first_offset": first, "last_offset": last, "end_offset": 0}
+        {
+            "entry_kind": "aborted_txn",
+            "producer_id": producer_id,
+            "first_offset": first,
+            "last_offset": last,
+            "end_offset": 0,
+        }
         for producer_id, first, last in left.index
     ]
-    runs = [{"is_transactional": True, "marker_epoch": 0} | run._asdict() for run in history.runs]
-    entries_of, runs_of = group_rows(entries, "producer_id"), group_rows(runs, "producer_id")
+    replica_id = make_facts().replicas[0].replica_id
+    runs = [run._asdict() | {"replica_id": replica_id} for run in history.runs]
+    select = make_facts(sidecar=entries, partition_txn=runs).select
     return [
-        finding.title
-        for producer in {*entries_of, *runs_of}
-        for finding in visibility.judge(place, [(0, True)], entries_of[producer], runs_of[producer])
+        finding.title for finding in visibility.judge(select, {replica_id: (place, [(0, True)])})
     ]
 
 
@@ -204,7 +209,7 @@ def test_a_wrong_index_of_the_same_log_is_seen(number: int) -> None:
         f"aborted records of test-0 from offset {first} are shown to read_committed consumers"
         for _, first, _, _ in left.aborted
     ]
-    assert judge_index(wrong, history, start) == shown + hidden
+    assert sorted(judge_index(wrong, history, start)) == sorted(shown + hidden)
 
 
 def test_a_record_with_the_key_of_a_marker_is_no_marker() -> None:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from pipeline import detect
 from pipeline.gold.findings import complete_advice
+from pipeline.model.advice import Advice
+from pipeline.model.finding import Finding
 from pipeline.replay.coverage import ALWAYS
 from pipeline.replay.known_defects import DEFECTS, add_known_causes
 from pipeline.replay.version_bounds import ALL_NEW, Evidence, name_value_format, parse_version
@@ -15,7 +19,7 @@ from pipeline.silver.broker_versions import Proven, bound_at
 from schemas.codes import TXN_TOPIC
 
 NOW = 1_795_000_000_000
-STUCK = {"code": "hanging_transaction", "class": "prepare_stuck", "copy": 0, "advice": "Restart."}
+STUCK = Finding(code="hanging_transaction", label="prepare_stuck", title="", explanation="")
 UNKNOWN = bound_at(None, {})
 
 
@@ -25,17 +29,16 @@ def _since(ms: int, copy: int = 0) -> Proven:
     return bound_at(None, {copy: ClusterVersions((proof,))})
 
 
-def _advice(proven: Proven, **columns) -> str:
-    row = STUCK | {"first_timestamp_ms": None, "last_timestamp_ms": None} | columns
-    return complete_advice(row, proven)
+def _advice(proven: Proven, advice: str = "Restart.", **fields) -> str:
+    return str(complete_advice(replace(STUCK, advice=Advice(advice), **fields), proven))
 
 
 @pytest.mark.parametrize("issue", DEFECTS)
 def test_each_cause_is_named_until_a_version_has_its_fix(issue):
     major, minor, *_ = since = DEFECTS[issue].since
     for version in (None, (major, minor - 1) if minor else (major - 1, 9)):
-        assert f"KAFKA-{issue}" in add_known_causes("", [issue], version)
-    assert add_known_causes("", [issue], since) == add_known_causes("", [issue], (4, 1)) == ""
+        assert f"KAFKA-{issue}" in str(add_known_causes(Advice(), [issue], version))
+    assert not any(add_known_causes(Advice(), [issue], fixed) for fixed in (since, (4, 1)))
 
 
 def test_the_page_of_a_class_names_the_same_defects():

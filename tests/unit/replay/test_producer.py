@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from pipeline.wire.batch import MAX_SEQUENCE, Batch
 from tests.producer_history import History, PartitionTransaction
+from tests.together import map_together
 from tests.unit.replay.rows import ABORT, COMMIT, NOW_MS, data, marker
 
 
@@ -276,9 +277,19 @@ def draw_batches(draw: st.DrawFn) -> list[Batch]:
     return batches
 
 
-@settings(max_examples=300, deadline=None)
-@given(draw_batches(), st.booleans(), st.integers(0, 40))
-def test_nothing_decodable_stops_the_replay(log: list[Batch], is_offsets: bool, start: int) -> None:
+def test_nothing_decodable_stops_the_replay() -> None:
+    histories = []
+
+    @settings(max_examples=300, deadline=None, database=None, derandomize=True)
+    @given(draw_batches(), st.booleans(), st.integers(0, 40))
+    def draw_history(log: list[Batch], is_offsets: bool, start: int) -> None:
+        histories.append((log, is_offsets, start))
+
+    draw_history()
+    map_together(lambda history: check_replay(*history), histories)
+
+
+def check_replay(log: list[Batch], is_offsets: bool, start: int) -> None:
     whole = History(log, is_offsets=is_offsets, history_start_offset=start)
     of_producers = [batch for batch in log if batch.producer_id >= 0]
     assert sum(txn.record_count for txn in whole.runs) == sum(

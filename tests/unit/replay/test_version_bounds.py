@@ -7,7 +7,7 @@ import re
 import pytest
 
 from pipeline.detect import version_inferred
-from pipeline.model.detector_pages import CLASSES
+from pipeline.detect.pages import CLASSES
 from pipeline.replay import version_bounds
 from pipeline.replay.known_defects import DEFECTS, find_fixed_leaders, is_fixed
 from pipeline.replay.version_bounds import (

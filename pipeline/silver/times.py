@@ -1,4 +1,4 @@
-"""When transactions began and ended, and how long their markers took: the SQL of `gold.metric` and `gold.figure`.
+"""When transactions began and ended, and how long their markers took: SQL for detectors, metrics and figures.
 
 Prepare* is a decision, not an end. Until Complete* the id cannot begin another transaction, and consumers wait wherever
 the marker is missing. The expressions are about rows of `silver.transaction`; a time that is not known is null.
@@ -27,13 +27,14 @@ IS_WAITING = "(NOT is_ended AND prepare_ms IS NOT NULL)"
 _COMPLETION_MS = "try_subtract(complete_ms, prepare_ms)"
 _IS_ONE_CLOCK = "coalesce(prepare_leader_epoch, -1) = coalesce(complete_leader_epoch, -1)"
 """One coordinator wrote Prepare* and Complete*. An input without leader epochs counts as one coordinator."""
+ONE_CLOCK_LATENCY_MS = f"if({_IS_ONE_CLOCK}, {_COMPLETION_MS}, NULL)"
 TWO_CLOCK_LATENCY_MS = f"if({_IS_ONE_CLOCK}, NULL, {_COMPLETION_MS})"
 """The latency if the coordinator changed. It is wrong by the difference of the two clocks, and may be negative."""
 
 WITH_LATENCY = f"""(
     SELECT /*+ BROADCAST(log) */ txn.*,
         CASE WHEN {IS_WAITING} AND read_until_ms IS NOT NULL THEN greatest(try_subtract(read_until_ms, prepare_ms), 0)
-            WHEN {_IS_ONE_CLOCK} THEN {_COMPLETION_MS} END AS latency_ms
+            ELSE {ONE_CLOCK_LATENCY_MS} END AS latency_ms
     FROM {{transaction}} AS txn LEFT JOIN {{replica}} AS log
         ON log.copy = txn.copy AND log.partition = coordinator_partition AND topic = '{TXN_TOPIC}' AND is_replayed
 )"""

@@ -1,0 +1,294 @@
+"""The rows of silver that several detectors judge, and the queries that select the unusual ones.
+
+`docs/tables.md` explains the fields. A `describe` method makes a finding about a row, and `cite` points into its log.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple, Unpack
+
+from pipeline.model.finding import Finding, Place, Statement
+from pipeline.model.query import Query, format_list
+from pipeline.replay.coordinator.transaction_state import ONGOING, PREPARE
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+
+UNJUDGED_ALIGNMENTS = ("other_clock", "ambiguous")
+"""One wrong clock can leave all markers unjudged, so these rows are counted and never fetched."""
+_PLAIN_ALIGNMENTS = ("none", "aligned", "context", "in_flight", "not_copied", "unreadable")
+
+
+class PartitionTxn(NamedTuple):
+    """A row of `silver.partition_txn`. One that only a visit to the cluster shows has no replica and no counts."""
+
+    copy: int
+    topic: str
+    partition: int
+    producer_id: int
+    is_open: bool
+    replica_id: int = 0
+    first_offset: int | None = None
+    last_offset: int | None = None
+    batch_count: int | None = None
+    record_count: int | None = None
+    min_epoch: int | None = None
+    max_epoch: int | None = None
+    first_append_ms: int | None = None
+    marker_offset: int | None = None
+    marker_type: int | None = None
+    marker_epoch: int | None = None
+    marker_coordinator_epoch: int | None = None
+    marker_leader_epoch: int | None = None
+    marker_ms: int | None = None
+    coordinator_epoch_before: int | None = None
+    transactional_id: str | None = None
+    coordinator_partition: int | None = None
+    transaction_offset: int | None = None
+    transaction_epoch: int | None = None
+    alignment: str = "none"
+    judgement: str | None = None
+    outside: str | None = None
+    zombie: str | None = None
+    before_ms: int | None = None
+    after_ms: int | None = None
+    reason: str | None = None
+
+    @property
+    def name(self) -> str:
+        """The name of its partition."""
+        return f"{self.topic}-{self.partition}"
+
+    @property
+    def open_offset(self) -> int:
+        """The first offset of an open transaction, which always has one."""
+        assert self.first_offset is not None
+        return self.first_offset
+
+    @property
+    def has_stale_coordinator(self) -> bool:
+        now, before = self.marker_coordinator_epoch, self.coordinator_epoch_before
+        return now is not None and before is not None and now < before
+
+    def cite(self, offset: int | None, what: str) -> Place:
+        return Place(self.topic, self.partition, offset, what)
+
+    def cite_transaction(self) -> Place:
+        what = "first record of the transaction"
+        return Place(TXN_TOPIC, self.coordinator_partition, self.transaction_offset, what)
+
+    def describe_marker(self, **statement: Unpack[Statement]) -> Finding:
+        return Finding(
+            copy=self.copy,
+            topic=self.topic,
+            partition=self.partition,
+            producer_id=self.producer_id,
+            producer_epoch=self.marker_epoch,
+            transactional_id=self.transactional_id,
+            first_offset=self.marker_offset,
+            last_offset=self.marker_offset,
+            first_timestamp_ms=self.marker_ms,
+            last_timestamp_ms=self.marker_ms,
+            **statement,
+        )
+
+    def describe_data(
+        self, *, producer_epoch: int | None, until_ms: int | None, **statement: Unpack[Statement]
+    ) -> Finding:
+        return Finding(
+            copy=self.copy,
+            topic=self.topic,
+            partition=self.partition,
+            producer_id=self.producer_id,
+            producer_epoch=producer_epoch,
+            transactional_id=self.transactional_id,
+            first_offset=self.first_offset,
+            last_offset=self.last_offset,
+            first_timestamp_ms=self.before_ms,
+            last_timestamp_ms=until_ms,
+            **statement,
+        )
+
+
+UNUSUAL_TXNS = Query(
+    PartitionTxn,
+    f"""SELECT * FROM {{partition_txn}}
+    WHERE is_open OR judgement IS NOT NULL OR outside IS NOT NULL OR zombie IS NOT NULL
+        OR alignment NOT IN {format_list(_PLAIN_ALIGNMENTS + UNJUDGED_ALIGNMENTS)}
+        OR marker_coordinator_epoch < coordinator_epoch_before""",
+    needs=("partition_txn",),
+)
+"""The partition transactions that are open or not plainly in order."""
+
+
+class TransactionPartition(NamedTuple):
+    """A row of `silver.transaction_partition`: an expected marker."""
+
+    copy: int
+    topic: str
+    partition: int
+    coordinator_partition: int
+    transactional_id: str
+    transaction_offset: int
+    producer_id: int
+    prepare_epoch: int | None
+    state: int
+    outcome: int | None
+    prepare_offset: int | None
+    prepare_ms: int | None
+    complete_ms: int | None
+    prepare_leader_epoch: int | None
+    marker_ms: int | None
+    status: str
+
+    def cite_decision(self, what: str) -> Place:
+        return Place(TXN_TOPIC, self.coordinator_partition, self.prepare_offset, what)
+
+
+UNUSUAL_MARKERS = Query(
+    TransactionPartition,
+    f"SELECT * FROM {{transaction_partition}} WHERE status = 'missing' OR state IN {format_list(PREPARE)}",
+    needs=("transaction_partition",),
+)
+"""The markers that are missing, or whose transaction is decided but not complete."""
+
+
+class OngoingTransaction(NamedTuple):
+    """A row of `silver.transaction` that its coordinator holds open."""
+
+    copy: int
+    coordinator_partition: int
+    transactional_id: str
+    first_step_offset: int
+    producer_id: int
+    txn_timeout_ms: int
+    start_ms: int | None
+    ongoing_ms: int | None
+    ongoing_leader_epoch: int | None
+
+
+ONGOING_TRANSACTIONS = Query(
+    OngoingTransaction,
+    f"SELECT * FROM {{transaction}} WHERE state = {ONGOING:d} AND NOT is_ended",
+    needs=("transaction",),
+)
+
+
+class Repeated(NamedTuple):
+    """Offsets of a batch that hold sequences of the earlier batch at `other_offset`."""
+
+    first_offset: int
+    last_offset: int
+    other_offset: int
+
+
+class SequenceEvent(NamedTuple):
+    """A row of `silver.sequence_event`."""
+
+    copy: int
+    topic: str
+    partition: int
+    replica_id: int
+    producer_id: int
+    offset: int
+    last_offset: int
+    kind: str
+    producer_epoch: int
+    first_sequence: int
+    last_sequence: int
+    previous_epoch: int | None
+    previous_sequence: int | None
+    previous_offset: int | None
+    other_offset: int | None
+    repeated: list[Repeated]
+    unknown_below: int | None
+    previous_leader_epoch: int | None
+    leader_epoch: int | None
+    is_transactional: bool
+    timestamp_ms: int | None
+
+    @property
+    def name(self) -> str:
+        """The name of its partition."""
+        return f"{self.topic}-{self.partition}"
+
+    def cite(self, offset: int | None, what: str) -> Place:
+        return Place(self.topic, self.partition, offset, what)
+
+    def describe(self, **statement: Unpack[Statement]) -> Finding:
+        return Finding(
+            copy=self.copy,
+            topic=self.topic,
+            partition=self.partition,
+            producer_id=self.producer_id,
+            producer_epoch=self.producer_epoch,
+            first_offset=self.offset,
+            last_offset=self.last_offset,
+            first_timestamp_ms=self.timestamp_ms,
+            last_timestamp_ms=self.timestamp_ms,
+            **statement,
+        )
+
+
+SEQUENCE_EVENTS = Query(
+    SequenceEvent,
+    """SELECT /*+ BROADCAST(log) */ event.* FROM {sequence_event} AS event JOIN {replica} AS log USING (replica_id)
+    WHERE kind <> 'first' OR is_complete""",
+    needs=("sequence_event",),
+)
+"""The irregular steps. A producer's first batch counts only in a log that lacks nothing."""
+
+
+class CommittedOffset(NamedTuple):
+    """A row of `silver.committed_offset`. Its topic and partition are the consumed ones."""
+
+    copy: int
+    offsets_partition: int
+    record_offset: int
+    group_id: str
+    topic: str
+    partition: int
+    committed_offset: int | None
+    commit_timestamp_ms: int | None
+    producer_id: int | None
+    producer_epoch: int | None
+    is_transactional: bool
+    outcome: str
+    append_ms: int | None = None
+    leader_epoch: int | None = None
+    marker_offset: int | None = None
+    previous_committed_offset: int | None = None
+    previous_is_transactional: bool | None = None
+    previous_record_offset: int | None = None
+    race_ms: int | None = None
+
+    @property
+    def name(self) -> str:
+        """The name of the consumed partition."""
+        return f"{self.topic}-{self.partition}"
+
+    def cite(self, offset: int | None, what: str) -> Place:
+        return Place(OFFSETS_TOPIC, self.offsets_partition, offset, what)
+
+    def describe(self, **statement: Unpack[Statement]) -> Finding:
+        return Finding(
+            copy=self.copy,
+            topic=self.topic,
+            partition=self.partition,
+            producer_id=self.producer_id,
+            producer_epoch=self.producer_epoch,
+            group_id=self.group_id,
+            first_offset=self.record_offset,
+            last_offset=self.record_offset,
+            first_timestamp_ms=self.commit_timestamp_ms,
+            last_timestamp_ms=self.append_ms,
+            **statement,
+        )
+
+
+UNUSUAL_COMMITS = Query(
+    CommittedOffset,
+    """SELECT * FROM {committed_offset}
+    WHERE outcome IN ('pending', 'no_group')
+        OR (outcome = 'materialised' AND committed_offset < previous_committed_offset)""",
+    needs=("committed_offset",),
+)
+"""The commits that wait, were lost with their group, or went back."""

@@ -1,0 +1,123 @@
+"""A finding, from the detector that makes it to the row of `gold.finding` that stores it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple, NotRequired, TypedDict
+
+from pipeline.model.advice import Advice, Step
+from schemas import gold
+
+CRITICAL, MAJOR, MINOR, INFO = gold.SEVERITIES
+PROVEN, PROVEN_IF_COMPLETE, CONSISTENT_WITH, SUSPICION = gold.CERTAINTIES
+
+_NO_ADVICE = Advice()
+_PLAIN_COLUMNS = tuple(
+    name
+    for name in gold.FINDING.names
+    if name not in ("run_id", "class", "advice", "advice_steps", "evidence")
+)
+
+
+class FindingClass(NamedTuple):
+    """One class of a detector. It has several severities if the circumstances decide; the first is the usual one."""
+
+    name: str
+    severities: tuple[str, ...]
+    certainty: str
+    meaning: str
+
+    def format_severities(self) -> str:
+        return ", or ".join(self.severities)
+
+
+class Place(NamedTuple):
+    """A batch, marker or record that proves a finding. One without a partition or an offset is left out."""
+
+    topic: str
+    partition: int | None
+    offset: int | None
+    what: str
+
+
+class Evidence(NamedTuple):
+    """A `Place` in the files of one broker, as far as they are known."""
+
+    broker: int | None
+    file: str | None
+    position: int | None
+    offset: int | None
+    what: str
+
+
+class Statement(TypedDict):
+    """What a detector says of a row. The other fields of the finding come from that row."""
+
+    label: str
+    title: str
+    explanation: str
+    places: Sequence[Place]
+    advice: NotRequired[Advice]
+    refuted_by: NotRequired[str]
+    severity: NotRequired[str]
+    certainty: NotRequired[str]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Finding:
+    """The columns of `gold.finding`; `label` is the column `class`.
+
+    A detector may leave out what its `Detector` and `FindingClass` declare. `pipeline.gold.findings` adds that, and the
+    id, the status and the evidence.
+
+    Attributes:
+        copy: The copy of the cluster. It is not stored.
+        places: What proves it. These are stored as `evidence`.
+    """
+
+    label: str
+    title: str
+    explanation: str
+    advice: Advice = _NO_ADVICE
+    refuted_by: str = ""
+    code: str = ""
+    severity: str = ""
+    certainty: str = ""
+    status: str = ""
+    finding_id: str = ""
+    topic: str | None = None
+    partition: int | None = None
+    producer_id: int | None = None
+    producer_epoch: int | None = None
+    transactional_id: str | None = None
+    group_id: str | None = None
+    first_offset: int | None = None
+    last_offset: int | None = None
+    first_timestamp_ms: int | None = None
+    last_timestamp_ms: int | None = None
+    evidence: tuple[Evidence, ...] = ()
+    copy: int = 0
+    places: Sequence[Place] = ()
+
+    def to_row(self, run_id: str | None = None) -> dict[str, Any]:
+        """Returns the columns of `gold.finding`, in their order."""
+        row = {name: getattr(self, name) for name in _PLAIN_COLUMNS} | {
+            "run_id": run_id,
+            "class": self.label,
+            "advice": str(self.advice),
+            "advice_steps": [step._asdict() for step in self.advice.steps],
+            "evidence": [item._asdict() for item in self.evidence],
+        }
+        return {name: row[name] for name in gold.FINDING.names}
+
+    @classmethod
+    def from_row(cls, row: Mapping[str, Any]) -> Finding:
+        """Reads a row of `gold.finding` or a line of `findings.jsonl`."""
+        steps = [Step(**step) for step in row.get("advice_steps") or ()]
+        return cls(
+            label=row["class"],
+            advice=Advice(*steps) or Advice(row["advice"] or ""),
+            evidence=tuple(Evidence(**item) for item in row["evidence"] or ()),
+            **{name: row[name] for name in _PLAIN_COLUMNS},
+        )

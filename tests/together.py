@@ -1,0 +1,287 @@
+"""Lets many histories share each Spark query, because planning one takes longer than a small audit.
+
+Functions run as coroutines. One that needs Spark waits until all others wait or have ended. Then the query runs once,
+over the rows of all audits that ask it. Their copies and replicas get different numbers, as in one large run.
+
+The tests of a module that imports `tests.harness` run together in this way, unless they take fixtures that change
+anything global or are marked `alone`.
+"""
+
+import atexit
+import itertools
+import re
+import shutil
+import tempfile
+import traceback
+from collections import defaultdict
+from contextlib import ExitStack
+from functools import cache, partial
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+import pytest
+from greenlet import getcurrent, greenlet
+
+from pipeline.detect import DETECTORS
+from pipeline.storage.arrow import parse_ddl, to_arrow
+
+_COPIES = 1_000
+"""The numbers of copies that one audit has for itself."""
+_IDS = ("replica_id", "replayed_id", "other_id", "segment_id")
+_AT_ONCE = 200
+_serials = itertools.count()
+_STAGES = ["pipeline.silver.build", "pipeline.gold.findings"]
+_STAGES += [f"pipeline.detect.{detector.code}" for detector in DETECTORS]
+
+
+@cache
+def get_spark():
+    """The session of all tests: one shuffle partition, no adaptive execution."""
+    from pipeline.spark import session
+
+    options = []
+    for setting in (
+        "spark.sql.shuffle.partitions=1",
+        "spark.sql.adaptive.enabled=false",
+        "spark.databricks.delta.snapshotPartitions=1",
+    ):
+        options += ["--conf", setting]
+    return session.build(options=options, log=_make_folder() / "spark.log")
+
+
+@cache
+def _make_folder():
+    folder = tempfile.mkdtemp(prefix="audit-tests-")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return Path(folder)
+
+
+class Asker:
+    """One audit. Its subclass gives the Arrow table of each name."""
+
+    def __init__(self):
+        self.serial = next(_serials)
+
+    def ask(self, question, names, inputs, run, *, is_shared=True):
+        """Returns this audit's rows of `run(views, inputs)`. Audits with an equal question share the call.
+
+        Args:
+            question: A tuple that begins with the query or function.
+            names: The tables that it reads.
+            inputs: Name -> DDL and rows.
+            run: Gets the view of each table, and the rows of each input.
+            is_shared: Each row of the result names its copy or replica.
+        """
+        tables = {name: self[name] for name in names}
+        inputs = {name: to_arrow(rows, parse_ddl(ddl)) for name, (ddl, rows) in inputs.items()}
+        request = _Request((*question, is_shared or self.serial), self.serial, tables, inputs, run)
+        _wait_for([request])
+        if isinstance(request.result, Exception):
+            raise request.result
+        return request.result
+
+
+class _Request:
+    def __init__(self, question, serial, tables, inputs, run):
+        self.question, self.serial, self.tables, self.inputs, self.run = (
+            question,
+            serial,
+            tables,
+            inputs,
+            run,
+        )
+        self.result, self.progress = None, _measure_progress()
+
+
+def _measure_progress():
+    """Says how far an audit is. The one that is furthest behind is answered first, so that it catches up."""
+    places = [
+        (_STAGES.index(module) if module in _STAGES else 0, line)
+        for frame, line in traceback.walk_stack(None)
+        if (module := frame.f_globals["__name__"]).startswith("pipeline.")
+    ]
+    return [*reversed(places), (len(_STAGES), 0)]
+
+
+class _Coroutine(greenlet):
+    pass
+
+
+def run_together(functions):
+    """Calls functions as coroutines, and returns their results in order."""
+    functions, results = list(functions), {}
+
+    def call(number):
+        results[number] = functions[number]()
+        return ()
+
+    for start in range(0, len(functions), _AT_ONCE):
+        numbers = range(start, min(start + _AT_ONCE, len(functions)))
+        waiting = {_Coroutine(partial(call, number)): () for number in numbers}
+        while waiting:
+            for coroutine, requests in list(waiting.items()):
+                if not requests or any(request.result is not None for request in requests):
+                    waiting[coroutine] = coroutine.switch()
+                if coroutine.dead:
+                    del waiting[coroutine]
+            if waiting:
+                _wait_for([request for requests in waiting.values() for request in requests])
+    return [results[number] for number in range(len(functions))]
+
+
+def map_together(function, items):
+    """Calls a function for each item, as `run_together` does."""
+    return run_together(partial(function, item) for item in items)
+
+
+def _wait_for(requests):
+    """Returns when some of the requests are answered."""
+    if isinstance(getcurrent(), _Coroutine):
+        getcurrent().parent.switch(requests)
+        return
+    question = min(requests, key=lambda request: request.progress).question
+    # The rows of two requests of one audit could not be told apart.
+    chosen = list(
+        {request.serial: request for request in requests if request.question == question}.values()
+    )
+    try:
+        _answer(chosen)
+    except Exception as error:
+        for request in chosen:
+            request.result = error
+
+
+def _answer(requests):
+    first = requests[0]
+    views = {name: _open_view(name, requests) for name in first.tables}
+    inputs = {}
+    for name in first.inputs:
+        rows = pa.concat_tables(
+            _shift(request.inputs[name], request.serial) for request in requests
+        )
+        inputs[name] = list(zip(*rows.to_pydict().values()))
+    rows = first.run(views, inputs)
+    if "copy" in rows.column_names:
+        serials = pc.divide(rows["copy"], _COPIES).to_pylist()
+    elif "replica_id" in rows.column_names:
+        serials = [replica_id % _SERIALS for replica_id in rows["replica_id"].to_pylist()]
+    else:
+        serials = [first.serial] * len(rows)
+    numbers = defaultdict(list)
+    for number, serial in enumerate(serials):
+        numbers[serial].append(number)
+    for request in requests:
+        # Stored rows have no order, so every test also checks that none is relied on.
+        request.result = _unshift(rows.take(pa.array(numbers[request.serial][::-1], pa.int64())))
+
+
+_SERIALS = 1 << 20
+_id_numbers, _ids = {}, []
+
+
+def _shift(rows, serial):
+    """Gives the copies and ids of one audit values that no other one has, and that tell its serial."""
+
+    def number_id(value):
+        if value not in _id_numbers:
+            _id_numbers[value] = len(_ids)
+            _ids.append(value)
+        return _id_numbers[value] * _SERIALS + serial
+
+    return _convert(rows, lambda copy: copy + serial * _COPIES, number_id)
+
+
+def _unshift(rows):
+    return _convert(rows, lambda copy: copy % _COPIES, lambda value: _ids[value // _SERIALS])
+
+
+def _convert(rows, change_copy, change_id):
+    for index, field in enumerate(rows.schema):
+        if change := change_copy if field.name == "copy" else field.name in _IDS and change_id:
+            values = rows[index].unique().drop_null()
+            changed = pa.array(map(change, values.to_pylist()), field.type)
+            rows = rows.set_column(index, field, changed.take(pc.index_in(rows[index], values)))
+    return rows
+
+
+_views = {}
+
+
+def _open_view(name, requests):
+    """Stores the rows of a table as Parquet. Its view serves later questions of the same audits, or of fewer."""
+    from pipeline.storage.queries import register_view
+
+    serials = {request.serial for request in requests}
+    is_shared = requests[0].question[-1] is True
+    held, view, cleanup = _views.get(name, (set(), None, ExitStack()))
+    if serials == held or (is_shared and serials < held):
+        return view
+    cleanup.close()
+    rows = pa.concat_tables(_shift(request.tables[name], request.serial) for request in requests)
+    path = _make_folder() / f"{name}-{next(_serials)}.parquet"
+    pq.write_table(rows, path)
+    cleanup.callback(path.unlink)
+    from pyspark.sql.pandas.types import from_arrow_schema
+
+    frame = get_spark().read.schema(from_arrow_schema(rows.schema)).parquet(path.as_uri())
+    _views[name] = serials, cleanup.enter_context(register_view(frame)), cleanup
+    return _views[name][1]
+
+
+_outcomes = {}
+
+
+def can_run_together(item):
+    """Whether a test needs only parameters, `tmp_path`, and fixtures that its whole module shares."""
+    if not isinstance(item, pytest.Function) or item.cls or hasattr(item.obj, "hypothesis"):
+        return False
+    if any(
+        item.get_closest_marker(name) for name in ("alone", "broker", "skip", "skipif", "xfail")
+    ):
+        return False
+    definitions = item._fixtureinfo.name2fixturedefs
+    return (
+        item.get_closest_marker("together")
+        and all(
+            name in ("tmp_path", "request")
+            or getattr(definitions[name][-1].func, "__name__", "")
+            == "get_direct_param_fixture_func"
+            or (definitions[name][-1].scope != "function" and not definitions[name][-1].params)
+            for name in item.fixturenames
+        )
+        and "request" not in item._fixtureinfo.argnames
+    )
+
+
+def run_test(item):
+    """Runs a test with the later ones of its module, and keeps their outcomes until pytest gets to them."""
+    if item.nodeid not in _outcomes:
+        later = item.session.items[item.session.items.index(item) :]
+        items = [
+            other for other in later if other.module is item.module and can_run_together(other)
+        ]
+        get_fixture = item._request.getfixturevalue
+        calls = []
+        for other in items:
+            arguments = dict(other.callspec.params) if hasattr(other, "callspec") else {}
+            for name in set(other._fixtureinfo.argnames) - set(arguments):
+                if name == "tmp_path":
+                    arguments[name] = get_fixture("tmp_path_factory").mktemp(
+                        re.sub(r"\W", "_", other.name)[:30]
+                    )
+                else:
+                    arguments[name] = get_fixture(name)
+            calls.append(partial(_catch, partial(other.obj, **arguments)))
+        _outcomes.update(zip((other.nodeid for other in items), run_together(calls), strict=True))
+    if error := _outcomes.pop(item.nodeid):
+        raise error
+
+
+def _catch(test):
+    try:
+        test()
+    except (Exception, pytest.fail.Exception, pytest.skip.Exception) as error:
+        return error
+    return None
