@@ -10,10 +10,10 @@ from pipeline.cluster.connection import load_connection
 from pipeline.cluster.pending_commits import PendingCommits, read_pending_commits
 from pipeline.cluster.visit import visit_cluster
 from pipeline.ingest.redaction import redact_visit
+from pipeline.model.advice import ANY_CLUSTER
 from pipeline.model.errors import UsageError
 from pipeline.model.installation import LAUNCHER, get_launcher
 from pipeline.replay.pseudonyms import Pseudonyms
-from pipeline.report.advice import ANY_CLUSTER
 from pipeline.report.blocked import Blocked
 from pipeline.report.screen import make_console
 from pipeline.settings import secret

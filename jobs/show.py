@@ -9,11 +9,12 @@ import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from pipeline.gold.findings import Finding
 from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.installation import get_launcher
+from pipeline.model.summary import PartialSummary, Summary, parse_summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import client_errors, finding_text, rule_text, run_text, screen
 from pipeline.report.advice import format_show_command
@@ -48,14 +49,15 @@ class StoredRun(NamedTuple):
     run_id: str
     timelines: list[Timeline] | None = None
 
-    def read_summary(self) -> dict[str, Any]:
-        """Returns `summary.json`; a run that did not finish has only its id."""
+    def read_summary(self) -> Summary | None:
+        """Returns `summary.json`, which a run that did not finish lacks."""
         file = store.join(self.root, "runs", self.run_id, "summary.json")
+        if not store.exists(file):
+            return None
         try:
-            summary = dict(json.loads(store.read_bytes(file))) if store.exists(file) else {}
+            return {**parse_summary(store.read_bytes(file)), "run_id": self.run_id}
         except ValueError:
             raise AuditError(f"{sanitise(file)} is damaged; audit the same copy again") from None
-        return summary | {"run_id": self.run_id}
 
     def read_findings(self) -> list[Finding]:
         """Returns the lines of `findings.jsonl`."""
@@ -63,8 +65,8 @@ class StoredRun(NamedTuple):
         findings = []
         for number, line in enumerate(store.read_lines(file), 1):
             try:
-                findings.append(json.loads(line))
-            except ValueError:
+                findings.append(Finding.from_row(json.loads(line)))
+            except (ValueError, KeyError, TypeError):
                 raise AuditError(
                     f"{sanitise(file)}:{number}: not a finding, the file is damaged; audit the same copy again"
                 ) from None
@@ -101,7 +103,8 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     if _ID.fullmatch(question) and any(_show_by_id(question, stored) for stored in runs):
         return 0
     newest, target = runs[0], screen.make_console()
-    findings, summary = newest.read_findings(), newest.read_summary()
+    findings = newest.read_findings()
+    summary: PartialSummary = newest.read_summary() or PartialSummary(run_id=newest.run_id)
     if rule_text.print_named_rule(target, summary, question, newest.root):
         return 0
     rule_text.print_unmet_rules(target, summary, question, newest.root)
@@ -176,9 +179,9 @@ def _list_runs(output: str) -> list[StoredRun]:
 
 def _show_by_id(prefix: str, stored: StoredRun) -> bool:
     findings = stored.read_findings()
-    matches = [finding for finding in findings if finding["finding_id"].startswith(prefix.lower())]
+    matches = [finding for finding in findings if finding.finding_id.startswith(prefix.lower())]
     if len(matches) > 1:
-        ids = ", ".join(finding["finding_id"][:12] for finding in matches[:5])
+        ids = ", ".join(finding.finding_id[:12] for finding in matches[:5])
         raise UsageError(f"{len(matches)} findings begin with {prefix}: {ids}")
     if matches:
         _show_finding(matches[0], findings, stored)
@@ -239,7 +242,7 @@ def _show_pasted(text: str, copies: Sequence[CopyTables], output: str) -> bool:
         screen.print_labelled(target, [("Note", note), *pasted])
     printed = " ".join(line.text for lines in answers.values() for line in lines)
     for finding in sort_findings(copies[0].findings):
-        if finding["finding_id"][:12] in printed:
+        if finding.finding_id[:12] in printed:
             command = format_show_command(finding, output, get_launcher())
             screen.print_whole(target, f"Next      {command}")
     return True
@@ -255,20 +258,20 @@ def _show_errors(text: str) -> None:
 
 
 def _explain_no_match(
-    question: str, summary: dict[str, Any], copies: Sequence[CopyTables], findings: list[Finding]
+    question: str, summary: PartialSummary, copies: Sequence[CopyTables], findings: list[Finding]
 ) -> str:
     mentions = find_mentions(question)
     is_name = "\n" not in question and len(question) < 300 and not mentions.rows
     subject = question if is_name else join_some(mentions.list_subjects()) or "this text"
     message = f"run {summary['run_id']} has nothing about {subject}"
     if is_name:
-        names = {finding[column] for finding in findings for column in _NAMES if finding[column]}
+        names = {name for finding in findings for name in map(finding.get_column, _NAMES) if name}
         message += suggest(question, names | questions.list_names(copies))
     if "redaction" in summary:
         message += (
             ". The run is redacted: ask for ids, groups and Streams topics by their pseudonyms"
         )
-    if summary.get("input", {}).get("only_some_topics"):
+    if "input" in summary and summary["input"].get("only_some_topics"):
         message += ". The run read only the topics of --topics"
     if parse_place(question) and not mentions.places:
         message += ". If it is a partition, copy the directory of that name from log.dirs"
@@ -280,14 +283,15 @@ def _explain_no_match(
 
 
 def _show_finding(finding: Finding, findings: list[Finding], stored: StoredRun) -> None:
-    cause_id = find_effects(findings).get(finding["finding_id"])
-    cause = next((other for other in findings if other["finding_id"] == cause_id), None)
-    pattern = stored.read_summary().get("application_pattern")
+    cause_id = find_effects(findings).get(finding.finding_id)
+    cause = next((other for other in findings if other.finding_id == cause_id), None)
+    summary = stored.read_summary()
+    pattern = summary.get("application_pattern") if summary else None
     finding_text.print_details(screen.make_console(), finding, stored.root, cause, pattern)
     _show_timeline(finding, stored, EVENTS)
 
 
-def _show_timeline(subject: Finding, stored: StoredRun, max_events: int) -> None:
+def _show_timeline(subject: Finding | Coordinates, stored: StoredRun, max_events: int) -> None:
     target = screen.make_console()
     try:
         timeline = next(build_timelines(stored.root, stored.run_id, [subject], max_events, LANES))

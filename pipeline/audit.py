@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 import time
 from collections.abc import Callable
@@ -10,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from pyspark.sql import DataFrame, SparkSession
 
@@ -29,6 +28,8 @@ from pipeline.ingest import bronze, redaction, segment_cache
 from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
 from pipeline.model.errors import InputReadError, UsageError
+from pipeline.model.finding import Finding
+from pipeline.model.summary import Coverage, Policy, RunFacts, Summary, Timing, parse_summary
 from pipeline.model.text import sanitise_command_line
 from pipeline.model.verdict import Verdict
 from pipeline.model.version import VERSION
@@ -40,6 +41,7 @@ from pipeline.run.publish import (
     AuditResult,
     build_run_row,
     conclude,
+    read_findings,
     write_files,
     write_result,
     write_summary,
@@ -120,7 +122,6 @@ def _run(
         _check_same_cluster(history, plan.cluster_id)
     redaction.claim(config.output, config.redact)
     comparable = redaction.find_comparable_runs(history, redacting)
-    redaction_facts = {} if redacting is None else {"redaction": redacting.summarise()}
     run_id = config.run_id or run_name(plan, config)
 
     size = sum(file.size for file in plan.files)
@@ -138,15 +139,16 @@ def _run(
     current_run = build.prepare_run(spark, plan, ingested, config, run_id, select, earlier_runs)
     if config.stage == "ingest":
         bronze.write_segments(ingested, config.output, run_id)
-        return _conclude_partial_run(current_run, redaction_facts, laps, started)
+        return _conclude_partial_run(current_run, redacting, laps, started)
     build.build(current_run, begin_stage)
     if config.stage == "replay":
-        return _conclude_partial_run(current_run, redaction_facts, laps, started)
-    result = _detect_and_judge(current_run, earlier_runs, redaction_facts, begin_stage)
+        return _conclude_partial_run(current_run, redacting, laps, started)
+    result = _detect_and_judge(current_run, earlier_runs, redacting, begin_stage)
 
     begin_stage("writing the report")
     other_runs = [row for row in history if row["run_id"] != run_id]
-    result.summary["timing"] = _summarise_timing(laps, started, config) | {
+    result.summary["timing"] = {
+        **_summarise_timing(laps, started, config),
         "kept_bytes": sum(segment["kept_bytes"] for segment in ingested.segments),
         "is_repeated": len(other_runs) < len(history),
     }
@@ -165,7 +167,7 @@ def _run(
 def _detect_and_judge(
     current_run: Run,
     earlier_runs: list[dict[str, Any]],
-    redaction_facts: dict[str, Any],
+    redacting: redaction.Redaction | None,
     begin_stage: Progress,
 ) -> AuditResult:
     """Runs the detectors on the replayed run, stores their findings, and returns the verdict."""
@@ -189,16 +191,19 @@ def _detect_and_judge(
     begin_stage("writing findings")
     if config.cluster.bootstrap_server and not config.redact:
         address = current_run.plan.roots[0]
-        findings = [fill_address(row, address, config.cluster.command_config) for row in findings]
+        findings = [
+            fill_address(finding, address, config.cluster.command_config) for finding in findings
+        ]
     findings, suppressions = suppress(
         findings, config.suppressions, config.now_ms, find_consequences(findings)
     )
     _write_findings(findings, current_run)
 
     begin_stage("judging")
-    summary = _collect_summary_facts(current_run, unmet_needs, earlier_runs)
+    summary = _collect_summary_facts(current_run, unmet_needs, earlier_runs, redacting)
     summary["duplicate_keys"] = count_duplicate_keys(current_run.select)
-    summary |= redaction_facts | measure_records(current_run)
+    if config.gate.records.rules:
+        summary["records"] = measure_records(current_run)
     retained_ids = expiry.list_retained_runs(config.output, current_run.run_id, config.keep_runs)
     retained_runs = [row for row in earlier_runs if row["run_id"] in retained_ids]
     as_of_ms = summary["coverage"]["last_broker_ms"]
@@ -268,19 +273,19 @@ def _open_segment_cache(
 
 
 def _conclude_partial_run(
-    current_run: Run, redaction_facts: dict[str, Any], laps: dict[str, float], started: float
+    current_run: Run, redacting: redaction.Redaction | None, laps: dict[str, float], started: float
 ) -> AuditResult:
     """Ends a job that stops before the detectors. Its summary says that it judged nothing."""
     reason = f"only {current_run.config.stage} was asked for: no detector ran"
     unmet_needs: dict[str, str | None] = {
         detector.code: f"not attempted: {reason}" for detector in DETECTORS
     }
-    facts = _collect_summary_facts(current_run, unmet_needs, []) | redaction_facts
-    summary = {
+    facts = _collect_summary_facts(current_run, unmet_needs, [], redacting)
+    summary: Summary = {
         **facts,
         "verdict": Verdict.UNKNOWN.value,
         "exit_code": 0,
-        "gate": {**current_run.config.gate.model_dump(mode="json"), "failing": 0},
+        "gate": {**cast(Policy, current_run.config.gate.model_dump(mode="json")), "failing": 0},
         "counts": coverage.count_findings([]),
         "could_not_judge": [reason, *facts["could_not_judge"]],
         "expectations": [],
@@ -307,30 +312,36 @@ def _check_same_cluster(history: list[dict[str, Any]], cluster_id: str) -> None:
         )
 
 
-def _read_previous_findings(output: str, earlier: list[dict[str, Any]]) -> list[dict[str, Any]]:
+def _read_previous_findings(output: str, earlier: list[dict[str, Any]]) -> list[Finding]:
     """Reads the previous run's findings that were not resolved."""
     if not earlier:
         return []
-    rows = stored.read_rows(gold.FINDING, output, earlier[-1]["run_id"]).to_pylist()
-    return [row for row in rows if row["status"] in ("new", "open", "not_seen", "suppressed")]
+    unresolved = ("new", "open", "not_seen", "suppressed")
+    findings = read_findings(output, earlier[-1]["run_id"])
+    return [finding for finding in findings if finding.status in unresolved]
 
 
-def _write_findings(findings: list[dict[str, Any]], current_run: Run) -> None:
+def _write_findings(findings: list[Finding], current_run: Run) -> None:
     rows = finding_rows.to_stored_rows(findings, current_run.run_id)
     stored.replace_rows(rows, gold.FINDING, current_run.output, current_run.run_id)
 
 
 def _collect_summary_facts(
-    current_run: Run, unmet_needs: dict[str, str | None], earlier: list[dict[str, Any]]
-) -> dict[str, Any]:
+    current_run: Run,
+    unmet_needs: dict[str, str | None],
+    earlier: list[dict[str, Any]],
+    redacting: redaction.Redaction | None,
+) -> RunFacts:
     """Returns the parts of the summary that do not depend on the verdict."""
     replayed = current_run.to_facts()
-    return {
+    states = coverage.describe_detectors(replayed, unmet_needs)
+    facts: RunFacts = {
         "run_id": current_run.run_id,
         "version": VERSION,
         "cluster_id": current_run.plan.cluster_id,
         "could_not_judge": coverage.list_doubts(replayed),
-        "detectors": coverage.describe_detectors(replayed, unmet_needs),
+        "detectors": {code: state.text for code, state in states.items()},
+        "detector_extents": {code: state.extent.value for code, state in states.items()},
         "coverage": _add_lost_brokers(coverage.summarise_coverage(replayed), current_run, earlier),
         "configuration": current_run.config.fingerprint(),
         "application_pattern": current_run.config.health.application_pattern,
@@ -344,26 +355,27 @@ def _collect_summary_facts(
         "previous_run": earlier[-1]["run_id"] if earlier else None,
         "command_line": sanitise_command_line(sys.argv[1:], is_private=current_run.config.redact),
     }
+    if redacting is not None:
+        facts["redaction"] = redacting.summarise()
+    return facts
 
 
-def _add_lost_brokers(
-    read: dict[str, Any], current_run: Run, earlier: list[dict[str, Any]]
-) -> dict[str, Any]:
+def _add_lost_brokers(read: Coverage, current_run: Run, earlier: list[dict[str, Any]]) -> Coverage:
     """Adds the brokers that the last run with logs had to those that the metadata log shows to be missing."""
     brokers = {log_dir.broker_id for log_dir in current_run.plan.log_dirs}
     for row in reversed(earlier):
-        earlier_coverage = json.loads(row["summary"])["coverage"]
+        earlier_coverage = parse_summary(row["summary"])["coverage"]
         if earlier_coverage["replicas"]:
             lost = set(earlier_coverage["brokers"]) - brokers
             missing = lost.union(read["missing_brokers"])
-            return read | {
+            return {
+                **read,
                 "missing_brokers": sorted(missing),
                 "missing_since_run": row["run_id"] if lost and lost == missing else None,
             }
-    return read | {"missing_since_run": None}
+    return {**read, "missing_since_run": None}
 
 
-def _summarise_timing(laps: dict[str, float], started: float, config: Config) -> dict[str, Any]:
-    """Returns the only part of the summary that differs between two runs on the same input."""
+def _summarise_timing(laps: dict[str, float], started: float, config: Config) -> Timing:
     elapsed = round(time.monotonic() - started, 1)
     return {"elapsed_s": elapsed, "stages": laps, "now_ms": config.now_ms}

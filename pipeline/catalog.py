@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import json
 import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +14,7 @@ from rich.table import Table
 from rich.text import Text
 
 from pipeline.model.errors import UsageError
+from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.replay.application import application_name
 from pipeline.silver import views
@@ -166,8 +166,7 @@ def _read_application_pattern(output: str, run_id: str | None) -> str | None:
     """`health.application_pattern` of a completed run."""
     for row in stored.read_completed_runs(output):
         if row["run_id"] == run_id:
-            pattern: str | None = json.loads(row["summary"]).get("application_pattern")
-            return pattern
+            return parse_summary(row["summary"]).get("application_pattern")
     return None
 
 

@@ -222,9 +222,8 @@ class Audit(Facts):
 
     @cached_property
     def findings(self):
-        return findings.assign_statuses(
-            findings.detect(self, coverage_report.find_unmet_needs(self)), [], None
-        )
+        detected = findings.detect(self, coverage_report.find_unmet_needs(self))
+        return [finding.to_row() for finding in findings.assign_statuses(detected, [], None)]
 
     def read_rows(self, table, columns=(), **only):
         """Returns the rows with some values, in the order in which they were made."""

@@ -17,6 +17,8 @@ import pyarrow as pa
 from pipeline.detect import DETECTORS
 from pipeline.gold import figures
 from pipeline.gold.findings import compute_finding_id
+from pipeline.model.finding import Finding
+from pipeline.model.summary import parse_summary
 from pipeline.model.version import VERSION
 from pipeline.storage import parquet, stored
 from pipeline.storage.arrow import build_arrow_schema
@@ -66,7 +68,7 @@ FIGURES = figures.Figures(
 
 
 def finding(**changed: Any) -> Row:
-    """Returns a critical, proven, new finding."""
+    """Returns the row of a critical, proven, new finding."""
     row: Row = {
         "code": "hanging_transaction", "class": "orphan_producer", "severity": "critical",
         "certainty": "proven", "status": "new", "topic": "orders", "partition": 0, "producer_id": 7,
@@ -80,8 +82,14 @@ def finding(**changed: Any) -> Row:
             {"broker": 1, "file": "b/orders-0/0.log", "position": 0, "offset": 0, "what": "first batch"}
         ],
     } | changed  # fmt: skip
-    row["finding_id"] = changed.get("finding_id") or compute_finding_id(row)
+    if not row.setdefault("finding_id", ""):
+        row["finding_id"] = compute_finding_id(Finding.from_row(row))
     return row
+
+
+def make_finding(**changed: Any) -> Finding:
+    """Returns `finding` as the reports take it."""
+    return Finding.from_row(finding(**changed))
 
 
 def tables(findings: list[Row] | None = None) -> Tables:
@@ -139,7 +147,7 @@ def tables(findings: list[Row] | None = None) -> Tables:
 
 
 def summary(**changed: Any) -> Row:
-    """Returns the content of `summary.json`."""
+    """Returns the content of `summary.json`. The extents of the detectors follow from their texts."""
     plain: Row = {
         "run_id": RUN_ID, "version": VERSION, "cluster_id": "c1", "verdict": "passed", "exit_code": 0,
         "gate": {"severity": "major", "certainty": "proven", "require": None, "rules": [],
@@ -161,7 +169,7 @@ def summary(**changed: Any) -> Row:
                           "offences": 0, "evidence": []}],
         "suppressions": [], "timing": {"elapsed_s": 1.0, "stages": {}, "now_ms": START_MS},
     }  # fmt: skip
-    return plain | changed
+    return parse_summary(json.dumps(plain | changed))
 
 
 def write(

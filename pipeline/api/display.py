@@ -14,6 +14,7 @@ import pyarrow as pa
 from markupsafe import Markup
 
 from jobs.sql import format_cell, format_to_width
+from pipeline.model.finding import Finding
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import charts, finding_text, screen
 from pipeline.report.page import load_template
@@ -47,7 +48,8 @@ class Rows(pd.DataFrame):  # type: ignore[misc]  # pandas has no types
             tuple(self.columns) == tuple(gold.FINDING.names)
             and self["severity"].isin(gold.SEVERITIES).all()
         ):
-            return render(findings=[dict(zip(self.columns, row)) for row in rows], **counts)
+            findings = [Finding.from_row(dict(zip(self.columns, row))) for row in rows]
+            return render(findings=findings, **counts)
         cells = [list(map(format_cell, (label, *row))) for label, row in zip(shown.index, rows)]
         return render(
             names=map(format_cell, (self.index.name, *self.columns)), cells=cells, **counts

@@ -53,9 +53,10 @@ class Run:
     def __init__(self, output: str, run_id: str, spark: SparkSession | None = None) -> None:
         self.output, self.run_id, self._spark = output, run_id, spark
         self._stored = show_job.StoredRun(output, run_id)
-        self.summary: dict[str, Any] = self._stored.read_summary()
-        if "verdict" not in self.summary:
+        summary = self._stored.read_summary()
+        if summary is None or "verdict" not in summary:
             raise UsageError(sanitise(f"run {run_id} in {output} has no summary.json"))
+        self.summary = summary
         self.verdict = Verdict(self.summary["verdict"])
         self.exit_code = self.verdict.exit_code
         self.report = store.join(output, "runs", run_id, "report.html")
@@ -64,7 +65,8 @@ class Run:
     def findings(self) -> Rows:
         """The rows of `findings.jsonl`, the most severe first. Only `verdict` tells whether none means clean."""
         schema = build_arrow_schema(gold.FINDING)
-        rows = convert_rows(pa.Table.from_pylist(self._stored.read_findings(), schema))
+        lines = [finding.to_row(self.run_id) for finding in self._stored.read_findings()]
+        rows = convert_rows(pa.Table.from_pylist(lines, schema))
         rows.attrs["verdict"] = self.verdict.value
         return rows
 
@@ -122,7 +124,7 @@ class Run:
     def __repr__(self) -> str:
         text, findings = io.StringIO(), self._stored.read_findings()
         result = SimpleNamespace(
-            summary=self.summary, examples=findings, output_dir=store.parent(self.report)
+            summary=self.summary, findings=findings, output_dir=store.parent(self.report)
         )
         terminal.render(result, screen.make_console(text))
         return text.getvalue()

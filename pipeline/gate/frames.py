@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from operator import itemgetter
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pipeline.gate.policy import is_failing
 from pipeline.gate.profile import Profile, Row, format_type
-from pipeline.gold.findings import Finding
+from pipeline.model.finding import Finding
 from pipeline.model.text import format_span
 from pipeline.settings.sections import Gate
 from pipeline.storage.arrow import build_arrow_schema
@@ -42,7 +42,7 @@ class Judged(NamedTuple):
     now_ms: int | None
     name_finding: Callable[[Finding], str]
     duplicate_keys: Mapping[str, int]
-    records: Row | None = None
+    records: Mapping[str, Any] | None = None
 
 
 def tabulate_columns(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:
@@ -153,8 +153,8 @@ def tabulate_findings(gate: Gate, profile: Profile, run: Judged) -> Iterator[Row
     yield {"what": "no finding", "effect": "passes"}
     for finding in run.shown:
         yield {
-            "what": f"{run.name_finding(finding)}: {finding['title']} [{finding['finding_id'][:12]}]",
-            "effect": "fails" if is_failing(finding, gate) else finding["status"],
+            "what": f"{run.name_finding(finding)}: {finding.title} [{finding.finding_id[:12]}]",
+            "effect": "fails" if is_failing(finding, gate) else finding.status,
         }
 
 

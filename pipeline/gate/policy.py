@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from types import MappingProxyType
-from typing import Any
+from typing import Literal
 
 from pipeline.detect.pages import describe_unknown_class
-from pipeline.gold.findings import Finding
+from pipeline.model.finding import Finding
+from pipeline.model.summary import SuppressionUsage
 from pipeline.model.text import sanitise
 from pipeline.settings.patterns import find_unmatched, fits, suggest
 from pipeline.settings.sections import Gate
@@ -18,13 +20,13 @@ from schemas.gold import CERTAINTIES, CURRENT, SEVERITIES
 
 def is_failing(finding: Finding, gate: Gate) -> bool:
     """Whether a finding is new or open, and at or above the thresholds that hold for it."""
-    if finding["status"] not in CURRENT:
+    if finding.status not in CURRENT:
         return False
     severity, certainty = find_thresholds(finding, gate)
     return (
         severity != "none"
-        and SEVERITIES.index(finding["severity"]) <= SEVERITIES.index(severity)
-        and CERTAINTIES.index(finding["certainty"]) <= CERTAINTIES.index(certainty)
+        and SEVERITIES.index(finding.severity) <= SEVERITIES.index(severity)
+        and CERTAINTIES.index(finding.certainty) <= CERTAINTIES.index(certainty)
     )
 
 
@@ -32,9 +34,9 @@ def find_thresholds(finding: Finding, gate: Gate) -> tuple[str, str]:
     """Returns the lowest severity and certainty at which a finding fails. The severity `none` never fails."""
     for rule in gate.rules:
         has_topic = rule.topic is None or (
-            finding["topic"] is not None and fits(finding["topic"], rule.topic)
+            finding.topic is not None and fits(finding.topic, rule.topic)
         )
-        if has_topic and fits(finding["code"], rule.code):
+        if has_topic and fits(finding.code, rule.code):
             return rule.severity or gate.severity, rule.certainty or gate.certainty
     return gate.severity, gate.certainty
 
@@ -53,19 +55,19 @@ def suppress(
     suppressions: Sequence[Suppression],
     now_ms: int | None,
     causes: Mapping[str, str] = MappingProxyType({}),
-) -> tuple[list[Finding], list[dict[str, Any]]]:
+) -> tuple[list[Finding], list[SuppressionUsage]]:
     """Gives new and open findings the status `suppressed` if an entry matches them or their cause.
 
     `causes` maps the id of a consequence to that of its cause. A consequence that is more severe is not suppressed.
 
     Returns:
-        The findings in the same order, and the usage of each entry: `used`, `expired`, `unused`, or `shadowed` if
-        earlier entries suppressed all that it matches.
+        The findings in the same order, and the usage of each entry.
     """
-    by_id = {finding["finding_id"]: finding for finding in findings}
-    candidates = [finding for finding in findings if finding["status"] in (*CURRENT, "not_seen")]
+    by_id = {finding.finding_id: finding for finding in findings}
+    candidates = [finding for finding in findings if finding.status in (*CURRENT, "not_seen")]
     matches = [
-        {row["finding_id"] for row in candidates if entry.fits(row)} for entry in suppressions
+        {finding.finding_id for finding in candidates if entry.fits(finding)}
+        for entry in suppressions
     ]
     entry_by_id: dict[str, int] = {}
     for number, entry in enumerate(suppressions):
@@ -73,22 +75,26 @@ def suppress(
             entry_by_id = dict.fromkeys(matches[number], number) | entry_by_id
 
     def find_entry(finding_id: str | None, severity: int) -> int | None:
-        while (
-            finding_id is not None and SEVERITIES.index(by_id[finding_id]["severity"]) <= severity
-        ):
+        while finding_id is not None and SEVERITIES.index(by_id[finding_id].severity) <= severity:
             if finding_id in entry_by_id:
                 return entry_by_id[finding_id]
             finding_id = causes.get(finding_id)
         return None
 
-    numbers = [find_entry(row["finding_id"], SEVERITIES.index(row["severity"])) for row in findings]
-    judged = [
-        row | {"status": "suppressed"} if number is not None and row["status"] in CURRENT else row
-        for row, number in zip(findings, numbers, strict=True)
+    numbers = [
+        find_entry(finding.finding_id, SEVERITIES.index(finding.severity)) for finding in findings
     ]
-    usage = []
+    judged = [
+        replace(finding, status="suppressed")
+        if number is not None and finding.status in CURRENT
+        else finding
+        for finding, number in zip(findings, numbers, strict=True)
+    ]
+    usage: list[SuppressionUsage] = []
     for number, entry in enumerate(suppressions):
-        state = "used" if number in numbers else "shadowed" if matches[number] else "unused"
+        state: Literal["used", "shadowed", "unused"] = (
+            "used" if number in numbers else "shadowed" if matches[number] else "unused"
+        )
         usage.append(
             {
                 "code": sanitise(entry.code),
@@ -106,10 +112,10 @@ def suppress(
 
 def _explain_unused(suppression: Suppression, findings: Iterable[Finding]) -> str:
     """Names a part of the scope that matches no finding but is close to one, which suggests a typing mistake."""
-    same = [finding for finding in findings if finding["code"] == suppression.code]
+    same = [finding for finding in findings if finding.code == suppression.code]
     scope = suppression.scope.model_dump(by_alias=True)
     for name in filter(scope.get, ("class", "topic", "transactional_id", "group_id")):
-        values = {finding[name] for finding in same if finding[name] is not None}
+        values = {finding.get_column(name) for finding in same} - {None}
         unmatched = find_unmatched(scope[name], values)
         if unmatched is not None and (hint := suggest(unmatched, values)):
             return f"{name} {sanitise(unmatched)}{hint}"

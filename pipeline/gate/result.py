@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
+from pipeline.model.summary import Check
+from pipeline.model.summary import Outcome as Outcome
 from pipeline.model.verdict import Verdict
 
-Outcome = Literal["passed", "failed", "unknown", "not_asked"]
 EVIDENCE_SHOWN = 20
 Validation = Mapping[str, Any]
 """A result as Great Expectations writes it in JSON."""
@@ -31,11 +32,15 @@ class Checked(NamedTuple):
     evidence: tuple[str, ...] = ()
     validation: Validation | None = None
 
-    def to_dict(self) -> dict[str, Any]:
+    def to_dict(self) -> Check:
         """Returns its entry in `summary.json`."""
-        entry = {**self._asdict(), "evidence": list(self.evidence)}
-        del entry["validation"]
-        return entry
+        return Check(
+            name=self.name,
+            promise=self.promise,
+            outcome=self.outcome,
+            offences=self.offences,
+            evidence=list(self.evidence),
+        )
 
 
 def combine_outcomes(outcomes: Iterable[str]) -> Verdict:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from operator import attrgetter
-from typing import Any, NamedTuple
+from typing import NamedTuple, cast
 
 from pipeline.coverage import fetched_copies
 from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
@@ -17,7 +17,9 @@ from pipeline.detect.common.detector import Need
 from pipeline.inputs.input_check import describe_missing_logs
 from pipeline.inputs.inventory import EXPORT, Skipped
 from pipeline.model.detector_state import DetectorState, Extent
+from pipeline.model.finding import Finding
 from pipeline.model.query import Query
+from pipeline.model.summary import Counts, Coverage, FetchCoverage, RemoteHistory
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import is_damage
@@ -137,20 +139,20 @@ def _select_missing_pieces(facts: Facts) -> list[MissingPiece]:
     ]
 
 
-def count_findings(findings: list[dict[str, Any]]) -> dict[str, Any]:
+def count_findings(findings: list[Finding]) -> Counts:
     """Counts findings by severity, class, certainty and status."""
-    current = [finding for finding in findings if finding["status"] in CURRENT]
+    current = [finding for finding in findings if finding.status in CURRENT]
     return {
-        "by_severity": dict(Counter(finding["severity"] for finding in current)),
-        "by_certainty": dict(Counter(finding["certainty"] for finding in current)),
-        "by_class": dict(Counter(f"{finding['code']}/{finding['class']}" for finding in current)),
-        "by_status": dict(Counter(finding["status"] for finding in findings)),
+        "by_severity": dict(Counter(finding.severity for finding in current)),
+        "by_certainty": dict(Counter(finding.certainty for finding in current)),
+        "by_class": dict(Counter(f"{finding.code}/{finding.label}" for finding in current)),
+        "by_status": dict(Counter(finding.status for finding in findings)),
     }
 
 
-def describe_detectors(facts: Facts, attempts: dict[str, str | None]) -> dict[str, str]:
+def describe_detectors(facts: Facts, attempts: dict[str, str | None]) -> dict[str, DetectorState]:
     """Returns for each detector code how much it judged."""
-    return {code: _describe_detector(facts, code, reason).text for code, reason in attempts.items()}
+    return {code: _describe_detector(facts, code, reason) for code, reason in attempts.items()}
 
 
 def _describe_detector(facts: Facts, code: str, unmet_need: str | None) -> DetectorState:
@@ -173,11 +175,11 @@ def find_as_of_ms(facts: Facts) -> int | None:
     )
 
 
-def summarise_coverage(facts: Facts) -> dict[str, Any]:
+def summarise_coverage(facts: Facts) -> Coverage:
     """Counts what was read and what was skipped, for `coverage` in the summary."""
     short_logs = [piece.what for piece in _select_missing_pieces(facts) if not piece.is_certain]
     missing = find_missing_brokers(facts.plan, facts.config.selection.topics)
-    return {
+    coverage: Coverage = {
         "brokers": sorted(
             {replica.broker_id for replica in facts.replicas if replica.broker_id is not None}
         ),
@@ -196,11 +198,9 @@ def summarise_coverage(facts: Facts) -> dict[str, Any]:
             default=None,
         ),
         "last_broker_ms": find_as_of_ms(facts),
-        **summarise_remote_history(facts.replicas),
         "missing_brokers": missing.brokers,
         "missing_partitions": len(missing.partitions),
         "missing_partitions_named": missing.partitions[:NAMED],
-        **fetched_copies.summarise_fetch(facts.plan),
         "short_logs": len(short_logs),
         "short_logs_named": short_logs[:NAMED],
         "is_one_instant": {replica.is_one_instant for replica in facts.replicas} == {True},
@@ -212,9 +212,12 @@ def summarise_coverage(facts: Facts) -> dict[str, Any]:
         "skipped": describe_skipped(facts.plan.skipped),
         "damaged_places": sum(is_damage(damage["reason"]) for damage in facts.unreadable),
     }
+    coverage.update(summarise_remote_history(facts.replicas))
+    coverage.update(cast(FetchCoverage, fetched_copies.summarise_fetch(facts.plan)))
+    return coverage
 
 
-def summarise_remote_history(replicas: Iterable[ReplicaFacts]) -> dict[str, Any]:
+def summarise_remote_history(replicas: Iterable[ReplicaFacts]) -> RemoteHistory:
     """Counts the partitions whose older history is only in remote storage, and names the first ones."""
     named = [
         f"{replica.topic}-{replica.partition} before offset {replica.local_log_start_offset}"

@@ -15,8 +15,7 @@ from pipeline.detect import DETECTORS, get_detector
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.elections import Elections, find_unclean_elections
 from pipeline.model.advice import Advice
-from pipeline.model.finding import Evidence, Place
-from pipeline.model.finding import Finding as Typed
+from pipeline.model.finding import Coordinates, Evidence, Finding, Place
 from pipeline.model.query import Query
 from pipeline.model.text import sanitise
 from pipeline.replay import known_defects
@@ -28,10 +27,11 @@ from pipeline.silver.facts import Facts
 from schemas import gold
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
-Finding = dict[str, Any]
 Position = tuple[int | None, str | None, int | None]
 """A broker, its file, and a byte position in it."""
-MapDetectors = Callable[[Callable[[Detector], list[Typed]], list[Detector]], Iterable[list[Typed]]]
+MapDetectors = Callable[
+    [Callable[[Detector], list[Finding]], list[Detector]], Iterable[list[Finding]]
+]
 
 _ID_FIELDS = (
     "code",
@@ -68,7 +68,7 @@ _ENTRIES = Query(
 )
 
 
-def compute_finding_id(finding: Typed) -> str:
+def compute_finding_id(finding: Finding) -> str:
     """Hashes what the fault is. The id does not depend on broker, segment, certainty or last offset."""
     left_out = get_detector(finding.code).not_in_id
     values = [getattr(finding, name) for name in _ID_FIELDS if name not in left_out]
@@ -98,23 +98,23 @@ def detect(
             certainty=certainty_limits.cap_certainty(finding.certainty, ceilings.get(finding.copy)),
         )
         finding = _finish(finding, lambda copy, place: positions.get((copy, *place[:3]), ()))
-        by_id[finding.finding_id].append(finding.to_row())
+        by_id[finding.finding_id].append(finding)
     return sort_by_severity([reduce(_merge, same) for same in by_id.values()])
 
 
-def run_detector(detector: Detector, facts: Facts) -> Iterator[Typed]:
+def run_detector(detector: Detector, facts: Facts) -> Iterator[Finding]:
     """Yields the findings of one detector, with what it declares for them."""
     return (_apply_declaration(detector, finding) for finding in detector.find(facts))
 
 
-def complete_finding(code: str, finding: Typed, broker: int) -> Typed:
+def complete_finding(code: str, finding: Finding, broker: int) -> Finding:
     """Completes a finding whose evidence is a broker's answer instead of a file."""
     return _finish(
         _apply_declaration(get_detector(code), finding), lambda *_: [(broker, None, None)]
     )
 
 
-def _apply_declaration(detector: Detector, finding: Typed) -> Typed:
+def _apply_declaration(detector: Detector, finding: Finding) -> Finding:
     (declared,) = (entry for entry in detector.classes if entry.name == finding.label)
     return replace(
         finding,
@@ -127,7 +127,7 @@ def _apply_declaration(detector: Detector, finding: Typed) -> Typed:
     )
 
 
-def _name_election(finding: Typed, elections: Elections) -> str:
+def _name_election(finding: Finding, elections: Elections) -> str:
     """Returns the beginning of the advice if an unclean election can have caused the finding."""
     topic, partition = finding.topic, finding.partition
     if (
@@ -143,7 +143,7 @@ def _name_election(finding: Typed, elections: Elections) -> str:
     return ""
 
 
-def _sort_newest_first(facts: Facts, findings: list[Typed]) -> list[Typed]:
+def _sort_newest_first(facts: Facts, findings: list[Finding]) -> list[Finding]:
     """Puts the findings of the newest copy first, so that a fault in several copies is described as last seen.
 
     Stored rows have no order, so the texts decide within one copy.
@@ -162,7 +162,7 @@ def _sort_newest_first(facts: Facts, findings: list[Typed]) -> list[Typed]:
     )
 
 
-def complete_advice(finding: Typed, get_version: Proven) -> Advice:
+def complete_advice(finding: Finding, get_version: Proven) -> Advice:
     """Returns the advice with the known causes that the brokers may have had at the time of the finding."""
     issues = get_detector(finding.code).kafka_issues.get(finding.label, ())
     version = get_version(finding.copy, finding.last_timestamp_ms or finding.first_timestamp_ms)
@@ -170,7 +170,7 @@ def complete_advice(finding: Typed, get_version: Proven) -> Advice:
 
 
 def _locate_evidence(
-    facts: Facts, findings: list[Typed]
+    facts: Facts, findings: list[Finding]
 ) -> dict[tuple[object, ...], set[Position]]:
     """Returns the positions of each cited copy, topic, partition and offset, in all replicas that hold it."""
     offsets = defaultdict(set)
@@ -191,7 +191,9 @@ def _locate_evidence(
     return positions
 
 
-def _finish(finding: Typed, list_positions: Callable[[int, Place], Collection[Position]]) -> Typed:
+def _finish(
+    finding: Finding, list_positions: Callable[[int, Place], Collection[Position]]
+) -> Finding:
     """Adds id and evidence, and makes all texts safe to print."""
     evidence = (
         Evidence(*position, place.offset, place.what)
@@ -214,23 +216,23 @@ def _finish(finding: Typed, list_positions: Callable[[int, Place], Collection[Po
     )
 
 
-def _merge(row: Finding, other: Finding) -> Finding:
+def _merge(finding: Finding, other: Finding) -> Finding:
     """Merges two findings of the same fault: keeps the more severe one, or else the first, with all evidence."""
-    first, second = sorted((row, other), key=_rank)
-    more = [item for item in second["evidence"] if item not in first["evidence"]]
-    return {**first, "evidence": first["evidence"] + more}
+    first, second = sorted((finding, other), key=_rank)
+    more = tuple(item for item in second.evidence if item not in first.evidence)
+    return replace(first, evidence=first.evidence + more)
 
 
 def _rank(finding: Finding) -> tuple[Any, ...]:
     return (
-        gold.SEVERITIES.index(finding["severity"]),
-        gold.CERTAINTIES.index(finding["certainty"]),
-        finding["code"],
-        finding["class"],
-        finding["topic"] or "",
-        -1 if finding["partition"] is None else finding["partition"],
-        -1 if finding["first_offset"] is None else finding["first_offset"],
-        finding["finding_id"],
+        gold.SEVERITIES.index(finding.severity),
+        gold.CERTAINTIES.index(finding.certainty),
+        finding.code,
+        finding.label,
+        finding.topic or "",
+        -1 if finding.partition is None else finding.partition,
+        -1 if finding.first_offset is None else finding.first_offset,
+        finding.finding_id,
     )
 
 
@@ -251,48 +253,49 @@ def assign_statuses(
         previous: Findings of the previous completed run that were new, open or not seen.
         find_resolved: Given those that this run does not report, gives the ids of the resolved ones.
     """
-    before = {row["finding_id"] for row in previous}
-    now = {row["finding_id"] for row in findings}
+    previous_ids = {finding.finding_id for finding in previous}
+    current_ids = {finding.finding_id for finding in findings}
     result = [
-        {**row, "status": "open" if row["finding_id"] in before else "new"} for row in findings
+        replace(finding, status="open" if finding.finding_id in previous_ids else "new")
+        for finding in findings
     ]
-    absent = [row for row in previous if row["finding_id"] not in now]
-    if absent:
-        resolved = find_resolved(absent)
+    if absent := [finding for finding in previous if finding.finding_id not in current_ids]:
+        resolved_ids = find_resolved(absent)
         result += [
-            {**row, "status": "resolved" if row["finding_id"] in resolved else "not_seen"}
-            for row in absent
+            replace(
+                finding, status="resolved" if finding.finding_id in resolved_ids else "not_seen"
+            )
+            for finding in absent
         ]
     return sort_by_severity(result)
 
 
 def to_stored_rows(findings: list[Finding], run_id: str) -> list[tuple[Any, ...]]:
     """Returns the rows of `gold.finding`, with their values in the order of its columns."""
-    names = [name for name in gold.FINDING.names if name != "run_id"]
-    return [(run_id, *(finding[name] for name in names)) for finding in findings]
+    return [tuple(finding.to_row(run_id).values()) for finding in findings]
 
 
 def is_ongoing(finding: Finding) -> bool:
     """Whether it is a state that can end, such as an open transaction, and no run has seen its end."""
-    detector = get_detector(finding["code"])
-    if detector.ending is None or finding["status"] == "resolved":
+    detector = get_detector(finding.code)
+    if detector.ending is None or finding.status == "resolved":
         return False
-    return detector.ending.label in (None, finding["class"])
+    return detector.ending.label in (None, finding.label)
 
 
-def is_selected(finding: Finding, selection: Selection) -> bool:
+def is_selected(subject: Finding | Coordinates, selection: Selection) -> bool:
     """Whether its own names and times fit the selection."""
     globs = (
-        (selection.topics, finding["topic"]),
-        (selection.transactional_id, finding["transactional_id"]),
-        (selection.group, finding["group_id"]),
+        (selection.topics, subject.topic),
+        (selection.transactional_id, subject.transactional_id),
+        (selection.group, subject.group_id),
     )
     if any(patterns is not None and not fits(value, patterns) for patterns, value in globs):
         return False
-    if selection.producer_id is not None and finding["producer_id"] != selection.producer_id:
+    if selection.producer_id is not None and subject.producer_id != selection.producer_id:
         return False
-    last = finding["last_timestamp_ms"] or finding["first_timestamp_ms"]
+    last = subject.last_timestamp_ms or subject.first_timestamp_ms
     if selection.since_ms is not None and last is not None and last < selection.since_ms:
         return False
-    first = finding["first_timestamp_ms"] or finding["last_timestamp_ms"]
+    first = subject.first_timestamp_ms or subject.last_timestamp_ms
     return not (selection.until_ms is not None and first is not None and first > selection.until_ms)

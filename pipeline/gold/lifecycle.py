@@ -14,11 +14,9 @@ from typing import NamedTuple
 
 from pipeline.detect import BY_CODE
 from pipeline.detect.common.detector import Ending
-from pipeline.model.finding import (
-    Finding,
-)
+from pipeline.model.finding import Finding
 from pipeline.model.query import Query
-from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.silver.facts import Facts, group_rows
 
 
 class _Resolved(NamedTuple):
@@ -33,11 +31,11 @@ _get_columns = attrgetter(*(column.split()[0] for column in _FINDINGS.split(",")
 
 
 def find_resolved(
-    facts: Facts, attempts: Mapping[str, str | None], previous: list[Row]
+    facts: Facts, attempts: Mapping[str, str | None], previous: list[Finding]
 ) -> set[str]:
     """Finds the ids of the earlier findings whose end this run shows, by the `Ending` of their detector."""
     resolved: set[str] = set()
-    for code, findings in group_rows(map(Finding.from_row, previous), attrgetter("code")).items():
+    for code, findings in group_rows(previous, attrgetter("code")).items():
         ending = BY_CODE[code].ending if attempts.get(code, "unknown detector") is None else None
         if ending is not None:
             waiting = (

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -9,6 +10,11 @@ from typing import NamedTuple
 
 ANY_CLUSTER = "--bootstrap-server <host:port>"
 """Commands hold this where the cluster's address is not known."""
+_SHELL_WORD = r"""(?:[\w@%+=:,./-]|'[^']*'|"'")+"""
+_COMMAND = re.compile(
+    rf"kafka-[a-z-]+\.sh (?:{ANY_CLUSTER}|--bootstrap-server {_SHELL_WORD}(?: --command-config {_SHELL_WORD})?)"
+    r"(?: [A-Za-z0-9._:/=@-]+)+(?=$|[;.)]|:? [A-Za-z(])"
+)
 
 
 class Step(NamedTuple):
@@ -46,6 +52,27 @@ class Advice:
         return Advice(
             *(Step(change(words), command and change(command)) for words, command in self.steps)
         )
+
+    def fill_address(self, tool_options: str) -> Advice:
+        """Puts the options that reach a cluster into the commands. Words and names stay as they are."""
+
+        def fill(command: str) -> str:
+            tool, _, arguments = command.partition(" ")
+            if not arguments.startswith(ANY_CLUSTER):
+                return command
+            return f"{tool} {tool_options}{arguments.removeprefix(ANY_CLUSTER)}"
+
+        return Advice(*(Step(words, command and fill(command)) for words, command in self.steps))
+
+
+def recover_steps(text: str) -> Advice:
+    """Finds the commands in the advice of an earlier version, which stored only the text."""
+    steps, end = [], 0
+    for match in _COMMAND.finditer(text):
+        command = match[0].rstrip(".:")
+        steps.append(Step(text[end : match.start()], command))
+        end = match.start() + len(command)
+    return Advice(*steps, text[end:])
 
 
 def make_command(tool: str, *arguments: str) -> Step:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any, NamedTuple, NotRequired, TypedDict
 
-from pipeline.model.advice import Advice, Step
+from pipeline.model.advice import Advice, Step, recover_steps
 from schemas import gold
 
 CRITICAL, MAJOR, MINOR, INFO = gold.SEVERITIES
 PROVEN, PROVEN_IF_COMPLETE, CONSISTENT_WITH, SUSPICION = gold.CERTAINTIES
 
 _NO_ADVICE = Advice()
+_PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]*")
 _PLAIN_COLUMNS = tuple(
     name
     for name in gold.FINDING.names
@@ -49,6 +52,27 @@ class Evidence(NamedTuple):
     position: int | None
     offset: int | None
     what: str
+
+
+class Coordinates(NamedTuple):
+    """The names, offset and times of a finding, or of a record or transaction. Selections and timelines take these."""
+
+    topic: str | None = None
+    partition: int | None = None
+    producer_id: int | None = None
+    producer_epoch: int | None = None
+    transactional_id: str | None = None
+    group_id: str | None = None
+    first_offset: int | None = None
+    first_timestamp_ms: int | None = None
+    last_timestamp_ms: int | None = None
+
+    @property
+    def partition_name(self) -> str:
+        return f"{self.topic}-{self.partition}"
+
+
+_get_coordinates = attrgetter(*Coordinates._fields)
 
 
 class Statement(TypedDict):
@@ -100,6 +124,23 @@ class Finding:
     copy: int = 0
     places: Sequence[Place] = ()
 
+    @property
+    def coordinates(self) -> Coordinates:
+        return Coordinates._make(_get_coordinates(self))
+
+    @property
+    def partition_name(self) -> str:
+        return f"{self.topic}-{self.partition}"
+
+    @property
+    def has_plain_names(self) -> bool:
+        """Whether neither a shell nor a reader could misread its topic, transactional id or group."""
+        return _are_plain(self.topic, self.transactional_id, self.group_id)
+
+    def get_column(self, name: str) -> Any:
+        """Returns the value that settings refer to by the name of its column."""
+        return self.label if name == "class" else getattr(self, name)
+
     def to_row(self, run_id: str | None = None) -> dict[str, Any]:
         """Returns the columns of `gold.finding`, in their order."""
         row = {name: getattr(self, name) for name in _PLAIN_COLUMNS} | {
@@ -113,11 +154,24 @@ class Finding:
 
     @classmethod
     def from_row(cls, row: Mapping[str, Any]) -> Finding:
-        """Reads a row of `gold.finding` or a line of `findings.jsonl`."""
-        steps = [Step(**step) for step in row.get("advice_steps") or ()]
+        """Reads a row of `gold.finding` or a line of `findings.jsonl`. The gate checks the values."""
         return cls(
             label=row["class"],
-            advice=Advice(*steps) or Advice(row["advice"] or ""),
+            advice=_read_advice(row),
             evidence=tuple(Evidence(**item) for item in row["evidence"] or ()),
             **{name: row[name] for name in _PLAIN_COLUMNS},
         )
+
+
+def _read_advice(row: Mapping[str, Any]) -> Advice:
+    """Rows of earlier versions have no steps. In their text, a name that is not plain could pass for a command."""
+    if (steps := row.get("advice_steps")) is not None:
+        return Advice(*(Step(**step) for step in steps))
+    text = row["advice"] or ""
+    if _are_plain(row["topic"], row["transactional_id"], row["group_id"]):
+        return recover_steps(text)
+    return Advice(text)
+
+
+def _are_plain(*names: str | None) -> bool:
+    return all(_PLAIN_NAME.fullmatch(name or "") for name in names)

@@ -73,7 +73,7 @@ class Blocked:
         answer = {
             "verdict": self.verdict,
             "exit_code": self.verdict.exit_code,
-            "findings": self._list_findings(),
+            "findings": [finding.to_row() for finding in self._list_findings()],
             "could_not_judge": self._list_doubts(),
             "open_transactions": [
                 asdict(txn)
@@ -110,7 +110,9 @@ class Blocked:
         }
         for label, texts in lists.items():
             print_labelled(target, [(label, text) for text in shorten(texts, MAX_SHOWN, _REST)])
-        faults = [row for row in sort_findings(self._list_findings()) if row["severity"] != "info"]
+        faults = [
+            finding for finding in sort_findings(self._list_findings()) if finding.severity != INFO
+        ]
         for finding, consequences in group_by_cause(faults)[:MAX_SHOWN]:
             print_list_entry(target, finding, consequences)
         print_labelled(target, [("Note", note) for note in self.visit.notes])
@@ -183,21 +185,19 @@ class Blocked:
             for record_offset, commit in commits.items()
         ]
 
-    def _list_findings(self) -> list[findings.Finding]:
+    def _list_findings(self) -> list[Finding]:
         oldest = {(txn.topic, txn.partition): txn for txn in reversed(self._outlooks)}
-        rows = []
+        completed = []
         for txn, outlook in self._outlooks.items():
             for code, finding in self._describe(txn, txn is oldest[txn.topic, txn.partition]):
                 finding = findings.complete_finding(code, finding, txn.broker)
-                advice = finding.advice.convert(
-                    lambda text: text.replace(ANY_CLUSTER, self.tool_options)
-                )
+                advice = finding.advice.fill_address(self.tool_options)
                 if finding.severity == INFO:
                     advice = Advice(_advise_waiting(outlook))
-                rows.append(
-                    replace(finding, advice=advice, refuted_by=_REFUTED_BY, status="new").to_row()
+                completed.append(
+                    replace(finding, advice=advice, refuted_by=_REFUTED_BY, status="new")
                 )
-        return findings.sort_by_severity(rows)
+        return findings.sort_by_severity(completed)
 
     def _describe(self, txn: OpenTransaction, is_oldest: bool) -> Iterator[tuple[str, Finding]]:
         outlook = self._outlooks[txn]

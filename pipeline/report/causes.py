@@ -7,12 +7,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from operator import itemgetter
 from typing import Any
 
 from pipeline.detect import get_detector
-from pipeline.gold.findings import Finding
-from pipeline.model.finding import Finding as Typed
+from pipeline.model.finding import Finding
 from schemas.gold import CURRENT, SEVERITIES
 
 
@@ -21,12 +19,12 @@ def find_effects(findings: Iterable[Finding]) -> dict[str, str]:
     first_by_key: dict[tuple[Any, ...], Finding] = {}
     root_by_effect: dict[str, str] = {}
     for finding, cause in _pair_with_causes(findings):
-        if key := get_detector(finding["code"]).get_cause_key(Typed.from_row(finding)):
-            cause = cause or first_by_key.get((finding["code"], key))
-            first_by_key.setdefault((finding["code"], key), finding)
+        if key := get_detector(finding.code).get_cause_key(finding):
+            cause = cause or first_by_key.get((finding.code, key))
+            first_by_key.setdefault((finding.code, key), finding)
         if cause is not None:
-            cause_id: str = cause["finding_id"]
-            root_by_effect[finding["finding_id"]] = root_by_effect.get(cause_id, cause_id)
+            cause_id = cause.finding_id
+            root_by_effect[finding.finding_id] = root_by_effect.get(cause_id, cause_id)
     return root_by_effect
 
 
@@ -36,7 +34,7 @@ def find_consequences(findings: Iterable[Finding]) -> dict[str, str]:
     Whoever accepts the cause also accepts its consequence. The same fault in another partition is not a consequence.
     """
     return {
-        finding["finding_id"]: cause["finding_id"]
+        finding.finding_id: cause.finding_id
         for finding, cause in _pair_with_causes(findings)
         if cause is not None
     }
@@ -45,26 +43,24 @@ def find_consequences(findings: Iterable[Finding]) -> dict[str, str]:
 def _pair_with_causes(findings: Iterable[Finding]) -> Iterator[tuple[Finding, Finding | None]]:
     """Yields the current findings, causes first, each with the finding of another detector that causes it."""
     by_place: dict[tuple[Any, ...], list[Finding]] = defaultdict(list)
-    by_producer: dict[tuple[str, int], list[Finding]] = defaultdict(list)
-    for finding in sorted((row for row in findings if row["status"] in CURRENT), key=_rank):
-        detector, cause = get_detector(finding["code"]), None
-        place = itemgetter("topic", "partition", "producer_id", "first_offset")(finding)
-        if None not in place and finding["class"] not in detector.offset_elsewhere:
-            cause = next((row for row in by_place[place] if row["code"] != finding["code"]), None)
+    by_producer: dict[tuple[str, int | None], list[Finding]] = defaultdict(list)
+    for finding in sorted(
+        (finding for finding in findings if finding.status in CURRENT), key=_rank
+    ):
+        detector, cause = get_detector(finding.code), None
+        place = finding.topic, finding.partition, finding.producer_id, finding.first_offset
+        if None not in place and finding.label not in detector.offset_elsewhere:
+            cause = next((other for other in by_place[place] if other.code != finding.code), None)
             by_place[place].append(finding)
         if cause is None and (rule := detector.caused_by):
-            candidates = by_producer[rule.code, finding["producer_id"]]
+            candidates = by_producer[rule.code, finding.producer_id]
             cause = next(
-                (
-                    row
-                    for row in candidates
-                    if rule.explains(Typed.from_row(row), Typed.from_row(finding))
-                ),
+                (other for other in candidates if rule.explains(other, finding)),
                 None,
             )
-        by_producer[finding["code"], finding["producer_id"]].append(finding)
+        by_producer[finding.code, finding.producer_id].append(finding)
         yield finding, cause
 
 
 def _rank(finding: Finding) -> tuple[int, int]:
-    return get_detector(finding["code"]).cause_rank, SEVERITIES.index(finding["severity"])
+    return get_detector(finding.code).cause_rank, SEVERITIES.index(finding.severity)

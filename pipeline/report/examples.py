@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from pipeline.detect import get_detector
-from pipeline.gold.findings import Finding
+from pipeline.model.finding import Evidence, Finding
 from pipeline.replay.application import application_name
 from pipeline.report.causes import find_effects
-from pipeline.report.words import Row, name_partition
+from pipeline.report.words import Row
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import CURRENT, SEVERITIES
 
@@ -27,7 +27,7 @@ def pick_examples(findings: Iterable[Finding], limit: int) -> Examples:
     counts: Counter[tuple[str, str]] = Counter()
     shown = []
     for finding in sort_findings(findings):
-        key = (finding["code"], finding["class"])
+        key = (finding.code, finding.label)
         counts[key] += 1
         if counts[key] <= limit:
             shown.append(finding)
@@ -40,8 +40,8 @@ def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
     effects = find_effects(unordered)
 
     def rank(finding: Finding) -> tuple[bool, int, bool]:
-        is_earlier = finding["status"] not in CURRENT
-        return is_earlier, SEVERITIES.index(finding["severity"]), finding["finding_id"] in effects
+        is_earlier = finding.status not in CURRENT
+        return is_earlier, SEVERITIES.index(finding.severity), finding.finding_id in effects
 
     return sorted(unordered, key=rank)
 
@@ -52,20 +52,20 @@ def group_by_cause(findings: list[Finding]) -> list[tuple[Finding, list[Finding]
     A consequence that is more severe than its cause is an entry of its own, so that it is not overlooked.
     """
     cause_ids = find_effects(findings)
-    rank = {finding["finding_id"]: SEVERITIES.index(finding["severity"]) for finding in findings}
+    rank = {finding.finding_id: SEVERITIES.index(finding.severity) for finding in findings}
     causes, consequences = [], defaultdict(list)
     for finding in findings:
-        cause_id = cause_ids.get(finding["finding_id"])
-        if cause_id is None or rank[cause_id] > rank[finding["finding_id"]]:
+        cause_id = cause_ids.get(finding.finding_id)
+        if cause_id is None or rank[cause_id] > rank[finding.finding_id]:
             causes.append(finding)
         else:
             consequences[cause_id].append(finding)
-    return [(cause, consequences.pop(cause["finding_id"], [])) for cause in causes]
+    return [(cause, consequences.pop(cause.finding_id, [])) for cause in causes]
 
 
 def format_reference(finding: Finding) -> str:
     """Returns the code, class and place of a finding."""
-    return f"{finding['code']}/{finding['class']} {format_location(finding)}".rstrip()
+    return f"{finding.code}/{finding.label} {format_location(finding)}".rstrip()
 
 
 def get_offset_topic(finding: Finding) -> str | None:
@@ -73,46 +73,49 @@ def get_offset_topic(finding: Finding) -> str | None:
 
     For an offset commit they are those of its record, and for a missing marker that of the coordinator's decision.
     """
-    if finding["group_id"] is not None:
+    if finding.group_id is not None:
         return OFFSETS_TOPIC
-    is_decision = finding["class"] in get_detector(finding["code"]).offset_elsewhere
-    return TXN_TOPIC if is_decision else finding["topic"]
+    is_decision = finding.label in get_detector(finding.code).offset_elsewhere
+    return TXN_TOPIC if is_decision else finding.topic
 
 
 def covers(finding: Finding, topic: str, partition: int, offset: int) -> bool:
     """Whether a finding is about this offset of a partition."""
-    first, last = finding["first_offset"], finding["last_offset"]
-    if (finding["topic"], finding["partition"]) != (topic, partition) or first is None:
+    first, last = finding.first_offset, finding.last_offset
+    if (finding.topic, finding.partition) != (topic, partition) or first is None:
         return False
     return get_offset_topic(finding) == topic and first <= offset <= (last or first)
 
 
 def format_location(finding: Finding) -> str:
     """Returns as much of `topic-partition offset N` as applies. An offset of another topic is marked as such."""
-    parts = [] if finding["topic"] is None else [name_partition(finding)]
-    if finding["first_offset"] is not None:
-        topic, offset = get_offset_topic(finding), f"offset {finding['first_offset']}"
-        parts.append(offset if topic == finding["topic"] else f"({topic} {offset})")
+    parts = [] if finding.topic is None else [finding.partition_name]
+    if finding.first_offset is not None:
+        topic, offset = get_offset_topic(finding), f"offset {finding.first_offset}"
+        parts.append(offset if topic == finding.topic else f"({topic} {offset})")
     return " ".join(parts)
 
 
 def name_application(finding: Finding, pattern: str | None) -> str:
     """Returns the application that the transactional id shows, if any. `pattern` is `health.application_pattern`."""
-    return application_name(finding["transactional_id"] or "", pattern, marks_guess=True)
+    return application_name(finding.transactional_id or "", pattern, marks_guess=True)
 
 
 def list_fields(finding: Finding, pattern: str | None) -> Row:
     """Returns the ids, offsets and application of a finding, as far as it has them."""
     names = ["finding_id", "status", "producer_id", "producer_epoch", "transactional_id"]
-    fields = {name: finding[name] for name in [*names, "group_id", "first_offset", "last_offset"]}
+    fields = {
+        name: finding.get_column(name)
+        for name in [*names, "group_id", "first_offset", "last_offset"]
+    }
     fields["application"] = name_application(finding, pattern) or None
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def format_evidence(evidence: Row) -> str:
+def format_evidence(evidence: Evidence) -> str:
     """Returns one line with the offset, what is there, and its broker, file and byte."""
-    broker = "" if evidence["broker"] is None else f"broker {evidence['broker']}, "
-    file = evidence["file"] or "the coordinator's state"
-    position = "" if evidence["position"] is None else f" at byte {evidence['position']}"
-    offset = "" if evidence["offset"] is None else f"offset {evidence['offset']}: "
-    return f"{offset}{evidence['what']} ({broker}{file}{position})"
+    broker = "" if evidence.broker is None else f"broker {evidence.broker}, "
+    file = evidence.file or "the coordinator's state"
+    position = "" if evidence.position is None else f" at byte {evidence.position}"
+    offset = "" if evidence.offset is None else f"offset {evidence.offset}: "
+    return f"{offset}{evidence.what} ({broker}{file}{position})"

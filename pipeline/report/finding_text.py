@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 from rich.console import Console
 
-from pipeline.gold.findings import Finding
+from pipeline.model.advice import Advice
+from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
 from pipeline.report.advice import EARLIER_ADVICE, format_show_command, split_advice
 from pipeline.report.examples import format_evidence, format_location, format_reference, list_fields
@@ -19,15 +20,18 @@ MAX_LISTED = 40
 
 
 def print_list_entry(
-    target: Console, finding: Finding, consequences: Sequence[Finding] = (), advice_above: str = ""
+    target: Console,
+    finding: Finding,
+    consequences: Sequence[Finding] = (),
+    advice_above: Advice | None = None,
 ) -> None:
     """Prints what a finding is, what to do, and what else has the same cause. `advice_above` is not repeated."""
-    state = f"{finding['certainty']}, {finding['status']}"
-    head = f"{finding['code']}/{finding['class']}  {format_location(finding)}  {state}"
-    print_labelled(target, [(finding["severity"].upper(), head), ("", finding["title"])])
-    if finding["advice"] and finding["advice"] == advice_above:
+    state = f"{finding.certainty}, {finding.status}"
+    head = f"{finding.code}/{finding.label}  {format_location(finding)}  {state}"
+    print_labelled(target, [(finding.severity.upper(), head), ("", finding.title)])
+    if finding.advice and finding.advice == advice_above:
         print_labelled(target, [("", "-> as above")])
-    elif finding["advice"]:
+    elif finding.advice:
         _print_advice(target, finding)
     if consequences:
         names = join_some(list(map(format_reference, consequences)), "; ")
@@ -38,7 +42,7 @@ def _print_advice(target: Console, finding: Finding) -> None:
     """Prints each command on a line of its own, so that it can be copied whole."""
     pieces, indent = split_advice(finding), " " * 13
     opening = "Run:" if pieces[0].is_command else pieces.pop(0).text
-    if heading := EARLIER_ADVICE.get(finding["status"]):
+    if heading := EARLIER_ADVICE.get(finding.status):
         opening = f"{heading}: {opening}"
     print_labelled(target, [("", f"-> {opening}")])
     for is_command, text in pieces:
@@ -56,15 +60,15 @@ def print_details(
     if cause is not None:
         print_line(target, f"Begin with the cause, {format_reference(cause)}:", prefix="  ")
         print_whole(target, f"         {format_show_command(cause, output, get_launcher())}")
-    fields = {"explanation": finding["explanation"], "refuted by": finding["refuted_by"]}
+    fields = {"explanation": finding.explanation, "refuted by": finding.refuted_by}
     fields |= list_fields(finding, pattern)
     for name in ("first_timestamp_ms", "last_timestamp_ms"):
-        if finding[name] is not None:
-            fields[name] = f"{finding[name]} ({format_utc(finding[name])})"
+        if (time_ms := finding.get_column(name)) is not None:
+            fields[name] = f"{time_ms} ({format_utc(time_ms)})"
     for name, value in fields.items():
         print_line(target, f"{name}: {value}", prefix="  ")
     print_whole(target, "  evidence:")
-    for evidence in finding["evidence"]:
+    for evidence in finding.evidence:
         print_line(target, format_evidence(evidence), prefix="    ")
 
 
@@ -83,9 +87,9 @@ def print_names(target: Console, heading: str, findings: Sequence[Finding]) -> N
     """Prints the id, severity and class of the first findings, each with its place on a second line."""
     print_line(target, heading)
     for finding in findings[:MAX_LISTED]:
-        status = "" if finding["status"] in CURRENT else f" ({spell_out(finding['status'])})"
-        prefix = f"  {finding['finding_id'][:12]}  {finding['severity']:8}  "
-        print_line(target, f"{finding['code']}/{finding['class']}", prefix=prefix)
+        status = "" if finding.status in CURRENT else f" ({spell_out(finding.status)})"
+        prefix = f"  {finding.finding_id[:12]}  {finding.severity:8}  "
+        print_line(target, f"{finding.code}/{finding.label}", prefix=prefix)
         print_line(target, f"{format_location(finding)}{status}".strip(), prefix=" " * len(prefix))
     for line in mention_rest(len(findings) - MAX_LISTED):
         print_line(target, line, prefix="  ")

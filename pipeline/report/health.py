@@ -8,7 +8,7 @@ from typing import NamedTuple
 from pipeline.detect import get_detector
 from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
 from pipeline.gold.figures import Figures, Ids, Records, Transactions, Version, Writes
-from pipeline.gold.findings import Finding
+from pipeline.model.finding import Finding
 from pipeline.model.text import format_count, format_span
 from pipeline.report.figures.facts import NO_FIGURES, Replica, ReportTables
 from pipeline.report.topic_health import State, TopicHealth
@@ -97,10 +97,10 @@ def _check_timeouts(transactions: Transactions, limit_ms: int) -> tuple[State, s
 def _check_fences(ids: Ids, findings: list[Finding]) -> tuple[State, str]:
     if not ids.ids:
         return _NO_TRANSACTION
-    for row in findings:
-        meaning = get_detector(row["code"]).second_instance.get(row["class"])
-        if meaning and row["status"] in CURRENT:
-            return "look", f"{row['title']}: {meaning}."
+    for finding in findings:
+        meaning = get_detector(finding.code).second_instance.get(finding.label)
+        if meaning and finding.status in CURRENT:
+            return "look", f"{finding.title}: {meaning}."
     total, fences, name = ids.fences, ids.most_fences, ids.most_fenced
     if not total:
         return "good", "No transaction was fenced."

@@ -12,7 +12,9 @@ from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
 from junitparser.junitparser import FinalResult
 
 from pipeline.detect import hanging_transaction
-from pipeline.gold.findings import Finding
+from pipeline.model.detector_state import Extent
+from pipeline.model.finding import Finding
+from pipeline.model.summary import Check, Summary, read_detector_states
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import run_text
 from pipeline.report.examples import (
@@ -22,7 +24,7 @@ from pipeline.report.examples import (
     name_application,
     pick_examples,
 )
-from pipeline.report.words import Row, shorten, spell_out
+from pipeline.report.words import shorten, spell_out
 from schemas.gold import STATUSES
 
 _NAME = "kafka-transaction-audit"
@@ -33,12 +35,14 @@ MAX_TEXT = 200_000
 
 
 def render_junit(
-    summary: Row, failing: Sequence[Finding], limit: int, findings: Sequence[Finding] = ()
+    summary: Summary, failing: Sequence[Finding], limit: int, findings: Sequence[Finding] = ()
 ) -> str:
     """Returns the file's text, with at most `limit` failing findings of each code and class."""
     detectors, expectations = TestSuite("detectors"), TestSuite("expectations")
-    for code in dict.fromkeys([*summary["detectors"], *sorted(row["code"] for row in failing)]):
-        of_detector = [finding for finding in failing if finding["code"] == code]
+    for code in dict.fromkeys(
+        [*summary["detectors"], *sorted(finding.code for finding in failing)]
+    ):
+        of_detector = [finding for finding in failing if finding.code == code]
         case = _add_case(detectors, code, _judge_detector(summary, code, of_detector, limit))
         if summary["previous_run"] and (changes := _list_changes(code, findings)):
             case.system_out = _join_lines(shorten(changes, MAX_CHANGES))
@@ -63,7 +67,7 @@ def _add_case(suite: TestSuite, name: str, result: FinalResult | None) -> TestCa
     return case
 
 
-def _list_properties(summary: Row) -> Iterator[tuple[str, object]]:
+def _list_properties(summary: Summary) -> Iterator[tuple[str, object]]:
     for name in ("run_id", "version", "verdict", "cluster_id", "configuration"):
         yield name, summary[name]
     yield "selection", run_text.describe_selection(summary) or "everything"
@@ -77,18 +81,18 @@ def _list_properties(summary: Row) -> Iterator[tuple[str, object]]:
 
 def _list_changes(code: str, findings: Sequence[Finding]) -> list[str]:
     return [
-        f"{spell_out(status)}: {code}/{finding['class']} {finding['title']} [{finding['finding_id'][:12]}]"
+        f"{spell_out(status)}: {code}/{finding.label} {finding.title} [{finding.finding_id[:12]}]"
         for status in ("new", "resolved", "not_seen")
         for finding in findings
-        if finding["code"] == code and finding["status"] == status
+        if finding.code == code and finding.status == status
     ]
 
 
 def _judge_detector(
-    summary: Row, code: str, failing: list[Finding], limit: int
+    summary: Summary, code: str, failing: list[Finding], limit: int
 ) -> FinalResult | None:
     if failing:
-        message = ": ".join(filter(None, (format_location(failing[0]), failing[0]["title"])))
+        message = ": ".join(filter(None, (format_location(failing[0]), failing[0].title)))
         if failing[1:]:
             message += f" (and {format_count(len(failing) - 1, 'more finding')})"
         failure = Failure(_join_lines([message]), code)
@@ -96,30 +100,30 @@ def _judge_detector(
         return failure
     if code == hanging_transaction.CODE and (hangs := run_text.list_possible_hangs(summary)):
         return Error(_join_lines(map(": ".join, hangs)), "not judged")
-    state = _join_lines([summary["detectors"][code]])
-    if state == "judged":
+    state = read_detector_states(summary)[code]
+    if state.extent is Extent.WHOLE:
         return None
-    is_required = code in (summary["gate"].get("require") or ())
-    is_unmet = is_required and not state.startswith("judged")
-    return Error(state, "not judged") if is_unmet else Skipped(state)
+    is_unmet = code in (summary["gate"].get("require") or ()) and not state.is_judged
+    text = _join_lines([state.text])
+    return Error(text, "not judged") if is_unmet else Skipped(text)
 
 
-def _format_findings(summary: Row, failing: list[Finding], limit: int) -> Iterator[str]:
+def _format_findings(summary: Summary, failing: list[Finding], limit: int) -> Iterator[str]:
     examples = pick_examples(failing, limit)
     for finding in examples.shown:
-        yield f"{finding['severity'].upper()} {format_reference(finding)} [{finding['finding_id']}]"
-        yield f"  {finding['title']} ({finding['certainty']}, {finding['status']})"
+        yield f"{finding.severity.upper()} {format_reference(finding)} [{finding.finding_id}]"
+        yield f"  {finding.title} ({finding.certainty}, {finding.status})"
         if application := name_application(finding, summary.get("application_pattern")):
             yield f"  application: {application}"
-        yield f"  {finding['explanation']}"
-        if finding["advice"]:
-            yield f"  -> {finding['advice']}"
-        yield from (f"  {format_evidence(evidence)}" for evidence in finding["evidence"])
+        yield f"  {finding.explanation}"
+        if finding.advice:
+            yield f"  -> {finding.advice}"
+        yield from (f"  {format_evidence(evidence)}" for evidence in finding.evidence)
     for (code, name), count in examples.left_out.items():
         yield f"... and {count} more {code}/{name} in findings.jsonl"
 
 
-def _judge_expectation(check: Row) -> FinalResult | None:
+def _judge_expectation(check: Check) -> FinalResult | None:
     name, promise = sanitise(check["name"]), sanitise(check["promise"])
     if check["outcome"] == "passed":
         return None

@@ -8,7 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
-from pipeline.gold.findings import Finding
+from pipeline.model.finding import Finding
+from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 from pipeline.report import run_text
 from pipeline.report.advice import format_show_command, hide_output, split_advice
@@ -18,7 +19,7 @@ from pipeline.report.examples import (
     name_application,
     pick_examples,
 )
-from pipeline.report.words import Line, Row, join_some, mention_rest, shorten, spell_out
+from pipeline.report.words import Line, join_some, mention_rest, shorten, spell_out
 from schemas.gold import CURRENT
 
 MAX_BYTES = 900_000
@@ -28,7 +29,7 @@ MAX_ITEMS = 20
 _EARLIER = {"resolved": "Resolved", "not_seen": "Not seen: this run could not check them"}
 
 
-def render_markdown(summary: Row, findings: list[Finding], limit: int, output: str) -> str:
+def render_markdown(summary: Summary, findings: list[Finding], limit: int, output: str) -> str:
     """Returns the file's text, with at most `limit` findings of each code and class."""
     lines, size_bytes = [], 0
     for line in _render_lines(summary, findings, limit, output):
@@ -55,7 +56,9 @@ def _format_command(command: str) -> str:
     return f"  ```\n  {sanitise(command)}\n  ```"
 
 
-def _render_lines(summary: Row, findings: list[Finding], limit: int, output: str) -> Iterator[str]:
+def _render_lines(
+    summary: Summary, findings: list[Finding], limit: int, output: str
+) -> Iterator[str]:
     yield f"## Kafka transaction audit: {summary['verdict'].upper()}\n"
     yield f"{run_text.describe_verdict(summary)}.\n"
     if not summary["gate"]["failing"]:
@@ -78,8 +81,8 @@ def _render_lines(summary: Row, findings: list[Finding], limit: int, output: str
             yield from (f"  - {_quote(line)}" for line in check["evidence"])
         yield ""
     for status, title in _EARLIER.items():
-        earlier = [finding for finding in findings if finding["status"] == status]
-        items = map("{severity} {code}/{class}: {title}".format_map, earlier)
+        earlier = [finding for finding in findings if finding.status == status]
+        items = map("{0.severity} {0.code}/{0.label}: {0.title}".format, earlier)
         yield from _render_list(title, items, "findings.jsonl")
     yield from _render_list("Not attempted", run_text.list_not_attempted(summary))
     yield from _render_list("Suppressions to look at", run_text.list_idle_suppressions(summary))
@@ -103,22 +106,22 @@ def _render_list(title: str, texts: Iterable[str], source: str = "summary.json")
 
 
 def _render_findings(
-    summary: Row, findings: list[Finding], limit: int, output: str
+    summary: Summary, findings: list[Finding], limit: int, output: str
 ) -> Iterator[str]:
-    current = [finding for finding in findings if finding["status"] in CURRENT]
+    current = [finding for finding in findings if finding.status in CURRENT]
     if not current:
         return
     shown = pick_examples(current, limit).shown[:MAX_FINDINGS]
     yield "### Findings\n"
     for finding, consequences in group_by_cause(shown):
-        state = f"{spell_out(finding['certainty'])}, {finding['status']}"
-        yield f"- **{finding['severity'].upper()}** {_quote(format_reference(finding))} ({state})"
-        yield f"  {_quote(finding['title'])}"
+        state = f"{spell_out(finding.certainty)}, {finding.status}"
+        yield f"- **{finding.severity.upper()}** {_quote(format_reference(finding))} ({state})"
+        yield f"  {_quote(finding.title)}"
         if application := name_application(finding, summary.get("application_pattern")):
             yield f"  Application: {_quote(application)}"
         if consequences:
             yield f"\n  Of the same cause: {join_some([_quote(format_reference(row)) for row in consequences])}"
-        if finding["advice"]:
+        if finding.advice:
             yield "\n  What to do:"
             for is_command, text in split_advice(finding):
                 yield _format_command(text) if is_command else f"  {_quote(text)}"

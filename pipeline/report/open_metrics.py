@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
 from pipeline.report.answers.copy_tables import CopyTables, open_copies
@@ -24,7 +25,7 @@ class _Gauge(NamedTuple):
     label: str = ""
 
 
-def format_metrics(output: str, summary: dict[str, Any]) -> str:
+def format_metrics(output: str, summary: Summary) -> str:
     """Returns the text of the file, from the run's summary and its tables in an output root."""
     cluster = sanitise(str(summary["cluster_id"])).replace("\\", "\\\\").replace('"', '\\"')
     lines = []
@@ -39,7 +40,7 @@ def format_metrics(output: str, summary: dict[str, Any]) -> str:
     return "\n".join([*lines, "# EOF\n"])
 
 
-def _list_gauges(output: str, summary: dict[str, Any]) -> Iterator[_Gauge]:
+def _list_gauges(output: str, summary: Summary) -> Iterator[_Gauge]:
     verdicts = {verdict.value: int(verdict == summary["verdict"]) for verdict in Verdict}
     yield _Gauge("verdict", "1 for the verdict of the run, 0 for the others.", verdicts, "verdict")
     now_ms, end_ms = summary["timing"].get("now_ms"), summary["coverage"]["last_broker_ms"]

@@ -9,8 +9,9 @@ from typing import Any
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup
 
-from pipeline.gold.findings import Finding
+from pipeline.model.finding import Finding
 from pipeline.model.installation import LAUNCHER
+from pipeline.model.summary import Policy, Summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import advice, examples, health, run_text, words
 from pipeline.report.causes import find_effects
@@ -18,7 +19,6 @@ from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
 from pipeline.report.timeline.build import build_timelines
 from pipeline.report.timeline.plot import plot
-from pipeline.report.words import Row
 from pipeline.settings.config import Config
 from schemas.gold import CURRENT
 
@@ -29,7 +29,7 @@ MAX_FULL = 500
 
 
 def render_page_files(
-    output: str, summary: Row, findings: list[Finding], config: Config
+    output: str, summary: Summary, findings: list[Finding], config: Config
 ) -> dict[str, str]:
     """Returns the text of `report.html` by its name, with the style sheet and script if they are separate files."""
     assets = {
@@ -39,7 +39,7 @@ def render_page_files(
     is_inline = config.report.html_assets == "inline"
     tables = ReportTables(output, summary["run_id"])
     shown, left_out = examples.pick_examples(findings, config.max_examples)
-    current = [finding for finding in shown if finding["status"] in CURRENT]
+    current = [finding for finding in shown if finding.status in CURRENT]
     timelines = build_timelines(output, summary["run_id"], current[:MAX_TIMELINES])
     page = load_template("page.html.j2").render(
         summary=summary,
@@ -47,8 +47,8 @@ def render_page_files(
         assets={name: Markup(text) for name, text in assets.items() if is_inline},
         shown=shown,
         left_out=left_out,
-        ranks={finding["finding_id"]: rank for rank, finding in enumerate(shown)},
-        timelines={row["finding_id"]: timeline for row, timeline in zip(current, timelines)},
+        ranks={finding.finding_id: rank for rank, finding in enumerate(shown)},
+        timelines={finding.finding_id: timeline for finding, timeline in zip(current, timelines)},
         first_causes=_pick_first_causes(current, summary["gate"]),
         pictures=draw_pictures(
             tables, config.report, summary["coverage"]["last_broker_ms"], config.clock_skew_ms
@@ -77,10 +77,12 @@ def load_template(name: str) -> Template:
     return environment.get_template(name)
 
 
-def _pick_first_causes(current: list[Finding], gate: Row) -> list[Finding]:
+def _pick_first_causes(current: list[Finding], gate: Policy) -> list[Finding]:
     """Returns the worst causes that have advice, but not more than fail the run."""
     effects = find_effects(current)
-    causes = [row for row in current if row["advice"] and row["finding_id"] not in effects]
+    causes = [
+        finding for finding in current if finding.advice and finding.finding_id not in effects
+    ]
     return causes[: min(words.MAX_NAMED, gate["failing"] - gate.get("effects", 0))]
 
 

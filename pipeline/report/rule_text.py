@@ -8,9 +8,10 @@ import shlex
 from rich.console import Console
 
 from pipeline.model.installation import get_launcher
+from pipeline.model.summary import Check, PartialSummary
 from pipeline.report import run_text
 from pipeline.report.screen import print_labelled, print_line, print_whole
-from pipeline.report.words import MAX_NAMED, Row
+from pipeline.report.words import MAX_NAMED
 
 _PLACE = re.compile(r"[\w.-]+-\d+@\d+")
 
@@ -20,7 +21,7 @@ def format_question(question: str, output: str) -> str:
     return f"{get_launcher()} show {shlex.quote(question)} --output {shlex.quote(output)}"
 
 
-def print_named_rule(target: Console, summary: Row, name: str, output: str) -> bool:
+def print_named_rule(target: Console, summary: PartialSummary, name: str, output: str) -> bool:
     """Prints a rule with all its examples. Returns whether the run has a rule of that name."""
     for check in run_text.select_rules(summary, "failed", "unknown", "passed"):
         if check["name"] == name:
@@ -31,7 +32,7 @@ def print_named_rule(target: Console, summary: Row, name: str, output: str) -> b
     return False
 
 
-def print_unmet_rules(target: Console, summary: Row, question: str, output: str) -> None:
+def print_unmet_rules(target: Console, summary: PartialSummary, question: str, output: str) -> None:
     """Prints the rules that did not pass and name a topic, partition, record or producer; without a question, all."""
     if len(question.split()) > 1:
         return
@@ -47,7 +48,7 @@ def print_unmet_rules(target: Console, summary: Row, question: str, output: str)
             print_whole(target, "")
 
 
-def _print_rule(target: Console, check: Row, examples: list[str]) -> None:
+def _print_rule(target: Console, check: Check, examples: list[str]) -> None:
     answer = [*check["evidence"], check["promise"]][0]
     print_labelled(target, [(check["outcome"].upper(), answer), ("Rule", check["name"])])
     for example in examples:

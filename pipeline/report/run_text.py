@@ -7,13 +7,15 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
+from typing import Literal
 
 from pipeline.detect.common.open_transactions import MAY_HANG
+from pipeline.model.detector_state import Extent
+from pipeline.model.summary import Check, PartialSummary, Summary, read_detector_states
 from pipeline.model.text import format_count, plural
 from pipeline.report.words import (
     MAX_NAMED,
     Line,
-    Row,
     format_period,
     format_utc,
     join_numbers,
@@ -26,22 +28,13 @@ from schemas.gold import SEVERITIES
 
 REPORTED_ELSEWHERE = ("gate.findings", "gate.coverage")
 """The evidence of these expectations is the list of findings, and the list of what could not be judged."""
-_NOT_READ = (
-    (
-        "missing_partitions",
-        "missing_partitions_named",
-        "partitions that only __cluster_metadata names",
-    ),
-    ("remote_partitions", "remote_history", "older history in remote storage (tiered storage)"),
-    ("short_logs", "short_logs_named", "what was written or deleted while the copy was taken"),
-)
 
 
-def has_no_log(summary: Row) -> bool:
+def has_no_log(summary: Summary) -> bool:
     return summary["verdict"] == "unknown" and not summary["coverage"]["replicas"]
 
 
-def describe_verdict(summary: Row) -> str:
+def describe_verdict(summary: Summary) -> str:
     """Returns the reason for the verdict in one sentence, which holds no name from the logs."""
     if has_no_log(summary):
         has_files = summary["coverage"].get("segments")
@@ -54,12 +47,12 @@ def describe_verdict(summary: Row) -> str:
     return "; ".join([text, *_describe_excused(summary)])
 
 
-def _describe_excused(summary: Row) -> Iterator[str]:
+def _describe_excused(summary: Summary) -> Iterator[str]:
     if count := summary["gate"].get("excused"):
         yield f"rules of the gate let {format_count(count, 'finding')} pass"
 
 
-def _describe_failure(summary: Row) -> str:
+def _describe_failure(summary: Summary) -> str:
     failing, effects = summary["gate"]["failing"], summary["gate"].get("effects", 0)
     broken = Counter(check["name"].partition(".")[0] for check in select_rules(summary, "failed"))
     reasons = []
@@ -78,14 +71,14 @@ def _describe_failure(summary: Row) -> str:
     return "What was read and what the tables hold do not agree"
 
 
-def describe_threshold(summary: Row) -> str:
+def describe_threshold(summary: Summary) -> str:
     return f"at or above {summary['gate']['severity']}, {spell_out(summary['gate']['certainty'])}"
 
 
-def describe_selection(summary: Row, key: str = "selection") -> str:
+def describe_selection(summary: Summary, key: Literal["selection", "shown"] = "selection") -> str:
     """Describes what was judged, or with the key `shown` what is shown. The text is empty if that is everything."""
     selection = dict(summary.get(key, {}))
-    if key == "selection" and (read_topics := summary.get("input", {}).get("topics")):
+    if key == "selection" and (read_topics := summary["input"].get("topics")):
         topics = selection.setdefault("topics", read_topics)
         if topics != read_topics:
             selection["topics"] = f"{topics} within the audit's topics {read_topics}"
@@ -101,7 +94,7 @@ def is_about_hang(doubt: str) -> bool:
     return doubt.startswith(f"{MAY_HANG}: ")
 
 
-def list_possible_hangs(summary: Row) -> list[Line]:
+def list_possible_hangs(summary: PartialSummary) -> list[Line]:
     """Names the open transactions that the run could not decide, with the step that does."""
     return [
         Line(MAY_HANG.capitalize(), doubt.removeprefix(f"{MAY_HANG}: "))
@@ -109,7 +102,7 @@ def list_possible_hangs(summary: Row) -> list[Line]:
     ]
 
 
-def list_first_lines(summary: Row) -> Iterator[Line]:
+def list_first_lines(summary: Summary) -> Iterator[Line]:
     """Yields the lines that follow the verdict: what may hang, its limits, timeouts, and waiting consumers."""
     yield from list_possible_hangs(summary)
     yield from (Line("Note", text) for text in _list_limits(summary))
@@ -118,7 +111,7 @@ def list_first_lines(summary: Row) -> Iterator[Line]:
             yield Line(name.title(), text)
 
 
-def _list_limits(summary: Row) -> Iterator[str]:
+def _list_limits(summary: Summary) -> Iterator[str]:
     """Yields the reasons why the verdict may cover less, or more, than a reader expects."""
     if summary.get("has_unfinished_audit"):
         yield f"a later audit did not finish; this verdict is about the earlier run {summary['run_id']}"
@@ -139,17 +132,17 @@ def _name_brokers(ids: list[int]) -> str:
     return f"{plural(len(ids), 'broker')} {join_numbers(ids)}" if ids else "broker unknown"
 
 
-def is_rule(check: Row) -> bool:
+def is_rule(check: Check) -> bool:
     """Whether an entry of the summary's `expectations` is of `gate.records` or `gate.suites`."""
-    return bool(check["name"].startswith(("records.", "suites.")))
+    return check["name"].startswith(("records.", "suites."))
 
 
-def select_rules(summary: Row, *outcomes: str) -> list[Row]:
+def select_rules(summary: PartialSummary, *outcomes: str) -> list[Check]:
     """Returns the rules with these outcomes, in the order of the outcomes."""
     return [check for name in outcomes for check in _select_checks(summary, name) if is_rule(check)]
 
 
-def list_rule_lines(summary: Row) -> list[Line]:
+def list_rule_lines(summary: Summary) -> list[Line]:
     """Returns failed rules with their first place, then undecided ones. A run that passed lists its passed rules."""
     outcomes = ("passed",) if summary["verdict"] == "passed" else ("failed", "unknown")
     answers: dict[tuple[str, ...], str] = {}
@@ -168,12 +161,12 @@ def list_rule_lines(summary: Row) -> list[Line]:
     ]
 
 
-def list_record_answers(summary: Row) -> list[str]:
+def list_record_answers(summary: Summary) -> list[str]:
     """Returns the texts of `list_rule_lines`."""
     return [line.text for line in list_rule_lines(summary)]
 
 
-def list_doubts(summary: Row) -> list[str]:
+def list_doubts(summary: Summary) -> list[str]:
     """Returns all that could not be judged: expectations, and then parts of the input."""
     checks = [check for check in list_unmet_expectations(summary) if check["outcome"] == "unknown"]
     return [
@@ -182,17 +175,17 @@ def list_doubts(summary: Row) -> list[str]:
     ]
 
 
-def _select_checks(summary: Row, *outcomes: str) -> list[Row]:
+def _select_checks(summary: PartialSummary, *outcomes: str) -> list[Check]:
     return [check for check in summary.get("expectations", ()) if check["outcome"] in outcomes]
 
 
-def list_unmet_expectations(summary: Row) -> list[Row]:
+def list_unmet_expectations(summary: Summary) -> list[Check]:
     """Returns the expectations that failed or could not be judged, unless another part of a report says so."""
     checks = _select_checks(summary, "failed", "unknown")
     return [check for check in checks if check["name"] not in REPORTED_ELSEWHERE]
 
 
-def describe_counts(summary: Row) -> Iterator[Line]:
+def describe_counts(summary: Summary) -> Iterator[Line]:
     """Counts the findings by severity, and what changed since the previous run."""
     counts = summary["counts"]["by_severity"] | summary["counts"]["by_status"]
     parts = [f"{counts[name]:,} {name}" for name in (*SEVERITIES, "suppressed") if counts.get(name)]
@@ -203,16 +196,16 @@ def describe_counts(summary: Row) -> Iterator[Line]:
         yield Line("Changed", f"since run {summary['previous_run']}: {', '.join(parts)}")
 
 
-def list_not_attempted(summary: Row) -> list[str]:
+def list_not_attempted(summary: Summary) -> list[str]:
     """Names the detectors that judged nothing or not everything, together where they share a reason."""
     by_reason = defaultdict(list)
-    for code, state in summary["detectors"].items():
-        if state != "judged":
-            by_reason[state.removeprefix("not attempted: ")].append(code)
+    for code, state in read_detector_states(summary).items():
+        if state.extent is not Extent.WHOLE:
+            by_reason[state.text.removeprefix("not attempted: ")].append(code)
     return [f"{', '.join(codes)} ({reason})" for reason, codes in sorted(by_reason.items())]
 
 
-def list_idle_suppressions(summary: Row) -> Iterator[str]:
+def list_idle_suppressions(summary: Summary) -> Iterator[str]:
     """Describes each suppression that has expired or matched nothing."""
     for entry in summary.get("suppressions", ()):
         if entry["state"] != "used":
@@ -220,13 +213,13 @@ def list_idle_suppressions(summary: Row) -> Iterator[str]:
             yield f"{text}; {entry['hint']}" if entry.get("hint") else text
 
 
-def describe_coverage(summary: Row) -> Iterator[Line]:
+def describe_coverage(summary: Summary) -> Iterator[Line]:
     """Says what was read, and what belongs to the logs but is normally not in a copy."""
     coverage = summary["coverage"]
-    partitions, replicas, segments, size = (
-        format_count(coverage[f"{unit}s"], unit)
-        for unit in ("partition", "replica", "segment", "byte")
-    )
+    partitions = format_count(coverage["partitions"], "partition")
+    replicas = format_count(coverage["replicas"], "replica")
+    segments = format_count(coverage["segments"], "segment")
+    size = format_count(coverage["bytes"], "byte")
     batches = format_count(coverage["batches"], "batch", "batches")
     text = f"{_name_brokers(coverage['brokers'])}: {partitions} ({replicas}), {segments}, {size}, {batches}"
     if (copies := coverage.get("copies", 1)) > 1:
@@ -234,15 +227,21 @@ def describe_coverage(summary: Row) -> Iterator[Line]:
     yield Line("Read", text)
     if coverage["last_broker_ms"] is not None:
         yield Line("Times", format_period(coverage["first_broker_ms"], coverage["last_broker_ms"]))
-    for count_key, names_key, kind in _NOT_READ:
-        if count := coverage.get(count_key):
-            yield Line("Not read", f"{kind}: {join_some(coverage[names_key], total=count)}")
+    if count := coverage.get("missing_partitions"):
+        names = join_some(coverage["missing_partitions_named"], total=count)
+        yield Line("Not read", f"partitions that only __cluster_metadata names: {names}")
+    if count := coverage.get("remote_partitions"):
+        names = join_some(coverage["remote_history"], total=count)
+        yield Line("Not read", f"older history in remote storage (tiered storage): {names}")
+    if count := coverage.get("short_logs"):
+        names = join_some(coverage["short_logs_named"], total=count)
+        yield Line("Not read", f"what was written or deleted while the copy was taken: {names}")
     yield from (Line("Fetched", text) for text in coverage.get("fetched", ()))
     if "redaction" in summary:
         yield Line("Names", summary["redaction"]["text"])
 
 
-def describe_timing(summary: Row) -> str:
+def describe_timing(summary: Summary) -> str:
     """Says how long a run took, and what it did not have to read."""
     timing = summary["timing"]
     text = f"{timing['elapsed_s']} s"

@@ -11,14 +11,17 @@ from typing import Protocol
 from rich.console import Console
 
 from pipeline.detect import lso_pinned
+from pipeline.model.advice import ANY_CLUSTER
+from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
+from pipeline.model.summary import Summary
 from pipeline.report import run_text
-from pipeline.report.advice import ANY_CLUSTER, format_show_command
+from pipeline.report.advice import format_show_command
 from pipeline.report.examples import format_reference, group_by_cause, sort_findings
 from pipeline.report.finding_text import print_list_entry
 from pipeline.report.rule_text import format_question
 from pipeline.report.screen import COLOURS, make_console, print_labelled, print_line, print_whole
-from pipeline.report.words import COMMAND, Line, Row, join_some, mention_rest, shorten
+from pipeline.report.words import COMMAND, Line, join_some, mention_rest, shorten
 from pipeline.storage import store
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 from schemas.gold import CURRENT
@@ -31,9 +34,9 @@ class Result(Protocol):
     """What the screen needs of `pipeline.run.publish.AuditResult`, which is in a higher layer."""
 
     @property
-    def summary(self) -> Row: ...
+    def summary(self) -> Summary: ...
     @property
-    def examples(self) -> list[Row]: ...
+    def findings(self) -> list[Finding]: ...
     @property
     def output_dir(self) -> str: ...
 
@@ -60,12 +63,12 @@ def render(result: Result, target: Console) -> None:
     print_line(target, f"{verdict}: {headline[0].lower()}{headline[1:]}", style)
     print_labelled(target, run_text.list_rule_lines(summary))
     print_labelled(target, run_text.list_first_lines(summary))
-    current = [row for row in sort_findings(result.examples) if row["status"] in CURRENT]
-    faults = [row for row in current if row["severity"] != "info"]
-    causes, advice_above = group_by_cause(faults), ""
+    current = [finding for finding in sort_findings(result.findings) if finding.status in CURRENT]
+    faults = [finding for finding in current if finding.severity != "info"]
+    causes, advice_above = group_by_cause(faults), None
     for finding, consequences in causes[:MAX_SHOWN]:
         print_list_entry(target, finding, consequences, advice_above)
-        advice_above = finding["advice"]
+        advice_above = finding.advice
     for line in mention_rest(len(causes) - MAX_SHOWN):
         print_line(target, line, "dim")
     print_labelled(target, _list_last_lines(result))
@@ -77,10 +80,10 @@ def render(result: Result, target: Console) -> None:
         run_text.select_rules(summary, summary["verdict"]) if summary["verdict"] != "passed" else []
     )
     commands = [format_question(rule["name"], output) for rule in rules[:1]]
-    if notable := faults or [row for row in current if row["code"] == lso_pinned.CODE]:
+    if notable := faults or [finding for finding in current if finding.code == lso_pinned.CODE]:
         commands += [
             format_show_command(notable[0], output, launcher),
-            f"{launcher} explain {notable[0]['code']}",
+            f"{launcher} explain {notable[0].code}",
         ]
     if run_text.list_possible_hangs(summary) and not summary["coverage"].get("fetched"):
         commands.append(f"{launcher} blocked {ANY_CLUSTER}")
@@ -89,7 +92,7 @@ def render(result: Result, target: Console) -> None:
     print_labelled(target, _list_steps_for_text(summary))
 
 
-def _list_steps_for_text(summary: Row) -> Iterator[Line]:
+def _list_steps_for_text(summary: Summary) -> Iterator[Line]:
     """Yields the next command where the input was a shortened dump or the table of a tool."""
     reasons = " ".join(summary["could_not_judge"])
     if DUMP_COMMAND in reasons:
@@ -109,7 +112,7 @@ def _list_unchecked(reasons: list[str]) -> list[Line]:
 def _list_last_lines(result: Result) -> Iterator[Line]:
     summary = result.summary
     yield from run_text.describe_counts(summary)
-    if resolved := [row for row in result.examples if row["status"] == "resolved"]:
+    if resolved := [finding for finding in result.findings if finding.status == "resolved"]:
         yield Line("Resolved", join_some(list(map(format_reference, resolved)), "; "))
     doubts = summary["could_not_judge"]
     yield from _list_unchecked([text for text in doubts if not run_text.is_about_hang(text)])

@@ -5,7 +5,6 @@ They are not findings, but a run that did not mention them would look clean.
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
@@ -15,6 +14,8 @@ from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.detect import get_detector
 from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.gold.coverage_report import limit_doubts
+from pipeline.model.finding import Finding
+from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, plural
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.report.examples import format_reference
@@ -64,7 +65,7 @@ def _describe_lost_brokers(run: Run, earlier: Sequence[dict[str, Any]]) -> Itera
         return
     topics = run.config.selection.topics or "*"
     for before in reversed(earlier):
-        summary = json.loads(before["summary"])
+        summary = parse_summary(before["summary"])
         if summary["input"].get("only_some_topics"):
             continue
         earlier_brokers = set(summary["coverage"]["brokers"])
@@ -85,28 +86,28 @@ def _describe_lost_brokers(run: Run, earlier: Sequence[dict[str, Any]]) -> Itera
                 )
 
 
-def find_lost_proofs(run: Run, findings: Iterable[dict[str, Any]]) -> dict[str, str]:
+def find_lost_proofs(run: Run, findings: Iterable[Finding]) -> dict[str, str]:
     """Explains, by finding id, which earlier findings cannot be checked because their brokers are not in the copy.
 
     If the other brokers no longer have the offset, retention deleted it everywhere. If they lack the whole partition,
     `list_questions` reports that. A difference between two replicas can only be checked with both.
     """
     brokers = {log_dir.broker_id for log_dir in run.plan.log_dirs if log_dir.broker_id is not None}
-    start_offsets: dict[tuple[str, int], int] = {}
+    start_offsets: dict[tuple[str | None, int | None], int] = {}
     for replica in run.facts:
         key, start = (replica.topic, replica.partition), replica.history_start_offset
         start_offsets[key] = min(start, start_offsets.get(key, start))
     reasons = {}
     for finding in findings if brokers else ():
-        start_offset = start_offsets.get((finding["topic"], finding["partition"]))
-        evidence_brokers = {evidence["broker"] for evidence in finding["evidence"]} - {None}
+        start_offset = start_offsets.get((finding.topic, finding.partition))
+        evidence_brokers = {item.broker for item in finding.evidence if item.broker is not None}
         missing_brokers = sorted(evidence_brokers - brokers)
         is_proof_lost = bool(missing_brokers) and (
-            get_detector(finding["code"]).compares_brokers or not evidence_brokers & brokers
+            get_detector(finding.code).compares_brokers or not evidence_brokers & brokers
         )
-        is_retained = start_offset is not None and start_offset <= (finding["first_offset"] or 0)
-        if finding["status"] == "not_seen" and is_proof_lost and is_retained:
-            reasons[finding["finding_id"]] = (
+        is_retained = start_offset is not None and start_offset <= (finding.first_offset or 0)
+        if finding.status == "not_seen" and is_proof_lost and is_retained:
+            reasons[finding.finding_id] = (
                 f"{format_reference(finding)} was found in an earlier run, "
                 f"and broker {', '.join(map(str, missing_brokers))}, whose log "
                 "proves it, is not in the copy"

@@ -5,9 +5,9 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
@@ -15,8 +15,10 @@ from pipeline.gate.records.suite import find_dropped_rules
 from pipeline.gate.result import combine_outcomes
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.coverage_report import count_findings
-from pipeline.gold.findings import Finding
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
+from pipeline.model.detector_state import DetectorState, Extent
+from pipeline.model.finding import Finding
+from pipeline.model.summary import Policy, RunFacts, Summary, SuppressionUsage, read_detector_states
 from pipeline.model.verdict import Verdict
 from pipeline.report import open_metrics
 from pipeline.report.answers.overview import build_overview
@@ -34,38 +36,44 @@ from schemas import gold, silver
 
 @dataclass(frozen=True)
 class AuditResult:
-    """The result of a run. `summary` is the content of `summary.json`, and `examples` are the selected findings."""
+    """The result of a run. `summary` is the content of `summary.json`, and `findings` are the selected ones."""
 
     run_id: str
     verdict: Verdict
     exit_code: int
-    summary: dict[str, Any]
-    examples: list[Finding]
+    summary: Summary
+    findings: list[Finding]
     output_dir: str
+
+    @property
+    def examples(self) -> list[dict[str, Any]]:
+        """The selected findings as the lines of `findings.jsonl`."""
+        return [finding.to_row(self.run_id) for finding in self.findings]
 
 
 def explain_unmet_requirements(
-    require: Iterable[str] | None, detectors: Mapping[str, str]
+    require: Iterable[str] | None, states: Mapping[str, DetectorState]
 ) -> list[str]:
     """Returns the reason for each required detector that could not judge or does not exist."""
-    states = {code: detectors.get(code, "there is no such detector") for code in require or ()}
+    absent = DetectorState(Extent.NOT_ATTEMPTED, "there is no such detector")
+    required = {code: states.get(code, absent) for code in require or ()}
     return [
-        f"{code} is required: {state}"
-        for code, state in states.items()
-        if not state.startswith("judged")
+        f"{code} is required: {state.text}"
+        for code, state in required.items()
+        if not state.is_judged
     ]
 
 
 def explain_unproved(findings: list[Finding], lost: Mapping[str, str], config: Config) -> list[str]:
     """Returns the `lost_proofs` of those earlier findings that would fail the run and are not suppressed."""
     unseen = [
-        finding | {"status": "open"} for finding in findings if finding["status"] == "not_seen"
+        replace(finding, status="open") for finding in findings if finding.status == "not_seen"
     ]
     judged, _ = suppress(unseen, config.suppressions, config.now_ms, find_consequences(unseen))
     return [
-        lost[finding["finding_id"]]
+        lost[finding.finding_id]
         for finding in judged
-        if finding["finding_id"] in lost and is_failing(finding, config.gate)
+        if finding.finding_id in lost and is_failing(finding, config.gate)
     ]
 
 
@@ -73,17 +81,21 @@ def select_findings(findings: list[Finding], selection: Selection) -> list[Findi
     """Applies a selection. `--since` keeps the faults that have not ended, and their consequences."""
     ongoing_ids = set()
     if selection.since_ms is not None:
-        unresolved = [row | {"status": "open"} for row in findings if row["status"] != "resolved"]
-        ongoing_ids = {row["finding_id"] for row in findings if finding_rows.is_ongoing(row)}
+        unresolved = [
+            replace(finding, status="open") for finding in findings if finding.status != "resolved"
+        ]
+        ongoing_ids = {
+            finding.finding_id for finding in findings if finding_rows.is_ongoing(finding)
+        }
         for consequence_id, cause_id in find_consequences(unresolved).items():
             if cause_id in ongoing_ids:
                 ongoing_ids.add(consequence_id)
     without_since = selection.model_copy(update={"since_ms": None})
     return [
-        row
-        for row in findings
+        finding
+        for finding in findings
         if finding_rows.is_selected(
-            row, without_since if row["finding_id"] in ongoing_ids else selection
+            finding, without_since if finding.finding_id in ongoing_ids else selection
         )
     ]
 
@@ -91,18 +103,18 @@ def select_findings(findings: list[Finding], selection: Selection) -> list[Findi
 def digest_findings(findings: Iterable[Finding]) -> str:
     """Hashes which findings a run has and how grave they are. Suppressions do not change the result."""
     lines = sorted(
-        "{finding_id} {code} {class} {severity} {certainty} ".format_map(finding)
-        + (finding["status"] if finding["status"] in ("resolved", "not_seen") else "")
+        f"{finding.finding_id} {finding.code} {finding.label} {finding.severity} {finding.certainty} "
+        + (finding.status if finding.status in ("resolved", "not_seen") else "")
         for finding in findings
     )
     return hashlib.sha256("\n".join(lines).encode()).hexdigest()
 
 
 def conclude(
-    facts: dict[str, Any],
+    facts: RunFacts,
     config: Config,
     findings: list[Finding],
-    suppressions: list[dict[str, Any]],
+    suppressions: list[SuppressionUsage],
 ) -> AuditResult:
     """Judges a run whose tables are written.
 
@@ -112,7 +124,7 @@ def conclude(
     doubts = [
         *facts["could_not_judge"],
         *explain_unproved(shown, facts.get("lost_proofs", {}), config),
-        *explain_unmet_requirements(config.gate.require, facts["detectors"]),
+        *explain_unmet_requirements(config.gate.require, read_detector_states(facts)),
     ]
     judged = Judged(
         output=config.output,
@@ -132,7 +144,7 @@ def conclude(
     checks = checkpoint.judge(judged, config.gate)
     checks += own_suites.judge_suites(config.gate.suites, facts.get("suites", ()))
     verdict = combine_outcomes(check.outcome for check in checks)
-    summary = {
+    summary: Summary = {
         **facts,
         "selection": config.selection.model_dump(exclude_none=True),
         "verdict": verdict.value,
@@ -153,12 +165,16 @@ def conclude(
     return AuditResult(facts["run_id"], verdict, verdict.exit_code, summary, shown, directory)
 
 
-def _summarise_policy(run: Judged, gate: Gate) -> dict[str, Any]:
-    failing = [row for row in run.shown if is_failing(row, gate)]
+def _summarise_policy(run: Judged, gate: Gate) -> Policy:
+    failing = [finding for finding in run.shown if is_failing(finding, gate)]
     without_rules = gate.model_copy(update={"rules": ()})
-    excused = sum(is_failing(row, without_rules) and not is_failing(row, gate) for row in run.shown)
+    excused = sum(
+        is_failing(finding, without_rules) and not is_failing(finding, gate)
+        for finding in run.shown
+    )
     idle_rules = find_idle_rules(gate, read_topics(run.output, run.run_id))
-    return gate.model_dump(mode="json") | {
+    return {
+        **cast(Policy, gate.model_dump(mode="json")),
         "failing": len(failing),
         "effects": len(find_effects(failing)),
         "excused": excused,
@@ -166,12 +182,17 @@ def _summarise_policy(run: Judged, gate: Gate) -> dict[str, Any]:
     }
 
 
+def read_findings(output: str, run_id: str) -> list[Finding]:
+    """Returns a run's rows of `gold.finding`."""
+    return list(map(Finding.from_row, stored.read_rows(gold.FINDING, output, run_id).to_pylist()))
+
+
 def read_topics(output: str, run_id: str) -> set[str]:
     """Returns the topics that a run replayed."""
     return set(stored.read_rows(silver.REPLICA, output, run_id, ["topic"])["topic"].to_pylist())
 
 
-def add_overview(summary: dict[str, Any], findings: list[Finding], config: Config) -> None:
+def add_overview(summary: Summary, findings: list[Finding], config: Config) -> None:
     """Adds the lines about timeouts and waiting consumers, as far as the selection shows them."""
     is_selected = partial(finding_rows.is_selected, selection=config.selection)
     summary["overview"] = build_overview(config.output, summary, findings, is_selected)
@@ -179,10 +200,9 @@ def add_overview(summary: dict[str, Any], findings: list[Finding], config: Confi
 
 def write_files(result: AuditResult, config: Config) -> None:
     """Writes all files of the run except `summary.json`."""
-    visible = [{**finding, "run_id": result.run_id} for finding in result.examples]
     files = {
-        "findings.jsonl": format_finding_lines(visible),
-        **_render_files(result, config, result.examples),
+        "findings.jsonl": format_finding_lines(result.findings, result.run_id),
+        **_render_files(result, config, result.findings),
     }
     store.write_files(result.output_dir, files)
 
@@ -199,10 +219,10 @@ def _render_files(
     texts = {
         "junit.xml": render_junit(result.summary, failing, config.max_examples, judged),
         "summary.md": render_markdown(
-            result.summary, result.examples, config.max_examples, config.output
+            result.summary, result.findings, config.max_examples, config.output
         ),
         open_metrics.FILE_NAME: open_metrics.format_metrics(config.output, result.summary),
-        **render_page_files(config.output, result.summary, result.examples, config),
+        **render_page_files(config.output, result.summary, result.findings, config),
     }
     return {name: [text] for name, text in texts.items()}
 

@@ -5,20 +5,21 @@ Only for a run that lacks the figures of its page is Spark started, if it can be
 
 from __future__ import annotations
 
-import json
 import tempfile
 import traceback
 from collections.abc import Sequence
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.figures import read_figures, store_figures
-from pipeline.gold.findings import Finding
 from pipeline.ingest import redaction
 from pipeline.model.errors import OutputChanged, UsageError
+from pipeline.model.finding import Finding
+from pipeline.model.summary import Summary, parse_summary, read_detector_states
 from pipeline.model.text import sanitise, sanitise_command_line
 from pipeline.model.verdict import Verdict
 from pipeline.report.causes import find_consequences
@@ -32,7 +33,6 @@ from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import commits, store, stored, unfinished
 from schemas import gold
 
-_JUDGEMENT_KEYS = ("verdict", "exit_code", "gate", "counts", "expectations", "suppressions")
 _VARYING_KEYS = ("timing", "judged_by", "has_unfinished_audit")
 _UNFINISHED = "the newest audit did not finish: run it again, or name an earlier run with --run-id"
 
@@ -42,7 +42,7 @@ class CompletedRun(NamedTuple):
 
     run_id: str
     sequence: int
-    summary: dict[str, Any]
+    summary: Summary
     findings: list[Finding]
 
 
@@ -56,8 +56,8 @@ def load(output: str, run_id: str | None) -> CompletedRun:
     row = chosen[-1]
     if not stored.exists(gold.FINDING, output):
         raise UsageError(f"{output} has lost its table gold/finding: restore it, or audit again")
-    findings = stored.read_rows(gold.FINDING, output, row["run_id"]).to_pylist()
-    summary = json.loads(row["summary"])
+    findings = publish.read_findings(output, row["run_id"])
+    summary = parse_summary(row["summary"])
     if not summary.get("expectations"):
         raise UsageError(f"run {row['run_id']} was written by an earlier version: audit again")
     summary.pop("has_unfinished_audit", None)
@@ -72,11 +72,11 @@ def load(output: str, run_id: str | None) -> CompletedRun:
 def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     """Renders the page, `junit.xml` and `summary.md` of a run again; nothing is judged."""
     run = load(config.output, config.run_id)
-    config = redaction.redact_policy_for_rejudge(config, run.summary)
+    config = redaction.redact_policy_for_rejudge(config, dict(run.summary))
     _check_selection(config, run)
     directory = store.join(config.output, "runs", run.run_id)
     verdict = Verdict(run.summary["verdict"])
-    summary = run.summary | {"shown": config.selection.model_dump(exclude_none=True)}
+    summary: Summary = {**run.summary, "shown": config.selection.model_dump(exclude_none=True)}
     judged_selection = Selection.model_construct(**summary.get("selection", {}))
     if not summary["shown"]:
         config = config.model_copy(update={"selection": judged_selection})
@@ -100,20 +100,22 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     _check_findings(config.output, run)
     summary = run.summary
     is_private = "redaction" in summary
-    config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, summary), summary)
+    config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, dict(summary)), summary)
     _check_selection(config, run)
     earlier_ids = _read_earlier_ids(config.output, run)
     findings = [
-        {**finding, "status": "open" if finding["finding_id"] in earlier_ids else "new"}
-        if finding["status"] == "suppressed"
+        replace(finding, status="open" if finding.finding_id in earlier_ids else "new")
+        if finding.status == "suppressed"
         else finding
         for finding in run.findings
     ]
     findings, suppressions = suppress(
         findings, config.suppressions, config.now_ms, find_consequences(findings)
     )
-    facts = {key: value for key, value in summary.items() if key not in _JUDGEMENT_KEYS}
-    unmet = publish.explain_unmet_requirements(summary["gate"].get("require"), summary["detectors"])
+    facts = summary.copy()
+    unmet = publish.explain_unmet_requirements(
+        summary["gate"].get("require"), read_detector_states(summary)
+    )
     lost = facts.setdefault("lost_proofs", {})
     facts.setdefault("duplicate_keys", _recall_key_checks(summary))
     policy_doubts = {*unmet, *lost.values(), _UNFINISHED}
@@ -132,12 +134,11 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     }
     _add_missing_figures(config.output, run, spark_options)
     publish.write_files(result, config)
-    if (
-        _drop_varying_keys(result.summary) != _drop_varying_keys(summary)
-        or findings != run.findings
-    ):
+    has_other_statuses = findings != run.findings
+    if has_other_statuses:
         rows = finding_rows.to_stored_rows(findings, run.run_id)
         stored.replace_rows(rows, gold.FINDING, config.output, run.run_id)
+    if has_other_statuses or _drop_varying_keys(result.summary) != _drop_varying_keys(summary):
         publish.write_result(result, config.output, run.sequence)
     else:
         publish.write_summary(result)
@@ -173,7 +174,7 @@ def _compute_figures(
         store_figures(compute_figures(queries.select, output, run.run_id), output, run.run_id)
 
 
-def _recall_key_checks(summary: dict[str, Any]) -> dict[str, int]:
+def _recall_key_checks(summary: Summary) -> dict[str, int]:
     """Earlier versions stored only the outcome for each layer."""
     return {
         check["name"].removesuffix(".keys"): check["offences"]
@@ -205,7 +206,7 @@ def _check_findings(output: str, run: CompletedRun) -> None:
         )
 
 
-def _keep_record_rules(config: Config, summary: dict[str, Any]) -> Config:
+def _keep_record_rules(config: Config, summary: Summary) -> Config:
     """Gives settings without record rules those of the audit, whose names are already redacted."""
     if config.gate.records.rules or "records" not in summary:
         return config
@@ -239,7 +240,7 @@ def _check_selection(config: Config, run: CompletedRun) -> None:
         ) from None
 
 
-def _drop_varying_keys(summary: dict[str, Any]) -> dict[str, Any]:
+def _drop_varying_keys(summary: Summary) -> dict[str, object]:
     return {key: value for key, value in summary.items() if key not in _VARYING_KEYS}
 
 

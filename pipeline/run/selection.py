@@ -12,8 +12,10 @@ from typing import Any
 
 import pyarrow as pa
 
-from pipeline.gold.findings import Finding, is_selected
+from pipeline.gold.findings import is_selected
 from pipeline.model.errors import UsageError
+from pipeline.model.finding import Finding
+from pipeline.model.summary import Coverage
 from pipeline.model.text import sanitise
 from pipeline.report.words import format_utc
 from pipeline.settings.patterns import find_misspelt, find_unmatched, fits, split, suggest
@@ -121,7 +123,7 @@ def check(
     selection: Selection,
     output: str,
     run_id: str,
-    coverage: Mapping[str, Any],
+    coverage: Coverage,
     findings: Collection[Finding] = (),
 ) -> None:
     """Refuses a selection that selects nothing from a replayed run. It need not select a finding.
@@ -133,7 +135,7 @@ def check(
         return
     values = selection.model_dump(exclude_none=True)
     search = _NameSearch({option: str(values[option]) for option in _COLUMNS if option in values})
-    search.add_rows(findings)
+    search.add_rows(finding.coordinates._asdict() for finding in findings)
     for table in _TABLES:
         columns = [
             _COLUMNS[option] for option in search.patterns if _COLUMNS[option] in table.names

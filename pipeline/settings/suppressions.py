@@ -11,6 +11,7 @@ from typing import Annotated, Any
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 
 from pipeline.model.errors import ConfigError
+from pipeline.model.finding import Finding
 from pipeline.settings import yaml_file
 from pipeline.settings.patterns import fits
 from pipeline.settings.validation import Strict, describe_mistake
@@ -22,6 +23,9 @@ _MATCHERS: dict[str, Callable[[Any, Any], bool]] = {
     "transactional_id": fits,
     "group_id": fits,
     "finding_id": str.startswith,
+    "class": operator.eq,
+    "partition": operator.eq,
+    "producer_id": operator.eq,
 }
 _MAX_LENGTH = 1000
 FindingId = Annotated[
@@ -59,10 +63,10 @@ class Scope(_SuppressionModel):
             raise ValueError("an empty scope would suppress every finding of the detector")
         return self
 
-    def fits(self, finding: dict[str, Any]) -> bool:
+    def fits(self, finding: Finding) -> bool:
         """Whether a finding is in this scope."""
         return all(
-            _MATCHERS.get(column, operator.eq)(finding[column], value)
+            _MATCHERS[column](finding.get_column(column), value)
             for column, value in self.model_dump(by_alias=True, exclude_none=True).items()
         )
 
@@ -77,9 +81,9 @@ class Suppression(_SuppressionModel):
     expires_ms: Annotated[int, BeforeValidator(_parse_end_of_day)] = Field(alias="expires")
     line: int = 0
 
-    def fits(self, finding: dict[str, Any]) -> bool:
+    def fits(self, finding: Finding) -> bool:
         """Whether it matches a finding, even if it has expired."""
-        return bool(finding["code"] == self.code) and self.scope.fits(finding)
+        return finding.code == self.code and self.scope.fits(finding)
 
     def is_expired(self, now_ms: int | None) -> bool:
         """Whether its last day has passed. Without a clock it counts as expired."""

@@ -13,6 +13,7 @@ import pytest
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.sasl import Sasl
+from pipeline.model.finding import Finding
 from pipeline.report.advice import extract_commands
 from pipeline.report.words import format_utc
 from schemas import gold
@@ -110,7 +111,7 @@ def test_the_printed_commands_end_a_hang(lab):
     (hang,) = select_hangs(ask_blocked(*options)["findings"]).values()
     assert "cannot show whether these records were committed" in hang["advice"]
     assert " ".join(options) + " --output" in hang["explanation"]
-    check, abort = extract_commands(hang)
+    check, abort = extract_commands(Finding.from_row(hang))
     assert {check, abort} <= {line.strip() for line in run_blocked(*options).out.splitlines()}
     run_tool(lab.cluster.jars, "org.apache.kafka.tools.TransactionsCommand", abort.split()[1:])
     assert ask_blocked(*options)["findings"] == []
@@ -122,7 +123,7 @@ def test_no_abort_is_advised_while_a_later_epoch_lists_the_partition(lab):
     successor = RawProducer(lab.routed, "restarted")
     successor.add(topic, 0)
     (hang,) = select_hangs(ask_blocked(*_plain(lab, topic))["findings"]).values()
-    assert (hang["class"], extract_commands(hang)) == ("epoch_mismatch", [])
+    assert (hang["class"], extract_commands(Finding.from_row(hang))) == ("epoch_mismatch", [])
     lab.commit(successor)
     assert ask_blocked(*_plain(lab, topic))["verdict"] == "passed"
 

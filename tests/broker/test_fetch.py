@@ -89,8 +89,8 @@ def test_one_fetch_decides_every_hang_and_stores_no_payload(lab, tmp_path):
     audit = harness.read(tmp_path)
     assert (_list_hangs(audit.findings), list_doubts(audit)) == (HANGS, [])
     states = describe_detectors(audit, find_unmet_needs(audit))
-    assert states["visibility"].startswith("not attempted")
-    assert "only the brokers' disks" in states["damaged_log"]
+    assert states["visibility"].text.startswith("not attempted")
+    assert "only the brokers' disks" in states["damaged_log"].text
     assert run_fetch(tmp_path, *_log_in(lab))["fetched_bytes"] == 0
 
 

@@ -92,7 +92,7 @@ def test_the_advice_of_two_plain_copies_frees_every_consumer(
 ) -> None:
     first = run_audit(spark, fleet.cluster.folder / "cp" / "1", tmp_path)
     assert first.exit_code != 0
-    (copy,) = open_copies(str(tmp_path), first.summary, list_findings(first))
+    (copy,) = open_copies(str(tmp_path), first.summary, first.findings)
     for topic, partition, _ in list_hangs(fleet):
         assert next(answer_partition(copy, copy.partitions[topic, partition]))[0] == "BLOCKED"
 

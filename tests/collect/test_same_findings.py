@@ -64,15 +64,15 @@ def test_beside_whole_copies(tmp_path):
     assert harness.find(tmp_path) == harness.find(logs)
     assert find_gaps(str(tmp_path)) == []
     states = describe_detectors(harness.read(tmp_path, Config(deep=True)))
-    assert states["content_duplicate"].endswith("copied without payloads")
+    assert states["content_duplicate"].text.endswith("copied without payloads")
 
 
 def test_what_needs_payloads_says_so(tmp_path):
     audit = harness.read(run(recording("02") / "logs", tmp_path), Config(deep=True))
     states = describe_detectors(audit)
-    assert states["content_duplicate"].startswith("not attempted")
-    assert "payloads" in states["content_duplicate"]
-    assert states["damaged_log"].startswith("judged except for the checksums")
+    assert states["content_duplicate"].text.startswith("not attempted")
+    assert "payloads" in states["content_duplicate"].text
+    assert states["damaged_log"].text.startswith("judged except for the checksums")
 
 
 @pytest.mark.parametrize(

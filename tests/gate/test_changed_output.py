@@ -5,7 +5,7 @@ from deltalake import DeltaTable
 
 from pipeline.gold.coverage_report import count_findings
 from pipeline.storage import unfinished
-from tests.stored_output import RUN_ID, finding
+from tests.stored_output import RUN_ID, finding, make_finding
 
 
 @pytest.mark.parametrize("new_values", [None, {"severity": "info"}, {"status": "resolved"}])
@@ -27,7 +27,7 @@ def test_changed_findings_are_not_judged(output, new_values):
 
 
 def test_a_run_of_an_earlier_version_is_compared_with_its_counts(output):
-    output.write(counts=count_findings([finding()]))
+    output.write(counts=count_findings([make_finding()]))
     assert output.run("gate") == 4
 
 

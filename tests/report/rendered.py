@@ -6,6 +6,7 @@ import io
 from collections.abc import Sequence
 from types import SimpleNamespace
 
+from pipeline.model.finding import Finding
 from pipeline.report import screen, terminal
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
@@ -22,11 +23,11 @@ def change_summary(**changes: object) -> Row:
     return run
 
 
-def render_screen(run: Row, findings: Sequence[Row] = (), output: str = "out") -> str:
-    result = SimpleNamespace(summary=run, examples=findings, output_dir=f"{output}/runs/r1")
+def render_screen(run: Row, findings: Sequence[Finding] = (), output: str = "out") -> str:
+    result = SimpleNamespace(summary=run, findings=findings, output_dir=f"{output}/runs/r1")
     terminal.render(result, screen.make_console(stream := io.StringIO()))
     return stream.getvalue()
 
 
-def render_page(run: Row, findings: list[Row], output: str) -> str:
+def render_page(run: Row, findings: list[Finding], output: str) -> str:
     return render_page_files(output, run, findings, Config(max_examples=1000))["report.html"]

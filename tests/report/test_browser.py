@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from pipeline.model.finding import Finding
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
 from pipeline.storage.store import write_files
@@ -60,7 +61,7 @@ def _write_page(
     directory = root / "runs" / RUN_ID
     run = summary(verdict="failed", **changed)
     settings = Config.model_validate({"max_examples": 100_000, "report": {"html_assets": assets}})
-    files = render_page_files(str(root), run, findings, settings)
+    files = render_page_files(str(root), run, list(map(Finding.from_row, findings)), settings)
     write_files(directory, {name: [text] for name, text in files.items()})
     return directory / "report.html"
 

@@ -2,42 +2,44 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from pipeline.model.finding import Finding
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import covers, format_location, sort_findings
-from tests.stored_output import finding
+from tests.stored_output import make_finding
 
 
-def _build(name: str, **columns: Any) -> dict[str, Any]:
+def _build(name: str, **columns: Any) -> Finding:
     code, label = name.split("/")
-    return finding(code=code, **{"class": label}, **columns)
+    return make_finding(code=code, **{"class": label}, **columns)
 
 
-def _build_pair(partition: int) -> list[dict[str, Any]]:
-    return [_build("lso_pinned/pinned", partition=partition), finding(partition=partition)]
+def _build_pair(partition: int) -> list[Finding]:
+    return [_build("lso_pinned/pinned", partition=partition), make_finding(partition=partition)]
 
 
 def test_an_effect_comes_after_all_causes_of_its_severity() -> None:
     findings = [
         *_build_pair(0),
         *_build_pair(1),
-        finding(code="zombie_write", severity="major", partition=2),
+        make_finding(code="zombie_write", severity="major", partition=2),
     ]
-    assert [row["code"] for row in sort_findings(findings)] == [
+    assert [row.code for row in sort_findings(findings)] == [
         "hanging_transaction", "hanging_transaction", "lso_pinned", "lso_pinned", "zombie_write",
     ]  # fmt: skip
     assert find_effects(findings) == {
-        findings[0]["finding_id"]: findings[1]["finding_id"],
-        findings[2]["finding_id"]: findings[3]["finding_id"],
+        findings[0].finding_id: findings[1].finding_id,
+        findings[2].finding_id: findings[3].finding_id,
     }
 
 
 PINNED = _build("lso_pinned/pinned")
-HANGING = finding(first_offset=4, last_offset=9)
-HANGING_COMMIT = HANGING | {"topic": "__consumer_offsets", "partition": 3}
+HANGING = make_finding(first_offset=4, last_offset=9)
+HANGING_COMMIT = replace(HANGING, topic="__consumer_offsets", partition=3)
 FENCED, REGRESSED = "zombie_write/after_fence", "zombie_write/epoch_regressed"
 MISSING, BLOCKED = "marker_audit/missing", "committed_offset/blocked"
 
@@ -45,10 +47,10 @@ MISSING, BLOCKED = "marker_audit/missing", "committed_offset/blocked"
 @pytest.mark.parametrize(
     ("cause", "other", "is_effect"),
     [
-        (finding(first_offset=5), PINNED, False),
-        (finding(producer_id=8), PINNED, False),
-        (finding(partition=1), PINNED, False),
-        (finding(status="resolved"), PINNED, False),
+        (make_finding(first_offset=5), PINNED, False),
+        (make_finding(producer_id=8), PINNED, False),
+        (make_finding(partition=1), PINNED, False),
+        (make_finding(status="resolved"), PINNED, False),
         (HANGING, _build("write_outside_transaction/after_completion", first_offset=4), True),
         (HANGING, _build(FENCED, first_offset=7), True),
         (HANGING, _build(FENCED, first_offset=10), False),
@@ -63,7 +65,7 @@ MISSING, BLOCKED = "marker_audit/missing", "committed_offset/blocked"
     ],
 )
 def test_the_cause_is_a_finding_of_another_detector(cause, other, is_effect):
-    expected = {other["finding_id"]: cause["finding_id"]} if is_effect else {}
+    expected = {other.finding_id: cause.finding_id} if is_effect else {}
     assert find_effects([other, cause]) == expected
 
 
@@ -79,14 +81,14 @@ def test_the_cause_is_a_finding_of_another_detector(cause, other, is_effect):
 )
 def test_one_fault_shows_in_two_partitions(name, difference, is_one_cause):
     first, second = _build(name), _build(name, partition=1, **difference)
-    expected = {second["finding_id"]: first["finding_id"]} if is_one_cause else {}
+    expected = {second.finding_id: first.finding_id} if is_one_cause else {}
     assert find_effects([first, second]) == expected
 
 
 def test_the_effect_of_an_effect_points_at_the_root_cause() -> None:
     stuck = [_build("hanging_transaction/prepare_stuck", partition=number) for number in (0, 1)]
-    findings = [*stuck, PINNED | {"partition": 1}]
-    root_id, *effect_ids = (row["finding_id"] for row in findings)
+    findings = [*stuck, replace(PINNED, partition=1)]
+    root_id, *effect_ids = (row.finding_id for row in findings)
     assert find_effects(findings) == dict.fromkeys(effect_ids, root_id)
 
 
@@ -100,5 +102,5 @@ def test_the_effect_of_an_effect_points_at_the_root_cause() -> None:
     ],
 )
 def test_an_offset_of_another_topic_is_marked(changes: dict[str, Any], location: str) -> None:
-    assert format_location(finding(**changes)) == location
-    assert covers(finding(**changes), "orders", 0, 0) == (not changes)
+    assert format_location(make_finding(**changes)) == location
+    assert covers(make_finding(**changes), "orders", 0, 0) == (not changes)

@@ -133,7 +133,7 @@ def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypa
     text = build_overview(output, summary(), [], lambda row: True)["timeouts"]
     assert text.startswith("1,000 transactions of payments")
     assert text.endswith("2,000 records aborted (within orders-0 offsets 10 to 1009).")
-    text = build_overview(output, summary(), [], lambda row: row["first_offset"] == 12)["timeouts"]
+    text = build_overview(output, summary(), [], lambda txn: txn.first_offset == 12)["timeouts"]
     assert text.startswith("1 transaction of payments")
 
 

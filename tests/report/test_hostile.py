@@ -8,6 +8,7 @@ from __future__ import annotations
 import io
 import json
 import re
+from dataclasses import replace
 from html.parser import HTMLParser
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,6 +18,7 @@ from xml.etree import ElementTree
 import pytest
 from markdown_it import MarkdownIt
 
+from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
 from pipeline.report import screen, terminal
 from pipeline.report.advice import extract_commands, split_advice
@@ -29,7 +31,7 @@ from schemas import gold
 from tests import stored_output
 from tests.report.hostile import corpus
 from tests.report.rendered import KAFKA_TOOL, render_page
-from tests.stored_output import Row, finding, summary
+from tests.stored_output import Row, make_finding, summary
 
 TEXTS = ("topic", "transactional_id", "group_id", "title", "explanation", "advice", "refuted_by")
 CORPUS = corpus()
@@ -38,7 +40,7 @@ _CONTROL = re.compile(
 )
 
 
-def _build_findings(texts: list[str]) -> list[Row]:
+def _build_findings(texts: list[str]) -> list[Finding]:
     """Returns a finding for each text, with that text in ten of its fields."""
     findings = []
     for number, text in enumerate(texts):
@@ -47,7 +49,7 @@ def _build_findings(texts: list[str]) -> list[Row]:
         # No table can hold half a surrogate pair.
         ids = text.encode("utf-8", "backslashreplace").decode()
         fields |= {"topic": ids, "transactional_id": ids, "group_id": ids}
-        findings.append(finding(finding_id=f"{number:064x}", evidence=[place], **fields))
+        findings.append(make_finding(finding_id=f"{number:064x}", evidence=[place], **fields))
     return findings
 
 
@@ -124,7 +126,7 @@ def test_tables_of_hostile_ids_make_harmless_plots(tmp_path: Path) -> None:
     for row in stored_rows:
         row["detail"] = re.sub("payments|orders", lambda _: json.dumps(evil)[1:-1], row["detail"])
     stored_output.write_table(output, gold.FIGURE, stored_rows, stored_output.RUN_ID)
-    text = render_page(summary(), [finding(topic=evil, transactional_id=evil)], output)
+    text = render_page(summary(), [make_finding(topic=evil, transactional_id=evil)], output)
     assert "<script>alert" not in text
     assert not _CONTROL.search(text)
     assert "Timeline" in text
@@ -166,14 +168,14 @@ def test_the_terminal_gets_no_escape(is_terminal: bool, monkeypatch: pytest.Monk
     stream = io.StringIO()
     stream.isatty = lambda: is_terminal  # type: ignore[method-assign]  # a stream that says it is one
     run, findings = _build_summary(CORPUS[:-1]), _build_findings(CORPUS[:-1])
-    result: Any = SimpleNamespace(summary=run, examples=findings, output_dir="out/runs/r1")
+    result: Any = SimpleNamespace(summary=run, findings=findings, output_dir="out/runs/r1")
     terminal.render(result, screen.make_console(stream))
     assert not _CONTROL.search(stream.getvalue())
 
 
 def test_json_is_read_back(tmp_path: Path) -> None:
     texts = [sanitise(text) for text in CORPUS]
-    write_files(tmp_path, {"findings.jsonl": format_finding_lines(_build_findings(texts))})
+    write_files(tmp_path, {"findings.jsonl": format_finding_lines(_build_findings(texts), "r1")})
     lines = (tmp_path / "findings.jsonl").read_text(encoding="utf-8").split("\n")[:-1]
     assert [json.loads(line)["title"] for line in lines] == texts
     write_json(tmp_path / "summary.json", _build_summary(CORPUS))
@@ -186,9 +188,11 @@ def test_no_command_with_something_for_a_shell(name: str) -> None:
         if re.fullmatch(r"[A-Za-z0-9._-]*", text):
             continue
         advice = f"{KAFKA_TOOL} abort --topic {text} --partition 0"
-        assert extract_commands(finding(advice=advice, **{name: text})) == []
+        assert extract_commands(make_finding(advice=advice, **{name: text})) == []
+        steps = [{"instruction": "", "command": advice}]
+        assert extract_commands(make_finding(advice_steps=steps, **{name: text})) == []
     plain = f"{KAFKA_TOOL} describe --transactional-id a.b_c-1"
-    extracted = extract_commands(finding(advice=f"First: {plain}; only then"))
+    extracted = extract_commands(make_finding(advice=f"First: {plain}; only then"))
     assert extracted == [plain]
 
 
@@ -196,7 +200,7 @@ def test_advice_in_pieces_has_each_word_once() -> None:
     first = f"{KAFKA_TOOL} describe --transactional-id a"
     then = f"{KAFKA_TOOL} abort --topic t --partition 0"
     old = f"{then} --producer-id 7"
-    advised = finding(
+    advised = make_finding(
         advice=f"First: {first}; only when empty: {then} "
         f"(brokers older than 3.0 cannot: there stop a first, then: {old})"
     )
@@ -204,11 +208,11 @@ def test_advice_in_pieces_has_each_word_once() -> None:
         (False, "First:"), (True, first), (False, "only when empty:"), (True, then),
         (False, "brokers older than 3.0 cannot: there stop a first, then:"), (True, old),
     ]  # fmt: skip
-    assert split_advice(advised | {"status": "resolved"}) == [(False, advised["advice"])]
-    cause = finding(advice=f"{first}; known cause: KAFKA-9777 (fixed in 2.6.0).")
+    assert split_advice(replace(advised, status="resolved")) == [(False, str(advised.advice))]
+    cause = make_finding(advice=f"{first}; known cause: KAFKA-9777 (fixed in 2.6.0).")
     assert split_advice(cause)[1:] == [(False, "known cause: KAFKA-9777 (fixed in 2.6.0)")]
-    hostile = advised | {"topic": "a;rm"}
-    assert split_advice(hostile) == [(False, advised["advice"])]
+    hostile = replace(advised, topic="a;rm")
+    assert split_advice(hostile) == [(False, str(advised.advice))]
 
 
 def test_junit_says_where_its_run_came_from() -> None:

@@ -8,7 +8,7 @@ from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 from tests import stored_output
 from tests.report.test_fates import ONGOING, OPEN
-from tests.stored_output import START_MS, finding, summary
+from tests.stored_output import START_MS, make_finding, summary
 
 
 def _build_rows():
@@ -77,9 +77,9 @@ def test_a_marker_that_ends_a_segment_can_stop_a_client(tmp_path):
     [
         ([], "old-orders-0 is absent", "CLEAR"),
         ([], "a transaction in orders-0 cannot be dated", "UNKNOWN"),
-        ([finding(**{"class": "snapshot_only"})], "", "BLOCKED"),
-        ([finding(severity="info", **{"class": "snapshot_only"})], "", "UNKNOWN"),
-        ([finding(code="replica_divergence")], "", "WARNING"),
+        ([make_finding(**{"class": "snapshot_only"})], "", "BLOCKED"),
+        ([make_finding(severity="info", **{"class": "snapshot_only"})], "", "UNKNOWN"),
+        ([make_finding(code="replica_divergence")], "", "WARNING"),
     ],
 )
 def test_findings_and_doubts_speak_against_clear(tmp_path, question, findings, doubt, label):

@@ -29,7 +29,7 @@ from pipeline.settings.sections import Report
 from pipeline.storage.queries import RunQueries
 from schemas.codes import OFFSETS_TOPIC
 from tests import stored_output
-from tests.stored_output import FIGURES, RUN_ID, START_MS, Tables, finding, summary
+from tests.stored_output import FIGURES, RUN_ID, START_MS, Tables, make_finding, summary
 
 LATENCY = "Commit latency (Prepare* to Complete*)"
 
@@ -259,19 +259,21 @@ def test_offset_commits_are_no_data_of_a_user_topic(tmp_path: Path) -> None:
 def test_a_zombie_is_a_second_instance(
     tmp_path: Path, changed: dict[str, object], state: str
 ) -> None:
-    zombie = finding(code="zombie_write") | changed
+    zombie = make_finding(**{"code": "zombie_write"} | changed)
     assert health.check_health(_store(tmp_path), [zombie], Config())[2].state == state
 
 
 def test_examples_prefer_what_is_current() -> None:
-    findings = [finding(first_offset=n, status="resolved" if n < 3 else "new") for n in range(5)]
+    findings = [
+        make_finding(first_offset=n, status="resolved" if n < 3 else "new") for n in range(5)
+    ]
     chosen = pick_examples(findings, 2)
-    assert [row["first_offset"] for row in chosen.shown] == [3, 4]
+    assert [finding.first_offset for finding in chosen.shown] == [3, 4]
     assert chosen.left_out == {("hanging_transaction", "orphan_producer"): 3}
 
 
 def test_markdown_stays_below_a_megabyte() -> None:
-    findings = [finding(first_offset=n, title="t" * 100_000) for n in range(50)]
+    findings = [make_finding(first_offset=n, title="t" * 100_000) for n in range(50)]
     text = render_markdown(summary(verdict="failed"), findings, 1000, "out")
     assert len(text.encode()) < 1_000_000
     assert "Cut here" in text

@@ -14,7 +14,7 @@ from pipeline.report.junit import MAX_CHANGES, render_junit
 from pipeline.report.markdown import MAX_ITEMS, render_markdown
 from tests import stored_output
 from tests.report.rendered import change_summary, render_page, render_screen
-from tests.stored_output import RUN_ID, Row, finding, summary
+from tests.stored_output import RUN_ID, Row, make_finding, summary
 
 FAILED_CHECK = {"promise": "all rows", "outcome": "failed", "offences": 1, "evidence": ["2 rows"]}
 LOST_ROWS, OLD_COPY = FAILED_CHECK | {"name": "rows"}, FAILED_CHECK | {"name": "gate.freshness"}
@@ -76,12 +76,12 @@ def test_a_doubt_about_each_of_15_000_replicas_leaves_the_reports_small(output: 
 def test_the_page_begins_with_the_causes_that_fail(
     output: str, failing: int, effects: int, count: int
 ) -> None:
-    causes = [finding(partition=number, advice=f"do {number}") for number in range(4)]
+    causes = [make_finding(partition=number, advice=f"do {number}") for number in range(4)]
     run = change_summary(gate={"failing": failing, "effects": effects})
-    page = render_page(run, [finding(code="lso_pinned", advice="do 9"), *causes], output)
+    page = render_page(run, [make_finding(code="lso_pinned", advice="do 9"), *causes], output)
     begin = _cut(page, "Begin here")
-    assert re.findall(r"do \d", begin) == [cause["advice"] for cause in causes[:count]]
-    assert (f"#f-{causes[0]['finding_id'][:12]}" in begin) == bool(begin) == bool(count)
+    assert re.findall(r"do \d", begin) == [str(cause.advice) for cause in causes[:count]]
+    assert (f"#f-{causes[0].finding_id[:12]}" in begin) == bool(begin) == bool(count)
 
 
 def test_no_finding_is_green_only_where_everything_was_judged(output: str) -> None:
@@ -99,7 +99,7 @@ def test_a_failed_check_is_named_beside_the_verdict(output: str) -> None:
 def test_changes_are_named_everywhere_and_fail_nothing(output: str) -> None:
     statuses = ("new", "open", "resolved", "not_seen")
     findings = [
-        finding(first_offset=number, status=status, title=f"it is {status}")
+        make_finding(first_offset=number, status=status, title=f"it is {status}")
         for number, status in enumerate(statuses)
     ]
     run = change_summary(counts={"by_status": dict.fromkeys(statuses, 1)}, previous_run="r0")
@@ -119,7 +119,7 @@ def test_changes_are_named_everywhere_and_fail_nothing(output: str) -> None:
 
 
 def test_many_changes_are_cut_and_counted() -> None:
-    findings = [finding(first_offset=n, status="resolved") for n in range(MAX_CHANGES + 5)]
+    findings = [make_finding(first_offset=n, status="resolved") for n in range(MAX_CHANGES + 5)]
     run = summary(previous_run="r0")
     assert "... and 5 more in findings.jsonl" in render_junit(run, [], 10, findings)
     markdown = render_markdown(run, findings[: MAX_ITEMS + 5], 10, "out")
@@ -133,10 +133,10 @@ def test_many_changes_are_cut_and_counted() -> None:
 def test_only_a_current_finding_has_a_command_to_copy(
     output: str, capsys: pytest.CaptureFixture[str], status: str, heading: str
 ) -> None:
-    page = render_page(summary(), [finding(status=status)], output)
+    page = render_page(summary(), [make_finding(status=status)], output)
     assert f"<h3>{heading}</h3>" in page
     assert ('<pre class="command"><code>kafka' in page) == (status == "open")
-    finding_text.print_list_entry(screen.make_console(), finding(status=status))
+    finding_text.print_list_entry(screen.make_console(), make_finding(status=status))
     assert (f"-> {heading}: kafka-t" in capsys.readouterr().out) == (status == "resolved")
 
 
@@ -145,9 +145,9 @@ def test_the_show_command_names_the_output_unless_it_is_redacted(
     output: str, redacted: Row
 ) -> None:
     root = "DIR" if redacted else shlex.quote(output)
-    command = f"./spark-submit.sh show {finding()['finding_id'][:12]} --output {root}"
-    page = render_page(summary(**redacted), [finding()], output)
-    markdown = render_markdown(summary(**redacted), [finding()], 10, output)
+    command = f"./spark-submit.sh show {make_finding().finding_id[:12]} --output {root}"
+    page = render_page(summary(**redacted), [make_finding()], output)
+    markdown = render_markdown(summary(**redacted), [make_finding()], 10, output)
     assert f"<code>{escape(command)}</code>" in page
     assert f"  ```\n  {command}\n  ```" in markdown
     assert ("customer" in page + markdown) != bool(redacted)
@@ -156,7 +156,7 @@ def test_the_show_command_names_the_output_unless_it_is_redacted(
 @pytest.mark.parametrize(("verdict", "step"), [("unknown", 1), ("failed", -1)])
 def test_markdown_begins_with_what_decided_the_verdict(verdict: str, step: int) -> None:
     run = summary(verdict=verdict, could_not_judge=["no owner"])
-    text = render_markdown(run, [finding(topic=None, first_offset=None)], 10, "out")
+    text = render_markdown(run, [make_finding(topic=None, first_offset=None)], 10, "out")
     assert re.findall("### (.*)", text)[:-1] == ["Could not be judged", "Findings"][::step]
     assert "`hanging_transaction/orphan_producer` (proven" in text
 
@@ -177,7 +177,7 @@ def test_the_application_is_named_beside_the_id(
     pattern: str | None,
     names: list[str],
 ) -> None:
-    run, row = summary(application_pattern=pattern), finding(transactional_id=transactional_id)
+    run, row = summary(application_pattern=pattern), make_finding(transactional_id=transactional_id)
     page = render_page(run, [row], output)
     finding_text.print_details(screen.make_console(), row, output, None, pattern)
     assert re.findall("<dt>application</dt><dd>(.*?)</dd>", page) == names

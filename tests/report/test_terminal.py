@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import re
 import shlex
+from dataclasses import replace
 
 import pytest
 
 from pipeline.report import finding_text, screen
 from tests.report.rendered import KAFKA_TOOL, change_summary, render_screen
-from tests.stored_output import RUN_ID, finding, summary
+from tests.stored_output import RUN_ID, make_finding, summary
 
 FAILED = change_summary(verdict="failed", gate={"failing": 1})
-HANGING = finding(finding_id="ab" * 32)
-PINNED = finding(code="lso_pinned", advice="", finding_id="cd" * 32, **{"class": "pinned"})
+HANGING = make_finding(finding_id="ab" * 32)
+PINNED = make_finding(code="lso_pinned", advice="", finding_id="cd" * 32, **{"class": "pinned"})
 Capture = pytest.CaptureFixture[str]
 
 
@@ -27,10 +28,14 @@ def test_the_whole_screen() -> None:
         "overview": {"waiting": "Some wait.", "timeouts": "One timed out."},
         "could_not_judge": ["orders-7 is absent"],
         "detectors": {"hanging_transaction": "judged", "offset_race": "not attempted: needs x"},
+        "detector_extents": {"hanging_transaction": "whole", "offset_race": "not_attempted"},
         "expectations": [{"name": "rows", "outcome": "failed", "evidence": ["2 rows are missing"]}],
         "timing": {"elapsed_s": 1, "is_repeated": True},
     }
-    others = [finding(severity="info", partition=5), finding(status="resolved", first_offset=20)]
+    others = [
+        make_finding(severity="info", partition=5),
+        make_finding(status="resolved", first_offset=20),
+    ]
     expected = f"""\
 FAILED: 1 finding at or above major, proven
 Timeouts  One timed out.
@@ -59,7 +64,7 @@ Next      ./spark-submit.sh show abababababab --output out
 
 
 def test_a_first_clean_run_prints_only_what_applies() -> None:
-    text = render_screen(summary(), [finding(code="version_inferred", severity="info")])
+    text = render_screen(summary(), [make_finding(code="version_inferred", severity="info")])
     assert text.startswith("PASSED: nothing at or above the threshold\n")
     assert not re.search("Changed|replaces|Not read|Next", text)
 
@@ -67,12 +72,12 @@ def test_a_first_clean_run_prints_only_what_applies() -> None:
 def test_a_shell_reads_the_next_command_as_it_is_meant(monkeypatch: pytest.MonkeyPatch) -> None:
     launcher, output = "../my audit/spark-submit.sh", "/audits/" + "prod " * 20 + "$(id)"
     monkeypatch.setenv("AUDIT_LAUNCHER", launcher)
-    line = render_screen(summary(), [PINNED | {"severity": "info"}], output).splitlines()[-2]
+    line = render_screen(summary(), [replace(PINNED, severity="info")], output).splitlines()[-2]
     assert shlex.split(line) == ["Next", launcher, "show", "cd" * 6, "--output", output]
 
 
 def test_many_findings_fit_into_80_columns_and_70_lines() -> None:
-    many = [finding(title="long " * 30, advice="wait", first_offset=n) for n in range(100)]
+    many = [make_finding(title="long " * 30, advice="wait", first_offset=n) for n in range(100)]
     lines = render_screen(FAILED | {"could_not_judge": ["reason " * 20] * 100}, many).splitlines()
     assert max(map(len, lines)) <= 80
     assert "... and 95 more in findings.jsonl" in lines
@@ -87,14 +92,16 @@ def test_an_input_without_a_log_gets_only_the_reasons() -> None:
 
 
 def test_an_effect_that_is_worse_than_its_cause_is_an_entry_of_its_own() -> None:
-    assert "\nCRITICAL  lso_pinned" in render_screen(FAILED, [PINNED, finding(severity="minor")])
+    assert "\nCRITICAL  lso_pinned" in render_screen(
+        FAILED, [PINNED, make_finding(severity="minor")]
+    )
 
 
 def test_hostile_text_stays_text(capsys: Capture) -> None:
     evil = "[red]x[/red]\x1b[2J\u202e\r\n:boom:"
     texts = dict.fromkeys(("title", "advice", "topic", "explanation", "transactional_id"), evil)
     evidence = dict.fromkeys(("broker", "position", "offset")) | {"file": evil, "what": evil}
-    hostile = finding(**texts, evidence=[evidence], last_timestamp_ms=9 * 10**18)
+    hostile = make_finding(**texts, evidence=[evidence], last_timestamp_ms=9 * 10**18)
     finding_text.print_details(screen.make_console(), hostile, "out", None, None)
     overview = render_screen(FAILED | {"could_not_judge": [evil]}, [hostile])
     for text in (overview, capsys.readouterr().out):
@@ -106,9 +113,9 @@ def test_hostile_text_stays_text(capsys: Capture) -> None:
 
 def test_a_list_of_findings_has_columns(capsys: Capture) -> None:
     findings = [
-        HANGING | {"code": "replica_divergence", "class": "same_offset_other_bytes"},
-        HANGING | {"severity": "info", "status": "resolved"},
-        HANGING | {"topic": None, "first_offset": None},
+        replace(HANGING, code="replica_divergence", label="same_offset_other_bytes"),
+        replace(HANGING, severity="info", status="resolved"),
+        replace(HANGING, topic=None, first_offset=None),
     ]
     finding_text.print_names(screen.make_console(), "Findings", findings)
     assert capsys.readouterr().out.splitlines() == [

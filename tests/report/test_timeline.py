@@ -10,6 +10,7 @@ import pytest
 from pyspark import cloudpickle
 
 from jobs import show
+from pipeline.model.finding import Finding
 from pipeline.replay.cluster_history import PartitionState
 from pipeline.report.page import MAX_TIMELINES
 from pipeline.report.timeline import nearby_rows
@@ -79,7 +80,7 @@ def _build_finding(offset: int | None) -> Row:
 
 def _build_timeline(root: Path, subject: Row, rows: Tables | None = None) -> Timeline:
     output = stored_output.write(root, rows or stored_output.tables(), summary())
-    return next(build_timelines(output, RUN_ID, [subject]))
+    return next(build_timelines(output, RUN_ID, [Finding.from_row(subject)]))
 
 
 def test_a_timeline_holds_data_markers_and_coordinator_records(tmp_path: Path) -> None:
@@ -103,7 +104,7 @@ def test_elections_near_a_finding_are_on_its_timeline(tmp_path: Path) -> None:
     output = stored_output.write(tmp_path, stored_output.tables(), summary())
     rows = [(copy, *state) for copy in (0, 1) for state in states]
     stored.replace_rows(rows, cluster.PARTITION, output, RUN_ID)
-    events, _ = next(build_timelines(output, RUN_ID, [finding()]))
+    events, _ = next(build_timelines(output, RUN_ID, [Finding.from_row(finding())]))
     assert [event.text for event in events if event.kind == "election"] == [
         "broker 3 elected leader of orders-0 while outside the ISR, leader epoch 1"
     ]

@@ -51,7 +51,7 @@ def read_everything(output: Path) -> str:
 
 
 def read_screen(result: AuditResult) -> str:
-    return " ".join(render_screen(result.summary, result.examples).split())
+    return " ".join(render_screen(result.summary, result.findings).split())
 
 
 def count_findings(result: AuditResult) -> Counter[tuple[Any, ...]]:

@@ -87,7 +87,7 @@ def test_commands_work_on_a_stored_output(
     store.remove_folder(f"{output}/runs/wednesday")
     assert cli.run(["gate", "--output", output.replace("s3:", "s3a:") + "/"]) == 1
     assert f"--output {output}" in " ".join(capsys.readouterr().out.split())
-    assert "suppressed" not in {row["status"] for row in rejudge.load(output, None).findings}
+    assert "suppressed" not in {finding.status for finding in rejudge.load(output, None).findings}
     names = {entry.name for entry in store.list_folder(f"{output}/runs/wednesday")}
     assert names >= {"report.html", "junit.xml", "summary.json", "findings.jsonl"}
     assert not lock.is_held(output)

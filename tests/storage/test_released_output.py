@@ -15,6 +15,7 @@ from pyspark.sql import SparkSession
 
 from jobs import cli
 from pipeline import catalog
+from pipeline.report.advice import extract_commands
 from pipeline.report.figures.facts import NO_FIGURES
 from pipeline.run import rejudge
 from pipeline.spark import session
@@ -42,9 +43,20 @@ def test_the_tables_hold_all_findings_and_statuses(output: str) -> None:
     assert statuses == {"new", "open", "resolved", "suppressed"}
     for run_id in RUNS:
         findings = rejudge.load(output, run_id).findings
-        assert {row["finding_id"]: row["status"] for row in findings} == read_statuses(
+        assert {finding.finding_id: finding.status for finding in findings} == read_statuses(
             output, run_id
         )
+
+
+def test_its_advice_has_commands_to_copy(output: str) -> None:
+    findings = rejudge.load(output, "monday").findings
+    rows = stored.read_rows(gold.FINDING, output, "monday").to_pylist()
+    assert sorted(str(finding.advice) for finding in findings) == sorted(
+        row["advice"] for row in rows
+    )
+    hangs = [finding for finding in findings if finding.code == "hanging_transaction"]
+    assert hangs
+    assert all(" abort " in " ".join(extract_commands(hang)) for hang in hangs)
 
 
 def test_show_finds_every_finding(output: str, capsys: pytest.CaptureFixture[str]) -> None:

@@ -8,7 +8,7 @@ from pipeline.settings.config import Config, load
 from pipeline.settings.sections import Gate, Rule
 from pipeline.settings.suppressions import Scope, Suppression
 from pipeline.settings.suppressions import load as load_suppressions
-from tests.stored_output import finding
+from tests.stored_output import make_finding
 
 DAY = 86_400_000
 NOW = 20_800 * DAY
@@ -36,13 +36,13 @@ def make_entry(scope=None, *, code="hanging_transaction", days=1):
         ({"group_id": "g*"}, False),
         ({"producer_id": 7}, True),
         ({"producer_id": 8}, False),
-        ({"finding_id": finding()["finding_id"][:12]}, True),
+        ({"finding_id": make_finding().finding_id[:12]}, True),
         ({"finding_id": "0" * 12}, False),
     ],
 )
 def test_everything_in_the_scope_has_to_fit(scope, fits):
-    findings, usage = suppress([finding()], [make_entry(scope)], NOW)
-    assert (findings[0]["status"] == "suppressed") is fits
+    findings, usage = suppress([make_finding()], [make_entry(scope)], NOW)
+    assert (findings[0].status == "suppressed") is fits
     assert usage[0]["state"] == ("used" if fits else "unused")
 
 
@@ -52,7 +52,7 @@ def test_an_unused_entry_names_what_was_probably_meant():
         make_entry({"class": "orphan_produce"}),
         make_entry({"topic": "x"}),
     ]
-    _, usage = suppress([finding()], suppressions, NOW)
+    _, usage = suppress([make_finding()], suppressions, NOW)
     assert [entry["hint"] for entry in usage] == [
         "topic Orders (did you mean 'orders'?)",
         "class orphan_produce (did you mean 'orphan_producer'?)",
@@ -61,8 +61,8 @@ def test_an_unused_entry_names_what_was_probably_meant():
 
 
 def test_another_detector_is_not_suppressed():
-    findings, _ = suppress([finding(code="zombie_write")], [make_entry()], NOW)
-    assert findings[0]["status"] == "new"
+    findings, _ = suppress([make_finding(code="zombie_write")], [make_entry()], NOW)
+    assert findings[0].status == "new"
 
 
 def test_the_first_valid_entry_applies_and_the_others_are_shadowed():
@@ -72,8 +72,8 @@ def test_the_first_valid_entry_applies_and_the_others_are_shadowed():
         make_entry({"topic": "orders"}),
         make_entry({"topic": "x"}),
     ]
-    findings, usage = suppress([finding(), finding(first_offset=9)], suppressions, NOW)
-    assert [entry["status"] for entry in findings] == ["suppressed", "suppressed"]
+    findings, usage = suppress([make_finding(), make_finding(first_offset=9)], suppressions, NOW)
+    assert [finding.status for finding in findings] == ["suppressed", "suppressed"]
     assert [entry["state"] for entry in usage] == ["expired", "used", "shadowed", "unused"]
     assert [entry["count"] for entry in usage] == [0, 2, 0, 0]
 
@@ -81,16 +81,16 @@ def test_the_first_valid_entry_applies_and_the_others_are_shadowed():
 @pytest.mark.parametrize(("status", "state"), [("resolved", "unused"), ("not_seen", "used")])
 def test_what_is_not_current_keeps_its_status(status, state):
     """An entry still covers a finding that is not seen, so its missing proof is not reported."""
-    findings, usage = suppress([finding(status=status)], [make_entry()], NOW)
-    assert findings[0]["status"] == status
+    findings, usage = suppress([make_finding(status=status)], [make_entry()], NOW)
+    assert findings[0].status == status
     assert usage[0]["state"] == state
 
 
 def test_an_entry_applies_to_the_end_of_its_day_and_never_without_a_clock():
     last = make_entry(days=0)
-    assert suppress([finding()], [last], NOW - 1)[0][0]["status"] == "suppressed"
-    assert suppress([finding()], [last], NOW)[0][0]["status"] == "new"
-    assert suppress([finding()], [last], None)[0][0]["status"] == "new"
+    assert suppress([make_finding()], [last], NOW - 1)[0][0].status == "suppressed"
+    assert suppress([make_finding()], [last], NOW)[0][0].status == "new"
+    assert suppress([make_finding()], [last], None)[0][0].status == "new"
 
 
 _GOOD = """\
@@ -170,4 +170,4 @@ def test_the_path_starts_at_the_settings_file(tmp_path):
     ],
 )
 def test_thresholds(rules, columns, fails):
-    assert is_failing(finding(**columns), Gate(rules=tuple(rules))) is fails
+    assert is_failing(make_finding(**columns), Gate(rules=tuple(rules))) is fails

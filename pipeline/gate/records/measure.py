@@ -28,14 +28,12 @@ from schemas import silver
 
 
 def measure_records(run: Run) -> dict[str, Any]:
-    """Returns `records` for the summary, from which a finished run can be judged again. Without rules it is absent.
+    """Returns `records` for the summary, from which a finished run can be judged again.
 
     It holds the names of the `rules`, their `settings`, the topics that their `patterns` match, the counts and gaps of
     the `topics`, and under `comparisons` the offences of each rule by kind, with examples.
     """
     rules = run.config.gate.records
-    if not rules.rules:
-        return {}
     extents = find_extents(run)
     names = [name for name in extents if not is_pattern(name)]
     matches = {
@@ -57,15 +55,11 @@ def measure_records(run: Run) -> dict[str, Any]:
                 undecoded = offences[comparisons[number].name].setdefault(kind, {})
                 undecoded[topic] = {name: offence[name] for name in ("records", "examples")}
     return {
-        "records": {
-            "rules": [rule.name for rule in rules.rules],
-            "settings": rules.model_dump(mode="json"),
-            "patterns": matches,
-            "topics": {
-                name: _summarise_topic(name, extents[name], counts[name]) for name in extents
-            },
-            "comparisons": offences,
-        }
+        "rules": [rule.name for rule in rules.rules],
+        "settings": rules.model_dump(mode="json"),
+        "patterns": matches,
+        "topics": {name: _summarise_topic(name, extents[name], counts[name]) for name in extents},
+        "comparisons": offences,
     }
 
 

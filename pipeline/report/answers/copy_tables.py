@@ -13,19 +13,19 @@ import pyarrow.compute as pc
 
 from pipeline.detect.common.left_behind import SUBTASK_END, LastCommit, LeftBehind, find_left_behind
 from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
+from pipeline.model.finding import Finding
 from pipeline.model.query import RowT, build_row
+from pipeline.model.summary import PartialSummary
 from pipeline.replay.application import Application, find_connect_groups, identify_application
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.report.row_counts import count_rows
 from pipeline.report.words import Row
 from pipeline.storage import stored
 from pipeline.storage.workers import Result
-from schemas import bronze, gold, silver
+from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, ControlType
 from schemas.table import Table
 
-EMPTY_FINDING: Row = dict.fromkeys(gold.FINDING.names)
-"""Fills up a row for code that takes findings, such as selections and timelines."""
 _COLUMNS = {
     bronze.BATCH: (
         "segment_id", "replica_id", "base_offset", "last_offset", "records_count", "producer_id",
@@ -53,12 +53,18 @@ class CopyTables:
     """The rows of one copy. A query takes a condition, and the wanted values of columns as keywords."""
 
     def __init__(
-        self, output: str, summary: Row, findings: Sequence[Row], replicas: Sequence[Row]
+        self,
+        output: str,
+        summary: PartialSummary,
+        findings: Sequence[Finding],
+        replicas: Sequence[Row],
     ) -> None:
         self._run = output, summary["run_id"]
         self._application_pattern = summary.get("application_pattern")
         self._copy = replicas[0]["copy"]
-        self.findings = [row for row in findings if row["status"] not in ("resolved", "not_seen")]
+        self.findings = [
+            finding for finding in findings if finding.status not in ("resolved", "not_seen")
+        ]
         self.doubts: list[str] = summary.get("could_not_judge", [])
         self.replicas = replicas
         self.partitions = {
@@ -274,7 +280,9 @@ class CopyTables:
         return next(transactions, None)
 
 
-def open_copies(output: str, summary: Row, findings: Sequence[Row]) -> list[CopyTables]:
+def open_copies(
+    output: str, summary: PartialSummary, findings: Sequence[Finding]
+) -> list[CopyTables]:
     """Opens each copy of the cluster that a run read, the newest first."""
     replicas = defaultdict(list)
     for row in stored.read_rows(silver.REPLICA, output, summary["run_id"]).to_pylist():

@@ -178,14 +178,14 @@ def _list_doubts(
             "UNKNOWN", f"The outcome of {format_count(undecided, 'offset commit')} is unknown."
         )
     findings = [
-        row
-        for row in copy.findings
-        if row["group_id"] == group
-        and row["severity"] != "info"
-        and row["class"] not in ("blocked", "window")
+        finding
+        for finding in copy.findings
+        if finding.group_id == group
+        and finding.severity != "info"
+        and finding.label not in ("blocked", "window")
     ]
     for finding in findings[:MAX_NAMED]:
-        yield Line("WARNING", f"Finding {finding['finding_id'][:12]}: {finding['title']}.")
+        yield Line("WARNING", f"Finding {finding.finding_id[:12]}: {finding.title}.")
 
 
 def _check_position(copy: CopyTables, group: str, position: _Position) -> Line | None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pipeline.model.finding import Coordinates, Finding
+from pipeline.model.summary import Summary
 from pipeline.model.text import format_count
-from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables, open_copies
+from pipeline.report.answers.copy_tables import CopyTables, open_copies
 from pipeline.report.answers.partitions import describe_blockers, is_partly_read
 from pipeline.report.answers.timeouts import IsSelected, describe_timeouts
 from pipeline.report.answers.transactions import (
@@ -17,11 +19,11 @@ from schemas.codes import INTERNAL_TOPICS
 
 
 def build_overview(
-    output: str, summary: Row, findings: Sequence[Row], is_selected: IsSelected
+    output: str, summary: Summary, findings: Sequence[Finding], is_selected: IsSelected
 ) -> dict[str, str]:
     """Returns `overview` of `summary.json`: `waiting`, and `timeouts` where there were any.
 
-    `is_selected` says whether the user's selection includes a row that has the columns of a finding.
+    `is_selected` says whether the user's selection includes a transaction.
     """
     copies = open_copies(output, summary, findings)
     if not copies:
@@ -35,7 +37,7 @@ def build_overview(
     return {name: scope + text for name, text in texts.items() if text}
 
 
-def _describe_waiting(copy: CopyTables, summary: Row, is_selected: IsSelected) -> str:
+def _describe_waiting(copy: CopyTables, summary: Summary, is_selected: IsSelected) -> str:
     hanging = index_hanging(copy)
 
     def rank(row: Row) -> tuple[bool, bool, bool, int]:
@@ -43,7 +45,7 @@ def _describe_waiting(copy: CopyTables, summary: Row, is_selected: IsSelected) -
         is_internal = row["topic"] in INTERNAL_TOPICS
         return not is_hanging, not is_flink(copy, row), is_internal, row["after_ms"] or copy.end_ms
 
-    if blockers := [row for row in copy.blockers.values() if is_selected(EMPTY_FINDING | row)]:
+    if blockers := [row for row in copy.blockers.values() if is_selected(_locate(row))]:
         return describe_blockers(copy, sorted(blockers, key=rank))
     if copy.blockers:
         return f"Transactions outside the selection block {format_count(len(copy.blockers), 'partition')}."
@@ -55,3 +57,7 @@ def _describe_waiting(copy: CopyTables, summary: Row, is_selected: IsSelected) -
     if summary["input"].get("only_some_topics"):
         return "No read_committed consumer of the selected topics waits at the end of this copy."
     return "No read_committed consumer waits at the end of this copy."
+
+
+def _locate(partition_txn: Row) -> Coordinates:
+    return Coordinates(*map(partition_txn.get, Coordinates._fields))

@@ -137,13 +137,13 @@ def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Line]:
     }
     lines = [
         Line(
-            "BLOCKED" if finding["severity"] == "critical" else "UNKNOWN",
-            f"Finding {finding['finding_id'][:12]}: {finding['title']}.",
+            "BLOCKED" if finding.severity == "critical" else "UNKNOWN",
+            f"Finding {finding.finding_id[:12]}: {finding.title}.",
         )
         for finding in copy.findings
-        if finding["code"] == hanging_transaction.CODE
-        and finding["class"] == "snapshot_only"
-        and name_partition(finding) in free
+        if finding.code == hanging_transaction.CODE
+        and finding.label == "snapshot_only"
+        and finding.partition_name in free
     ]
     lines += [
         Line("UNKNOWN", f"The run could not judge this: {doubt}.")
@@ -245,12 +245,12 @@ def find_data_ends(copy: CopyTables, replicas: Sequence[Row]) -> dict[int, int]:
 def find_contradiction(copy: CopyTables, replica: Row) -> Iterator[Line]:
     """Warns when a finding says that consumers may get something else than this log holds."""
     for finding in copy.findings:
-        is_relevant = get_detector(finding["code"]).affects_reads
-        is_here = name_partition(finding) == name_partition(replica)
-        if is_relevant and is_here and finding["severity"] != "info":
+        is_relevant = get_detector(finding.code).affects_reads
+        is_here = finding.partition_name == name_partition(replica)
+        if is_relevant and is_here and finding.severity != "info":
             yield Line(
                 "Warning",
-                f"Consumers may see something else: {finding['title']} (finding {finding['finding_id'][:12]}).",
+                f"Consumers may see something else: {finding.title} (finding {finding.finding_id[:12]}).",
             )
             return
 

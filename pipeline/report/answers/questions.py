@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 
+from pipeline.model.finding import Coordinates, Finding
 from pipeline.report.answers.clients import answer_application, answer_epoch, answer_producer
-from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables
+from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.groups import answer_group
 from pipeline.report.answers.mentions import (
     Mentions,
@@ -19,7 +20,7 @@ from pipeline.report.answers.partitions import answer_partition, answer_topic
 from pipeline.report.answers.records import answer_record, find_batch, find_partition_txn
 from pipeline.report.answers.timeouts import total_timeouts
 from pipeline.report.examples import covers, format_location, sort_findings
-from pipeline.report.words import Line, Row, name_partition
+from pipeline.report.words import Line, name_partition
 from schemas import silver
 
 _PRODUCER = re.compile(r"(?:producer )?(\d{1,18})", re.ASCII)
@@ -77,51 +78,48 @@ def _answer_from(copy: CopyTables, question: str) -> Iterator[Line]:
         yield from answer_epoch(copy, writer)
 
 
-def match_findings(findings: Sequence[Row], question: str) -> tuple[list[Row], list[Row]]:
+def match_findings(
+    findings: Sequence[Finding], question: str
+) -> tuple[list[Finding], list[Finding]]:
     """Returns the findings about exactly this place, id or group, and those that are related more loosely."""
     place, producer = parse_place(question), _PRODUCER.fullmatch(question)
     exact, related = [], []
     for finding in sort_findings(findings):
-        names = (finding["topic"], name_partition(finding), finding["code"], finding["class"])
+        names = (finding.topic, finding.partition_name, finding.code, finding.label)
         if question in (
             format_location(finding),
-            finding["transactional_id"],
-            finding["group_id"],
+            finding.transactional_id,
+            finding.group_id,
         ) or (
             place
             and place.offset is not None
             and covers(finding, place.topic, place.partition, place.offset)
         ):
             exact.append(finding)
-        elif question in names or (producer and finding["producer_id"] == int(producer[1])):
+        elif question in names or (producer and finding.producer_id == int(producer[1])):
             related.append(finding)
     return exact, related
 
 
-def find_timeline_subject(copies: Sequence[CopyTables], question: str) -> Row | None:
-    """Returns a record or transactional id with the columns of a finding, which is what timelines take."""
-    subject = EMPTY_FINDING | {"evidence": []}
+def find_timeline_subject(copies: Sequence[CopyTables], question: str) -> Coordinates | None:
+    """Locates the record or transactional id that a question names."""
     place = parse_place(question)
     for copy in copies:
         if question in copy.transactional_ids:
-            return subject | {"transactional_id": question, "last_timestamp_ms": copy.end_ms}
+            return Coordinates(transactional_id=question, last_timestamp_ms=copy.end_ms)
         if place is None or place.offset is None:
             continue
         if replica := copy.partitions.get((place.topic, place.partition)):
-            subject |= {
-                "topic": place.topic,
-                "partition": place.partition,
-                "first_offset": place.offset,
-            }
+            record = Coordinates(place.topic, place.partition, first_offset=place.offset)
             batch = find_batch(copy, replica, place.offset)
-            if batch is not None and batch["is_transactional"]:
-                subject |= {
-                    "producer_id": batch["producer_id"],
-                    "first_offset": batch["base_offset"],
-                }
-                if partition_txn := find_partition_txn(copy, batch):
-                    subject["last_timestamp_ms"] = partition_txn["marker_ms"]
-            return subject
+            if batch is None or not batch["is_transactional"]:
+                return record
+            partition_txn = find_partition_txn(copy, batch)
+            return record._replace(
+                producer_id=batch["producer_id"],
+                first_offset=batch["base_offset"],
+                last_timestamp_ms=partition_txn["marker_ms"] if partition_txn else None,
+            )
     return None
 
 

@@ -10,16 +10,17 @@ from itertools import islice, product
 
 import pyarrow as pa
 
+from pipeline.model.finding import Coordinates
 from pipeline.model.text import format_count
 from pipeline.replay.application import FLINK, Application
-from pipeline.report.answers.copy_tables import EMPTY_FINDING, CopyTables
+from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.answers.mentions import Writer
 from pipeline.report.answers.transactions import describe_timeout_effect, name_offsets
 from pipeline.report.words import Line, Row, join_some, name_partition
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType
 
-IsSelected = Callable[[Row], bool]
+IsSelected = Callable[[Coordinates], bool]
 _Key = tuple[str, int]
 """The transactional id of a transaction, and the offset of its first record in the coordinator's log."""
 _ROUND_TIMEOUTS = 200_000
@@ -54,9 +55,9 @@ def total_timeouts(copy: CopyTables, writers: Collection[Writer]) -> Iterator[Li
     """Totals what timeouts aborted of these transactional ids, if anything."""
     wanted = set(writers)
 
-    def is_selected(row: Row) -> bool:
+    def is_selected(txn: Coordinates) -> bool:
         fitting = product(
-            [row["transactional_id"]], (None, row["producer_id"]), (None, row["producer_epoch"])
+            [txn.transactional_id], (None, txn.producer_id), (None, txn.producer_epoch)
         )
         return not wanted.isdisjoint(fitting)
 
@@ -93,7 +94,13 @@ def _count_timeouts(copy: CopyTables, is_selected: IsSelected) -> _Totals:
     totals, timeouts = _Totals(), copy.read(silver.TRANSACTION, cause=["timeout"])
     while is_counted := {
         (row["transactional_id"], row["first_step_offset"]): is_selected(
-            EMPTY_FINDING | row | {"topic": TXN_TOPIC, "last_timestamp_ms": row["prepare_ms"]}
+            Coordinates(
+                topic=TXN_TOPIC,
+                producer_id=row["producer_id"],
+                producer_epoch=row["producer_epoch"],
+                transactional_id=row["transactional_id"],
+                last_timestamp_ms=row["prepare_ms"],
+            )
         )
         for row in islice(timeouts, _ROUND_TIMEOUTS)
     }:
@@ -124,11 +131,16 @@ def _total_aborts(
         key = row["transactional_id"], row["transaction_offset"]
         if key not in timeouts or row["topic"] in INTERNAL_TOPICS:
             continue
-        renamed = {
-            "last_timestamp_ms": row["marker_ms"],
-            "producer_epoch": row["transaction_epoch"],
-        }
-        if is_selected(EMPTY_FINDING | row | renamed):
+        coordinates = Coordinates(
+            topic=row["topic"],
+            partition=row["partition"],
+            producer_id=row["producer_id"],
+            producer_epoch=row["transaction_epoch"],
+            transactional_id=row["transactional_id"],
+            first_offset=row["first_offset"],
+            last_timestamp_ms=row["marker_ms"],
+        )
+        if is_selected(coordinates):
             keys.add(key)
             application = find_application(row["transactional_id"])
             totals.records[application] += row["record_count"]

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.detect import hanging_transaction
 from pipeline.detect.common.left_behind import LEFT_BEHIND
+from pipeline.model.finding import Finding
 from pipeline.model.text import format_span
 from pipeline.replay.application import FLINK, STREAMS, Application
 from pipeline.report.answers.copy_tables import CopyTables
@@ -145,12 +146,12 @@ def list_ways_out(copy: CopyTables, open_rows: Sequence[Row]) -> Iterator[Line]:
             return
 
 
-def index_hanging(copy: CopyTables) -> dict[tuple[str, int], Row]:
+def index_hanging(copy: CopyTables) -> dict[tuple[str, int | None], Finding]:
     """Returns the findings of hanging transactions by partition name and first offset."""
     return {
-        (name_partition(finding), finding["first_offset"]): finding
+        (finding.partition_name, finding.first_offset): finding
         for finding in copy.findings
-        if finding["code"] == hanging_transaction.CODE and finding["severity"] != "info"
+        if finding.code == hanging_transaction.CODE and finding.severity != "info"
     }
 
 
@@ -183,9 +184,9 @@ def describe_open(copy: CopyTables, partition_txn: Row) -> str:
     if transaction is not None:
         sentences.append(describe_unfinished(copy, transaction))
     if finding is not None and judgement not in ("open", "in_flight"):
-        hangs = "hangs" if finding["certainty"] == "proven" else "may hang"
+        hangs = "hangs" if finding.certainty == "proven" else "may hang"
         deadline = " and has no deadline" if hangs == "hangs" and not is_listed else ""
-        sentences.append(f"It {hangs}{deadline} (finding {finding['finding_id'][:12]}).")
+        sentences.append(f"It {hangs}{deadline} (finding {finding.finding_id[:12]}).")
     elif judgement == "unaccounted":
         reason = partition_txn["reason"] or "no transaction of its coordinator accounts for it"
         sentences.append(f"It may hang ({reason}). A later copy will show whether it ended.")

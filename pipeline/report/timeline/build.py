@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
+from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.text import format_count
 from pipeline.report.timeline import events
 from pipeline.report.timeline.elections import Elections
@@ -42,7 +43,7 @@ class Timeline(NamedTuple):
 def build_timelines(
     output: str,
     run_id: str,
-    findings: Sequence[Row],
+    findings: Sequence[Finding | Coordinates],
     max_events: int = MAX_EVENTS,
     max_lanes: int = MAX_LANES,
 ) -> Iterator[Timeline]:
@@ -56,7 +57,7 @@ def build_timelines(
     def add_elections(subject: Subject, chosen: Iterable[Event]) -> list[Event]:
         timed = _sort_by_time(chosen)
         return _sort_by_time(
-            timed + elections.list_near(subject, timed, _find_time(subject.finding, timed))
+            timed + elections.list_near(subject, timed, _find_time(subject.focus, timed))
         )
 
     for finding, subject, total in zip(findings, rows.subjects, rows.count_events()):
@@ -68,10 +69,10 @@ def build_timelines(
             for event, is_in_txn in _list_candidates(rows, subject, generations)
             if event.time_ms is not None
         ]
-        first_lane = name_partition(finding)
-        chosen = _rank_events(candidates, subject.finding, first_lane, max_lanes)[:max_events]
+        first_lane = finding.partition_name
+        chosen = _rank_events(candidates, subject.focus, first_lane, max_lanes)[:max_events]
         left_out = max(total - len(chosen), 0)
-        nearest = _sort_by_distance(generations[finding["group_id"]], finding["first_offset"] or 0)
+        nearest = _sort_by_distance(generations[finding.group_id], finding.first_offset or 0)
         chosen += map(events.describe_generation, nearest[:CONTEXT])
         yield Timeline(add_elections(subject, chosen), left_out)
 
@@ -96,10 +97,10 @@ def _list_neighbours(rows: TimelineRows, subject: Subject, offset: int) -> Itera
 
 
 def _list_candidates(
-    rows: TimelineRows, subject: Subject, generations: dict[str, list[Row]]
+    rows: TimelineRows, subject: Subject, generations: dict[str | None, list[Row]]
 ) -> Iterator[tuple[Event, bool]]:
     """Yields each event near a finding, and whether it belongs to the finding's transaction."""
-    finding, spans = subject.finding, defaultdict(list)
+    focus, spans = subject.focus, defaultdict(list)
     for row in subject.nearby_txns:
         if row["first_offset"] is not None:
             end = sys.maxsize if row["last_offset"] is None else row["last_offset"] + 1
@@ -112,40 +113,41 @@ def _list_candidates(
     for row in rows.list_batches(subject):
         lane = name_partition(rows.replicas[row["replica_id"]])
         # The marker of any other batch was not read, so its transaction would look open.
-        if (matches := match_spans(lane, row["base_offset"])) or lane == name_partition(finding):
-            yield events.describe_batch(row, lane, finding), any(matches)
+        if (matches := match_spans(lane, row["base_offset"])) or lane == focus.partition_name:
+            yield events.describe_batch(row, lane, focus), any(matches)
     for row in subject.nearby_txns:
         if row["marker_offset"] is not None:
-            yield events.describe_marker(row, finding), subject.includes(row)
+            yield events.describe_marker(row, focus), subject.includes(row)
     for row in rows.list_steps(subject):
-        yield events.describe_step(row, finding), row in subject.steps
+        yield events.describe_step(row, focus), row in subject.steps
     commits = {
         (f"{OFFSETS_TOPIC}-{row['offsets_partition']}", row["record_offset"]): row
         for row in rows.list_group_commits(subject) + rows.list_producer_commits(subject)
     }
     for place, row in commits.items():
-        of_group = generations[row["group_id"]] if row["group_id"] == finding["group_id"] else []
-        yield events.describe_commit(row, finding, of_group), any(match_spans(*place))
+        of_group = generations[row["group_id"]] if row["group_id"] == focus.group_id else []
+        yield events.describe_commit(row, focus, of_group), any(match_spans(*place))
 
 
-def _find_time(finding: Row, nearby: Sequence[Event]) -> int:
+def _find_time(focus: Coordinates, nearby: Sequence[Event]) -> int:
     """Returns the time of a finding, by a broker's clock where there is one."""
     subjects = sorted((event.is_client_time, event.time_ms) for event in nearby if event.is_subject)
-    times = [time_ms for _, time_ms in subjects[:1]]
-    times += [finding["first_timestamp_ms"], finding["last_timestamp_ms"]]
+    times: list[int | None] = [time_ms for _, time_ms in subjects[:1]]
+    times += [focus.first_timestamp_ms, focus.last_timestamp_ms]
     return next(filter(None, times + sorted(event.time_ms for event in nearby)), 0)
 
 
 def _rank_events(
-    candidates: Sequence[tuple[Event, bool]], finding: Row, first_lane: str, max_lanes: int
+    candidates: Sequence[tuple[Event, bool]], focus: Coordinates, first_lane: str, max_lanes: int
 ) -> list[Event]:
     """Returns the most important events first. Lanes take turns, so that a busy one does not displace the others."""
-    own_lane, own_offset = name_partition(finding), finding["first_offset"]
-    time_ms = _find_time(finding, [event for event, _ in candidates])
+    own_lane, own_offset = focus.partition_name, focus.first_offset
+    time_ms = _find_time(focus, [event for event, _ in candidates])
 
     def measure_distance(event: Event) -> int:
-        is_here = event.lane == own_lane and own_offset is not None
-        return abs(event.offset - own_offset if is_here else event.time_ms - time_ms)
+        if event.lane == own_lane and own_offset is not None:
+            return abs(event.offset - own_offset)
+        return abs(event.time_ms - time_ms)
 
     def rank(candidate: tuple[Event, bool]) -> tuple[bool, bool, bool, int, int]:
         event, is_in_txn = candidate

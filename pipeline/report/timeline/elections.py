@@ -52,8 +52,9 @@ class Elections:
 
 
 def _list_partitions(subject: Subject) -> set[tuple[str, int]]:
-    rows = [subject.finding, *filter(subject.includes, subject.nearby_txns)]
+    rows = filter(subject.includes, subject.nearby_txns)
     partitions = {(row["topic"], row["partition"]) for row in rows}
+    partitions.add((subject.focus.topic, subject.focus.partition))
     partitions |= {
         (TXN_TOPIC, row["coordinator_partition"]) for row in subject.nearby_txns + subject.steps
     }

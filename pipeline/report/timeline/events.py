@@ -6,6 +6,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from pipeline.model.finding import Coordinates
 from pipeline.model.text import format_count
 from pipeline.report.words import Row, name_partition
 from schemas.codes import OFFSETS_TOPIC, STATE_NAMES, TXN_TOPIC, ControlType
@@ -37,7 +38,7 @@ class Event(NamedTuple):
     broker_id: int | None = None
 
 
-def describe_batch(row: Row, lane: str, finding: Row) -> Event:
+def describe_batch(row: Row, lane: str, focus: Coordinates) -> Event:
     """Describes a data batch of the finding's producer."""
     is_client_time = row["timestamp_type"] != _LOG_APPEND_TIME
     clock = "client's clock" if is_client_time else "LogAppendTime"
@@ -47,13 +48,13 @@ def describe_batch(row: Row, lane: str, finding: Row) -> Event:
         lane,
         f"data {lane} offsets {row['base_offset']} to {row['last_offset']}, {_name_producer(row)} ({clock})",
         row["base_offset"],
-        is_subject=_is_subject(finding, lane, row["base_offset"]),
+        is_subject=_is_subject(focus, lane, row["base_offset"]),
         is_client_time=is_client_time,
         producer_epoch=row["producer_epoch"],
     )
 
 
-def describe_marker(row: Row, finding: Row) -> Event:
+def describe_marker(row: Row, focus: Coordinates) -> Event:
     """Describes the marker of a partition transaction."""
     kind = _MARKERS.get(row["marker_type"], "unknown")
     lane, offset = name_partition(row), row["marker_offset"]
@@ -63,12 +64,12 @@ def describe_marker(row: Row, finding: Row) -> Event:
         lane,
         f"{kind.upper()} marker {lane} offset {offset}, producer {row['producer_id']} epoch {row['marker_epoch']}",
         offset,
-        is_subject=_is_subject(finding, lane, offset),
+        is_subject=_is_subject(focus, lane, offset),
         producer_epoch=row["marker_epoch"],
     )
 
 
-def describe_step(row: Row, finding: Row) -> Event:
+def describe_step(row: Row, focus: Coordinates) -> Event:
     """Describes a record of a transaction coordinator."""
     state, lane = row["state"], row["transactional_id"]
     name = "tombstone" if state is None else STATE_NAMES.get(state, f"state {state}")
@@ -79,22 +80,22 @@ def describe_step(row: Row, finding: Row) -> Event:
         lane,
         f"{lane}: {name} ({row['cause']}), {_name_producer(row)}, {partition} offset {row['offset']}",
         row["offset"],
-        is_subject=_is_subject(finding, partition, row["offset"]),
+        is_subject=_is_subject(focus, partition, row["offset"]),
         state=state,
         producer_epoch=row["producer_epoch"],
     )
 
 
-def describe_commit(row: Row, finding: Row, generations: Sequence[Row]) -> Event:
+def describe_commit(row: Row, focus: Coordinates, generations: Sequence[Row]) -> Event:
     """Describes an offset commit. Its record holds no generation, so the group's generation at that time is named."""
     offset, partition = row["record_offset"], name_partition(row)
     text = f"{row['group_id']} commits {partition} at {row['committed_offset']} ({row['outcome']}), record {offset}"
     if earlier := bisect_left(generations, offset, key=lambda record: record["base_offset"]):
         text += f", in generation {generations[earlier - 1]['generation_or_epoch']}"
     lane = f"commits of {row['group_id']}"
-    if finding["group_id"] is None:
+    if focus.group_id is None:
         lane = partition = f"{OFFSETS_TOPIC}-{row['offsets_partition']}"
-    is_subject = _is_subject(finding, partition, offset)
+    is_subject = _is_subject(focus, partition, offset)
     return Event("offset", row["append_ms"], lane, text, offset, is_subject=is_subject)
 
 
@@ -125,5 +126,5 @@ def _name_producer(row: Row) -> str:
     return f"producer {row['producer_id']} epoch {row['producer_epoch']}"
 
 
-def _is_subject(finding: Row, partition: str, offset: int) -> bool:
-    return bool(offset == finding["first_offset"] and partition == name_partition(finding))
+def _is_subject(focus: Coordinates, partition: str, offset: int) -> bool:
+    return offset == focus.first_offset and partition == focus.partition_name

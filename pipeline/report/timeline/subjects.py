@@ -17,6 +17,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.model.finding import Coordinates, Evidence, Finding
 from pipeline.report.examples import get_offset_topic
 from pipeline.report.row_counts import count_rows
 from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
@@ -60,6 +61,7 @@ class Subject:
     """What a finding is about, and where the rows of its timeline are.
 
     Attributes:
+        focus: The finding's coordinates. If its offset is that of a decision, the partition is the coordinator's.
         producer_ids: The finding's producer id, or else all those of its transactional id.
         transactional_ids: Its transactional id, or else those that held its producer id.
         replicas: The replicas of its partition.
@@ -68,7 +70,8 @@ class Subject:
         nearby_txns: The partition transactions of that transaction, and the nearest others of the producers.
     """
 
-    finding: Row
+    focus: Coordinates
+    evidence: Sequence[Evidence]
     producer_ids: Collection[int]
     transactional_ids: Collection[str]
     replicas: list[Row]
@@ -79,35 +82,33 @@ class Subject:
     @property
     def lone_offset(self) -> int | None:
         """The offset of a finding that names only a partition. It is None for any other finding."""
-        finding = self.finding
-        names = {finding["producer_id"], finding["transactional_id"], finding["group_id"]}
-        if names != {None} or finding["topic"] is None:
+        focus = self.focus
+        names = {focus.producer_id, focus.transactional_id, focus.group_id}
+        if names != {None} or focus.topic is None:
             return None
-        here = (
-            row for row in finding["evidence"] if not row.get("what", "").endswith(METADATA_TOPIC)
-        )
-        offsets = [finding["first_offset"], *(row["offset"] for row in here)]
+        here = (item for item in self.evidence if not item.what.endswith(METADATA_TOPIC))
+        offsets = [focus.first_offset, *(item.offset for item in here)]
         return next((offset for offset in offsets if offset is not None), None)
 
     @property
     def group_partition(self) -> tuple[str | None, str | None, int | None]:
-        return self.finding["group_id"], self.finding["topic"], self.finding["partition"]
+        return self.focus.group_id, self.focus.topic, self.focus.partition
 
     @property
-    def coordinator_place(self) -> tuple[int, int] | None:
+    def coordinator_place(self) -> tuple[int | None, int] | None:
         """The partition and offset of a coordinator's record that belongs to the transaction."""
-        if self.finding["topic"] == TXN_TOPIC and self.finding["first_offset"] is not None:
-            return self.finding["partition"], self.finding["first_offset"]
+        if self.focus.topic == TXN_TOPIC and self.focus.first_offset is not None:
+            return self.focus.partition, self.focus.first_offset
         if (row := self.partition_txn) and row["transaction_offset"] is not None:
             return row["coordinator_partition"], row["transaction_offset"]
         return None
 
     def list_times(self) -> set[int]:
         """Returns the finding's times, and the brokers' times around its partition transaction once that is known."""
-        times = [self.finding["first_timestamp_ms"], self.finding["last_timestamp_ms"]]
+        times = [self.focus.first_timestamp_ms, self.focus.last_timestamp_ms]
         if row := self.partition_txn:
             times += [row["marker_ms"], row["before_ms"], row["after_ms"]]
-        return set(times) - {None}
+        return {time_ms for time_ms in times if time_ms is not None}
 
     def includes(self, partition_txn: Row) -> bool:
         """Whether a partition transaction belongs to the finding's transaction."""
@@ -123,15 +124,15 @@ class Subject:
 class TimelineRows:
     """The subjects of some findings. Each `list_*` attribute returns the rows of one table for a subject."""
 
-    def __init__(self, output: str, run_id: str, findings: Sequence[Row]) -> None:
+    def __init__(self, output: str, run_id: str, findings: Sequence[Finding | Coordinates]) -> None:
         self._run = output, run_id
         columns = ("replica_id", "topic", "partition", "broker_id", "is_replayed")
         replicas = stored.read_rows(silver.REPLICA, *self._run, columns).to_pylist()
         self.replicas = {row["replica_id"]: row for row in replicas}
-        self.subjects = list(self._read_subjects(list(self._move_to_decisions(findings))))
+        self.subjects = list(self._read_subjects(findings))
         list_txns = self._read(silver.PARTITION_TXN, _locate_partition_txns)
         for subject in self.subjects:
-            subject.partition_txn = _find_partition_txn(subject.finding, list_txns(subject))
+            subject.partition_txn = _find_partition_txn(subject.focus, list_txns(subject))
         self.list_steps = self._read(silver.COORDINATOR_STEP, _locate_steps)
         for subject in self.subjects:
             subject.steps = _select_transaction_steps(subject, self.list_steps(subject))
@@ -141,7 +142,7 @@ class TimelineRows:
         self.list_neighbours = self._read(bronze.BATCH, _locate_neighbours)
         self.list_producer_commits = self._read(silver.COMMITTED_OFFSET, _locate_producer_commits)
         self.list_group_commits = self._read(silver.COMMITTED_OFFSET, _locate_group_commits)
-        self._group_ids = {finding["group_id"] for finding in findings} - {None}
+        self._group_ids = {finding.group_id for finding in findings if finding.group_id is not None}
 
     def count_events(self) -> Iterator[int]:
         """Yields for each subject how many events the tables hold of its producers, ids and group, near or far."""
@@ -176,7 +177,7 @@ class TimelineRows:
         """Counts the matching rows by key: a value for one column, and a tuple for several."""
         return count_rows(table, *self._run, keys, only=only)
 
-    def read_generations(self) -> dict[str, list[Row]]:
+    def read_generations(self) -> dict[str | None, list[Row]]:
         """Returns the generations (in newer protocols, the epochs) of the findings' groups, in log order."""
         records: dict[tuple[str, int], Row] = {}
         if self._group_ids:
@@ -186,38 +187,44 @@ class TimelineRows:
                 parse, bronze.GROUP_METADATA, *self._run, ["detail"], only
             ):
                 records |= {(row["group_id"], row["base_offset"]): row for row in rows}
-        by_group = defaultdict(list)
+        by_group: dict[str | None, list[Row]] = defaultdict(list)
         for (group, _), row in sorted(records.items()):
             by_group[group].append(row)
         return by_group
 
-    def _move_to_decisions(self, findings: Sequence[Row]) -> Iterator[Row]:
+    def _list_focuses(self, findings: Sequence[Finding | Coordinates]) -> Iterator[Coordinates]:
         """Places each finding whose offset is that of a coordinator's decision in the coordinator's partition."""
-        moved = [row for row in findings if get_offset_topic(row) == TXN_TOPIC != row["topic"]]
         keys = ("transactional_id", "coordinator_partition")
-        ids = {row["transactional_id"] for row in moved}
+        ids = {finding.transactional_id for finding in findings if _is_at_decision(finding)}
         partitions = dict(sorted(self._count(silver.OWNER, *keys, transactional_id=ids)))
-        for row in findings:
-            place = {"topic": TXN_TOPIC, "partition": partitions.get(row["transactional_id"])}
-            yield row | place if row in moved else row
+        for finding in findings:
+            focus = finding.coordinates if isinstance(finding, Finding) else finding
+            if _is_at_decision(finding):
+                partition = partitions.get(focus.transactional_id)
+                focus = focus._replace(topic=TXN_TOPIC, partition=partition)
+            yield focus
 
-    def _read_subjects(self, findings: Sequence[Row]) -> Iterator[Subject]:
+    def _read_subjects(self, findings: Sequence[Finding | Coordinates]) -> Iterator[Subject]:
         producer_ids, ids, replicas = defaultdict(set), defaultdict(set), defaultdict(list)
         keys = ("producer_id", "transactional_id")
-        for column, other in (keys, keys[::-1]):
-            only = {column: {row[column] for row in findings if row[other] is None} - {None}}
-            for producer_id, id_ in self._count(silver.OWNER, *keys, **only):
+        pairs = {(finding.producer_id, finding.transactional_id) for finding in findings}
+        for column, values in (
+            ("producer_id", {producer_id for producer_id, id_ in pairs if id_ is None}),
+            ("transactional_id", {id_ for producer_id, id_ in pairs if producer_id is None}),
+        ):
+            for producer_id, id_ in self._count(silver.OWNER, *keys, **{column: values - {None}}):
                 producer_ids[id_].add(producer_id)
                 ids[producer_id].add(id_)
         for replica in self.replicas.values():
             replicas[replica["topic"], replica["partition"]].append(replica)
-        for finding in findings:
-            producer_id, id_ = finding["producer_id"], finding["transactional_id"]
+        for finding, focus in zip(findings, self._list_focuses(findings)):
+            producer_id, id_ = focus.producer_id, focus.transactional_id
             yield Subject(
-                finding,
+                focus,
+                finding.evidence if isinstance(finding, Finding) else (),
                 (producer_ids[id_] if producer_id is None else {producer_id}) - {-1},
                 ids[producer_id] if id_ is None else {id_},
-                replicas[finding["topic"], finding["partition"]],
+                replicas[focus.topic, focus.partition],
             )
 
     def _read(
@@ -231,9 +238,13 @@ class TimelineRows:
         return lambda subject: rows.list_rows(locate(subject))
 
 
+def _is_at_decision(finding: Finding | Coordinates) -> bool:
+    return isinstance(finding, Finding) and get_offset_topic(finding) == TXN_TOPIC != finding.topic
+
+
 def _locate_offset(subject: Subject, column: str) -> Iterator[Window]:
     """Yields the windows around the finding's offset, for its producers in its partition."""
-    if (offset := subject.finding["first_offset"]) is not None:
+    if (offset := subject.focus.first_offset) is not None:
         replica_ids = [row["replica_id"] for row in subject.replicas if row["is_replayed"]]
         for writer in product(replica_ids, subject.producer_ids):
             yield Window(Axis(_WRITER, column), writer, offset)
@@ -246,9 +257,9 @@ def _locate_partition_txns(subject: Subject) -> Iterator[Window]:
     still_open = Axis(("producer_id", "is_open"), "first_offset", _MAX_PARTITION_TXNS)
     for producer_id in subject.producer_ids:
         yield Window(still_open, (producer_id, True), _NEWEST)
-        for name in ("first_timestamp_ms", "last_timestamp_ms"):
-            if subject.finding[name] is not None:
-                yield Window(ended, (producer_id,), subject.finding[name])
+        for time_ms in (subject.focus.first_timestamp_ms, subject.focus.last_timestamp_ms):
+            if time_ms is not None:
+                yield Window(ended, (producer_id,), time_ms)
 
 
 def _locate_steps(subject: Subject) -> Iterator[Window]:
@@ -261,7 +272,7 @@ def _locate_steps(subject: Subject) -> Iterator[Window]:
 
 def _locate_batches(subject: Subject) -> Iterator[Window]:
     """Leaves out `__consumer_offsets`, whose batches appear as offset commits."""
-    if subject.finding["topic"] != OFFSETS_TOPIC:
+    if subject.focus.topic != OFFSETS_TOPIC:
         yield from _locate_offset(subject, "base_offset")
     axis = Axis(_WRITER, "base_offset")
     for row in subject.nearby_txns:
@@ -282,21 +293,21 @@ def _locate_producer_commits(subject: Subject) -> Iterator[Window]:
 
 
 def _locate_group_commits(subject: Subject) -> Iterator[Window]:
-    if subject.finding["group_id"] is not None:
-        offset = subject.finding["first_offset"] or 0
+    if subject.focus.group_id is not None:
+        offset = subject.focus.first_offset or 0
         yield Window(Axis(_GROUP_PARTITION, "record_offset"), subject.group_partition, offset)
 
 
-def _is_same_partition(row: Row, other: Row) -> bool:
-    return (row["topic"], row["partition"]) == (other["topic"], other["partition"])
+def _is_same_partition(row: Row, focus: Coordinates) -> bool:
+    return (row["topic"], row["partition"]) == (focus.topic, focus.partition)
 
 
-def _find_partition_txn(finding: Row, partition_txns: Iterable[Row]) -> Row | None:
-    if (offset := finding["first_offset"]) is None:
+def _find_partition_txn(focus: Coordinates, partition_txns: Iterable[Row]) -> Row | None:
+    if (offset := focus.first_offset) is None:
         return None
     for row in partition_txns:
         bounds = {row["first_offset"], row["last_offset"], row["marker_offset"]} - {None}
-        if bounds and _is_same_partition(row, finding) and min(bounds) <= offset <= max(bounds):
+        if bounds and _is_same_partition(row, focus) and min(bounds) <= offset <= max(bounds):
             return row
     return None
 
@@ -325,8 +336,8 @@ def _select_nearby_txns(subject: Subject, partition_txns: Sequence[Row]) -> list
         distances = (abs((row["marker_ms"] or time_ms) - time_ms) for time_ms in times)
         return not subject.includes(row), min(distances, default=0), row["replica_id"]
 
-    here = [row for row in partition_txns if _is_same_partition(row, subject.finding)]
-    elsewhere = [row for row in partition_txns if not _is_same_partition(row, subject.finding)]
+    here = [row for row in partition_txns if _is_same_partition(row, subject.focus)]
+    elsewhere = [row for row in partition_txns if not _is_same_partition(row, subject.focus)]
     limit = min(sum(map(subject.includes, elsewhere)), _MAX_PARTITION_TXNS) + _MAX_CONTEXT_TXNS
     return here + sorted(elsewhere, key=rank)[:limit]
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from pipeline.model.finding import Finding
 from pipeline.report.advice import extract_commands
 from tests import builders, harness
 from tests.unit.detect.small import HOUR_MS, OTHER, Small
@@ -17,7 +18,9 @@ def test_an_overtaken_flink_transaction_is_checked_and_then_fenced(prefix, tmp_p
     logs.commit_regularly(10_000, HOUR_MS // 2, OTHER, every_ms=60_000).write_to(tmp_path)
     findings = {finding["class"]: finding for finding in harness.find(tmp_path)}
     for label in ("pinned", "long_running"):
-        actions = [command.split()[3:] for command in extract_commands(findings[label])]
+        actions = [
+            command.split()[3:] for command in extract_commands(Finding.from_row(findings[label]))
+        ]
         expected = [
             ["describe", "--transactional-id=sink-0-1"],
             ["forceTerminateTransaction", "--transactionalId=sink-0-1"],

@@ -16,7 +16,7 @@ def make_finding(name, code="hanging_transaction", **fields):
         "certainty": "proven", "topic": "t", "partition": 0, "producer_id": 7, "first_offset": 5,
         "status": "new",
     }  # fmt: skip
-    return Finding(label="", title="", explanation="").to_row() | plain | fields
+    return Finding.from_row(Finding(label="", title="", explanation="").to_row() | plain | fields)
 
 
 def list_statuses(previous, attempts):
@@ -30,7 +30,7 @@ def list_statuses(previous, attempts):
     findings = assign_statuses(
         [], previous, lambda unreported: lifecycle.find_resolved(facts, attempts, unreported)
     )
-    return {finding["finding_id"]: finding["status"] for finding in findings}
+    return {finding.finding_id: finding.status for finding in findings}
 
 
 def test_only_a_transaction_that_has_its_marker_now_is_resolved():
@@ -57,7 +57,7 @@ def test_what_is_found_again_is_open():
     findings = assign_statuses(
         [make_finding("again"), make_finding("fresh")], [make_finding("again")], pytest.fail
     )
-    assert {finding["finding_id"]: finding["status"] for finding in findings} == {
+    assert {finding.finding_id: finding.status for finding in findings} == {
         "again": "open",
         "fresh": "new",
     }

@@ -4,6 +4,7 @@ import pytest
 
 from pipeline.gold.coverage_report import list_doubts
 from pipeline.gold.lifecycle import find_resolved
+from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.builders import ABORT, COMMIT, NOW_MS, ONGOING
@@ -57,7 +58,9 @@ def test_a_hang_keeps_its_deleted_first_offset_until_it_is_resolved(has_batch, l
             tmp_path / str(is_aborted), has_second_batch=has_batch, is_aborted=is_aborted
         )
         assert bool(select_hangs(later)) != is_aborted
-        assert bool(find_resolved(later, {hang["code"]: None}, [hang])) == is_aborted
+        assert (
+            bool(find_resolved(later, {hang["code"]: None}, [Finding.from_row(hang)])) == is_aborted
+        )
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.open_transactions import list_outlooks
 from pipeline.detect.common.rows import PartitionTxn
 from pipeline.gold.findings import run_detector
+from pipeline.model.finding import Finding
 from pipeline.model.query import build_row
 from pipeline.replay.markers.txn_judgement import LAST_EPOCH, LOST_ABORT, LOST_COMMIT, SUCCEEDED
 from pipeline.report.advice import extract_commands
@@ -198,8 +199,8 @@ def advise(kafka_version=None, commits=(), **values):
 def test_old_brokers_get_another_check_than_describe(judgement):
     new, old = advise("3.0.0", judgement=judgement), advise(judgement=judgement)
     first = [LIST] if judgement == "orphan_producer" else [DESCRIBE]
-    assert extract_commands(new) == [*first, ABORT]
-    assert extract_commands(old) == [*first, ABORT, f"{OLD_ABORT} 0"]
+    assert extract_commands(Finding.from_row(new)) == [*first, ABORT]
+    assert extract_commands(Finding.from_row(old)) == [*first, ABORT, f"{OLD_ABORT} 0"]
     check = "cannot describe it: there stop the producer of payments-1 first"
     assert check not in new["advice"]
     assert (check in old["advice"]) == (DESCRIBE in first)
@@ -209,7 +210,7 @@ def test_old_brokers_get_another_check_than_describe(judgement):
 def test_old_brokers_get_the_epoch_of_the_last_marker():
     """They refuse a lower one."""
     finding = advise(coordinator_epoch_before=6)
-    assert extract_commands(finding) == [LIST, ABORT, f"{OLD_ABORT} 6"]
+    assert extract_commands(Finding.from_row(finding)) == [LIST, ABORT, f"{OLD_ABORT} 6"]
     assert LOG_NAMES_IT not in finding["advice"]
 
 
@@ -217,7 +218,7 @@ def test_old_brokers_get_the_epoch_of_the_last_marker():
 def test_a_transaction_without_batches_is_ended_on_old_brokers_too(epoch, printed):
     finding = advise(batch_count=0, record_count=0, coordinator_epoch_before=epoch)
     assert finding["class"] == "snapshot_only"
-    assert extract_commands(finding) == [LIST, ABORT, f"{OLD_ABORT} {printed}"]
+    assert extract_commands(Finding.from_row(finding)) == [LIST, ABORT, f"{OLD_ABORT} {printed}"]
     assert (LOG_NAMES_IT in finding["advice"]) == (epoch is None)
 
 
@@ -233,7 +234,7 @@ def test_a_transaction_without_batches_is_ended_on_old_brokers_too(epoch, printe
 )
 def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(reason, check):
     finding = advise("3.0.0", judgement="not_in_transaction", reason=reason)
-    assert extract_commands(finding) == [check, ABORT]
+    assert extract_commands(Finding.from_row(finding)) == [check, ABORT]
     between = finding["advice"].partition(check)[2].partition(ABORT)[0]
     assert "do not abort" in between
     assert ("could not be found" in between) == (check == DESCRIBE)
@@ -279,4 +280,4 @@ def test_an_abort_of_offset_commits_names_group_and_offsets(commits, words):
     finding = advise("3.0.0", commits, topic=OFFSETS_TOPIC, partition=3)
     assert words in finding["advice"]
     assert "sent again" not in finding["advice"]
-    assert len(extract_commands(finding)) == 2
+    assert len(extract_commands(Finding.from_row(finding))) == 2

@@ -194,7 +194,7 @@ def test_a_cut_follower_is_named_in_the_states_but_is_no_doubt(is_cut, tmp_path)
     audit, codes = harness.read(tmp_path), ("visibility", "damaged_log")
     states = coverage_report.describe_detectors(audit, dict.fromkeys(codes))
     expected = "judged except for the indexes and snapshots of broker 2" if is_cut else "judged"
-    assert {state.partition(":")[0] for state in states.values()} == {expected}
+    assert {state.text.partition(":")[0] for state in states.values()} == {expected}
     assert coverage_report.list_doubts(audit) == explain_unmet_requirements(codes, states) == []
 
 

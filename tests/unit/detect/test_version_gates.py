@@ -200,7 +200,7 @@ def test_races_of_a_time_with_an_unknown_version(version, tmp_path):
         "offset_race"
     ]
     states = {None: "not judged for ", "3.9.0": "judged", "4.0.0": "not attempted: Kafka 4.0.0"}
-    assert state.startswith(states[version])
+    assert state.text.startswith(states[version])
 
 
 @pytest.mark.parametrize(

@@ -2,18 +2,18 @@
 
 import io
 import json
+from dataclasses import replace
 from itertools import cycle
 from types import SimpleNamespace
 
 import pytest
 
-from pipeline.gold.findings import compute_finding_id
 from pipeline.model.text import sanitise
 from pipeline.report import screen, terminal
 from pipeline.report.files import format_finding_lines
 from tests import harness
 from tests.builders import ONGOING, Rec, batch, offset_key, offset_value, txn_entry, txn_value
-from tests.stored_output import finding, summary
+from tests.stored_output import make_finding, summary
 from tests.unit.inputs.reading import LOG, plan_inputs, write_files
 
 TOPICS = ["orders", "a.b_c-d.e-0", "-", "__x.y__", "t" * 249, "1-2-3", "o.v1-cleanup-compact"]
@@ -48,14 +48,11 @@ def test_names_are_decoded_exactly_and_shown_safely(tmp_path, topic, name):
     assert (commit["group_id"], commit["topic"], commit["partition"]) == (name, topic, 3)
 
     ids = {"topic": topic, "transactional_id": name, "group_id": name}
-    row = finding(**ids)
-    row |= {"finding_id": compute_finding_id(row)} | {
-        key: sanitise(text) for key, text in ids.items()
-    }
-    (line,) = "".join(format_finding_lines([row])).splitlines()
+    finding = replace(make_finding(**ids), **{key: sanitise(text) for key, text in ids.items()})
+    (line,) = "".join(format_finding_lines([finding], "r1")).splitlines()
     assert json.loads(line)["transactional_id"] == sanitise(name)
     stream = io.StringIO()
-    result = SimpleNamespace(summary=summary(), examples=[row], output_dir="out/runs/r1")
+    result = SimpleNamespace(summary=summary(), findings=[finding], output_dir="out/runs/r1")
     terminal.render(result, screen.make_console(stream))
     assert "\x1b" not in stream.getvalue()
     assert "\u202e" not in stream.getvalue()

@@ -136,5 +136,5 @@ def test_a_missing_transaction_index_is_said(tmp_path, broker_id, empty_files, h
             broker.sidecar("orders", 0, 1, kind, content)
         broker.finish()
     audit, name = harness.read(tmp_path), f"broker-{broker_id}/orders-0/{1:020d}.log"
-    assert (name in describe_detectors(audit, {"visibility": None})["visibility"]) == has_data
+    assert (name in describe_detectors(audit, {"visibility": None})["visibility"].text) == has_data
     assert [doubt.split()[0] for doubt in list_doubts(audit)] == [name] * is_doubt

@@ -1,0 +1,220 @@
+"""The content of `summary.json`, which `gold.run` holds too.
+
+A key is not required if only some runs have it, or if an earlier version did not write it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Literal, NotRequired, Required, TypedDict
+
+from pipeline.model.detector_state import DetectorState, Extent
+
+if TYPE_CHECKING:
+    from typing_extensions import ReadOnly
+
+Outcome = Literal["passed", "failed", "unknown", "not_asked"]
+
+
+class FetchCoverage(TypedDict, total=False):
+    fetched: list[str]
+    fetched_ms: int
+
+
+class RemoteHistory(TypedDict, total=False):
+    remote_partitions: int
+    remote_history: list[str]
+
+
+class Coverage(FetchCoverage, RemoteHistory):
+    """What was read and what was skipped."""
+
+    brokers: list[int]
+    copies: NotRequired[int]
+    partitions: int
+    replicas: int
+    sources: NotRequired[dict[str, int]]
+    segments: int
+    bytes: int
+    readable_bytes: int
+    batches: int
+    records: int
+    markers: int
+    first_broker_ms: int | None
+    last_broker_ms: int | None
+    missing_brokers: NotRequired[list[int]]
+    missing_since_run: NotRequired[str | None]
+    missing_partitions: NotRequired[int]
+    missing_partitions_named: NotRequired[list[str]]
+    short_logs: NotRequired[int]
+    short_logs_named: NotRequired[list[str]]
+    is_one_instant: bool
+    coordinator_partitions: dict[str, str]
+    skipped_files: int
+    skipped: list[str]
+    damaged_places: int
+
+
+class Input(TypedDict):
+    paths: list[str]
+    bytes: NotRequired[list[int]]
+    fingerprint: str
+    only_some_topics: NotRequired[bool]
+    topics: NotRequired[str | None]
+
+
+class Timing(TypedDict):
+    """The only part that differs between two runs on the same input."""
+
+    elapsed_s: float
+    stages: dict[str, float]
+    now_ms: NotRequired[int | None]
+    kept_bytes: NotRequired[int]
+    is_repeated: NotRequired[bool]
+
+
+class Policy(TypedDict):
+    """The settings of the gate, of which only those that reports read are declared, and what they did."""
+
+    severity: str
+    certainty: str
+    require: NotRequired[list[str] | None]
+    failing: int
+    effects: NotRequired[int]
+    excused: NotRequired[int]
+    idle_rules: NotRequired[list[str]]
+
+
+class Counts(TypedDict):
+    """Numbers of findings. Only `by_status` includes those that are not new or open."""
+
+    by_severity: dict[str, int]
+    by_certainty: dict[str, int]
+    by_class: dict[str, int]
+    by_status: dict[str, int]
+
+
+class Check(TypedDict):
+    """The result of one expectation; see `pipeline.gate.result.Checked`."""
+
+    name: str
+    promise: str
+    outcome: Outcome
+    offences: int
+    evidence: list[str]
+
+
+class SuppressionUsage(TypedDict):
+    """What one entry of the suppressions did. It is `shadowed` if earlier entries suppressed all that it matches."""
+
+    code: str
+    line: int
+    state: Literal["used", "expired", "unused", "shadowed"]
+    count: int
+    hint: NotRequired[str]
+    reason: str
+    owner: str
+    expires: str
+
+
+class JudgedBy(TypedDict):
+    command_line: list[str]
+    configuration: str
+
+
+class _Additions(TypedDict, total=False):
+    """What is added when a run is judged or shown. A run that is judged again already has some of it.
+
+    Attributes:
+        selection: The options that limit what was judged. `shown` has those that limit what `report` shows.
+        data_docs: The address of the Data Docs within the run's folder.
+        judged_by: The `gate` that judged the run again.
+    """
+
+    selection: dict[str, Any]
+    shown: dict[str, Any]
+    findings_digest: str
+    overview: dict[str, str]
+    data_docs: str | None
+    timing: Timing
+    judged_by: JudgedBy
+    has_unfinished_audit: bool
+
+
+class RunFacts(_Additions):
+    """What is known of a run before the gate judges it.
+
+    Attributes:
+        detectors: How much each detector judged, in words. `detector_extents` has the same as values of `Extent`.
+        lost_proofs: Why an earlier finding cannot be checked, by its id.
+        records: The measurements for `gate.records`.
+        suites: The results of `gate.suites`, as Great Expectations writes them.
+    """
+
+    run_id: str
+    version: str
+    cluster_id: str
+    could_not_judge: list[str]
+    detectors: dict[str, str]
+    detector_extents: dict[str, str]
+    coverage: Coverage
+    configuration: str
+    application_pattern: NotRequired[str | None]
+    input: Input
+    previous_run: str | None
+    command_line: list[str]
+    duplicate_keys: NotRequired[dict[str, int]]
+    lost_proofs: NotRequired[dict[str, str]]
+    redaction: NotRequired[Mapping[str, Any]]
+    records: NotRequired[Mapping[str, Any]]
+    suites: NotRequired[Sequence[Mapping[str, Any]]]
+
+
+class Summary(RunFacts):
+    """The facts of a run with its judgement."""
+
+    verdict: str
+    exit_code: int
+    gate: Policy
+    counts: Counts
+    expectations: list[Check]
+    suppressions: list[SuppressionUsage]
+
+
+class PartialSummary(TypedDict, total=False):
+    """What `show` reads of a `Summary`. A run that did not finish has only its id."""
+
+    run_id: ReadOnly[Required[str]]
+    could_not_judge: ReadOnly[list[str]]
+    application_pattern: ReadOnly[str | None]
+    input: ReadOnly[Input]
+    redaction: ReadOnly[Mapping[str, Any]]
+    expectations: ReadOnly[list[Check]]
+
+
+def parse_summary(text: str | bytes) -> Summary:
+    """Reads a stored summary of any version. Raises `ValueError` if the text is no JSON object."""
+    summary: Summary = json.loads(text)
+    if not isinstance(summary, dict):
+        raise ValueError("a summary is a JSON object")
+    if "detector_extents" not in summary:
+        summary["detector_extents"] = {
+            code: _infer_extent(words).value for code, words in summary.get("detectors", {}).items()
+        }
+    return summary
+
+
+def _infer_extent(text: str) -> Extent:
+    """Earlier versions stored only the words."""
+    if text.startswith("judged"):
+        return Extent.WHOLE if text == "judged" else Extent.WITH_EXCEPTIONS
+    return Extent.NOT_ATTEMPTED if text.startswith("not attempted") else Extent.PART
+
+
+def read_detector_states(facts: RunFacts) -> dict[str, DetectorState]:
+    """Returns how much each detector judged, by its code."""
+    return {
+        code: DetectorState(Extent(facts["detector_extents"][code]), text)
+        for code, text in facts["detectors"].items()
+    }
