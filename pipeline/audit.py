@@ -373,7 +373,7 @@ def _add_lost_brokers(read: Coverage, current_run: Run, earlier: list[dict[str, 
                 "missing_brokers": sorted(missing),
                 "missing_since_run": row["run_id"] if lost and lost == missing else None,
             }
-    return {**read, "missing_since_run": None}
+    return read
 
 
 def _summarise_timing(laps: dict[str, float], started: float, config: Config) -> Timing:

@@ -179,7 +179,7 @@ def summarise_coverage(facts: Facts) -> Coverage:
     """Counts what was read and what was skipped, for `coverage` in the summary."""
     short_logs = [piece.what for piece in _select_missing_pieces(facts) if not piece.is_certain]
     missing = find_missing_brokers(facts.plan, facts.config.selection.topics)
-    coverage: Coverage = {
+    return {
         "brokers": sorted(
             {replica.broker_id for replica in facts.replicas if replica.broker_id is not None}
         ),
@@ -198,9 +198,12 @@ def summarise_coverage(facts: Facts) -> Coverage:
             default=None,
         ),
         "last_broker_ms": find_as_of_ms(facts),
+        **summarise_remote_history(facts.replicas),
         "missing_brokers": missing.brokers,
+        "missing_since_run": None,
         "missing_partitions": len(missing.partitions),
         "missing_partitions_named": missing.partitions[:NAMED],
+        **cast(FetchCoverage, fetched_copies.summarise_fetch(facts.plan)),
         "short_logs": len(short_logs),
         "short_logs_named": short_logs[:NAMED],
         "is_one_instant": {replica.is_one_instant for replica in facts.replicas} == {True},
@@ -212,9 +215,6 @@ def summarise_coverage(facts: Facts) -> Coverage:
         "skipped": describe_skipped(facts.plan.skipped),
         "damaged_places": sum(is_damage(damage["reason"]) for damage in facts.unreadable),
     }
-    coverage.update(summarise_remote_history(facts.replicas))
-    coverage.update(cast(FetchCoverage, fetched_copies.summarise_fetch(facts.plan)))
-    return coverage
 
 
 def summarise_remote_history(replicas: Iterable[ReplicaFacts]) -> RemoteHistory:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
@@ -52,9 +53,10 @@ def test_no_output_at_all(output: str) -> None:
     assert _run((*_REPORT, "--output", output), None) == (0, "")
 
 
-def test_a_damaged_file_of_findings_is_named_with_its_line(output: str) -> None:
+@pytest.mark.parametrize("line", ['{"trunc', '{"finding_id": "0000"}', "[]"])
+def test_a_damaged_file_of_findings_is_named_with_its_line(output: str, line: str) -> None:
     file = Path(output, "runs", RUN_ID, "findings.jsonl")
-    file.write_text('{"finding_id": "0000"}\n{"trunc')
+    file.write_text(f"{json.dumps(finding())}\n{line}")
     code, stderr = _run(("show", "abcdef12", "--output", output), subprocess.DEVNULL)
     assert code == 4
     assert stderr.startswith(f"error: {file}:2: not a finding")

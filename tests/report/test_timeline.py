@@ -10,7 +10,7 @@ import pytest
 from pyspark import cloudpickle
 
 from jobs import show
-from pipeline.model.finding import Finding
+from pipeline.model.finding import Evidence, Finding
 from pipeline.replay.cluster_history import PartitionState
 from pipeline.report.page import MAX_TIMELINES
 from pipeline.report.timeline import nearby_rows
@@ -194,7 +194,11 @@ def test_show_says_how_many_are_left_out(
 
 
 @pytest.mark.parametrize(
-    "place", [{"first_offset": 1}, {"first_offset": None, "evidence": [{"offset": 1}]}]
+    "place",
+    [
+        {"first_offset": 1},
+        {"first_offset": None, "evidence": [Evidence(1, "0.log", 0, 1, "damage")._asdict()]},
+    ],
 )
 def test_damage_is_shown_between_the_batches_around_it(tmp_path: Path, place: Row) -> None:
     events, _ = _build_timeline(tmp_path, finding(**NO_PRODUCER) | place)

@@ -134,7 +134,7 @@ def _find_time(focus: Coordinates, nearby: Sequence[Event]) -> int:
     subjects = sorted((event.is_client_time, event.time_ms) for event in nearby if event.is_subject)
     times: list[int | None] = [time_ms for _, time_ms in subjects[:1]]
     times += [focus.first_timestamp_ms, focus.last_timestamp_ms]
-    return next(filter(None, times + sorted(event.time_ms for event in nearby)), 0)
+    return next(filter(None, [*times, *sorted(event.time_ms for event in nearby)]), 0)
 
 
 def _rank_events(

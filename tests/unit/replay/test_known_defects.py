@@ -8,7 +8,7 @@ import pytest
 
 from pipeline import detect
 from pipeline.gold.findings import complete_advice
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
 from pipeline.replay.coverage import ALWAYS
 from pipeline.replay.known_defects import DEFECTS, add_known_causes
@@ -67,10 +67,12 @@ def test_the_same_under_brokers_that_have_the_fixes_names_none() -> None:
 
 def test_a_command_at_the_end_is_copied_without_them() -> None:
     command = "kafka-transactions.sh --bootstrap-server <host:port> describe --transactional-id a-1"
-    finding = {"advice": _advice(UNKNOWN, advice=f"Restart. {command}")}
-    assert f"{command}; known causes in older brokers: KAFKA-6052" in finding["advice"]
-    ids = {"topic": "t", "transactional_id": "a-1", "group_id": None}
-    assert extract_commands(finding | ids) == [command]
+    stuck = replace(
+        STUCK, advice=Advice(Step("Restart. ", command)), topic="t", transactional_id="a-1"
+    )
+    finding = replace(stuck, advice=complete_advice(stuck, UNKNOWN))
+    assert f"{command}; known causes in older brokers: KAFKA-6052" in str(finding.advice)
+    assert extract_commands(finding) == [command]
 
 
 @pytest.mark.parametrize(("ms", "is_named"), [(NOW - 1, True), (NOW, False), (None, True)])
