@@ -57,6 +57,8 @@ def load(output: str, run_id: str | None) -> CompletedRun:
     if not stored.exists(gold.FINDING, output):
         raise UsageError(f"{output} has lost its table gold/finding: restore it, or audit again")
     findings = publish.read_findings(output, row["run_id"])
+    if not all(map(_can_be_shown, findings)):
+        raise _describe_changed_findings(output, row["run_id"])
     summary = parse_summary(row["summary"])
     if not summary.get("expectations"):
         raise UsageError(f"run {row['run_id']} was written by an earlier version: audit again")
@@ -200,10 +202,20 @@ def _check_findings(output: str, run: CompletedRun) -> None:
     else:  # Earlier versions stored only counts.
         is_whole = len(run.findings) >= sum(run.summary["counts"]["by_status"].values())
     if not is_whole:
-        raise OutputChanged(
-            f"{output}: rows of run {run.run_id} in gold/finding were deleted or changed after its audit: restore "
-            "the table, or audit again. To accept a finding, suppress it"
-        )
+        raise _describe_changed_findings(output, run.run_id)
+
+
+def _can_be_shown(finding: Finding) -> bool:
+    """The gate's expectations check the other columns, but no report can sort or name a row that fails here."""
+    is_rated = finding.severity in gold.SEVERITIES and finding.certainty in gold.CERTAINTIES
+    return is_rated and finding.title is not None
+
+
+def _describe_changed_findings(output: str, run_id: str) -> OutputChanged:
+    return OutputChanged(
+        f"{output}: rows of run {run_id} in gold/finding were deleted or changed after its audit: restore "
+        "the table, or audit again. To accept a finding, suppress it"
+    )
 
 
 def _keep_record_rules(config: Config, summary: Summary) -> Config:

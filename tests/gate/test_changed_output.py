@@ -26,6 +26,22 @@ def test_changed_findings_are_not_judged(output, new_values):
     assert output.run("gate") == 1
 
 
+@pytest.mark.parametrize("change", [{"title": None}, {"severity": "fatal"}, {"certainty": None}])
+@pytest.mark.parametrize("job", ["gate", "report"])
+def test_a_row_that_cannot_be_shown_is_named_as_changed(output, job, change):
+    output.write(finding(**change))
+    assert output.run(job) == 4
+    assert "gold/finding were deleted or changed" in output.stderr
+
+
+@pytest.mark.parametrize("column", ["advice", "evidence"])
+def test_judging_does_not_hide_a_null(output, column):
+    output.write(finding(severity="info", **{column: None}))
+    for _ in range(2):
+        assert output.run("gate") == 1
+        assert f"gold.finding.{column}" in output.text
+
+
 def test_a_run_of_an_earlier_version_is_compared_with_its_counts(output):
     output.write(counts=count_findings([make_finding()]))
     assert output.run("gate") == 4

@@ -24,7 +24,7 @@ def suppressions(tmp_path):
 
 def test_the_same_policy_changes_no_table(output):
     output.write(finding())
-    for changed_tables in (["finding", "run"], []):
+    for changed_tables in (["run"], []):
         with mock.patch.object(stored, "replace_rows", wraps=stored.replace_rows) as replace_rows:
             assert output.run("gate") == 1
         assert [call.args[1].name for call in replace_rows.mock_calls] == changed_tables

@@ -134,7 +134,7 @@ def test_only_a_later_commit_of_its_subtask_leaves_a_transaction_behind(tmp_path
     }
     rows["partition_history"].append(rows["partition_history"][0] | later | changes)
     rows["partition_history"][0] |= OPEN | {"transactional_id": "sink-0-3"}
-    rows["coordinator"][3] |= ONGOING | {"transactional_id": "sink-0-3"}
+    rows["coordinator"][3] |= ONGOING | {"transactional_id": "sink-0-3", "state": 1}
     _, text = _ask(tmp_path, rows, "orders-0")
     assert ("forceTerminateTransaction --transactionalId=sink-0-3" in text) == is_left
     assert ("restore it from its checkpoint" in text) != is_left
