@@ -26,9 +26,10 @@ _WITH_UNKNOWN_COMMITTERS = Query(
         SELECT /*+ BROADCAST(log) */ DISTINCT copy, producer_id FROM {{batch}} JOIN {{logs}} AS log USING (replica_id)
         WHERE control_type = {CONTROL_COMMIT:d} AND max_timestamp_ms > since_ms
     ), logged AS (
-        SELECT /*+ BROADCAST(log) */ DISTINCT copy,
-            explode(array(producer_id, previous_producer_id, next_producer_id)) AS producer_id
-        FROM {{txn_state}} JOIN {{logs}} AS log USING (replica_id)
+        SELECT copy, explode(array(producer_id, previous_producer_id, next_producer_id)) AS producer_id FROM (
+            SELECT /*+ BROADCAST(log) */ DISTINCT copy, producer_id, previous_producer_id, next_producer_id
+            FROM {{txn_state}} JOIN {{logs}} AS log USING (replica_id)
+        )
     )
     SELECT DISTINCT copy FROM committer LEFT ANTI JOIN logged USING (copy, producer_id)""",
     needs=("logs", "batch"),

@@ -88,10 +88,10 @@ _WAITING = Query(
             CASE WHEN is_control OR is_offsets THEN 0
                 WHEN records_count IS NOT NULL THEN least(records_count, last_offset - greatest(base_offset, lso) + 1)
             END AS records
-        FROM {batch} JOIN {logs} AS log USING (replica_id) WHERE last_offset >= lso
+        FROM {batch} JOIN {logs} AS log USING (replica_id) WHERE :logs AND last_offset >= lso
         UNION ALL
         SELECT /*+ BROADCAST(log) */ replica_id, segment_id, NULL, NULL, 1
-        FROM {offset_commit} JOIN {logs} AS log USING (replica_id) WHERE base_offset >= lso AND is_offsets
+        FROM {offset_commit} JOIN {logs} AS log USING (replica_id) WHERE :logs AND base_offset >= lso AND is_offsets
     )
     GROUP BY replica_id, segment_id""",
     needs=("logs",),

@@ -165,7 +165,7 @@ _LOSSES = Query(
     ), replayed AS (
         SELECT replica_id AS replayed_id, producer_id, producer_epoch,
             if(producer_id >= 0, base_sequence, crc) AS identity
-        FROM {{batch}} LEFT SEMI JOIN {{replayed_logs}} USING (replica_id) WHERE NOT is_control
+        FROM {{batch}} LEFT SEMI JOIN {{replayed_logs}} USING (replica_id) WHERE :replayed_logs AND NOT is_control
     ), lost AS (
         SELECT /*+ MERGE(replayed) */ copy, replica_id, coalesce(producer_id, -1) AS producer_id,
             min(base_offset) AS first_offset, max(coalesce(last_offset, base_offset)) AS last_offset,
@@ -205,7 +205,7 @@ _LINEAGES = Query(
         SELECT {_TIMES} FROM {{batch}} UNION ALL SELECT {_TIMES} FROM {{txn_state}}
         UNION ALL SELECT {_TIMES} FROM {{offset_commit}}
     ) LEFT SEMI JOIN {{logs}} USING (replica_id)
-    GROUP BY replica_id HAVING count(partition_leader_epoch) > 0""",
+    WHERE :logs GROUP BY replica_id HAVING count(partition_leader_epoch) > 0""",
     needs=("logs",),
     inputs={"logs": "replica_id bigint"},
 )

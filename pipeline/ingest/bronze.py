@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
+from operator import attrgetter
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -86,7 +87,8 @@ def _decode(
     def read_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for plan_items, tasks in unpack_shares(batches):
             yield from build_plan_batches(plan_items)
-            for task in tasks:
+            # In this order a row group holds a narrow range of replica ids, so that readers can skip it.
+            for task in sorted(tasks, key=attrgetter("replica_id")):
                 yield from read(task)
 
     shares = divide_tasks(spark, list_tasks(plan, whole=whole))

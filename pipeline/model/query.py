@@ -18,7 +18,8 @@ class Query(Generic[RowT]):
 
     Attributes:
         row_type: A `NamedTuple`. Its fields name the columns to fetch; a struct is a `NamedTuple` too.
-        sql: `{name}` is this run's part of a table, or one of the `inputs`. `:name` is a number.
+        sql: `{name}` is this run's part of a table, or one of the `inputs`. `:name` is a number, or for an input
+            a condition that holds for all its `replica_id`s, by which Spark skips most of a large table.
             Names from the logs belong in inputs, never in this text.
         needs: Tables and inputs without whose rows there is no result, so that Spark need not be asked.
         inputs: The columns, in DDL, of each small table that the caller passes as tuples.

@@ -129,6 +129,7 @@ def build(
         # Planning again after every shuffle, and compiling each stage, would take most of the time of a small run.
         settings["spark.sql.adaptive.enabled"] = "false"
         settings["spark.sql.codegen.wholeStage"] = "false"
+        settings["spark.sql.codegen.factoryMode"] = "NO_CODEGEN"
     # The user's settings are not repeated: at DEBUG, Spark logs the settings of a session, including secrets.
     own: dict[str, Any] = {k: v for k, v in settings.items() if not conf.contains(k)}
     if jars:

@@ -13,14 +13,17 @@ from typing import Any
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.model.query import Argument, Query, RowT, build_row
+from pipeline.model.query import Argument, Query, RowT, build_row, format_list
 from pipeline.storage import store, stored, tables
+from pipeline.storage.arrow import parse_ddl
 from schemas import bronze, gold, silver
 from schemas.table import Table
 
 TABLES = {table.name: table for table in (*bronze.TABLES, *silver.TABLES, *gold.TABLES)}
 Arguments = Mapping[str, Any]
 
+_MAX_LISTED = 500
+"""With more replicas than this, hardly a row group can be skipped."""
 _PYTHON_ROWS = 10_000
 """How many rows are converted to Python objects at a time."""
 
@@ -103,7 +106,9 @@ def fetch_rows(
 ) -> pa.Table:
     """Runs a query, given the view of each table that it reads."""
     # Spark's own parameters stay unbound in a session with Delta's parser.
-    sql = re.sub(r"(?<![\w:']):(\w+)", lambda name: _format_number(arguments[name[1]]), query.sql)
+    sql = re.sub(
+        r"(?<![\w:']):(\w+)", lambda name: _format_argument(query, name[1], arguments), query.sql
+    )
     with ExitStack() as stack:
         inputs = {
             name: stack.enter_context(
@@ -118,8 +123,17 @@ def fetch_rows(
         return rows.toArrow()
 
 
-def _format_number(value: float) -> str:
-    return f"double('{value!r}')" if isinstance(value, float) else f"bigint({value:d})"
+def _format_argument(query: Query[Any], name: str, arguments: Arguments) -> str:
+    value = arguments[name]
+    if name not in query.inputs:
+        return f"double('{value!r}')" if isinstance(value, float) else f"bigint({value:d})"
+    position = parse_ddl(query.inputs[name]).get_field_index("replica_id")
+    replica_ids = sorted({row[position] for row in value})
+    return (
+        f"replica_id IN {format_list(replica_ids)}"
+        if 0 < len(replica_ids) <= _MAX_LISTED
+        else "true"
+    )
 
 
 def _filter_batches(

@@ -24,7 +24,7 @@ class _Record(NamedTuple):
 _BATCHES_OF_RECORDS = Query(
     _Record,
     """SELECT copy, `offset`, base_offset FROM {batch} JOIN {records} USING (replica_id)
-    WHERE base_offset < `offset` AND `offset` <= last_offset""",
+    WHERE :records AND base_offset < `offset` AND `offset` <= last_offset""",
     needs=("records",),
     inputs={"records": "copy int, replica_id bigint, offset bigint"},
 )
