@@ -16,7 +16,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from itertools import pairwise
+from itertools import pairwise, product
 from pathlib import Path
 
 import psutil
@@ -61,13 +61,15 @@ def start_master(kind: str, folder: Path) -> Iterator[str]:
             yield address
 
 
-def measure_audit(logs: Path, output: Path, master: str, *options: str) -> dict[str, float]:
+def measure_audit(
+    logs: Path, output: Path, master: str, *options: str, checkout: Path = ROOT
+) -> dict[str, float]:
     """Run the audit as a user does, with Spark's default heaps of 1 GiB, and return its figures.
 
     Raises:
         RuntimeError: The audit came to no verdict.
     """
-    command = [ROOT / "spark-submit.sh", "--input", logs, "--output", output, *options]
+    command = [checkout / "spark-submit.sh", "--input", logs, "--output", output, *options]
     started = time.monotonic()
     audit = subprocess.Popen(
         [*command, "--spark", "--master", master],
@@ -139,16 +141,24 @@ def main() -> None:
     parser.add_argument("--master", choices=masters, nargs="+", default=masters)
     parser.add_argument("--hot-share", type=float, default=0.0, help="see benchmarks.plan.Size")
     parser.add_argument("--input", type=Path, help="measure these logs instead of a fleet")
+    parser.add_argument(
+        "--beside", type=Path, help="another checkout, which audits the same logs after this one"
+    )
     args = parser.parse_args()
     args.folder.mkdir(parents=True, exist_ok=True)
     fleets = (write_fleet(args.folder, scale, args.hot_share) for scale in args.scale)
     for logs in [args.input] if args.input else fleets:
-        for kind in args.master:
+        for kind, checkout in product(args.master, filter(None, (ROOT, args.beside))):
             work = Path(tempfile.mkdtemp(dir=args.folder)).absolute()
             with start_master(kind, work) as master:
-                figures = measure_audit(logs, work / "output", master)
+                figures = measure_audit(logs, work / "output", master, checkout=checkout.absolute())
             lines = [f"{value:8.0f} {name}" for name, value in figures.items()]
-            print(kind, *lines, sep="\n", flush=True)
+            print(
+                kind if checkout == ROOT else f"{kind}, other checkout",
+                *lines,
+                sep="\n",
+                flush=True,
+            )
             if not args.input and (mistakes := list_wrong_findings(logs, work / "output")):
                 sys.exit("\n".join([*mistakes, f"The output is kept in {work}."]))
             shutil.rmtree(work)

@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 VERSION = "4.1.0"
@@ -77,33 +78,31 @@ def find_main_class(jar_folder: Path) -> str:
 
 
 def print_files(
-    jar_folder: Path, files: Sequence[Path], *, headers_only: bool = False
-) -> dict[str, float]:
-    """Print files one after the other to nowhere, as one would by hand, one JVM a file.
+    jar_folder: Path, files: Sequence[Path], *, headers_only: bool = False, at_once: int = 1
+) -> float:
+    """Print files to nowhere, one JVM a file, the largest first, and return the seconds that all took.
 
     Args:
         headers_only: the coordinator's files too without their records.
-
-    Returns:
-        Seconds for each file.
+        at_once: so many JVMs run side by side.
 
     Raises:
         PeerError: the tool ended with an error.
     """
-    name, seconds = find_main_class(jar_folder), {}
-    for file in files:
+    name = find_main_class(jar_folder)
+    decoders = {COORDINATOR_TOPIC: "--transaction-log-decoder", OFFSETS_TOPIC: "--offsets-decoder"}
+
+    def print_file(file: Path) -> None:
         topic = file.parent.name.rpartition("-")[0]
-        decoder = {
-            COORDINATOR_TOPIC: "--transaction-log-decoder",
-            OFFSETS_TOPIC: "--offsets-decoder",
-        }
-        extra = [decoder[topic]] if topic in decoder and not headers_only else []
+        extra = [decoders[topic]] if topic in decoders and not headers_only else []
         command = ["java", "-Xmx256m", "-cp", f"{jar_folder}/*", name, "--files", str(file), *extra]
-        started = time.monotonic()
         run = subprocess.run(
             command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, check=False
         )
         if run.returncode:
             raise PeerError(f"kafka-dump-log failed on {file}: {run.stderr[-500:]}")
-        seconds[f"{file.parent.name}/{file.name}"] = time.monotonic() - started
-    return seconds
+
+    started = time.monotonic()
+    with ThreadPoolExecutor(at_once) as pool:
+        list(pool.map(print_file, sorted(files, key=lambda file: -file.stat().st_size)))
+    return time.monotonic() - started

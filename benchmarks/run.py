@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import resource
 import subprocess
 import sys
@@ -52,16 +53,19 @@ def scan(files: list[Path]) -> dict[str, float]:
     }  # fmt: skip
 
 
-def audit(cluster: Path, options: list[str]) -> dict[str, float]:
-    """Run the whole audit into a temporary folder, start of Spark included.
+def audit(
+    cluster: Path | None, options: list[str], checkout: Path = REPOSITORY
+) -> dict[str, float]:
+    """Run the whole audit of a cluster, or of the sample, into a temporary folder, start of Spark included.
 
     Raises:
         RuntimeError: the audit ended with another exit code than 0 or 1.
     """
     with tempfile.TemporaryDirectory() as output:
-        command = ["./spark-submit.sh", *options, "--input", str(cluster), "--output", output]
+        source = ["--input", str(cluster.absolute())] if cluster else []
+        command = ["./spark-submit.sh", *source, "--output", output, *options]
         started = time.monotonic()
-        run = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, check=False)
+        run = subprocess.run(command, cwd=checkout, capture_output=True, text=True, check=False)
         seconds = time.monotonic() - started
         if run.returncode not in (0, 1):
             raise RuntimeError(f"exit code {run.returncode}: {run.stderr[-2000:]}")
@@ -71,7 +75,7 @@ def audit(cluster: Path, options: list[str]) -> dict[str, float]:
 
 def count_findings(output: Path) -> int:
     """Count the new and open findings of the only run below an output."""
-    (path,) = output.glob("runs/*/summary.json")
+    (path,) = output.glob("**/runs/*/summary.json")
     counts = json.loads(path.read_text())["counts"]["by_severity"]
     return sum(counts.values())
 
@@ -88,6 +92,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("cluster", type=Path)
     parser.add_argument("--tenth", type=Path, help="the same at a tenth: gives the marginal cost")
+    parser.add_argument(
+        "--beside", type=Path, help="another checkout, which audits the sample and the cluster too"
+    )
     parser.add_argument("--peer-folder", type=Path, default=Path.home() / ".cache" / "kafka-peer")
     parser.add_argument("--only", choices=["peer", "scan", "audit"], action="append")
     parser.add_argument("--option", action="append", default=[], help="passed to spark-submit.sh")
@@ -97,12 +104,17 @@ def main() -> None:
     if not files:
         parser.error(f"no segments below {args.cluster}")
     result: dict[str, object] = {"files": len(files), "bytes": sum(f.stat().st_size for f in files)}
-    printed = headers = 0.0
+    printed = headers = on_all_cores = 0.0
     if wanted & {"peer"}:
         jars = peer.fetch_jars(args.peer_folder)
-        headers = sum(peer.print_files(jars, files, headers_only=True).values())
-        printed = sum(peer.print_files(jars, files).values())
-        result["peer"] = {"headers_seconds": headers, "printed_seconds": printed}
+        headers = peer.print_files(jars, files, headers_only=True)
+        printed = peer.print_files(jars, files)
+        on_all_cores = peer.print_files(jars, files, at_once=os.cpu_count() or 1)
+        result["peer"] = {
+            "headers_seconds": headers,
+            "printed_seconds": printed,
+            "all_cores_seconds": on_all_cores,
+        }
         print(f"peer     headers {headers:.2f} s, with decoded coordinator records {printed:.2f} s")
     if "scan" in wanted:
         figures = scan(files)
@@ -117,10 +129,21 @@ def main() -> None:
         print(f"audit    {whole}")
         if printed:
             print("audit   ", _format_ratio(whole["seconds"], printed))
+            print("all cores", _format_ratio(whole["seconds"], on_all_cores))
         if args.tenth:
             marginal = whole["seconds"] - audit(args.tenth, args.option)["seconds"]
             result["marginal_seconds"] = marginal
             print("marginal", _format_ratio(marginal, printed or marginal))
+    if args.beside:
+        for name, source in (("sample", None), ("cluster", args.cluster)):
+            ours, other = (
+                audit(source, args.option, checkout)["seconds"]
+                for checkout in (REPOSITORY, args.beside)
+            )
+            result[f"{name}_seconds"] = {"ours": ours, "other": other}
+            print(
+                f"{name:8} {ours:7.2f} s   other checkout {other:7.2f} s   ours/other {ours / other:5.2f}"
+            )
     json.dump(result, sys.stdout)
     print()
 

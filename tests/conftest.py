@@ -37,6 +37,13 @@ def pytest_collection_modifyitems(items):
 
 
 @pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    """A test that runs together with others gets its own fixtures then."""
+    if together.can_run_together(item):
+        item.fixturenames = []
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem):
     if not together.can_run_together(pyfuncitem):
         return None

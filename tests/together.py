@@ -3,19 +3,20 @@
 Functions run as coroutines. One that needs Spark waits until all others wait or have ended. Then the query runs once,
 over the rows of all audits that ask it. Their copies and replicas get different numbers, as in one large run.
 
-The tests of a module that imports `tests.harness` run together in this way, unless they take fixtures that change
-anything global or are marked `alone`.
+The tests of a module that imports `tests.harness` run together in this way. A test runs by itself if it is marked
+`alone`, or if it takes a fixture that has to be torn down, other than `monkeypatch`.
 """
 
 import atexit
+import inspect
 import itertools
 import re
 import shutil
 import tempfile
 import traceback
 from collections import defaultdict
-from contextlib import ExitStack
-from functools import cache, partial
+from contextlib import ExitStack, contextmanager, nullcontext
+from functools import cache, partial, partialmethod
 from pathlib import Path
 
 import pyarrow as pa
@@ -106,7 +107,36 @@ def _measure_progress():
 
 
 class _Coroutine(greenlet):
-    pass
+    patches = None
+
+
+class _Patches:
+    """The `monkeypatch` of one test. Its changes are undone while other tests run."""
+
+    def __init__(self):
+        self._patch, self._calls = pytest.MonkeyPatch(), []
+
+    def _call(self, name, *arguments, **keywords):
+        self._calls.append(partial(getattr(self._patch, name), *arguments, **keywords))
+        self._calls[-1]()
+
+    setattr, setitem, setenv, delenv = (
+        partialmethod(_call, "setattr"),
+        partialmethod(_call, "setitem"),
+        partialmethod(_call, "setenv"),
+        partialmethod(_call, "delenv"),
+    )
+
+    def undo(self):
+        self._patch.undo()
+        self._calls.clear()
+
+    @contextmanager
+    def suspend(self):
+        self._patch.undo()
+        yield
+        for call in self._calls:
+            call()
 
 
 def run_together(functions):
@@ -138,8 +168,9 @@ def map_together(function, items):
 
 def _wait_for(requests):
     """Returns when some of the requests are answered."""
-    if isinstance(getcurrent(), _Coroutine):
-        getcurrent().parent.switch(requests)
+    if isinstance(current := getcurrent(), _Coroutine):
+        with current.patches.suspend() if current.patches else nullcontext():
+            current.parent.switch(requests)
         return
     question = min(requests, key=lambda request: request.progress).question
     # The rows of two requests of one audit could not be told apart.
@@ -234,24 +265,34 @@ _outcomes = {}
 
 
 def can_run_together(item):
-    """Whether a test needs only parameters, `tmp_path`, and fixtures that its whole module shares."""
-    if not isinstance(item, pytest.Function) or item.cls or hasattr(item.obj, "hypothesis"):
+    """Whether this module can provide all fixtures of a test."""
+    if not item.get_closest_marker("together") or item.cls or hasattr(item.obj, "hypothesis"):
         return False
-    if any(
-        item.get_closest_marker(name) for name in ("alone", "broker", "skip", "skipif", "xfail")
-    ):
+    if any(map(item.get_closest_marker, ("alone", "broker", "skip", "skipif", "xfail", "timeout"))):
         return False
-    definitions = item._fixtureinfo.name2fixturedefs
+    return all(_can_provide(item, name) for name in item._fixtureinfo.initialnames)
+
+
+def _can_provide(item, name):
+    if name in ("tmp_path", "monkeypatch", *_get_parameters(item)):
+        return name not in _get_parameters(item) or _is_parameter(item, name)
+    (*_, fixture) = item._fixtureinfo.name2fixturedefs.get(name, [None])
+    if fixture is None or fixture.params:
+        return False
+    is_plain = not inspect.isgeneratorfunction(fixture.func)
+    return fixture.scope != "function" or (
+        is_plain and all(_can_provide(item, other) for other in fixture.argnames)
+    )
+
+
+def _get_parameters(item):
+    return item.callspec.params if hasattr(item, "callspec") else {}
+
+
+def _is_parameter(item, name):
     return (
-        item.get_closest_marker("together")
-        and all(
-            name in ("tmp_path", "request")
-            or getattr(definitions[name][-1].func, "__name__", "")
-            == "get_direct_param_fixture_func"
-            or (definitions[name][-1].scope != "function" and not definitions[name][-1].params)
-            for name in item.fixturenames
-        )
-        and "request" not in item._fixtureinfo.argnames
+        item._fixtureinfo.name2fixturedefs[name][-1].func.__name__
+        == "get_direct_param_fixture_func"
     )
 
 
@@ -261,27 +302,36 @@ def run_test(item):
         later = item.session.items[item.session.items.index(item) :]
         items = [
             other for other in later if other.module is item.module and can_run_together(other)
-        ]
-        get_fixture = item._request.getfixturevalue
-        calls = []
-        for other in items:
-            arguments = dict(other.callspec.params) if hasattr(other, "callspec") else {}
-            for name in set(other._fixtureinfo.argnames) - set(arguments):
-                if name == "tmp_path":
-                    arguments[name] = get_fixture("tmp_path_factory").mktemp(
-                        re.sub(r"\W", "_", other.name)[:30]
-                    )
-                else:
-                    arguments[name] = get_fixture(name)
-            calls.append(partial(_catch, partial(other.obj, **arguments)))
-        _outcomes.update(zip((other.nodeid for other in items), run_together(calls), strict=True))
+        ][:_AT_ONCE]
+        outcomes = map_together(partial(_run_case, item._request.getfixturevalue), items)
+        _outcomes.update(zip((other.nodeid for other in items), outcomes, strict=True))
     if error := _outcomes.pop(item.nodeid):
         raise error
 
 
-def _catch(test):
+def _run_case(get_shared, item):
+    """Calls a test with fixtures of its own, and returns what it raises."""
+    patches = getcurrent().patches = _Patches()
+    folder = get_shared("tmp_path_factory").mktemp(re.sub(r"\W", "_", item.name)[:30])
+    values = {"monkeypatch": patches, "tmp_path": folder, **_get_parameters(item)}
+
+    def provide(name):
+        if name not in values:
+            fixture = item._fixtureinfo.name2fixturedefs[name][-1]
+            is_own = fixture.scope == "function"
+            values[name] = (
+                fixture.func(**provide_all(fixture.argnames)) if is_own else get_shared(name)
+            )
+        return values[name]
+
+    def provide_all(names):
+        return {name: provide(name) for name in names}
+
     try:
-        test()
+        provide_all(item._fixtureinfo.initialnames)
+        item.obj(**provide_all(item._fixtureinfo.argnames))
     except (Exception, pytest.fail.Exception, pytest.skip.Exception) as error:
         return error
+    finally:
+        patches.undo()
     return None

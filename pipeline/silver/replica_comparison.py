@@ -16,6 +16,7 @@ from pipeline.model.query import Query, Select
 from pipeline.replay.coverage import ALWAYS
 from pipeline.silver.run import Run
 from pipeline.storage import stored, tables
+from pipeline.storage.queries import format_replica_filter
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
@@ -92,10 +93,11 @@ def write_comparison(run: Run) -> None:
     if not (pairs := find_unequal(run.facts, run.select)):
         stored.replace_rows([], table, run.output, run.run_id)
         return
+    is_paired = format_replica_filter({replica_id for pair in pairs for replica_id in pair[:2]})
     rows = derive_replica_comparison(
-        batch=run.bronze(bronze.BATCH),
-        txn_state=run.bronze(bronze.TXN_STATE),
-        offset_commit=run.bronze(bronze.OFFSET_COMMIT),
+        batch=run.bronze(bronze.BATCH).where(is_paired),
+        txn_state=run.bronze(bronze.TXN_STATE).where(is_paired),
+        offset_commit=run.bronze(bronze.OFFSET_COMMIT).where(is_paired),
         pairs=tables.make_local_frame(run.spark, pairs, PAIRS),
     )
     tables.replace(rows, table, run.output, run.run_id)

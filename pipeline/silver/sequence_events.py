@@ -15,6 +15,7 @@ from pipeline.model.query import Query
 from pipeline.silver import history
 from pipeline.silver.run import Run
 from pipeline.storage import stored, tables
+from pipeline.storage.queries import format_replica_filter
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
@@ -27,28 +28,29 @@ _LAST = "last_irregular_offset"
 
 
 class _Irregular(NamedTuple):
+    replica_id: int
     txn_count: int
 
 
 _IRREGULAR = Query(
     _Irregular,
-    f"SELECT count({_LAST}) AS txn_count FROM {{partition_txn}}",
+    f"SELECT replica_id, count(*) AS txn_count FROM {{partition_txn}} WHERE {_LAST} IS NOT NULL GROUP BY replica_id",
     needs=("partition_txn",),
 )
 
 
 def write_events(run: Run) -> None:
     """Writes the table. Batches are read only if a partition transaction has an irregular step."""
-    txn_count = sum(row.txn_count for row in run.select(_IRREGULAR))
-    if not txn_count:
+    txn_counts = dict(run.select(_IRREGULAR))
+    if not txn_counts:
         stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id)
         return
     events = derive_sequence_event(
-        batch=run.bronze(bronze.BATCH),
+        batch=run.bronze(bronze.BATCH).where(format_replica_filter(txn_counts)),
         partition_txn=run.silver(silver.PARTITION_TXN),
         replica=run.silver(silver.REPLICA),
         overlaps=tables.make_local_frame(run.spark, list(run.ingested.keep_from.items()), OVERLAPS),
-        join_hint="broadcast" if txn_count <= _MAX_BROADCAST_ROWS else "merge",
+        join_hint="broadcast" if sum(txn_counts.values()) <= _MAX_BROADCAST_ROWS else "merge",
     )
     tables.replace(events, silver.SEQUENCE_EVENT, run.output, run.run_id)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from threading import Lock
@@ -128,9 +128,13 @@ def _format_argument(query: Query[Any], name: str, arguments: Arguments) -> str:
     if name not in query.inputs:
         return f"double('{value!r}')" if isinstance(value, float) else f"bigint({value:d})"
     position = parse_ddl(query.inputs[name]).get_field_index("replica_id")
-    replica_ids = sorted({row[position] for row in value})
+    return format_replica_filter({row[position] for row in value})
+
+
+def format_replica_filter(replica_ids: Collection[int]) -> str:
+    """Returns a condition by which Spark skips the row groups of other replicas. It may keep their rows."""
     return (
-        f"replica_id IN {format_list(replica_ids)}"
+        f"replica_id IN {format_list(sorted(replica_ids))}"
         if 0 < len(replica_ids) <= _MAX_LISTED
         else "true"
     )

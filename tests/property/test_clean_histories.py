@@ -20,7 +20,7 @@ from tests.property.model_hardships import hard_life
 from tests.score import format_finding, is_alarm, matches
 from tests.together import map_together
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "200"))
 FULL = 10_000
 AFTER_LOSS = [
@@ -61,9 +61,8 @@ def divide_seeds(first: int, last: int) -> list[range]:
     ("seeds", "moving"),
     [
         # Compaction removed what a late ABORT ended. Order alone would assign it to an earlier transaction.
-        ([1458, 1575, 1827], False),
-        # An operator's ABORT follows Complete* by 817 ms, and few markers compare the clocks. It is not `torn`.
-        ([12_027], False),
+        # In the last, an operator's ABORT follows Complete* by 817 ms, and few markers compare the clocks.
+        ([1458, 1575, 1827, 12_027], False),
         *((seeds, False) for seeds in divide_seeds(0, HISTORIES)),
         *((seeds, True) for seeds in divide_seeds(0, HISTORIES // 2)),
         *(
