@@ -23,6 +23,10 @@ def spark():
     return together.get_spark()
 
 
+def pytest_sessionfinish():
+    together.close_views()
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
     """Marks the tests of each module that imports the harness or something built on it."""

@@ -240,6 +240,12 @@ def _convert(rows, change_copy, change_id):
 _views = {}
 
 
+def close_views():
+    """Drops the views while the session is still there."""
+    while _views:
+        _views.popitem()[1][2].close()
+
+
 def _open_view(name, requests):
     """Stores the rows of a table as Parquet. Its view serves later questions of the same audits, or of fewer."""
     from pipeline.storage.queries import register_view

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.inputs.fetch_notes import Failure, FetchedLog, FetchNotes
 from pipeline.inputs.inventory import Plan
+from pipeline.model.summary import FetchCoverage
 from pipeline.model.text import format_count, plural
 from pipeline.settings.patterns import fits
 from schemas.codes import INTERNAL_TOPICS
@@ -35,7 +36,7 @@ def find_partition_counts(notes: Sequence[FetchNotes]) -> dict[str, int]:
     return {topic: count for note in notes for topic, count in note.partition_counts.items()}
 
 
-def summarise_fetch(plan: Plan) -> dict[str, list[str] | int]:
+def summarise_fetch(plan: Plan) -> FetchCoverage:
     """Returns the entries of a fetched copy for `coverage` in the summary."""
     if not (notes := list_notes(plan)):
         return {}

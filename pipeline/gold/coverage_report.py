@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from operator import attrgetter
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from pipeline.coverage import fetched_copies
 from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
@@ -19,7 +19,7 @@ from pipeline.inputs.inventory import EXPORT, Skipped
 from pipeline.model.detector_state import DetectorState, Extent
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query
-from pipeline.model.summary import Counts, Coverage, FetchCoverage, RemoteHistory
+from pipeline.model.summary import Counts, Coverage, RemoteHistory
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import is_damage
@@ -203,7 +203,7 @@ def summarise_coverage(facts: Facts) -> Coverage:
         "missing_since_run": None,
         "missing_partitions": len(missing.partitions),
         "missing_partitions_named": missing.partitions[:NAMED],
-        **cast(FetchCoverage, fetched_copies.summarise_fetch(facts.plan)),
+        **fetched_copies.summarise_fetch(facts.plan),
         "short_logs": len(short_logs),
         "short_logs_named": short_logs[:NAMED],
         "is_one_instant": {replica.is_one_instant for replica in facts.replicas} == {True},

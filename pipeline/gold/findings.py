@@ -56,7 +56,8 @@ _ENTRIES = Query(
     _Entry,
     " UNION ALL ".join(
         f"""SELECT replica_id, base_offset, segment_id, position
-        FROM {{{table}}} LEFT SEMI JOIN (SELECT * FROM {{places}} WHERE {condition}) USING (replica_id, base_offset)"""
+        FROM {{{table}}} LEFT SEMI JOIN (SELECT * FROM {{places}} WHERE {condition}) USING (replica_id, base_offset)
+        WHERE :places"""
         for table, condition in (
             ("batch", "true"),
             ("txn_state", f"topic = '{TXN_TOPIC}'"),

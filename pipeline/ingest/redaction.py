@@ -19,6 +19,7 @@ from pipeline.coverage import read_ranges
 from pipeline.ingest.entry import Row
 from pipeline.inputs.inventory import LOG, LogDir, Offsets, Plan
 from pipeline.model.errors import AuditError, ConfigError, UsageError
+from pipeline.model.summary import Summary
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings import secret
 from pipeline.settings.config import Config
@@ -126,7 +127,7 @@ def redact_policy(config: Config, names: Pseudonyms) -> Config:
     return config.model_copy(update=changes)
 
 
-def redact_policy_for_rejudge(config: Config, summary: dict[str, Any]) -> Config:
+def redact_policy_for_rejudge(config: Config, summary: Summary) -> Config:
     """Returns the policy for judging a stored run again, with pseudonyms if that run was redacted.
 
     Raises:

@@ -74,7 +74,7 @@ def load(output: str, run_id: str | None) -> CompletedRun:
 def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     """Renders the page, `junit.xml` and `summary.md` of a run again; nothing is judged."""
     run = load(config.output, config.run_id)
-    config = redaction.redact_policy_for_rejudge(config, dict(run.summary))
+    config = redaction.redact_policy_for_rejudge(config, run.summary)
     _check_selection(config, run)
     directory = store.join(config.output, "runs", run.run_id)
     verdict = Verdict(run.summary["verdict"])
@@ -102,7 +102,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     _check_findings(config.output, run)
     summary = run.summary
     is_private = "redaction" in summary
-    config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, dict(summary)), summary)
+    config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, summary), summary)
     _check_selection(config, run)
     earlier_ids = _read_earlier_ids(config.output, run)
     findings = [

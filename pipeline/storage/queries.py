@@ -12,6 +12,7 @@ from typing import Any
 
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql.types import ArrayType, StructType
 
 from pipeline.model.query import Argument, Query, RowT, build_row, format_list
 from pipeline.storage import store, stored, tables
@@ -118,6 +119,10 @@ def fetch_rows(
         }
         columns = ", ".join(f"`{name}`" for name in query.columns)
         rows = spark.sql(f"SELECT {columns} FROM ({sql.format(**views, **inputs)}\n)")
+        if any(isinstance(field.dataType, (StructType, ArrayType)) for field in rows.schema):
+            # Arrow refuses a null struct whose fields are declared not null.
+            nullable = rows.schema.toNullable()
+            rows = rows.select(*(rows[field.name].cast(field.dataType) for field in nullable))
         if query.keep is not None:
             rows = rows.mapInArrow(partial(_filter_batches, query), rows.schema)
         return rows.toArrow()

@@ -154,9 +154,9 @@ def test_a_clock_that_is_ahead_does_not_date_the_copy(served, tmp_path, monkeypa
 
 
 @pytest.mark.parametrize("writes", range(1, 17))
-def test_a_fetch_that_dies_at_any_write_is_continued(served, tmp_path, monkeypatch, writes):
+def test_a_fetch_that_dies_at_any_write_is_continued(served, tmp_path, writes):
     left, write_bytes = list(range(writes)), store.write_bytes
-    with monkeypatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch:
         patch.setattr(store, "write_bytes", lambda *file: (left.pop(), write_bytes(*file)))
         with pytest.raises(IndexError):
             served.fetch_into(tmp_path)

@@ -12,7 +12,7 @@ from schemas import bronze, gold, silver
 EARLIER, RUN = "earlier", "night"
 PHYSICAL = (
     bronze.ENTRY, bronze.SEGMENT, silver.REPLICA, *stored.MADE_TOGETHER, silver.LSO, silver.PRODUCER_EPOCH,
-    silver.COMMITTED_OFFSET, gold.FINDING, gold.METRIC, gold.RUN,
+    silver.COMMITTED_OFFSET, gold.FINDING, gold.METRIC, gold.FIGURE, gold.RUN,
 )  # fmt: skip
 _OUTPUT_OPTION = re.compile(rb"--output ('[^']*'|[^\s`<]+)")
 
