@@ -41,7 +41,7 @@ _IRREGULAR = Query(
 
 def write_events(run: Run) -> None:
     """Writes the table. Batches are read only if a partition transaction has an irregular step."""
-    txn_counts = dict(run.select(_IRREGULAR))
+    txn_counts = {row.replica_id: row.txn_count for row in run.select(_IRREGULAR)}
     if not txn_counts:
         stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id)
         return
