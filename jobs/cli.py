@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from jobs import doctor, explain, set_up
+from jobs import doctor, set_up
 from jobs import run as job
 from jobs.options import (
     BLOCKED,
@@ -222,6 +222,8 @@ def _explain(name: tuple[str, ...]) -> int:
     finding. For a client's exception, or a log line that holds one, it says what that means for the records.
     Without a name, it lists all detectors.
     """
+    from jobs import explain  # It imports Arrow, which --help should not wait for.
+
     return explain.run(" ".join(name) or None)
 
 

@@ -18,9 +18,8 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from jobs import explain, lock, self_check
+from jobs import lock, self_check
 from jobs.progress import StageCallback, show_progress
-from pipeline.detect.pages import describe_unknown_class
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import CONF
 from pipeline.model.text import sanitise
@@ -43,11 +42,13 @@ _CAUSE = re.compile(r"(?:Caused by: )?(?:[\w$]+\.)*([\w$]*(?:Error|Exception)): 
 
 def load_config(overrides: dict[str, Any], conf: str | None) -> Config:
     """Loads a file of settings, or the bundled one, and applies the overrides of the command line."""
+    from pipeline.detect import pages  # It imports Arrow, which --help should not wait for.
+
     overrides.setdefault("now_ms", time.time_ns() // 1_000_000)
     path = os.path.expanduser(conf) if conf else str(DEFAULTS)
-    config = load(path, overrides, list(explain.PAGES))
+    config = load(path, overrides, list(pages.PAGES))
     for entry in config.suppressions:
-        if mistake := describe_unknown_class(entry.code, entry.scope.class_):
+        if mistake := pages.describe_unknown_class(entry.code, entry.scope.class_):
             print(
                 f"warning: the suppression in line {entry.line} can match nothing: {mistake}",
                 file=sys.stderr,

@@ -17,7 +17,7 @@ _BUCKETS_MS = (
     1_000, 10_000, 60_000, 600_000, 3_600_000, 21_600_000, 86_400_000, 604_800_000, 2_592_000_000,
 )  # fmt: skip
 _MAX_BUCKETS = 60
-_STRETCHES = 4096
+_STRETCH_COUNT = 4096
 """Open transactions are counted in so many stretches of time side by side."""
 _BUSIEST_IDS = 12
 _CAUSES = format_list(("client_commit", "client_abort", "timeout", "fence", "unknown_abort"))
@@ -73,11 +73,12 @@ class _Group(NamedTuple):
     latencies_ms: list[float]
 
 
-def _make_groups_query(bar_ms: int, point_ms: int) -> Query[_Group]:
-    sql = f"""
+_GROUPS = Query(
+    _Group,
+    f"""
     WITH histogram AS (
-        SELECT ({_DECIDED_MS}) div {bar_ms} * {bar_ms} AS bar, {_OUTCOME} AS outcome,
-            {_MEASURED_MS} div {point_ms} * {point_ms} AS point, latency_ms, count(*) AS transactions
+        SELECT ({_DECIDED_MS}) div :bar_ms * :bar_ms AS bar, {_OUTCOME} AS outcome,
+            {_MEASURED_MS} div :point_ms * :point_ms AS point, latency_ms, count(*) AS transactions
         FROM {times.WITH_LATENCY} GROUP BY 1, 2, 3, 4
     ), keyed AS (
         SELECT stack(4, 'bar', bar, outcome, NULL, 'point', point, NULL, NULL, 'all', NULL, NULL, NULL,
@@ -88,8 +89,9 @@ def _make_groups_query(bar_ms: int, point_ms: int) -> Query[_Group]:
     SELECT kind, start_ms, outcome, sum(transactions) AS transactions, min(latency_ms) AS shortest_ms,
         max(latency_ms) AS longest_ms, percentile(latency_ms, {times.FRACTIONS}, transactions) AS latencies_ms
     FROM keyed WHERE if(kind = 'bar', start_ms, latency_ms) IS NOT NULL GROUP BY kind, start_ms, outcome, bin
-    """
-    return Query(_Group, sql, needs=("transaction",))
+    """,
+    needs=("transaction",),
+)
 
 
 class _Stretch(NamedTuple):
@@ -101,10 +103,11 @@ class _Stretch(NamedTuple):
     change: int
 
 
-def _make_open_query(stretch_ms: int) -> Query[_Stretch]:
-    sql = f"""
+_STRETCHES = Query(
+    _Stretch,
+    f"""
     WITH event AS (
-        SELECT time_ms div {stretch_ms} AS stretch, time_ms, change
+        SELECT time_ms div :stretch_ms AS stretch, time_ms, change
         FROM (SELECT {times.STEPS} FROM {{transaction}})
         WHERE time_ms IS NOT NULL
     ), with_level AS (
@@ -114,8 +117,9 @@ def _make_open_query(stretch_ms: int) -> Query[_Stretch]:
     )
     SELECT max_by(time_ms, level) AS peak_ms, max(level) AS peak, max(time_ms) AS last_ms, sum(change) AS change
     FROM with_level GROUP BY stretch
-    """
-    return Query(_Stretch, sql, needs=("transaction",))
+    """,
+    needs=("transaction",),
+)
 
 
 def measure_transactions(select: Select) -> figures.Transactions:
@@ -123,9 +127,9 @@ def measure_transactions(select: Select) -> figures.Transactions:
     totals = sorted(select(_TOTALS), key=lambda row: row.transaction_version or 0)
     bar_ms = choose_bucket_ms(_measure_span(row.decided_ms for row in totals))
     point_ms = choose_bucket_ms(_measure_span(row.measured_ms for row in totals))
-    stretch_ms = _measure_span(row.open_ms for row in totals) // _STRETCHES + 1
-    groups = list(select(_make_groups_query(bar_ms, point_ms)))
-    stretches = select(_make_open_query(stretch_ms))
+    stretch_ms = _measure_span(row.open_ms for row in totals) // _STRETCH_COUNT + 1
+    groups = list(select(_GROUPS, bar_ms=bar_ms, point_ms=point_ms))
+    stretches = select(_STRETCHES, stretch_ms=stretch_ms)
     return figures.Transactions(
         versions=[figures.Version(row.transaction_version, row.transactions) for row in totals],
         longest_timeout_ms=max(filter(None, (row.timeout_ms for row in totals)), default=None),

@@ -82,7 +82,7 @@ def test_texts_count_in_words(file: Path) -> None:
 
 def test_severities_and_certainties_are_those_of_the_schema() -> None:
     for finding_class in chain.from_iterable(CLASSES.values()):
-        assert set(finding_class.severity.split(", or ")) <= set(gold.SEVERITIES)
+        assert set(finding_class.severities) <= set(gold.SEVERITIES)
         assert finding_class.certainty in gold.CERTAINTIES
 
 
