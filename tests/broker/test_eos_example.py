@@ -57,6 +57,7 @@ def test_the_faulty_application_fails(reader: dict[str, str], tmp_path: Path) ->
     assert answer in " ".join(first_lines)
 
 
+@pytest.mark.full
 def test_the_correct_application_passes(reader: dict[str, str], tmp_path: Path) -> None:
     earlier = _write_earlier_output(tmp_path)
     done = _run({**reader, "WORK": str(tmp_path)})

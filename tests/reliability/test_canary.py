@@ -25,7 +25,8 @@ GUARDS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.alone
 @pytest.mark.parametrize("broken", BREAKS)
 def test_a_broken_rule_turns_the_suite_red(broken: str) -> None:
     command = ("pytest", "-p", "tests.reliability.broken", GUARDS[broken])

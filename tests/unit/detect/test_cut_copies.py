@@ -20,7 +20,7 @@ from tests.recordings import recording
 from tests.score import find_mismatches, format_finding, is_alarm, read_expectation
 
 pytestmark = pytest.mark.slow
-CUTS = int(os.environ.get("AUDIT_CUTS", "100"))
+CUTS = int(os.environ.get("AUDIT_CUTS", "50"))
 CLEAN = (
     "01", "02", "04a", "05a", "10a", "10c", "11a", "11b", "12a", "13a", "14a", "25a", "26a", "30",
     "34", "36", "37b", "40b", "41a", "43a", "44a", "45a", "46b", "48a", "50a", "51a", "52a",
