@@ -38,9 +38,10 @@ JARS_VARIABLE = "AUDIT_JARS"
 CLASS_ARCHIVE = Path(sys.prefix, "classes.jsa")
 """The archive for class data sharing, which the set-up makes. A JVM ignores an archive that does not fit."""
 
+INTERPRETED_BYTES = 8 << 20
 PLANNED_ONCE_BYTES = 64 << 20
 FIRST_TIER_BYTES = 2 << 30
-"""Rows pass through the JVM packed, so its optimising compiler did not pay off at 340 MB (`benchmarks/`)."""
+"""The optimising compiler does not pay off at 340 MB (`benchmarks/`)."""
 
 TEMP_BYTES = 16 << 20
 """Spark unpacks native libraries into the temporary folder. Without room, it fails with a misleading error."""
@@ -90,8 +91,9 @@ def build(
         options: what the user wrote after `--spark`, for spark-submit.
         log: file that takes everything that Spark and its workers print; None leaves it on standard
             error.
-        input_bytes: size of the input. The JVM compiles with its first tier only below `FIRST_TIER_BYTES`, and Spark
-            plans once below `PLANNED_ONCE_BYTES`: both begin faster and run slower.
+        input_bytes: size of the input. The JVM compiles with its first tier only below `FIRST_TIER_BYTES`. Spark plans
+            once below `PLANNED_ONCE_BYTES`, and generates no code below `INTERPRETED_BYTES`. Each begins faster and
+            runs slower.
         java_flags: more flags for the JVM of the driver.
         with_delta: offer Delta's format and SQL commands where its JARs are installed. An audit needs neither.
 
@@ -126,8 +128,9 @@ def build(
             "spark.default.parallelism": cores,
         }
     if input_bytes < PLANNED_ONCE_BYTES:
-        # Planning again after every shuffle, and compiling each stage, would take most of the time of a small run.
+        # Planning again after every shuffle would take much of the time of a small run.
         settings["spark.sql.adaptive.enabled"] = "false"
+    if input_bytes < INTERPRETED_BYTES:
         settings["spark.sql.codegen.wholeStage"] = "false"
         settings["spark.sql.codegen.factoryMode"] = "NO_CODEGEN"
     # The user's settings are not repeated: at DEBUG, Spark logs the settings of a session, including secrets.
