@@ -20,6 +20,7 @@ def main(archive: Path) -> None:
     spark = session.build(
         options=["--master", "local[*]", "--deploy-mode", "client"],
         java_flags=[f"-XX:ArchiveClassesAtExit={written}"],
+        input_bytes=0,
         with_delta=False,
     )
     with tempfile.TemporaryDirectory() as folder:

@@ -267,6 +267,8 @@ def _with_spark(
     from pipeline.spark import session
 
     input_bytes = _measure_inputs(config.inputs, session.FIRST_TIER_BYTES)
+    if config.cluster.bootstrap_server:  # Its size is not known before the fetch.
+        input_bytes = session.PLANNED_ONCE_BYTES
     is_shared = session.has_context()
     with ThreadPoolExecutor(1) as pool:
         imported = pool.submit(import_module, "pipeline.audit")

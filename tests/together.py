@@ -39,17 +39,16 @@ _STAGES += [f"pipeline.detect.{detector.code}" for detector in DETECTORS]
 
 @cache
 def get_spark():
-    """The session of all tests: one shuffle partition, no adaptive execution."""
+    """The session of all tests: that of a small audit, with one shuffle partition."""
     from pipeline.spark import session
 
     options = []
     for setting in (
         "spark.sql.shuffle.partitions=1",
-        "spark.sql.adaptive.enabled=false",
         "spark.databricks.delta.snapshotPartitions=1",
     ):
         options += ["--conf", setting]
-    return session.build(options=options, log=_make_folder() / "spark.log")
+    return session.build(options=options, input_bytes=0, log=_make_folder() / "spark.log")
 
 
 @cache

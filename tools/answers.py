@@ -108,7 +108,7 @@ def main() -> None:
     if named is None:
         raise ValueError(f"{PAGE} does not say which recordings are audited first")
     with tempfile.TemporaryDirectory() as folder:
-        answers = Answers(session.build(), Path(folder))
+        answers = Answers(session.build(input_bytes=0), Path(folder))
         for name in named[1].split():
             (logs,) = (ROOT / "tests" / "recordings").glob(f"{name}-*/logs")
             answers.run(f"./spark-submit.sh --input {logs} --output audits/{name}")

@@ -81,7 +81,7 @@ def build(
     *,
     options: Sequence[str] = (),
     log: Path | None = None,
-    input_bytes: int = 0,
+    input_bytes: int = PLANNED_ONCE_BYTES,
     java_flags: Sequence[str] = (),
     with_delta: bool = True,
 ) -> SparkSession:
@@ -91,9 +91,9 @@ def build(
         options: what the user wrote after `--spark`, for spark-submit.
         log: file that takes everything that Spark and its workers print; None leaves it on standard
             error.
-        input_bytes: size of the input. The JVM compiles with its first tier only below `FIRST_TIER_BYTES`. Spark plans
-            once below `PLANNED_ONCE_BYTES`, and generates no code below `INTERPRETED_BYTES`. Each begins faster and
-            runs slower.
+        input_bytes: size of the input, if it is known. The JVM compiles with its first tier only below
+            `FIRST_TIER_BYTES`. Spark plans once below `PLANNED_ONCE_BYTES`, and generates no code below
+            `INTERPRETED_BYTES`. Each begins faster and runs slower.
         java_flags: more flags for the JVM of the driver.
         with_delta: offer Delta's format and SQL commands where its JARs are installed. An audit needs neither.
 

@@ -20,6 +20,7 @@ from pipeline.spark import session
 context = session.build(options=["--driver-class-path", "/own/classes"]).sparkContext
 assert context.master == "local[1]"
 assert context.getConf().get("spark.driver.memory") == "700m"
+assert not context.getConf().contains("spark.sql.codegen.factoryMode"), "data of unknown size may be large"
 assert context._jvm.System.getProperty("own.flag") == "yes"
 class_path = context._jvm.System.getProperty("java.class.path")
 assert class_path.startswith("/own/classes") and "delta-spark" in class_path

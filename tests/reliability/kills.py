@@ -121,7 +121,7 @@ def main() -> None:
         assert read_files(output, EARLIER) == earlier_files
     if arguments.no_end:
         return
-    with session.build(log=arguments.folder / "spark.log") as spark:
+    with session.build(input_bytes=0, log=arguments.folder / "spark.log") as spark:
         for copy in sorted(arguments.folder.glob("after-round-*")):
             run_audit(spark, recording("06") / "logs", copy, run_id=RUN)
             assert_undisturbed(copy, reference, earlier_files)
