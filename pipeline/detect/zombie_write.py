@@ -64,10 +64,13 @@ FIXED_IN = {
     "stale_coordinator": "KAFKA-9144 in 2.4.1, 2.5.0",
 }
 
-_ADVICE = Advice(
-    "Find the old instance and stop it; treat its records at these offsets as not written by the application. To "
-    "prevent this, give each instance its own transactional id and use transaction.version 2 (4.0)."
-)
+
+def _advise(epoch: int | None) -> Advice:
+    """Names the epoch, because records of the newer instance can lie among the offsets of a finding."""
+    return Advice(
+        f"Find the old instance and stop it; treat the records of epoch {epoch} at these offsets as not written by the "
+        "application. To prevent this, give each instance its own transactional id and use transaction.version 2 (4.0)."
+    )
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -91,7 +94,7 @@ def _describe_regressed(event: SequenceEvent) -> Finding:
         explanation=f"Producer {event.producer_id} wrote offsets {event.offset}..{format_value(event.last_offset)} "
         f"with epoch {event.producer_epoch} although epoch {event.previous_epoch} had been seen in this partition "
         "before.",
-        advice=_ADVICE,
+        advice=_advise(event.producer_epoch),
         refuted_by="only a damaged header: the order of epochs is in the log",
         places=[
             event.cite(event.previous_offset, "the producer's batch before it"),
@@ -116,7 +119,7 @@ def _describe_fenced(txn: PartitionTxn, label: str) -> Finding:
         title=f"epoch {txn.min_epoch} wrote to {txn.name} after it was fenced",
         explanation=f"Producer {txn.producer_id} wrote from offset {txn.first_offset} on with epoch {txn.min_epoch}, "
         f"{how}: the newer instance had already started.",
-        advice=_ADVICE,
+        advice=_advise(txn.min_epoch),
         refuted_by="a marker between the two epochs that is missing from the copy",
         places=[
             txn.cite(txn.first_offset, "write of the fenced epoch"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import NamedTuple
 
-from pipeline.detect import get_detector
+from pipeline.detect import get_detector, hanging_transaction
 from pipeline.detect.id_hygiene import SINGLE_USE_SHARE
 from pipeline.gold.figures import Figures, Ids, Records, Transactions, Version, Writes
 from pipeline.model.finding import Finding
@@ -46,7 +46,7 @@ def check_health(tables: ReportTables, findings: list[Finding], config: Config) 
     answers = {
         "Is transaction.version 2 in use (KIP-890)?": _check_version(figures.transactions.versions),
         "Do transactions end in time, with timeouts below the brokers' maximum?": _check_timeouts(
-            figures.transactions, config.transaction_max_timeout_ms
+            figures.transactions, findings, config.transaction_max_timeout_ms
         ),
         "Does each application run once per transactional id?": _check_fences(
             figures.ids, findings
@@ -80,7 +80,12 @@ def _check_version(versions: list[Version]) -> tuple[State, str]:
     return "look", f"{text}. {risk}"
 
 
-def _check_timeouts(transactions: Transactions, limit_ms: int) -> tuple[State, str]:
+def _check_timeouts(
+    transactions: Transactions, findings: list[Finding], limit_ms: int
+) -> tuple[State, str]:
+    for finding in findings:
+        if finding.code == hanging_transaction.CODE and finding.status in CURRENT:
+            return "look", f"{finding.title}."
     longest_ms = transactions.longest_timeout_ms
     if longest_ms is None:
         return "unknown", "No transaction with a timeout was read."

@@ -207,6 +207,9 @@ def build_partition_txns(
     arrays["max_epoch_before"][arrays["max_epoch_before"] < 0] = LOW
     is_transactional = arrays.pop("is_transactional") > 0
     return {
+        "producer_id": pa.array(
+            arrays.pop("producer_id")
+        ),  # It may equal `HIGH`, and is never null.
         "is_transactional": pa.array(is_transactional),
         "is_open": pa.array(is_transactional & (arrays.pop("has_marker") == 0)),
     } | {

@@ -12,7 +12,15 @@ import pytest
 
 from pipeline.gold import partition_figures
 from pipeline.gold.figure_queries import compute_figures
-from pipeline.gold.figures import Epoch, Figures, Point, Writes, read_figures, thin_points
+from pipeline.gold.figures import (
+    Epoch,
+    Figures,
+    Point,
+    Transactions,
+    Writes,
+    read_figures,
+    thin_points,
+)
 from pipeline.gold.partition_figures import Span, trace_lag
 from pipeline.gold.transaction_figures import choose_bucket_ms, measure_transactions
 from pipeline.model.text import format_span
@@ -261,6 +269,21 @@ def test_a_zombie_is_a_second_instance(
 ) -> None:
     zombie = make_finding(**{"code": "zombie_write"} | changed)
     assert health.check_health(_store(tmp_path), [zombie], Config())[2].state == state
+
+
+@pytest.mark.parametrize(("status", "state"), [("new", "look"), ("resolved", "good")])
+def test_a_hanging_transaction_does_not_end_in_time(tmp_path, status, state):
+    figures = FIGURES._replace(transactions=Transactions(longest_timeout_ms=60_000))
+    hang = make_finding(code="hanging_transaction", status=status)
+    assert (
+        health.check_health(_store(tmp_path, figures=figures), [hang], Config())[1].state == state
+    )
+
+
+@pytest.mark.parametrize("time_ms", [2**53, 2**63 - 1, -(2**63)])
+def test_an_axis_of_one_extreme_time(time_ms):
+    scale = TimeScale(time_ms, time_ms, 10, 20)
+    assert (scale.at(time_ms), scale.choose_ticks()) == (10, [])
 
 
 def test_examples_prefer_what_is_current() -> None:

@@ -117,7 +117,7 @@ class TimeScale:
     """Times in ms along the x axis."""
 
     def __init__(self, first_ms: float, last_ms: float, left: float, right: float) -> None:
-        span = max(last_ms - first_ms, 1.0)
+        span = max(last_ms - first_ms, 1.0, math.ulp(first_ms))
         self.first, self.last = first_ms, first_ms + span
         self.left, self.right = left, right
 
