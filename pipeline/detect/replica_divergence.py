@@ -169,7 +169,7 @@ _LOSSES = Query(
     ), lost AS (
         SELECT /*+ MERGE(replayed) */ copy, replica_id, coalesce(producer_id, -1) AS producer_id,
             min(base_offset) AS first_offset, max(coalesce(last_offset, base_offset)) AS last_offset,
-            sum(coalesce(last_offset, base_offset) - base_offset + 1) AS record_count
+            sum(coalesce(try_subtract(last_offset, base_offset), 0) + 1) AS record_count
         FROM differing LEFT ANTI JOIN replayed USING (replayed_id, producer_id, producer_epoch, identity) GROUP BY ALL
     )
     SELECT replica_id, producer_id, first_offset, last_offset, record_count,

@@ -18,7 +18,7 @@ def compute_group_metrics(
     """
     replayed = replicas.where("is_replayed")
     amounts = _list_rebalances(replayed, group_records).unionByName(_list_lags(replayed, commits))
-    hour = F.col("time_ms") - F.pmod("time_ms", F.lit(HOUR_MS))
+    hour = F.col("time_ms") - F.col("time_ms") % HOUR_MS
     return (
         amounts.where(F.col("time_ms").isNotNull())
         .groupBy(
@@ -66,7 +66,7 @@ def _list_lags(replicas: DataFrame, commits: DataFrame) -> DataFrame:
     """The lag in a partition that was not copied is null, so that its group gets no total."""
     place = ["copy", "topic", "partition"]
     in_force = F.when(F.col("outcome") == "materialised", F.col("committed_offset"))
-    lag = F.col("log_end_offset") - F.col("offset")
+    lag = F.try_subtract("log_end_offset", "offset")
     return (
         commits.where(F.col("outcome").isin("materialised", "deleted", "no_group"))
         .groupBy(*place, "group_id")

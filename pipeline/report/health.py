@@ -77,7 +77,7 @@ def _check_version(versions: list[Version]) -> tuple[State, str]:
         return "good", f"All {versions[0].transactions:,} transactions: late writes are refused."
     text = ", ".join(f"{row.transactions:,} with version {row.version}" for row in versions)
     risk = "Below version 2 (brokers and clients 4.0) a late write can join the next transaction."
-    return "look", f"{text}. {risk}"
+    return "look", f"Transactions: {text}. {risk}"
 
 
 def _check_timeouts(
@@ -160,5 +160,5 @@ def _check_plain_records(records: Records) -> tuple[State, str]:
         return "unknown", "No record of a user topic was read."
     if records.plain:
         risk = "Plain records have no sequence numbers that would show duplicates."
-        return "look", f"{text} records. {risk}"
-    return "good", f"{text} records."
+        return "look", f"Records: {text}. {risk}"
+    return "good", f"Records: {text}."

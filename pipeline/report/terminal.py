@@ -64,7 +64,8 @@ def render(result: Result, target: Console) -> None:
     print_labelled(target, run_text.list_rule_lines(summary))
     print_labelled(target, run_text.list_first_lines(summary))
     current = [finding for finding in sort_findings(result.findings) if finding.status in CURRENT]
-    faults = [finding for finding in current if finding.severity != "info"]
+    do_notes_fail = summary["gate"]["severity"] == "info"
+    faults = [finding for finding in current if do_notes_fail or finding.severity != "info"]
     causes, advice_above = group_by_cause(faults), None
     for finding, consequences in causes[:MAX_SHOWN]:
         print_list_entry(target, finding, consequences, advice_above)

@@ -229,7 +229,7 @@ def test_health_distinguishes_good_from_unknown(tmp_path: Path) -> None:
         (1, "4 transactions ended by timeout. Longest timeout 2.78 h"),
         (2, "twice was fenced 3 times"),
         (4, "5 aborted records in 1 partition"),
-        (6, "2 transactional, 4 plain records"),
+        (6, "Records: 2 transactional, 4 plain."),
     ],
 )
 def test_health_says_where_to_look(troubled: ReportTables, number: int, words: str) -> None:

@@ -69,6 +69,13 @@ def test_a_first_clean_run_prints_only_what_applies() -> None:
     assert not re.search("Changed|replaces|Not read|Next", text)
 
 
+def test_a_note_is_listed_if_it_fails_the_run() -> None:
+    notes = [make_finding(code="version_inferred", severity="info", title="Version 2")]
+    strict = change_summary(verdict="failed", gate={"severity": "info", "failing": 1})
+    assert "Version 2" in render_screen(strict, notes)
+    assert "Version 2" not in render_screen(summary(), notes)
+
+
 def test_a_shell_reads_the_next_command_as_it_is_meant(monkeypatch: pytest.MonkeyPatch) -> None:
     launcher, output = "../my audit/spark-submit.sh", "/audits/" + "prod " * 20 + "$(id)"
     monkeypatch.setenv("AUDIT_LAUNCHER", launcher)
