@@ -149,7 +149,7 @@ def _run(
     other_runs = [row for row in history if row["run_id"] != run_id]
     result.summary["timing"] = {
         **_summarise_timing(laps, started, config),
-        "kept_bytes": sum(segment["kept_bytes"] for segment in ingested.segments),
+        "kept_bytes": sum(segment.kept_bytes for segment in ingested.segments),
         "is_repeated": len(other_runs) < len(history),
     }
     write_files(result, config)

@@ -1,7 +1,7 @@
 """An audit in stages, so that many share one Spark run (`tests.together`). It holds no rule.
 
-The functions that Spark's tasks call, which decode and replay, are called directly. Every query and every window
-function runs in Spark. `tests/spark/test_audit_recordings.py` checks that this gives what a whole audit stores.
+The functions that Spark's tasks call, which decode and replay, are called directly. Every query, join, sort and
+window function runs in Spark. `tests/spark/test_audit_recordings.py` checks that this gives what a whole audit stores.
 """
 
 import json
@@ -19,7 +19,6 @@ from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
 from pipeline.silver import (
-    arrow_shuffle,
     build,
     cluster_tables,
     content_repeats,
@@ -27,6 +26,7 @@ from pipeline.silver import (
     sequence_events,
 )
 from pipeline.silver.facts import Facts
+from pipeline.silver.sorted_replay import list_overlaps
 from pipeline.storage import queries, stored
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.derived_columns import derive_columns
@@ -73,7 +73,6 @@ def prepare(planned, ingested, tables, config=None):
         config or Config(),
         "",
         tables.select,
-        list_readers=tables.divide,
     )
     return Audit(**vars(tables.run.to_facts()), tables=tables)
 
@@ -96,14 +95,13 @@ class Tables(Asker):
             is_regular = pc.all(
                 self["partition_txn"]["last_irregular_offset"].is_null(), min_count=0
             ).as_py()
-            overlaps = sequence_events.OVERLAPS, list(run.ingested.keep_from.items())
             names = ("batch", "partition_txn", "replica")
             self._derive(
                 table,
                 not is_regular,
                 sequence_events.derive_sequence_event,
                 names,
-                overlaps=overlaps,
+                overlaps=list_overlaps(run),
             )
         elif table is silver.REPLICA_COMPARISON:
             pairs = replica_comparison.find_unequal(run.facts, self.select)
@@ -111,7 +109,7 @@ class Tables(Asker):
                 replica_comparison.derive_replica_comparison,
                 ("batch", "txn_state", "offset_commit"),
             )
-            self._derive(table, pairs, derive, names, pairs=(replica_comparison.PAIRS, pairs))
+            self._derive(table, pairs, derive, names, pairs=(pairs, replica_comparison.PAIRS))
         elif table is silver.REPLICA or table in cluster.TABLES:
             is_replica = table is silver.REPLICA
             rows = (
@@ -124,22 +122,32 @@ class Tables(Asker):
             self.put(table, _compare_contents(run, self))
         else:
             table = stored.MADE_TOGETHER.get(table, table)
-            if table is silver.PARTITION_HISTORY:
-                self["owner"]
-            self.put(table, self.run_job(build.PLANNERS[table](run)))
+            self.put(table, self.replay(build.PLANNERS[table](run)))
 
     def _derive(self, table, has_rows, derive, names, **inputs):
+        rows = self._run(derive, names, inputs, table.names).to_pylist() if has_rows else ()
+        self.put_rows(table, rows)
+
+    def _run(self, derive, names, inputs, columns=("*",), *, is_sorted=False, **arguments):
+        """Returns the rows that a function makes of DataFrames."""
+
         def run(views, rows):
             frames = {name: get_spark().table(view) for name, view in views.items()}
             frames |= {
                 name: make_local_frame(get_spark(), rows[name], ddl)
-                for name, (ddl, _) in inputs.items()
+                for name, (_, ddl) in inputs.items()
             }
-            return derive(**frames).select(*table.names).toArrow()
+            return derive(**frames, **arguments).select(*columns).toArrow()
 
-        self.put_rows(
-            table, self.ask((derive,), names, inputs, run).to_pylist() if has_rows else ()
-        )
+        return self.ask((derive,), names, inputs, run, is_sorted=is_sorted)
+
+    def replay(self, plan):
+        """Has Spark sort the rows for one task, and replays them in slices that end anywhere."""
+        if plan.is_empty:
+            return ()
+        names = [table.name for table in plan.sources]
+        rows = self._run(plan.sort, names, plan.inputs, is_sorted=True, task_count=1)
+        return plan.replay(iter(rows.to_batches(max(len(rows) // 3, 50))))
 
     def select(self, query, /, **arguments):
         """Does what `RunQueries.select` does."""
@@ -152,7 +160,7 @@ class Tables(Asker):
             self._answers[key] = self.ask(
                 (query, *sorted(values.items())),
                 sorted(query.table_names),
-                {name: (ddl, arguments[name]) for name, ddl in query.inputs.items()},
+                {name: (arguments[name], ddl) for name, ddl in query.inputs.items()},
                 lambda views, inputs: queries.fetch_rows(
                     get_spark(), query, views, values | inputs
                 ),
@@ -176,12 +184,6 @@ class Tables(Asker):
             rows = rows.filter(pc.is_in(rows[name], pa.array(list(values), rows[name].type)))
         return rows.select(list(columns))
 
-    def divide(self, table, columns):
-        """Returns two shares out of order and an empty one, so that every test also checks how results are merged."""
-        rows = self.read(table, columns)
-        shares = (rows[len(rows) // 2 :], rows[:0], rows[: len(rows) // 2])
-        return [([share] if len(share) else []).__iter__ for share in shares]
-
     def parse(self, kind):
         rows = self[kind].select(["segment_id", "replica_id", "detail"]).to_pylist()
         return [
@@ -189,17 +191,6 @@ class Tables(Asker):
             for row in rows
             if row["replica_id"] != WHOLE_LOG_DIR
         ]
-
-    def run_job(self, job):
-        """Hands each task its packs, as `arrow_shuffle.shuffle` has Spark do."""
-        packs = [[] for _ in job.shares]
-        for source in job.sources if job.shares else ():
-            if len(rows := self.read(source.table, source.columns, source.only)):
-                for number, pack in arrow_shuffle.split_into_packs(source.route(rows)):
-                    packs[number].append(pack)
-        for share, share_packs in zip(job.shares, packs, strict=True):
-            share_packs.sort(key=lambda pack: (pack.place, pack.first_offset))
-            yield from job.function(share, iter(share_packs))
 
 
 def _rows_of(table):
@@ -241,7 +232,7 @@ class Audit(Facts):
 
 
 def _compare_contents(run, tables):
-    if run.config.deep and (hashes := list(tables.run_job(content_repeats.plan_hashing(run)))):
+    if run.config.deep and (hashes := list(tables.replay(content_repeats.plan_hashing(run)))):
         order = [(name, "ascending") for name in content_repeats.ORDER]
         rows = pa.Table.from_batches(hashes).sort_by(order)
         yield from content_repeats.compare_hashes(rows.to_batches())

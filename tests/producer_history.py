@@ -8,7 +8,6 @@ import pyarrow as pa
 
 from pipeline.replay.producer.arrays import INPUT
 from pipeline.silver import history, partitions, sequence_events
-from pipeline.silver.arrow_shuffle import Pack
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl
 from pipeline.storage.tables import make_local_frame
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
@@ -36,10 +35,10 @@ def _find_steps(views, inputs):
     ).toArrow()
 
 
-def pack(batches):
-    """Packs batches as they arrive in a task."""
+def to_record_batch(batches):
+    """Returns batches as they arrive in a task."""
     columns = {name: [getattr(batch, name) for batch in batches] for name in INPUT}
-    return Pack(0, min(columns["base_offset"], default=0), pa.table(columns, schema=_SCHEMA))
+    return pa.record_batch(columns, schema=_SCHEMA)
 
 
 def find_history_start(batches):
@@ -62,7 +61,7 @@ class History:
 
     @cached_property
     def runs(self):
-        rows = partitions.build_partition_txns([pack(self.batches)], **self.replica)
+        rows = partitions.build_partition_txns([to_record_batch(self.batches)], **self.replica)
         return [PartitionTransaction(**row) for row in pa.table(rows).to_pylist()]
 
     @cached_property
@@ -71,7 +70,7 @@ class History:
         rows = [
             get_row(batch._asdict() | self.replica | {"replica_id": 0}) for batch in self.batches
         ]
-        events = Asker().ask((_find_steps,), (), {"batches": (_BATCHES, rows)}, _find_steps)
+        events = Asker().ask((_find_steps,), (), {"batches": (rows, _BATCHES)}, _find_steps)
         return events.sort_by("offset").to_pylist()
 
     @cached_property

@@ -64,23 +64,29 @@ class Asker:
     def __init__(self):
         self.serial = next(_serials)
 
-    def ask(self, question, names, inputs, run, *, is_shared=True):
+    def ask(self, question, names, inputs, run, *, is_shared=True, is_sorted=False):
         """Returns this audit's rows of `run(views, inputs)`. Audits with an equal question share the call.
 
         Args:
             question: A tuple that begins with the query or function.
             names: The tables that it reads.
-            inputs: Name -> DDL and rows.
+            inputs: Name -> rows and DDL.
             run: Gets the view of each table, and the rows of each input.
             is_shared: Each row of the result names its copy or replica.
+            is_sorted: The order of the result counts.
         """
         tables = {name: self[name] for name in names}
-        inputs = {name: to_arrow(rows, parse_ddl(ddl)) for name, (ddl, rows) in inputs.items()}
+        inputs = {name: to_arrow(rows, parse_ddl(ddl)) for name, (rows, ddl) in inputs.items()}
         request = _Request((*question, is_shared or self.serial), self.serial, tables, inputs, run)
         _wait_for([request])
         if isinstance(request.result, Exception):
             raise request.result
-        return request.result
+        # Stored rows have no order, so every test also checks that none is relied on.
+        return request.result if is_sorted else _reverse(request.result)
+
+
+def _reverse(rows):
+    return rows.take(pa.array(range(len(rows))[::-1], pa.int64()))
 
 
 class _Request:
@@ -203,8 +209,7 @@ def _answer(requests):
     for number, serial in enumerate(serials):
         numbers[serial].append(number)
     for request in requests:
-        # Stored rows have no order, so every test also checks that none is relied on.
-        request.result = _unshift(rows.take(pa.array(numbers[request.serial][::-1], pa.int64())))
+        request.result = _unshift(rows.take(pa.array(numbers[request.serial], pa.int64())))
 
 
 _SERIALS = 1 << 20

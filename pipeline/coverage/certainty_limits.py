@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Any
 
+from pipeline.coverage.segments import Unreadable
 from pipeline.inputs.inventory import LOG, TEXT, Plan
 from pipeline.model.text import format_count
 from pipeline.wire.altered import is_altered
@@ -26,21 +26,21 @@ NAMED = 5
 """So many unjudged files are named for each reason."""
 
 
-def describe_unread(plan: Plan, unreadable: Iterable[dict[str, Any]] = ()) -> list[str]:
+def describe_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[str]:
     """Returns a sentence for each input that was unreadable or has lines that prevent a verdict.
 
-    `unreadable` are rows of `bronze.unreadable`. Files that were altered in the same way share one sentence.
+    Files that were altered in the same way share one sentence.
     """
     altered: dict[str, set[str]] = defaultdict(set)
     not_judged: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
     failures = set()
     for row in unreadable:
-        if is_altered(row["reason"]):
-            altered[row["explanation"]].add(row["file"])
-        elif is_not_judged(row["reason"]):
-            not_judged[row["reason"]][row["file"]].append(row["explanation"])
-        elif is_read_failure(row["reason"]):
-            failures.add(f"{row['file']} could not be read: {row['explanation']}")
+        if is_altered(row.reason):
+            altered[row.explanation].add(row.file)
+        elif is_not_judged(row.reason):
+            not_judged[row.reason][row.file].append(row.explanation)
+        elif is_read_failure(row.reason):
+            failures.add(f"{row.file} could not be read: {row.explanation}")
     others = sorted(failures)
     for skipped in plan.unread:
         if is_altered(skipped.reason):
@@ -55,9 +55,9 @@ def describe_unread(plan: Plan, unreadable: Iterable[dict[str, Any]] = ()) -> li
     ]
 
 
-def find_altered_dirs(plan: Plan, unreadable: Iterable[dict[str, Any]]) -> set[str]:
+def find_altered_dirs(plan: Plan, unreadable: Iterable[Unreadable]) -> set[str]:
     """Finds log directories with an altered file. Other damage in them has the same cause."""
-    altered = {row["replica_id"] for row in unreadable if is_altered(row["reason"])}
+    altered = {row.replica_id for row in unreadable if is_altered(row.reason)}
     return {replica.log_dir_path for replica in plan.replicas if replica.replica_id in altered}
 
 

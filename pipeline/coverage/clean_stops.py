@@ -10,33 +10,31 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any
 
+from pipeline.coverage.segments import Segment
 from pipeline.inputs.inventory import LOG, LogDir, Plan, Replica
 from schemas.codes import METADATA_TOPIC
 
-Row = dict[str, Any]
 Broker = tuple[int, int | str]
 """A copy and a broker id. The path of the log directory stands for an unknown id."""
 
 
-def get_end_offset(segment: Row) -> int:
-    """Returns the offset after the last batch of a row of `bronze.segment`, or the base offset of an empty one."""
-    last: int | None = segment["last_offset"]
-    base: int = segment["base_offset"]
+def get_end_offset(segment: Segment) -> int:
+    """Returns the offset after the last batch of a segment, or the base offset of an empty one."""
+    last, base = segment.last_offset, segment.base_offset
     return base if last is None else max(base, last + 1)
 
 
-def group_into_logs(segments: Iterable[Row]) -> defaultdict[int, list[Row]]:
+def group_into_logs(segments: Iterable[Segment]) -> defaultdict[int, list[Segment]]:
     """Returns the segments that are not superseded, by replica id and in the order of their offsets."""
     logs = defaultdict(list)
-    for segment in sorted(segments, key=lambda row: (row["base_offset"], get_end_offset(row))):
-        if not segment["is_superseded"]:
-            logs[segment["replica_id"]].append(segment)
+    for segment in sorted(segments, key=lambda row: (row.base_offset, get_end_offset(row))):
+        if not segment.is_superseded:
+            logs[segment.replica_id].append(segment)
     return logs
 
 
-def find_leftovers(plan: Plan, segments: Iterable[Row]) -> set[int]:
+def find_leftovers(plan: Plan, segments: Iterable[Segment]) -> set[int]:
     """Returns the ids of segments after the end of a cleanly stopped log. An earlier copy left them there."""
     logs = group_into_logs(segments)
     leftovers: set[int] = set()
@@ -44,12 +42,12 @@ def find_leftovers(plan: Plan, segments: Iterable[Row]) -> set[int]:
         later = [segment for segment in logs[replica_id] if get_end_offset(segment) > stop_offset]
         # If the log continued after the stop, no segment ends there, or the next one follows without a gap.
         ends_there = any(get_end_offset(segment) == stop_offset for segment in logs[replica_id])
-        if ends_there and all(segment["base_offset"] != stop_offset for segment in later):
-            leftovers.update(segment["segment_id"] for segment in later)
+        if ends_there and all(segment.base_offset != stop_offset for segment in later):
+            leftovers.update(segment.segment_id for segment in later)
     return leftovers
 
 
-def verify_clean_stops(plan: Plan, segments: Iterable[Row]) -> Plan:
+def verify_clean_stops(plan: Plan, segments: Iterable[Segment]) -> Plan:
     """Clears `is_clean_shutdown` for brokers that ran again after the stop. Leftovers must be marked as superseded.
 
     Either a log of such a broker continues after its recovery point, or its log directories are from different stops.

@@ -6,8 +6,9 @@ from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from typing import NamedTuple
 
-from pipeline.coverage.clean_stops import Row, group_into_logs
+from pipeline.coverage.clean_stops import group_into_logs
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import Plan
 from schemas.codes import INTERNAL_TOPICS
 
@@ -19,13 +20,16 @@ class SegmentGap(NamedTuple):
     """
 
     replica: ReplicaFacts
-    segment: Row
+    segment: Segment
     last_offset: int
     is_running_copy: bool
 
 
 def find_segment_gaps(
-    plan: Plan, facts: Iterable[ReplicaFacts], segments: Iterable[Row], unreadable: Iterable[Row]
+    plan: Plan,
+    facts: Iterable[ReplicaFacts],
+    segments: Iterable[Segment],
+    unreadable: Iterable[Unreadable],
 ) -> list[SegmentGap]:
     """Returns the gaps that only a lost segment explains.
 
@@ -34,12 +38,10 @@ def find_segment_gaps(
     beside unreadable places, or to message formats before version 2. If the index of the missing segment exists, the
     log was merely not copied, which `missing_pieces` reports.
     """
-    filled = [
-        row for row in segments if row["first_offset"] is not None and not row["is_superseded"]
-    ]
+    filled = [row for row in segments if row.first_offset is not None and not row.is_superseded]
     logs = group_into_logs(filled)
-    unusable = {row["segment_id"] for row in unreadable}
-    unusable |= {row["segment_id"] for row in filled if row["max_leader_epoch"] is None}
+    unusable = {row.segment_id for row in unreadable}
+    unusable |= {row.segment_id for row in filled if row.max_leader_epoch is None}
     replicas = [replica for replica in facts if replica.topic not in INTERNAL_TOPICS]
     topics = {replica.replica_id: (replica.copy, replica.topic) for replica in replicas}
     cleaned = find_cleaned_topics(plan, topics, filled)
@@ -47,11 +49,12 @@ def find_segment_gaps(
     gaps = []
     for replica in sorted(replicas, key=lambda replica: replica.replica_id):
         for before, after in pairwise(logs[replica.replica_id]):
-            last, base = before["last_offset"], after["base_offset"]
+            last, base = before.last_offset, after.base_offset
             if (
-                base > max(last + 1, replica.log_start_offset or 0)
+                last is not None
+                and base > max(last + 1, replica.log_start_offset or 0)
                 and topics[replica.replica_id] not in cleaned
-                and unusable.isdisjoint((before["segment_id"], after["segment_id"]))
+                and unusable.isdisjoint((before.segment_id, after.segment_id))
                 and not any(last < offset < base for offset in lost.get(replica.replica_id, ()))
             ):
                 is_running = not plan.log_dir_by_path[replica.log_dir].is_clean_shutdown
@@ -60,7 +63,7 @@ def find_segment_gaps(
 
 
 def find_cleaned_topics(
-    plan: Plan, places: Mapping[int, tuple[int, str]], segments: Iterable[Row]
+    plan: Plan, places: Mapping[int, tuple[int, str]], segments: Iterable[Segment]
 ) -> set[tuple[int, str]]:
     """Returns the copies and topics in which a checkpoint, a hole in a segment or a shortened batch shows cleaning.
 
@@ -68,7 +71,7 @@ def find_cleaned_topics(
     """
     cleaned = {(disk.copy, topic) for disk in plan.log_dirs for topic, _ in disk.cleaner_offsets}
     for row in segments:
-        is_cleaned = row["hole_end_offset"] is not None or row["shortened_end_offset"] is not None
-        if is_cleaned and row["replica_id"] in places:
-            cleaned.add(places[row["replica_id"]])
+        is_cleaned = row.hole_end_offset is not None or row.shortened_end_offset is not None
+        if is_cleaned and row.replica_id in places:
+            cleaned.add(places[row.replica_id])
     return cleaned

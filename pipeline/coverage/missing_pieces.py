@@ -14,12 +14,12 @@ from typing import NamedTuple
 
 from pipeline.coverage.clean_stops import (
     Broker,
-    Row,
     get_end_offset,
     group_into_logs,
     identify_broker,
     is_checkpointed,
 )
+from pipeline.coverage.segments import Segment
 from pipeline.inputs.inventory import LOG, LogDir, Plan, Replica, SourceFile
 from pipeline.wire.sidecars import txn_index
 from schemas.codes import METADATA_TOPIC
@@ -48,7 +48,7 @@ class MissingPiece(NamedTuple):
     what: str
 
 
-def find_missing_pieces(plan: Plan, segments: Iterable[Row]) -> list[MissingPiece]:
+def find_missing_pieces(plan: Plan, segments: Iterable[Segment]) -> list[MissingPiece]:
     """Returns all missing pieces, sorted by log directory and partition. The plan is from `verify_clean_stops`.
 
     A replica without a row in `segments` is judged only if it has no `.log` file at all.
@@ -109,17 +109,19 @@ def find_cut_txn_indexes(plan: Plan) -> list[tuple[Replica, SourceFile]]:
     ]
 
 
-def _find_missing_end(replica: Replica, log_dir: LogDir, log: list[Row]) -> Iterator[MissingPiece]:
+def _find_missing_end(
+    replica: Replica, log_dir: LogDir, log: list[Segment]
+) -> Iterator[MissingPiece]:
     end = max(map(get_end_offset, log))
     lost = [offset for offset in replica.lost_segments if offset >= end]
     high_watermark = log_dir.high_watermarks.get((replica.topic, replica.partition), -1)
     # Nothing is lost if a tool only left out an empty segment.
     lacks_records = bool(lost) and (high_watermark != end or lost[-1] > end)
-    is_whole = not lacks_records and any(segment["last_offset"] is not None for segment in log)
+    is_whole = not lacks_records and any(segment.last_offset is not None for segment in log)
     later = _describe_later_records(replica, log_dir, end, is_whole=is_whole)
     if later or lacks_records:
         below = f", below its {later}" if later else ""
-        cause = f"the end of {log[-1]['base_offset']:020d}.log or a later segment is missing"
+        cause = f"the end of {log[-1].base_offset:020d}.log or a later segment is missing"
         if lost:
             cause = f"{_describe_files(lost)} missing"
         kind = AHEAD if is_whole and not later.startswith("snapshot") else END
@@ -130,15 +132,15 @@ def _find_missing_end(replica: Replica, log_dir: LogDir, log: list[Row]) -> Iter
 
 
 def _find_flaws_in_middle(
-    replica: Replica, log_dir: LogDir, log: list[Row]
+    replica: Replica, log_dir: LogDir, log: list[Segment]
 ) -> Iterator[MissingPiece]:
     key = (replica.topic, replica.partition)
-    bases = [segment["base_offset"] for segment in log]
+    bases = [segment.base_offset for segment in log]
     for before, base in zip(log, bases[1:]):
         # Only the cleaner merges segments, so only a cleaned one may reach into the next.
         if (
-            before.get("first_offset") == before["base_offset"]
-            and before["hole_end_offset"] is None
+            before.first_offset == before.base_offset
+            and before.hole_end_offset is None
             and log_dir.cleaner_offsets.get(key, 0) <= base < get_end_offset(before)
         ):
             detail = f": {base:020d}.log begins inside the segment before it, as if two copies were mixed"

@@ -12,12 +12,12 @@ from typing import NamedTuple
 
 from pipeline.coverage.clean_stops import (
     Broker,
-    Row,
     get_end_offset,
     group_into_logs,
     identify_broker,
 )
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
+from pipeline.coverage.segments import Segment
 from pipeline.inputs.inventory import LogDir, Plan, Replica
 from pipeline.replay.coverage import Coverage
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
@@ -67,7 +67,7 @@ class ReplicaFacts(NamedTuple):
 
 
 def collect_replica_facts(
-    plan: Plan, segments: Sequence[Row], damaged: set[int]
+    plan: Plan, segments: Sequence[Segment], damaged: set[int]
 ) -> list[ReplicaFacts]:
     """Returns the facts of every current replica, and marks one replica of each partition as replayed.
 
@@ -91,17 +91,21 @@ def collect_replica_facts(
 
 
 def _build_facts(
-    replica: Replica, log_dir: LogDir, log: list[Row], missing: set[str], local_start: int | None
+    replica: Replica,
+    log_dir: LogDir,
+    log: list[Segment],
+    missing: set[str],
+    local_start: int | None,
 ) -> ReplicaFacts:
     key = (replica.topic, replica.partition)
-    filled = [segment for segment in log if segment["first_offset"] is not None]
+    filled = [segment for segment in log if segment.first_offset is not None]
 
     def list_values(name: str) -> list[int]:
-        return [segment[name] for segment in filled if segment[name] is not None]
+        return [getattr(segment, name) for segment in filled if getattr(segment, name) is not None]
 
     log_start, cleaner = log_dir.log_starts.get(key, 0), log_dir.cleaner_offsets.get(key, 0)
     # A log whose records were all removed is one empty segment, named after the offset at which it continues.
-    start = _find_history_start(filled) if filled else log[-1]["base_offset"]
+    start = _find_history_start(filled) if filled else log[-1].base_offset
     history_start = start if replica.topic == TXN_TOPIC else max(start, log_start, cleaner)
     return ReplicaFacts(
         replica_id=replica.replica_id,
@@ -127,13 +131,13 @@ def _build_facts(
         is_damaged=False,
         is_end_missing=END in missing,
         may_end_early=END in missing or AHEAD in missing or is_unlisted(log_dir, *key),
-        last_timestamp_ms=filled[-1].get("last_timestamp_ms") if filled else None,
+        last_timestamp_ms=filled[-1].last_timestamp_ms if filled else None,
         lacks_segment=bool(replica.lost_segments) or _lacks_segment(log, log_start, cleaner),
         unbroken_offset=start,
     )
 
 
-def _find_local_log_starts(plan: Plan, logs: dict[int, list[Row]]) -> dict[int, int]:
+def _find_local_log_starts(plan: Plan, logs: dict[int, list[Segment]]) -> dict[int, int]:
     """Returns the first local offset of each replica whose older segments are only in tiered storage (KIP-405).
 
     Tiered storage removes local segments and leaves the log start unchanged, so a log start before the first segment
@@ -151,18 +155,18 @@ def _find_local_log_starts(plan: Plan, logs: dict[int, list[Row]]) -> dict[int, 
         if fetched and fetched.cut != "tiered":
             continue
         epoch_start = replica.leader_epochs[0][1] if replica.leader_epochs else log_start
-        if max(log_start, epoch_start) < log[0]["base_offset"]:
+        if max(log_start, epoch_start) < log[0].base_offset:
             candidates[replica.replica_id] = (replica.copy, replica.topic)
             if epoch_start <= log_start:
                 tiered.add((replica.copy, replica.topic))
-    return {key: logs[key][0]["base_offset"] for key in candidates if candidates[key] in tiered}
+    return {key: logs[key][0].base_offset for key in candidates if candidates[key] in tiered}
 
 
-def _lacks_segment(log: list[Row], log_start: int, cleaner_offset: int) -> bool:
+def _lacks_segment(log: list[Segment], log_start: int, cleaner_offset: int) -> bool:
     """The cleaner keeps the name of the first segment, and leaves holes only below its checkpoint."""
-    return log[0]["base_offset"] > log_start or any(
-        after["base_offset"] > max(get_end_offset(before), cleaner_offset, log_start)
-        or before["readable_bytes"] < before["size_bytes"]
+    return log[0].base_offset > log_start or any(
+        after.base_offset > max(get_end_offset(before), cleaner_offset, log_start)
+        or before.readable_bytes < before.size_bytes
         for before, after in pairwise(log)
     )
 
@@ -176,17 +180,19 @@ def is_unlisted(log_dir: LogDir, topic: str, partition: int) -> bool:
     return log_dir.has_checkpoints and not is_listed
 
 
-def _find_history_start(segments: list[Row]) -> int:
+def _find_history_start(segments: list[Segment]) -> int:
     """Returns the offset after the last hole and after the last batch that the cleaner changed."""
     start = expected = 0
     for segment in segments:
-        if segment["first_offset"] != expected:
-            start = max(start, segment["first_offset"])
-        if segment["hole_end_offset"] is not None:
-            start = max(start, segment["hole_end_offset"])
-        if segment["shortened_end_offset"] is not None:
-            start = max(start, segment["shortened_end_offset"] + 1)
-        expected = segment["last_offset"] + 1
+        if segment.first_offset is None or segment.last_offset is None:
+            continue
+        if segment.first_offset != expected:
+            start = max(start, segment.first_offset)
+        if segment.hole_end_offset is not None:
+            start = max(start, segment.hole_end_offset)
+        if segment.shortened_end_offset is not None:
+            start = max(start, segment.shortened_end_offset + 1)
+        expected = segment.last_offset + 1
     return start
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from itertools import pairwise
 
-from pipeline.coverage.clean_stops import Row, find_stop_offsets, get_end_offset
+from pipeline.coverage.clean_stops import find_stop_offsets, get_end_offset
+from pipeline.coverage.segments import Segment
 from pipeline.inputs.inventory import Plan, SourceFile
 from pipeline.inputs.log_ends import read_last_offset
 
 
-def read_segments(plan: Plan) -> list[Row]:
+def read_segments(plan: Plan) -> list[Segment]:
     """Returns the columns of `bronze.segment` that `clean_stops` and `missing_pieces` need.
 
     Only the newest segment of a log is read, and the others are taken to end where the next one begins. But if the log
@@ -28,7 +29,7 @@ def read_segments(plan: Plan) -> list[Row]:
     for replica_id, files in logs.items():
         files.sort(key=lambda file: file.base_offset)
 
-        def read(file: SourceFile) -> Row:
+        def read(file: SourceFile) -> Segment:
             index = indexes.get((file.replica_id, file.base_offset))
             return _build_row(file, read_last_offset(file.path, file.base_offset, index))
 
@@ -41,11 +42,7 @@ def read_segments(plan: Plan) -> list[Row]:
     return segments
 
 
-def _build_row(file: SourceFile, last_offset: int | None) -> Row:
-    return {
-        "segment_id": file.segment_id,
-        "replica_id": file.replica_id,
-        "base_offset": file.base_offset,
-        "last_offset": last_offset,
-        "is_superseded": False,
-    }
+def _build_row(file: SourceFile, last_offset: int | None) -> Segment:
+    return Segment(
+        file.segment_id, file.replica_id, file.name, file.base_offset, last_offset=last_offset
+    )

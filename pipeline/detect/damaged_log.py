@@ -34,6 +34,7 @@ from pipeline.coverage.certainty_limits import find_altered_dirs
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.coverage.gaps import find_segment_gaps
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.coverage.segments import Unreadable
 from pipeline.detect.common.broker_files import (
     REBUILD_INDEXES,
     REBUILD_LEADER_EPOCHS,
@@ -63,7 +64,7 @@ from pipeline.model.text import (
     plural,
 )
 from pipeline.replay.index_check import IndexProblem
-from pipeline.silver.facts import Facts, Row, group_rows
+from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import is_damage, is_read_failure
 from schemas.codes import (
     INTERNAL_TOPICS,
@@ -150,7 +151,7 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 def _check_snapshots(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator[Finding]:
     """A broker keeps snapshots where segments begin and where it stopped (Kafka: `removeStraySnapshots`)."""
-    bases = {(segment["replica_id"], segment["base_offset"]) for segment in facts.segments}
+    bases = {(segment.replica_id, segment.base_offset) for segment in facts.segments}
     wrong_entries = group_rows(
         find_wrong_entries(facts, places), attrgetter("replica_id", "end_offset")
     )
@@ -184,82 +185,82 @@ def list_damage(facts: Facts) -> Iterator[Damage]:
     """Lists unreadable places, overlapping segments and missing segments."""
     planned = {replica.replica_id: replica for replica in facts.plan.replicas}
     replicas: dict[int, ReplicaFacts | Replica] = {**planned, **facts.replica_by_id}
-    bases = {segment["segment_id"]: segment["base_offset"] for segment in facts.segments}
+    bases = {segment.segment_id: segment.base_offset for segment in facts.segments}
     # A copy that was cut short, perhaps by a full disk, ends with empty files.
     newest = {
-        segment["replica_id"]: segment["base_offset"]
-        for segment in sorted(facts.segments, key=itemgetter("base_offset"))
-        if segment["size_bytes"]
+        segment.replica_id: segment.base_offset
+        for segment in sorted(facts.segments, key=attrgetter("base_offset"))
+        if segment.size_bytes
     }
     altered = find_altered_dirs(facts.plan, facts.unreadable)
-    unread = {row["file"] for row in facts.unreadable if is_read_failure(row["reason"])}
+    unread = {row.file for row in facts.unreadable if is_read_failure(row.reason)}
     for row in facts.unreadable:
-        if row["file"] in unread:
+        if row.file in unread:
             continue
         # The verdict names files that were altered after the copy; nothing is wrong with their broker.
-        if is_damage(row["reason"]) and planned[row["replica_id"]].log_dir_path not in altered:
+        if is_damage(row.reason) and planned[row.replica_id].log_dir_path not in altered:
             base, after, next_offset = (
-                bases.get(row["segment_id"]),
-                row.get("after_offset"),
-                row.get("next_offset"),
+                bases.get(row.segment_id),
+                row.after_offset,
+                row.next_offset,
             )
-            is_active = base is None or base >= newest.get(row["replica_id"], -1)
+            is_active = base is None or base >= newest.get(row.replica_id, -1)
             yield Damage(
-                replica=replicas[row["replica_id"]],
+                replica=replicas[row.replica_id],
                 label=_classify(row, is_active),
-                file=row["file"],
-                explanation=row["explanation"] + _explain_cause(row),
+                file=row.file,
+                explanation=row.explanation + _explain_cause(row),
                 is_active=is_active,
                 first_offset=base if after is None else after + 1,
                 last_offset=None if next_offset is None else next_offset - 1,
-                position=row["position"],
-                size_bytes=row["size_bytes"],
+                position=row.position,
+                size_bytes=row.size_bytes,
             )
     for segment in facts.segments:
-        if segment["segment_id"] in facts.keep_from:
+        if segment.segment_id in facts.keep_from:
             why = "its offsets lie in the segment before it"
-            if facts.keep_from[segment["segment_id"]] == NOTHING:
+            if facts.keep_from[segment.segment_id] == NOTHING:
                 why = "an earlier copy left it: the log ended before it when its broker stopped"
             yield Damage(
-                replica=replicas[segment["replica_id"]],
+                replica=replicas[segment.replica_id],
                 label="segment_overlap",
-                file=segment["file"],
+                file=segment.file,
                 explanation=why,
                 is_active=True,
-                first_offset=segment["base_offset"],
-                size_bytes=segment["size_bytes"],
+                first_offset=segment.base_offset,
+                size_bytes=segment.size_bytes,
             )
     for gap in find_segment_gaps(facts.plan, facts.replicas, facts.segments, facts.unreadable):
         yield Damage(
-            replica=replicas[gap.segment["replica_id"]],
+            replica=replicas[gap.segment.replica_id],
             label="gap_between_segments",
-            file=gap.segment["file"],
+            file=gap.segment.file,
             explanation=f"the previous one ends at offset {gap.last_offset}",
             is_active=gap.is_running_copy,
             first_offset=gap.last_offset + 1,
-            last_offset=gap.segment["base_offset"] - 1,
+            last_offset=gap.segment.base_offset - 1,
         )
 
 
-def _explain_cause(row: Row) -> str:
+def _explain_cause(row: Unreadable) -> str:
     """Names a known cause if the damage is an offset that occurs twice."""
-    is_twice = row["explanation"] == f"base offset {row['after_offset']} out of order"
+    is_twice = row.explanation == f"base offset {row.after_offset} out of order"
     return (
         ": the offset occurs twice. Brokers before 2.2.1 do this after an ABORT marker when the transaction index "
         "cannot be written (KAFKA-7866)"
-        if row["reason"] == "offset_regression" and is_twice
+        if row.reason == "offset_regression" and is_twice
         else ""
     )
 
 
-def _classify(row: Row, is_active: bool) -> str:
+def _classify(row: Unreadable, is_active: bool) -> str:
     """Returns the class. A last batch that a crash left half-written may keep its length and fail its checksum."""
-    reason: str = row["reason"]
+    reason = row.reason
     if reason == "sidecar_torn_tail":
         return "torn_tail"  # A broker replaces such a snapshot (Kafka: `ProducerStateManager.loadFromSnapshot`).
     if reason in TAILS:
         return reason
-    if reason == "crc" and row["is_tail"] and is_active:
+    if reason == "crc" and row.is_tail and is_active:
         return "torn_tail"
     return "crc" if reason == "crc" else "unreadable"
 
@@ -301,12 +302,10 @@ def _check_files(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator[Findi
     """Reports indexes and leader-epoch files; they were compared while the logs were read."""
     starts: dict[int, list[tuple[int, int]]] = defaultdict(list)
     for segment in facts.segments:
-        place = places.get(segment["replica_id"])
-        if place is not None and segment["segment_id"] not in facts.keep_from:
-            starts[segment["replica_id"]] += segment["epoch_starts"]
-            yield from check_indexes(
-                place, segment["file"], map(IndexProblem._make, segment["index_problems"])
-            )
+        place = places.get(segment.replica_id)
+        if place is not None and segment.segment_id not in facts.keep_from:
+            starts[segment.replica_id] += segment.epoch_starts
+            yield from check_indexes(place, segment.file, segment.index_problems)
     for replica in facts.plan.replicas:
         if place := places.get(replica.replica_id):
             yield from check_leader_epochs(place, replica.leader_epochs, starts[replica.replica_id])

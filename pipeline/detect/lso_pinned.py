@@ -14,7 +14,7 @@ Refuted by: The marker of the transaction, in a file that was copied later.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
@@ -117,12 +117,12 @@ def find(facts: Facts) -> Iterator[Finding]:
     outlooks = list(list_outlooks(facts, [txns[0] for txns in by_replica.values()]))
     left_behind = select_left_behind(facts) if any(outlook.rescue for outlook in outlooks) else {}
     # DeleteRecords or retention may have passed the beginning of the transaction.
-    segments = group_rows(facts.segments, itemgetter("replica_id"))
+    segments = group_rows(facts.segments, attrgetter("replica_id"))
     stable_offsets = {
         replica_id: max(
             txns[0].open_offset,
             facts.replica_by_id[replica_id].log_start_offset or 0,
-            min(segment["base_offset"] for segment in segments[replica_id]),
+            min(segment.base_offset for segment in segments[replica_id]),
         )
         for replica_id, txns in by_replica.items()
     }
@@ -151,17 +151,15 @@ def measure_backlogs(facts: Facts, stable_offsets: Mapping[int, int]) -> dict[in
         for replica_id, lso in stable_offsets.items()
     )
     waiting = group_rows(facts.select(_WAITING, logs=logs), attrgetter("replica_id"))
-    segments = group_rows(facts.segments, itemgetter("replica_id"))
+    segments = group_rows(facts.segments, attrgetter("replica_id"))
     backlogs = {}
     for replica_id in stable_offsets:
         parts, log, size_bytes = waiting[replica_id], segments[replica_id], None
         if with_batches := [part for part in parts if part.base_offset is not None]:
             start = min(with_batches, key=attrgetter("base_offset", "segment_id"))
-            first = next(row for row in log if row["segment_id"] == start.segment_id)
-            later = (
-                row["readable_bytes"] for row in log if row["base_offset"] > first["base_offset"]
-            )
-            size_bytes = first["size_bytes"] - start.position + sum(later)
+            first = next(row for row in log if row.segment_id == start.segment_id)
+            later = (row.readable_bytes for row in log if row.base_offset > first.base_offset)
+            size_bytes = first.size_bytes - (start.position or 0) + sum(later)
         backlogs[replica_id] = Backlog(sum(part.record_count or 0 for part in parts), size_bytes)
     return backlogs
 

@@ -196,7 +196,7 @@ def judge(select: Select, replicas: Mapping[int, tuple[LogPlace, Segments]]) -> 
 def _list_judged_replicas(facts: Facts) -> dict[int, tuple[LogPlace, Segments]]:
     """Leaves out the replicas with an unreadable `.txnindex`, or without any."""
     files = facts.plan.files
-    broken = {row["replica_id"] for row in facts.unreadable if ".txnindex" in row["file"]}
+    broken = {row.replica_id for row in facts.unreadable if ".txnindex" in row.file}
     # If the swap of a segment was interrupted, the broker rebuilds its index when it starts.
     broken |= {file.replica_id for file in files if file.name.endswith(".log.swap")}
     broken |= {replica.replica_id for replica, _ in find_cut_txn_indexes(facts.plan)}

@@ -99,7 +99,7 @@ def limit_doubts(doubts: Iterable[str], kind: str) -> list[str]:
 
 
 def _sum_segments(facts: Facts, column: str) -> int:
-    return sum(segment[column] for segment in facts.segments)
+    return sum(getattr(segment, column) for segment in facts.segments)
 
 
 def _describe_missing(facts: Facts, pieces: list[MissingPiece]) -> list[str]:
@@ -213,7 +213,7 @@ def summarise_coverage(facts: Facts) -> Coverage:
         },
         "skipped_files": len(facts.plan.skipped),
         "skipped": describe_skipped(facts.plan.skipped),
-        "damaged_places": sum(is_damage(damage["reason"]) for damage in facts.unreadable),
+        "damaged_places": sum(is_damage(damage.reason) for damage in facts.unreadable),
     }
 
 

@@ -183,7 +183,7 @@ def _locate_evidence(
         for log in facts.replicas
         for offset in offsets.get((log.copy, log.topic, log.partition), ())
     )
-    files = {segment["segment_id"]: sanitise(segment["file"]) for segment in facts.segments}
+    files = {segment.segment_id: sanitise(segment.file) for segment in facts.segments}
     positions: dict[tuple[object, ...], set[Position]] = defaultdict(set)
     for entry in facts.select(_ENTRIES, places=places):
         log = facts.replica_by_id[entry.replica_id]

@@ -10,6 +10,7 @@ import pyarrow as pa
 from pyspark.sql import SparkSession
 
 from pipeline.coverage.clean_stops import find_leftovers
+from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.ingest import redaction
 from pipeline.ingest.entry import WHOLE_LOG_DIR, parse_details
 from pipeline.ingest.plan_rows import build_plan_batches, list_plan_items
@@ -35,8 +36,8 @@ class Ingested(NamedTuple):
         whole: The segments that are read in one piece because their index is wrong.
     """
 
-    segments: list[Row]
-    unreadable: list[Row]
+    segments: list[Segment]
+    unreadable: list[Unreadable]
     keep_from: dict[int, int]
     whole: tuple[int, ...] = ()
 
@@ -69,8 +70,8 @@ def read_segments(
         scans, unreadable = decode(disjointed)
     whole = merge_parts(scans)
     segments, keep_from = resolve_overlaps(whole, find_leftovers(plan, whole))
-    unreadable.sort(key=lambda row: (row["file"], row["position"]))
-    return Ingested(segments, unreadable, keep_from, tuple(disjointed))
+    places = sorted((Unreadable(**row) for row in unreadable), key=attrgetter("file", "position"))
+    return Ingested(segments, places, keep_from, tuple(disjointed))
 
 
 def _decode(
@@ -106,8 +107,7 @@ def _decode(
 
 def write_segments(ingested: Ingested, output: str, run_id: str) -> None:
     """Writes the commit record of the ingest."""
-    names = bronze.SEGMENT.names
-    rows = [tuple(segment[name] for name in names) for segment in ingested.segments]
+    rows = list(map(attrgetter(*bronze.SEGMENT.names), ingested.segments))
     stored.replace_rows(rows, bronze.SEGMENT, output, run_id)
 
 

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from itertools import pairwise
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Any
 
 import numpy as np
 
+from pipeline.coverage.segments import Segment
 from pipeline.ingest.formats import Formats
 from pipeline.inputs.log_ends import select_broker_times
-from pipeline.replay.index_check import IndexCheck, find_epoch_changes
+from pipeline.replay.index_check import IndexCheck, IndexProblem, find_epoch_changes
 from pipeline.replay.version_times import Level
 from pipeline.wire.arrays import Array, BatchArrays, Chunk
 from pipeline.wire.batch import PASSED_OVER, Damage
@@ -142,13 +143,13 @@ class SegmentStats:
         }
 
 
-def merge_parts(scans: Iterable[Row]) -> list[Row]:
+def merge_parts(scans: Iterable[Row]) -> list[Segment]:
     """Merges the scan rows of each file into one segment. The result is sorted by replica and base offset."""
     segments: dict[int, Row] = {}
     for part in sorted(scans, key=itemgetter("position")):
         segment = segments.get(part["segment_id"])
         if segment is None:
-            segments[part["segment_id"]] = part | {"is_superseded": False}
+            segments[part["segment_id"]] = dict(part)
             continue
         if (
             segment["last_offset"] is not None
@@ -156,7 +157,18 @@ def merge_parts(scans: Iterable[Row]) -> list[Row]:
         ):
             _merge(segment, hole_end_offset=part["first_offset"])
         _merge(segment, **part)
-    return sorted(segments.values(), key=itemgetter("replica_id", "base_offset", "file"))
+    get_order = attrgetter("replica_id", "base_offset", "file")
+    return sorted(map(_build_segment, segments.values()), key=get_order)
+
+
+def _build_segment(scan: Row) -> Segment:
+    """The scan has passed through JSON, which makes lists of tuples."""
+    return Segment(
+        **{name: scan[name] for name in Segment._fields if name != "is_superseded"}
+    )._replace(
+        index_problems=list(map(IndexProblem._make, scan["index_problems"])),
+        feature_levels=list(map(Level._make, scan["feature_levels"])),
+    )
 
 
 def find_disjointed(scans: Iterable[Row]) -> set[int]:
@@ -169,12 +181,12 @@ def find_disjointed(scans: Iterable[Row]) -> set[int]:
 
 
 def resolve_overlaps(
-    segments: list[Row], leftovers: Collection[int] = ()
-) -> tuple[list[Row], dict[int, int]]:
+    segments: list[Segment], leftovers: Collection[int] = ()
+) -> tuple[list[Segment], dict[int, int]]:
     """Makes each offset count once, by skipping whatever an earlier segment of the replica already holds.
 
     Args:
-        segments: The result of `merge_parts`. Its `is_superseded` is set in place.
+        segments: The result of `merge_parts`.
         leftovers: The ids of segments that are not part of their log.
 
     Returns:
@@ -182,14 +194,15 @@ def resolve_overlaps(
     """
     keep_from: dict[int, int] = {}
     reached: dict[int, int] = {}
+    superseded = set(leftovers)
     for segment in segments:
-        if segment["segment_id"] in leftovers:
-            keep_from[segment["segment_id"]] = NOTHING
-            segment["is_superseded"] = True
-        elif segment["first_offset"] is not None:
-            last_offset = reached.get(segment["replica_id"], -1)
-            if segment["first_offset"] <= last_offset:
-                keep_from[segment["segment_id"]] = last_offset + 1
-            segment["is_superseded"] = segment["last_offset"] <= last_offset
-            reached[segment["replica_id"]] = max(last_offset, segment["last_offset"])
-    return segments, keep_from
+        if segment.segment_id in leftovers:
+            keep_from[segment.segment_id] = NOTHING
+        elif segment.first_offset is not None and segment.last_offset is not None:
+            last_offset = reached.get(segment.replica_id, -1)
+            if segment.first_offset <= last_offset:
+                keep_from[segment.segment_id] = last_offset + 1
+            if segment.last_offset <= last_offset:
+                superseded.add(segment.segment_id)
+            reached[segment.replica_id] = max(last_offset, segment.last_offset)
+    return [row._replace(is_superseded=row.segment_id in superseded) for row in segments], keep_from

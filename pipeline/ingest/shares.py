@@ -59,10 +59,15 @@ def unpack_shares(batches: Iterator[pa.RecordBatch]) -> Iterator[Any]:
 def pickle_as_rows(spark: SparkSession, shares: Sequence[object]) -> DataFrame:
     """Makes one row for each share, with its number in `share` and its content in `packed`."""
     numbers = pa.array(range(len(shares)), pa.int32())
-    packed = [zlib.compress(cloudpickle.dumps(share), 1) for share in shares]
+    packed = list(map(pickle_share, shares))
     return spark.createDataFrame(pa.table({"share": numbers, "packed": packed}))
 
 
+def pickle_share(share: object) -> bytes:
+    """Returns a share as the value of a binary column."""
+    return zlib.compress(cloudpickle.dumps(share), 1)
+
+
 def unpickle_share(packed: bytes) -> Any:
-    """Returns the share in a row of `pickle_as_rows`."""
+    """Undoes `pickle_share`."""
     return pickle.loads(zlib.decompress(packed))

@@ -154,7 +154,7 @@ NO_COORDINATOR = CoordinatorCoverage(NEVER, ALWAYS, {}, False, NEVER)
 
 
 class Coverage(NamedTuple):
-    """How far all logs were read. A task gets only its own `partitions`.
+    """How far all logs were read.
 
     Attributes:
         partitions: (copy, topic, partition) -> its replayed replica.

@@ -62,8 +62,7 @@ def find_gaps(path: str) -> list[CopyGap] | UnknownCompleteness:
 def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
     segments = read_segments(plan)
     leftovers = find_leftovers(plan, segments)
-    for segment in segments:
-        segment["is_superseded"] = segment["segment_id"] in leftovers
+    segments = [row._replace(is_superseded=row.segment_id in leftovers) for row in segments]
     plan = verify_clean_stops(plan, segments)
     pieces: dict[str, list[MissingPiece]] = defaultdict(list)
     for piece in find_missing_pieces(plan, segments):

@@ -24,7 +24,7 @@ Proven = Callable[[int, int | None], Version | None]
 
 def find_formats(facts: Facts) -> list[Evidence]:
     """Returns the first record of each format that each leader of an internal topic wrote."""
-    records = [(row["replica_id"], *record) for row in facts.segments for record in row["formats"]]
+    records = [(row.replica_id, *record) for row in facts.segments for record in row.formats]
     first: dict[tuple[int, int, str], Evidence] = {}
     for replica_id, leader_epoch, name, offset, time_ms in sorted(records):
         replica = facts.replica_by_id.get(replica_id)
@@ -41,11 +41,11 @@ def find_known(facts: Facts) -> dict[int, ClusterVersions]:
     levels: dict[int, list[Level]] = defaultdict(list)
     with_all_levels = set()
     for segment in facts.segments:
-        replica = facts.replica_by_id.get(segment["replica_id"])
+        replica = facts.replica_by_id.get(segment.replica_id)
         if replica is not None and replica.is_replayed and replica.topic == METADATA_TOPIC:
-            levels[replica.copy] += [Level(*level) for level in segment["feature_levels"]]
+            levels[replica.copy] += segment.feature_levels
             # A log that began with a snapshot may be empty and still count as complete, so offset 0 is needed too.
-            if segment["first_offset"] == 0 and replica.is_complete:
+            if segment.first_offset == 0 and replica.is_complete:
                 with_all_levels.add(replica.copy)
     cut = {log.copy for log in facts.replicas if log.topic == TXN_TOPIC and not log.is_complete}
     return {

@@ -22,7 +22,6 @@ from pipeline.model.query import Select
 from pipeline.model.text import sanitise
 from pipeline.settings.config import Config
 from pipeline.silver import (
-    arrow_shuffle,
     coordinator_rows,
     offset_rows,
     partitions,
@@ -31,9 +30,11 @@ from pipeline.silver import (
 from pipeline.silver.broker_versions import set_abort_scan
 from pipeline.silver.cluster_tables import write_cluster_tables
 from pipeline.silver.content_repeats import write_repeats
-from pipeline.silver.run import Run, count_tasks, sum_by_replica
+from pipeline.silver.run import Run
 from pipeline.silver.sequence_events import write_events
+from pipeline.silver.sorted_replay import write_replay
 from pipeline.silver.views import DERIVED
+from pipeline.spark.arrow_batches import limit_batch_bytes
 from pipeline.storage import stored, tables
 from pipeline.wire.altered import ALTERED
 from pipeline.wire.batch import is_damage, is_read_failure
@@ -50,32 +51,26 @@ def prepare_run(
     run_id: str,
     select: Select,
     earlier: Sequence[dict[str, Any]] = (),
-    list_readers: stored.ListReaders | None = None,
 ) -> Run:
     """Computes replica facts and coverage from the segments and the times of the coordinators' records.
 
     `earlier` holds the rows of `gold.run` of completed runs that name topics as this one does, oldest first.
     """
     output = config.output
-    list_readers = list_readers or (
-        lambda table, columns: stored.list_share_readers(table, output, run_id, columns)
-    )
     if config.copy_started_ms is None:
         started_ms = find_copy_started_ms(log_dir.manifest for log_dir in plan.log_dirs)
         config = config.model_copy(update={"copy_started_ms": started_ms})
     plan = verify_clean_stops(plan, ingested.segments)
     damaged = {
-        row["replica_id"]
+        row.replica_id
         for row in ingested.unreadable
-        if not row["is_tail"]
-        and not row["reason"].startswith("sidecar")
-        and (is_damage(row["reason"]) or is_read_failure(row["reason"]))
+        if not row.is_tail
+        and not row.reason.startswith("sidecar")
+        and (is_damage(row.reason) or is_read_failure(row.reason))
     }
     # What the audit itself lost of a log must not look like something that the broker lacks.
-    unusable = {
-        row["replica_id"] for row in ingested.unreadable if row["reason"] in (ALTERED, "io")
-    }
-    whole = [segment for segment in ingested.segments if segment["replica_id"] not in unusable]
+    unusable = {row.replica_id for row in ingested.unreadable if row.reason in (ALTERED, "io")}
+    whole = [segment for segment in ingested.segments if segment.replica_id not in unusable]
     facts = collect_replica_facts(plan, whole, damaged)
     counts = {
         copy: read_ranges.count_partitions(
@@ -88,7 +83,7 @@ def prepare_run(
         for replica in facts
         if replica.is_replayed and replica.topic == TXN_TOPIC
     }
-    newest, first, longest_ms = read_coordinator_times(list_readers, starts)
+    newest, first, longest_ms = read_coordinator_times(select, starts)
     facts = set_frontiers(facts, first)
     before = read_stored_ends(output, earlier, facts)
     coverage = read_ranges.compute_coverage(plan, facts, newest, counts, config, longest_ms, before)
@@ -114,7 +109,6 @@ def prepare_run(
         newest,
         counts,
         select,
-        list_readers,
     )
     return run._replace(coverage=set_abort_scan(run.to_facts()))
 
@@ -129,7 +123,8 @@ def build(run: Run, begin_stage: Callable[[str], None]) -> None:
             pool.submit(write_cluster_tables, run),
             pool.submit(replica_comparison.write_comparison, run),
         ]
-        _write(run, silver.COORDINATOR)
+        with limit_batch_bytes(run.spark):  # A record may list thousands of partitions.
+            _write(run, silver.COORDINATOR)
         begin_stage("replaying producers and aligning markers")
         _write(run, silver.PARTITION_HISTORY)
         background += [pool.submit(_write_derived, run, table) for table in DERIVED]
@@ -140,12 +135,7 @@ def build(run: Run, begin_stage: Callable[[str], None]) -> None:
 
 
 def _write(run: Run, table: Table) -> None:
-    job = PLANNERS[table](run)
-    if job.shares:
-        packs, function = arrow_shuffle.shuffle(run, job)
-        tables.replace(packs, table, run.output, run.run_id, function)
-    else:
-        stored.replace_rows([], table, run.output, run.run_id)
+    write_replay(run, table, PLANNERS[table](run))
 
 
 def _write_derived(run: Run, table: Table) -> None:
@@ -158,17 +148,9 @@ def list_replica_rows(run: Run) -> list[tuple[object, ...]]:
     return [replica._replace(log_dir=sanitise(replica.log_dir))[:count] for replica in run.facts]
 
 
-def _plan_coordinator_job(run: Run) -> arrow_shuffle.Job:
-    logs = read_ranges.list_coordinator_logs(run.facts, run.counts)
-    record_counts = sum_by_replica(run, "record_count")
-    record_count = sum(record_counts[replica_id] for replica_id in logs)
-    share_count = arrow_shuffle.count_shares(record_count, count_tasks(run))
-    return coordinator_rows.make_job(logs, run.ingested.keep_from, share_count)
-
-
 PLANNERS = {
-    silver.COORDINATOR: _plan_coordinator_job,
-    silver.PARTITION_HISTORY: partitions.plan_job,
-    silver.COMMITTED_OFFSET: offset_rows.plan_job,
+    silver.COORDINATOR: coordinator_rows.plan_replay,
+    silver.PARTITION_HISTORY: partitions.plan_replay,
+    silver.COMMITTED_OFFSET: offset_rows.plan_replay,
 }
-"""The tables that are made by one shuffle of packs."""
+"""The tables that a stateful function makes from sorted rows."""

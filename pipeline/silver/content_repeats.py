@@ -5,7 +5,8 @@ This takes a second pass over the log files. Only keyed hashes leave the reader,
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator
 from functools import partial
 from itertools import groupby
 from operator import itemgetter
@@ -14,18 +15,20 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_schema
 
-from pipeline.ingest.tasks import Task, balance_tasks
-from pipeline.replay.columns import NONE, group_row_numbers
+from pipeline.ingest.shares import pickle_share, send_to_shares, unpickle_share
+from pipeline.ingest.tasks import balance_tasks
+from pipeline.replay.columns import NONE
 from pipeline.replay.producer import repeats
 from pipeline.replay.producer.repeats import Written
-from pipeline.silver import arrow_shuffle
-from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
 from pipeline.silver.record_reader import batch_rows, list_record_tasks, make_hash_key, read_chunks
 from pipeline.silver.run import Run, count_tasks
+from pipeline.silver.sorted_replay import Input, SortedReplay, group_sorted, sort_rows
 from pipeline.storage import stored, tables
-from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
+from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_longs
 from pipeline.wire.arrays import Array, Chunk
 from pipeline.wire.batch import CONTROL_COMMIT
@@ -58,67 +61,67 @@ class CommittedTransactions(NamedTuple):
 
 def write_repeats(run: Run) -> None:
     """Writes the table."""
-    if not run.config.deep or not (job := plan_hashing(run)).shares:
+    if not run.config.deep or (plan := plan_hashing(run)).is_empty:
         stored.replace_rows([], silver.CONTENT_REPEAT, run.output, run.run_id)
         return
-    packs, hash_shares = arrow_shuffle.shuffle(run, job)
-    hashes = packs.mapInArrow(hash_shares, from_arrow_schema(_HASHES))
+    hashes = sort_rows(run, plan).mapInArrow(plan.replay, from_arrow_schema(_HASHES))
     ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(*ORDER)
     tables.replace(ordered, silver.CONTENT_REPEAT, run.output, run.run_id, compare_hashes)
 
 
-def plan_hashing(run: Run) -> Job:
-    """Sends the committed transactions of each replica to the tasks that read its files."""
+def plan_hashing(run: Run) -> SortedReplay:
+    """Divides the files among tasks, which hash their committed records."""
     tasks, starts = list_record_tasks(
         run.plan, run.facts, run.ingested.keep_from, run.ingested.whole
     )
-    groups = balance_tasks(tasks, count_tasks(run))
-    routes = to_arrow(
-        list({(task.replica_id, number) for number, group in enumerate(groups) for task in group}),
-        parse_ddl("replica_id bigint, share bigint"),
-    )
-
-    def route(commits: pa.Table) -> Routed:
-        commits = commits.join(routes, "replica_id", join_type="inner")
-        return Routed(commits, commits["share"].to_numpy())
-
-    columns = ("replica_id", *CommittedTransactions._fields)
-    return Job(
-        [Source(silver.PARTITION_TXN, columns, route, {"marker_type": [CONTROL_COMMIT]})],
-        [[(task, starts[task.segment_id]) for task in group] for group in groups],
-        partial(_hash_share, make_hash_key()),
+    files = []
+    for share, group in enumerate(balance_tasks(tasks, count_tasks(run))):
+        by_replica = defaultdict(list)
+        for task in group:
+            by_replica[task.replica_id].append((task, starts[task.segment_id]))
+        files += [(share, key, pickle_share(own)) for key, own in by_replica.items()]
+    return SortedReplay(
+        {silver.PARTITION_TXN: ("replica_id", "marker_type", *CommittedTransactions._fields)},
+        {"files": Input(files, "share int, replica_id bigint, packed binary")},
+        sort_commits,
+        partial(_hash_files, make_hash_key()),
     )
 
 
-def index_committed(partition_txns: pa.Table) -> dict[int, CommittedTransactions]:
-    """Groups committed partition transactions by replica id."""
-    rows = partition_txns.sort_by([("producer_id", "ascending"), ("marker_offset", "ascending")])
-    replica_ids = rows["replica_id"].to_numpy()
-    columns = [to_longs(rows[name], NONE) for name in CommittedTransactions._fields]
-    return {
-        int(replica_ids[group[0]]): CommittedTransactions(*(column[group] for column in columns))
-        for group in group_row_numbers(replica_ids)
-    }
+def sort_commits(*, partition_txn: DataFrame, files: DataFrame, task_count: int) -> DataFrame:
+    """Gives each task its files of a replica, after the committed transactions of that replica."""
+    commits = (
+        partition_txn.where(f"marker_type = {CONTROL_COMMIT}")
+        .select("replica_id", *CommittedTransactions._fields)
+        .join(files.drop("packed").hint("broadcast"), "replica_id")
+    )
+    rows = send_to_shares(commits.unionByName(files, allowMissingColumns=True), task_count)
+    return rows.sortWithinPartitions(
+        "replica_id", "share", F.asc_nulls_last("producer_id"), "marker_offset"
+    )
 
 
-def _hash_share(
-    key: bytes, files: Sequence[tuple[Task, int]], packs: Iterator[Pack]
-) -> Iterator[pa.RecordBatch]:
+def _hash_files(key: bytes, batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     """Hashes the committed records of some files, each from the first offset that counts."""
-    commits = [pack.rows for pack in packs]
-    committed = index_committed(pa.concat_tables(commits)) if commits else {}
-    for task, start in files:
-        records = repeats.add_step_records(
-            hashed
-            for chunk in read_chunks(task)
-            for hashed in _hash_chunk(chunk, start, key, committed.get(task.replica_id))
-        )
-        rows = ((task.replica_id, digest, *record) for digest, record in records)
-        yield from batch_rows(rows, _HASHES)
+    for replica_id, slices in group_sorted(batches, "replica_id"):
+        rows, first = pa.Table.from_batches(slices), 0
+        for end in pc.indices_nonzero(rows["packed"].is_valid()).to_pylist():
+            committed = CommittedTransactions(
+                *(to_longs(rows[name][first:end], NONE) for name in CommittedTransactions._fields)
+            )
+            for task, start in unpickle_share(rows["packed"][end].as_py()):
+                records = repeats.add_step_records(
+                    hashed
+                    for chunk in read_chunks(task)
+                    for hashed in _hash_chunk(chunk, start, key, committed)
+                )
+                hashes = ((replica_id, digest, *record) for digest, record in records)
+                yield from batch_rows(hashes, _HASHES)
+            first = end + 1
 
 
 def _hash_chunk(
-    chunk: Chunk, start: int, key: bytes, committed: CommittedTransactions | None
+    chunk: Chunk, start: int, key: bytes, committed: CommittedTransactions
 ) -> Iterator[tuple[bytes, Written]]:
     headers = chunk.arrays
     wanted = (
@@ -129,9 +132,7 @@ def _hash_chunk(
     )
     for index in np.flatnonzero(wanted).tolist():
         base, producer_id = int(headers.base_offset[index]), int(headers.producer_id[index])
-        if headers.is_transactional[index] and (
-            committed is None or not committed.holds(producer_id, base)
-        ):
+        if headers.is_transactional[index] and not committed.holds(producer_id, base):
             continue
         producer = (
             producer_id,

@@ -1,7 +1,6 @@
-"""Runs the coordinator replay over `bronze.txn_state` and makes the rows of `silver.coordinator`.
+"""Makes the tables of `silver.coordinator`: replays the sorted records of each transactional id.
 
-All records of a transactional id go to one task. They arrive there in windows of offsets, so a task that gets an id
-with millions of records replays them in several rounds and never holds them all.
+A task holds one slice of records and the state of one id, however many records that id has.
 """
 
 from __future__ import annotations
@@ -9,118 +8,113 @@ from __future__ import annotations
 import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain, groupby, islice
+from functools import partial
+from itertools import chain, islice
 from operator import attrgetter
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 
+from pipeline.coverage.read_ranges import list_coordinator_logs
 from pipeline.replay.coordinator.state_machine import IdReplay, Owner, Step
 from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
 from pipeline.replay.coverage import CoordinatorLog
-from pipeline.silver import arrow_shuffle
-from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
+from pipeline.silver.run import Run
+from pipeline.silver.sorted_replay import Input, SortedReplay, drop_overlaps, list_overlaps
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_longs
 from schemas.bronze import TXN_STATE
 from schemas.silver import COORDINATOR
 
-WINDOW_OFFSETS = 1 << 17
-ROUND_ROWS = 2 * arrow_shuffle.SHARE_ROWS
-"""A round ends with the window in which it reaches this size. A usual share needs only one round."""
 SLICE_ROWS = 10_000
 """The number of records that are Python objects at the same time."""
 
 _SCHEMA = build_arrow_schema(COORDINATOR)
 _RECORD_FIELDS = [field.name for field in dataclasses.fields(TxnRecord)]
 _ID_KEY = ["replica_id", "transactional_id"]
-BRONZE_NAMES = {
+_BRONZE_NAMES = {
     "offset": "base_offset",
     "append_ms": "max_timestamp_ms",
     "leader_epoch": "partition_leader_epoch",
 }
-_COPIED_TO_STEP = (*BRONZE_NAMES, "state", "producer_id", "producer_epoch", "txn_timeout_ms")
+_COLUMNS = {name: _BRONZE_NAMES.get(name, name) for name in _ID_KEY + _RECORD_FIELDS}
+_COPIED_TO_STEP = (*_BRONZE_NAMES, "state", "producer_id", "producer_epoch", "txn_timeout_ms")
 
 Logs = Mapping[int, CoordinatorLog]
 """The replayed replicas of `__transaction_state`, by replica id."""
 Replays = dict[tuple[int, str], IdReplay]
 
 
-def make_job(logs: Logs, keep_from: Mapping[int, int], share_count: int) -> Job:
-    """Makes the job that routes the records by their transactional id and replays them."""
-    names = _ID_KEY + _RECORD_FIELDS
-    columns = [BRONZE_NAMES.get(name, name) for name in names]
-
-    def route(rows: pa.Table) -> Routed:
-        rows = arrow_shuffle.drop_overlaps(rows, keep_from).select(columns).rename_columns(names)
-        share = arrow_shuffle.hash_to_shares(rows["transactional_id"], share_count)
-        return Routed(rows, share, rows["offset"].to_numpy() // WINDOW_OFFSETS)
-
-    source = Source(TXN_STATE, ("segment_id", *columns), route, {"replica_id": list(logs)})
-    return Job([source], [logs] * share_count, _replay_share)
+def plan_replay(run: Run) -> SortedReplay:
+    """Plans the tables."""
+    logs = list_coordinator_logs(run.facts, run.counts)
+    replicas = Input([(replica_id,) for replica_id in logs], "replica_id bigint")
+    return SortedReplay(
+        {TXN_STATE: ("segment_id", *_COLUMNS.values())},
+        {"replicas": replicas, "overlaps": list_overlaps(run)},
+        sort_records,
+        partial(replay_records, logs),
+    )
 
 
-def _replay_share(logs: Logs, packs: Iterator[Pack]) -> Iterator[pa.RecordBatch]:
-    replays: Replays = {}
-    pieces: list[pa.Table] = []
-    row_count = 0
-    for _, window in groupby(packs, attrgetter("place")):
-        if row_count >= ROUND_ROWS:
-            for rows in _drain_in_id_order(pieces):
-                yield from _replay_slice(logs, replays, rows, is_last_round=False)
-            row_count = 0
-        for pack in window:
-            pieces.append(pack.rows)
-            row_count += len(pack.rows)
-    for rows in _drain_in_id_order(pieces):
-        yield from _replay_slice(logs, replays, rows, is_last_round=True)
+def sort_records(
+    *, txn_state: DataFrame, replicas: DataFrame, overlaps: DataFrame, task_count: int
+) -> DataFrame:
+    """Brings the records of each transactional id together, in the order of their offsets."""
+    return (
+        drop_overlaps(txn_state.join(replicas.hint("broadcast"), "replica_id", "semi"), overlaps)
+        .select(*(F.col(column).alias(name) for name, column in _COLUMNS.items()))
+        .repartition(task_count, *_ID_KEY)
+        .sortWithinPartitions("transactional_id", "replica_id", "offset")
+    )
+
+
+def replay_records(logs: Logs, batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    """Turns the rows of `sort_records` into those of the tables."""
+    unfinished: Replays = {}
+    for batch in batches:
+        for start in range(0, len(batch), SLICE_ROWS):
+            yield from _replay_slice(logs, unfinished, batch.slice(start, SLICE_ROWS))
     output = _Output()
-    for (replica_id, transactional_id), replay in replays.items():
-        output.add(logs[replica_id], transactional_id, [], *replay.finish())
+    _finish(logs, unfinished, output)
     yield from output.build_batches({})
 
 
-def _drain_in_id_order(pieces: list[pa.Table]) -> Iterator[pa.Table]:
-    """Empties the list and yields its rows in slices, sorted by replica, id and offset."""
-    if pieces:
-        rows = pa.concat_tables(pieces).combine_chunks()
-        pieces.clear()
-        order = pc.sort_indices(rows, [(name, "ascending") for name in (*_ID_KEY, "offset")])
-        for start in range(0, len(order), SLICE_ROWS):
-            yield rows.take(order[start : start + SLICE_ROWS])
-
-
 def _replay_slice(
-    logs: Logs, replays: Replays, rows: pa.Table, *, is_last_round: bool
+    logs: Logs, unfinished: Replays, rows: pa.RecordBatch
 ) -> Iterator[pa.RecordBatch]:
-    """Replays sorted rows. The ids that may have more records stay in `replays`."""
+    """Replays sorted rows. The last id may have more records, so it stays `unfinished`."""
     records = map(TxnRecord, *(_to_list(rows[name]) for name in _RECORD_FIELDS))
-    keys = list(zip(*(_to_list(rows[name]) for name in _ID_KEY), strict=True))
+    keys = zip(*(_to_list(rows[name]) for name in _ID_KEY), strict=True)
     output = _Output()
     for key, record_count in Counter(keys).items():
         replica_id, transactional_id = key
-        replay = replays.pop(key, None) or IdReplay(transactional_id, logs[replica_id])
-        steps, transactions = replay.replay(islice(records, record_count))
-        owners: list[Owner] = []
-        if is_last_round and key != keys[-1]:
-            last_transactions, owners = replay.finish()
-            transactions += last_transactions
-        else:
-            replays[key] = replay
-        output.add(logs[replica_id], transactional_id, steps, transactions, owners)
+        if key not in unfinished:
+            _finish(logs, unfinished, output)
+            unfinished[key] = IdReplay(transactional_id, logs[replica_id])
+        steps, transactions = unfinished[key].replay(islice(records, record_count))
+        output.add(logs[replica_id], transactional_id, steps, transactions, [])
     return output.build_batches({name: rows[name] for name in _COPIED_TO_STEP})
 
 
-def _to_list(column: pa.ChunkedArray) -> list[Any]:
+def _finish(logs: Logs, unfinished: Replays, output: _Output) -> None:
+    if unfinished:
+        (replica_id, transactional_id), replay = unfinished.popitem()
+        output.add(logs[replica_id], transactional_id, [], *replay.finish())
+
+
+def _to_list(column: pa.Array) -> list[Any]:
     """Does what `to_pylist` does, several times as fast."""
     if pa.types.is_string(column.type):
-        return list(column.to_numpy())
+        return list(column.to_numpy(zero_copy_only=False))
     values = to_longs(column, 0).astype(object)
     if column.null_count:
-        values[column.is_null().to_numpy()] = None
+        values[column.is_null().to_numpy(zero_copy_only=False)] = None
     return list(values.tolist())
 
 

@@ -6,17 +6,17 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import Plan
 from pipeline.model.query import Select
 from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 
-Row = dict[str, Any]
 Item = TypeVar("Item")
 Key = TypeVar("Key")
 
@@ -40,8 +40,8 @@ class Facts:
     plan: Plan
     config: Config
     replicas: list[ReplicaFacts]
-    segments: list[Row]
-    unreadable: list[Row]
+    segments: list[Segment]
+    unreadable: list[Unreadable]
     keep_from: dict[int, int]
     coverage: Coverage
     newest: dict[int, dict[int, CoordinatorActivity]]

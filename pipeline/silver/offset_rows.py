@@ -2,25 +2,27 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import groupby
-from operator import attrgetter
+from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any
 
 import pyarrow as pa
+from pyspark.sql import DataFrame
 
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.model.query import format_list
 from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay
-from pipeline.silver import arrow_shuffle
-from pipeline.silver.arrow_shuffle import Job, Pack, Source
-from pipeline.silver.partitions import select_producers
-from pipeline.silver.run import Run, count_tasks, sum_by_replica
+from pipeline.silver.run import Run
+from pipeline.silver.sorted_replay import (
+    Input,
+    SortedReplay,
+    drop_overlaps,
+    group_sorted,
+    list_overlaps,
+)
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
-from pipeline.storage.workers import balance
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
-from schemas.table import Table
 
 _COMMIT = (
     "base_offset",
@@ -39,72 +41,85 @@ _COMMIT = (
 _MARKER = ("base_offset", "producer_id", "max_timestamp_ms", "partition_leader_epoch")
 _CONTROL = ("is_control", "control_type")
 _IDS = ("segment_id", "replica_id")
-_INPUT = pa.schema(map(build_arrow_schema(bronze.ENTRY).field, (*_IDS, *_CONTROL, *_COMMIT)))
-"""Commits, markers and group records all get these columns, so that they can be merged by offset."""
 _OUTPUT = build_arrow_schema(silver.COMMITTED_OFFSET)
-_PYTHON_ROWS = 20_000
 
 
-def plan_job(run: Run) -> Job:
-    """Divides the replayed replicas among tasks by their number of records."""
-    replicas = [
-        replica for replica in run.facts if replica.is_replayed and replica.topic == OFFSETS_TOPIC
-    ]
-    record_counts = sum_by_replica(run, "record_count")
-    costs = [record_counts[replica.replica_id] for replica in replicas]
-    shares = balance(replicas, costs, count_tasks(run))
-
-    def make_source(
-        table: Table, columns: Sequence[str], select: Callable[[pa.Table], pa.Table]
-    ) -> Source:
-        def prepare(rows: pa.Table) -> pa.Table:
-            return pa.concat_tables([_INPUT.empty_table(), select(rows)], promote_options="default")
-
-        return arrow_shuffle.route_by_replica(
-            table, columns, shares, run.ingested.keep_from, prepare
-        )
-
-    sources = [
-        make_source(bronze.OFFSET_COMMIT, _COMMIT, lambda commits: commits),
-        make_source(bronze.BATCH, (*_CONTROL, *_MARKER), _select_markers),
-        make_source(bronze.GROUP_METADATA, ("base_offset", "detail"), _select_group_records),
-    ]
-    return Job(sources, shares, _replay_share)
-
-
-def _select_markers(batches: pa.Table) -> pa.Table:
-    return select_producers(batches.filter(batches["is_control"]))
+def plan_replay(run: Run) -> SortedReplay:
+    """Plans the table."""
+    replicas = {
+        replica.replica_id: replica
+        for replica in run.facts
+        if replica.is_replayed and replica.topic == OFFSETS_TOPIC
+    }
+    return SortedReplay(
+        {
+            bronze.OFFSET_COMMIT: (*_IDS, *_COMMIT),
+            bronze.BATCH: (*_IDS, *_CONTROL, *_MARKER),
+            bronze.GROUP_METADATA: (
+                *_IDS,
+                "base_offset",
+                "group_id",
+                "record_type",
+                "value_version",
+            ),
+        },
+        {
+            "replicas": Input([(replica_id,) for replica_id in replicas], "replica_id bigint"),
+            "overlaps": list_overlaps(run),
+        },
+        sort_entries,
+        partial(replay_entries, replicas),
+    )
 
 
-def _select_group_records(rows: pa.Table) -> pa.Table:
-    """Writes a group's own record like a commit without a topic. In both, a tombstone has no `committed_offset`."""
-    records = []
-    for row in rows.to_pylist():
-        detail = json.loads(row["detail"])
-        if detail["record_type"] in GROUP_RECORDS:
-            offset = None if detail["value_version"] is None else 0
-            records.append(row | {"group_id": detail["group_id"], "committed_offset": offset})
-    return pa.Table.from_pylist(records, _INPUT)
+def sort_entries(
+    *,
+    offset_commit: DataFrame,
+    batch: DataFrame,
+    group_metadata: DataFrame,
+    replicas: DataFrame,
+    overlaps: DataFrame,
+    task_count: int,
+) -> DataFrame:
+    """Brings the commits, markers and group records of each replica together, in the order of their offsets.
+
+    A group's own record looks like a commit without a topic. In both, a tombstone has no `committed_offset`.
+    """
+    markers = batch.where("is_control AND producer_id >= 0").select(*_IDS, *_CONTROL, *_MARKER)
+    groups = group_metadata.where(f"record_type IN {format_list(GROUP_RECORDS)}").selectExpr(
+        *_IDS, "base_offset", "group_id", "nvl2(value_version, 0L, NULL) AS committed_offset"
+    )
+    entries = (
+        offset_commit.select(*_IDS, *_COMMIT)
+        .unionByName(markers, allowMissingColumns=True)
+        .unionByName(groups, allowMissingColumns=True)
+    )
+    return (
+        drop_overlaps(entries.join(replicas.hint("broadcast"), "replica_id", "semi"), overlaps)
+        .select("replica_id", *_CONTROL, *_COMMIT)
+        .repartition(task_count, "replica_id")
+        .sortWithinPartitions("replica_id", "base_offset")
+    )
 
 
-def _replay_share(
-    replicas: Sequence[ReplicaFacts], packs: Iterator[Pack]
+def replay_entries(
+    replicas: Mapping[int, ReplicaFacts], batches: Iterator[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
-    for place, replica_packs in groupby(packs, attrgetter("place")):
-        for outcomes in _replay_partition(replica_packs):
-            rows = [_build_row(replicas[place], outcome) for outcome in outcomes]
+    """Turns the rows of `sort_entries` into those of the table."""
+    for replica_id, slices in group_sorted(batches, "replica_id"):
+        for outcomes in _replay_partition(slices):
+            rows = [_build_row(replicas[replica_id], outcome) for outcome in outcomes]
             yield from to_arrow(rows, _OUTPUT).to_batches()
 
 
-def _replay_partition(packs: Iterable[Pack]) -> Iterator[Iterable[CommitOutcome]]:
+def _replay_partition(slices: Iterable[pa.RecordBatch]) -> Iterator[Iterable[CommitOutcome]]:
     replay = OffsetsReplay()
-    for rows in arrow_shuffle.merge_packs(packs):
-        for start in range(0, len(rows), _PYTHON_ROWS):
-            yield _apply_rows(replay, rows.slice(start, _PYTHON_ROWS))
+    for rows in slices:
+        yield _apply_rows(replay, rows)
     yield replay.list_unsettled()
 
 
-def _apply_rows(replay: OffsetsReplay, rows: pa.Table) -> Iterator[CommitOutcome]:
+def _apply_rows(replay: OffsetsReplay, rows: pa.RecordBatch) -> Iterator[CommitOutcome]:
     records = map(CommitRecord, *(rows[name].to_pylist() for name in _COMMIT))
     controls = (rows[name].to_pylist() for name in _CONTROL)
     for record, is_control, control_type in zip(records, *controls, strict=True):

@@ -52,7 +52,7 @@ def read_producer_states(facts: Facts) -> dict[Key, ProducerState]:
         if (log := replayed.get((peer.copy, peer.topic, peer.partition)))
         and (peer.topic_id, peer.max_leader_epoch) == (log.topic_id, log.max_leader_epoch)
     }
-    unreadable = {row["file"] for row in facts.unreadable}
+    unreadable = {row.file for row in facts.unreadable}
     newest: dict[int, int] = {}
     for file in facts.plan.files:
         log = logs.get(file.replica_id) if file.kind == "snapshot" else None

@@ -1,44 +1,39 @@
 """Makes `silver.partition_txn` and `transaction_partition`.
 
-The batches of each data partition and the transactions that list it meet in one task, which matches and judges them.
+The batches of a data partition, the owners of its producer ids and the transactions that list it meet in one task,
+which matches and judges them.
 """
 
 from __future__ import annotations
 
-import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from itertools import groupby
-from operator import attrgetter
-from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 
-from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.replay.columns import Longs
-from pipeline.replay.combined import number_combinations
 from pipeline.replay.coverage import NOT_COPIED, Coverage, PartitionCoverage
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
-from pipeline.silver import arrow_shuffle
 from pipeline.silver.alignment import judge_partition
-from pipeline.silver.arrow_shuffle import Job, Pack, Routed, Source
 from pipeline.silver.open_at_snapshot import read_producer_states, restore_open
-from pipeline.silver.run import Run, count_tasks, sum_by_replica
+from pipeline.silver.run import Run
+from pipeline.silver.sorted_replay import (
+    Input,
+    SortedReplay,
+    drop_overlaps,
+    group_sorted,
+    list_overlaps,
+)
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_longs
-from pipeline.storage.stored import ShareReader
-from pipeline.storage.workers import balance
 from schemas import bronze, silver
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.codes import OFFSETS_TOPIC
 
-_EXPECTED_PLACE = -1
-"""The expected markers of a whole share travel together, ahead of its batches. Packs by partition would be tiny."""
-_BATCHES_WORTH_A_PARTITION = 2_000
 _INHERITED = (
-    "copy",
     "coordinator_partition",
     "transactional_id",
     "producer_id",
@@ -58,7 +53,7 @@ _INHERITED = (
     "partition_count",
 )
 """Columns of a transaction that its expected markers have too."""
-_TRANSACTION = ("first_step_offset", "ongoing_leader_epoch", "partitions", *_INHERITED)
+_TRANSACTION = ("copy", "first_step_offset", "ongoing_leader_epoch", "partitions", *_INHERITED)
 _OWNER = {
     "is_current": "owner_is_current",
     "append_ms": "owner_append_ms",
@@ -69,135 +64,169 @@ _OWNER = {
     "transaction_version": "owner_transaction_version",
 }
 """Columns of an owner, in the order in which they rank the owners of one producer id, and their new names."""
-_OWNER_KEY = ("copy", "producer_id")
-_OWNER_COLUMNS = (*_OWNER_KEY, *_OWNER)
-_get_key = attrgetter("copy", "topic", "partition")
+_KEY = ["copy", "topic", "partition"]
+_REPLICAS = "place bigint, copy int, topic string, partition int, replica_id bigint"
+"""The replayed replicas. A place is a short name for a partition: its index here, or negative if it was not copied."""
+_PLACE = pa.schema(map(build_arrow_schema(silver.PARTITION_TXN).field, (*_KEY, "replica_id")))
 
 
-class _Share(NamedTuple):
-    replicas: list[ReplicaFacts]
-    coverage: dict[Key, PartitionCoverage]
-
-
-def plan_job(run: Run) -> Job:
-    """Divides the replayed replicas among tasks by their number of batches."""
-    replayed = [replica for replica in run.facts if replica.is_replayed]
-    batch_counts = sum_by_replica(run, "batch_count")
-    costs = [
-        _BATCHES_WORTH_A_PARTITION
-        + (0 if replica.topic == TXN_TOPIC else batch_counts[replica.replica_id])
-        for replica in replayed
-    ]
-    share_count = count_tasks(run)
-    groups = balance(replayed, costs, share_count)
-    # Partitions that were not copied need tasks too, for their expected markers.
-    groups += [[]] * (share_count - len(groups))
-    share_of = {
-        _get_key(replica): number for number, group in enumerate(groups) for replica in group
-    }
-
-    def find_share(key: Key) -> int:
-        return share_of[key] if key in share_of else zlib.crc32(repr(key).encode()) % share_count
-
-    def route_transactions(transactions: pa.Table) -> Routed:
-        expected = _list_expected_markers(transactions)
-        keys, numbers = _number_partitions(expected)
-        share_numbers = np.fromiter(map(find_share, keys), np.int64)
-        return Routed(expected, share_numbers[numbers], _EXPECTED_PLACE)
-
-    shares = [_Share(group, {}) for group in groups]
+def plan_replay(run: Run) -> SortedReplay:
+    """Plans the tables."""
     states = read_producer_states(run.to_facts())
-    for key, coverage in run.coverage.partitions.items():
-        shares[find_share(key)].coverage[key] = coverage._replace(
-            state=states.get(key, coverage.state)
-        )
-    sources = [
-        arrow_shuffle.route_by_replica(
-            bronze.BATCH, INPUT, groups, run.ingested.keep_from, select_producers
-        ),
-        Source(silver.TRANSACTION, _TRANSACTION, route_transactions),
+    logs = {
+        key: log._replace(state=states.get(key, log.state))
+        for key, log in run.coverage.partitions.items()
+    }
+    replayed = [
+        ((replica.copy, replica.topic, replica.partition), replica.replica_id)
+        for replica in run.facts
+        if replica.is_replayed
     ]
-    owner_readers = run.list_readers(silver.OWNER, _OWNER_COLUMNS)
-    return Job(
-        sources, shares, partial(_judge_share, owner_readers, run.coverage._replace(partitions={}))
+    replicas = [(place, *key, replica_id) for place, (key, replica_id) in enumerate(replayed)]
+    restored = [
+        (place, key[0], entry.producer_id)
+        for place, (key, _) in enumerate(replayed)
+        if (state := logs[key].state)
+        for entry in state.entries
+    ]
+    return SortedReplay(
+        {
+            bronze.BATCH: ("segment_id", "replica_id", *INPUT),
+            silver.TRANSACTION: _TRANSACTION,
+            silver.OWNER: ("copy", "producer_id", *_OWNER),
+        },
+        {
+            "replicas": Input(replicas, _REPLICAS),
+            "restored": Input(restored, "place bigint, copy int, producer_id bigint"),
+            "overlaps": list_overlaps(run),
+        },
+        sort_partitions,
+        partial(judge_partitions, replayed, run.coverage._replace(partitions=logs)),
     )
 
 
-def select_producers(batches: pa.Table) -> pa.Table:
-    """Keeps the batches that have a producer id."""
-    return batches.filter(pc.greater_equal(batches["producer_id"], 0))
+def sort_partitions(
+    *,
+    batch: DataFrame,
+    transaction: DataFrame,
+    owner: DataFrame,
+    replicas: DataFrame,
+    restored: DataFrame,
+    overlaps: DataFrame,
+    task_count: int,
+) -> DataFrame:
+    """Brings the rows of each partition together: its batches in offset order, and the lists `expected` and `owner`.
+
+    Each list has at most one item. As plain columns or structs, their fields would cost a null in every batch.
+
+    Args:
+        restored: The producers that have an open transaction in a snapshot, and perhaps no batch.
+    """
+    replicas = replicas.hint("broadcast")
+    batches = (
+        drop_overlaps(batch.where("producer_id >= 0"), overlaps)
+        .join(replicas, "replica_id")
+        .select("place", "copy", *INPUT)
+    )
+    producers = batches.select(restored.columns).union(restored).distinct()
+    rows = (
+        batches.unionByName(_list_expected_markers(transaction, replicas), allowMissingColumns=True)
+        .unionByName(_find_owners(producers, owner), allowMissingColumns=True)
+        .repartition(task_count, "place")
+        .sortWithinPartitions("place", "base_offset")
+    )
+    # Spark's Arrow writer takes quadratic time over a run of null lists.
+    return rows.withColumns({name: F.coalesce(name, F.array()) for name in ("expected", "owner")})
 
 
-def _list_expected_markers(transactions: pa.Table) -> pa.Table:
+def _list_expected_markers(transaction: DataFrame, replicas: DataFrame) -> DataFrame:
     """Makes one row for each partition that a transaction lists."""
-    lists = transactions["partitions"].combine_chunks()
-    repeated = transactions.drop_columns("partitions").take(pc.list_parent_indices(lists))
-    columns = {name: repeated[name] for name in _INHERITED}
-    columns |= {name: lists.flatten().field(name) for name in ("topic", "partition", "added_ms")}
-    columns["transaction_offset"] = repeated["first_step_offset"]
-    columns["leader_epoch"] = pc.coalesce(
-        repeated["prepare_leader_epoch"], repeated["ongoing_leader_epoch"]
+    expected = F.struct(
+        *_INHERITED,
+        *_KEY[1:],
+        "added_ms",
+        F.col("first_step_offset").alias("transaction_offset"),
+        F.coalesce("prepare_leader_epoch", "ongoing_leader_epoch").alias("leader_epoch"),
     )
-    return pa.table(columns)
+    return (
+        transaction.selectExpr("*", "inline(partitions)")
+        .join(replicas, _KEY, "left")
+        .select(
+            F.coalesce("place", F.xxhash64(*_KEY).bitwiseOR(LOW)).alias("place"),
+            "copy",
+            F.col("first_step_offset").alias("base_offset"),
+            F.array(expected).alias("expected"),
+        )
+    )
 
 
-def _number_partitions(expected: pa.Table) -> tuple[list[Key], Longs]:
-    """Returns the distinct partitions, and for each row the index of its partition."""
-    topics, topic_numbers = arrow_shuffle.encode_keys(expected["topic"])
-    columns = (expected["copy"].to_numpy(), topic_numbers, expected["partition"].to_numpy())
-    distinct = number_combinations(*columns)
-    keys = zip(*(column[distinct.first].tolist() for column in columns), strict=True)
-    return [(copy, topics[topic], partition) for copy, topic, partition in keys], distinct.number
+def _find_owners(producers: DataFrame, owner: DataFrame) -> DataFrame:
+    """Gives each producer of a partition the transactional id that still holds its id, or else the last that did."""
+    best = owner.groupBy("copy", "producer_id").agg(F.max(F.struct(*_OWNER)).alias("best"))
+    fields = (F.col("best")[name].alias(new_name) for name, new_name in _OWNER.items())
+    return producers.join(best, ["copy", "producer_id"], "left").select(
+        "place", "copy", F.array(F.struct("producer_id", *fields)).alias("owner")
+    )
 
 
-def _judge_share(
-    owner_readers: Sequence[ShareReader], coverage: Coverage, share: _Share, packs: Iterator[Pack]
+def judge_partitions(
+    replayed: Sequence[tuple[Key, int]], coverage: Coverage, batches: Iterator[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
-    coverage = coverage._replace(partitions=share.coverage)
-    owners = _Owners(owner_readers)
-    expected: dict[Key, pa.Table] = {}
+    """Turns the rows of `sort_partitions` into those of the tables.
 
-    def judge(key: Key, replica_id: int, txns: dict[str, pa.Array]) -> Iterator[pa.RecordBatch]:
-        txns = txns | owners.look_up(key[0], txns["producer_id"].to_numpy())
+    Args:
+        replayed: The partition and the replica id of each place.
+    """
+    for place, slices in group_sorted(batches, "place"):
+        partition = _PartitionRows()
+        if place >= 0:
+            key, replica_id = replayed[place]
+            log, is_offsets = coverage.partitions[key], key[1] == OFFSETS_TOPIC
+            steps = map(partition.split_off_batches, slices)
+            txns = build_partition_txns(steps, log.history_start_offset, is_offsets, log)
+        else:
+            for rows in slices:
+                partition.split_off_batches(rows)
+            first = partition.list_expected_markers().slice(0, 1).to_pylist()[0]
+            key, replica_id = (first["copy"], first["topic"], first["partition"]), 0
+            txns = NO_PARTITION_TXNS
+        txns = txns | partition.look_up_owners(txns["producer_id"])
         for name, value in zip(_PLACE.names, (*key, replica_id), strict=True):
             txns[name] = pa.repeat(pa.scalar(value, _PLACE.field(name).type), len(txns["is_open"]))
-        return judge_partition(key, pa.table(txns), expected.pop(key, _NONE_EXPECTED), coverage)
-
-    def replay(replica: ReplicaFacts, batches: Iterable[Pack]) -> Iterator[pa.RecordBatch]:
-        key, is_offsets = _get_key(replica), replica.topic == OFFSETS_TOPIC
-        log = share.coverage[key]
-        txns = build_partition_txns(batches, log.history_start_offset, is_offsets, log)
-        return judge(key, replica.replica_id, txns)
-
-    without_batches = dict(enumerate(share.replicas))
-    for place, place_packs in groupby(packs, attrgetter("place")):
-        if place == _EXPECTED_PLACE:
-            expected.update(_split_by_partition(place_packs))
-        else:
-            yield from replay(without_batches.pop(place), place_packs)
-    for replica in without_batches.values():
-        if (state := share.coverage[_get_key(replica)].state) and state.entries:
-            yield from replay(replica, ())
-    for key in sorted(expected):
-        yield from judge(key, 0, NO_PARTITION_TXNS)
+        yield from judge_partition(key, pa.table(txns), partition.list_expected_markers(), coverage)
 
 
-def _split_by_partition(packs: Iterable[Pack]) -> Iterator[tuple[Key, pa.Table]]:
-    expected = pa.concat_tables(pack.rows for pack in packs)
-    keys, numbers = _number_partitions(expected)
-    groups = arrow_shuffle.split_by_arrays(expected, numbers)
-    return zip(keys, (rows for _, rows in groups), strict=True)
+class _PartitionRows:
+    """Keeps the expected markers and owners of one partition while its batches pass."""
+
+    def __init__(self) -> None:
+        self._expected: list[pa.RecordBatch] = []
+        self._owners: list[pa.RecordBatch] = []
+
+    def split_off_batches(self, rows: pa.RecordBatch) -> pa.RecordBatch:
+        expected = pa.RecordBatch.from_struct_array(rows["expected"].flatten())
+        self._expected.append(expected.append_column("copy", rows["copy"].slice(0, len(expected))))
+        self._owners.append(pa.RecordBatch.from_struct_array(rows["owner"].flatten()))
+        return rows.select(INPUT).filter(rows["producer_id"].is_valid())
+
+    def list_expected_markers(self) -> pa.Table:
+        return pa.Table.from_batches(self._expected)
+
+    def look_up_owners(self, producer_ids: pa.Array) -> dict[str, pa.ChunkedArray]:
+        owners = pa.Table.from_batches(self._owners)
+        owners = owners.take(pc.index_in(producer_ids, owners["producer_id"]))
+        return {name: owners[name] for name in _OWNER.values()}
 
 
 def build_partition_txns(
-    packs: Iterable[Pack],
+    steps: Iterable[pa.RecordBatch],
     history_start_offset: int,
     is_offsets: bool,
     log: PartitionCoverage = NOT_COPIED,
 ) -> dict[str, pa.Array]:
-    """Returns the columns of one replica's partition transactions, which are not judged yet."""
+    """Returns the columns of one replica's partition transactions, not judged yet, from batches in offset order."""
     builder = PartitionTransactionBuilder(history_start_offset, is_offsets)
-    for batches in arrow_shuffle.merge_packs(packs):
+    for batches in steps:
         builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
     arrays = restore_open(
         builder.finish(), log.state.entries if log.state else (), log.unbroken_offset
@@ -218,28 +247,4 @@ def build_partition_txns(
     }
 
 
-class _Owners:
-    """The owner of each producer id: the transactional id that still holds it, or else the last one that did."""
-
-    def __init__(self, readers: Sequence[ShareReader]) -> None:
-        pieces = [build_arrow_schema(silver.OWNER).empty_table().select(_OWNER_COLUMNS)]
-        pieces += (piece for read in readers for piece in read())
-        order = [(name, "descending") for name in _OWNER_COLUMNS]
-        owners = pa.concat_tables(pieces).combine_chunks().sort_by(order)
-        self._index = number_combinations(*(to_longs(owners[name], LOW) for name in _OWNER_KEY))
-        self._best = owners.select(list(_OWNER)).take(self._index.first)
-
-    def look_up(self, copy: int, producer_ids: Longs) -> dict[str, pa.Array]:
-        """Returns the owners' columns, with nulls for a producer id that nobody held."""
-        index = self._index.find(np.full(len(producer_ids), copy), producer_ids)
-        owners = self._best.take(pa.array(index, mask=index < 0))
-        return dict(zip(_OWNER.values(), owners.columns, strict=True))
-
-
 NO_PARTITION_TXNS = build_partition_txns((), 0, False)
-_NONE_EXPECTED = _list_expected_markers(build_arrow_schema(silver.TRANSACTION).empty_table())
-_PLACE = pa.schema(
-    map(
-        build_arrow_schema(silver.PARTITION_TXN).field, ("copy", "topic", "partition", "replica_id")
-    )
-)

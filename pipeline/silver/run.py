@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
@@ -16,7 +15,7 @@ from pipeline.replay.coordinator.activity import CoordinatorActivity
 from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
-from pipeline.storage import stored, tables
+from pipeline.storage import tables
 from schemas.table import Table
 
 _MANY_BATCHES = 100_000
@@ -38,7 +37,6 @@ class Run(NamedTuple):
     newest: dict[int, dict[int, CoordinatorActivity]]
     counts: dict[int, int | None]
     select: Select
-    list_readers: stored.ListReaders
 
     def bronze(self, table: Table) -> DataFrame:
         """Returns a logical bronze table of this run."""
@@ -63,18 +61,10 @@ class Run(NamedTuple):
         )
 
 
-def sum_by_replica(run: Run, column: str) -> Counter[int]:
-    """Sums a column of `bronze.segment` by replica id."""
-    sums: Counter[int] = Counter()
-    for segment in run.ingested.segments:
-        sums[segment["replica_id"]] += segment[column]
-    return sums
-
-
 def count_tasks(run: Run) -> int:
     """Returns the number of tasks for a replay: more than cores, so that two large keys rarely share a task."""
     cores = count_cores(run.spark)
-    batches = sum(segment["batch_count"] for segment in run.ingested.segments)
+    batches = sum(segment.batch_count for segment in run.ingested.segments)
     if batches < _MANY_BATCHES:
         return cores
     return max(cores * _TASKS_PER_CORE, batches // _BATCHES_PER_TASK)

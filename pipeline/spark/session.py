@@ -28,7 +28,7 @@ from pyspark.sql import SparkSession
 from pipeline.model.errors import AuditError, UnsupportedEnvironment
 from pipeline.model.installation import CONF, ROOT
 from pipeline.model.text import sanitise
-from pipeline.spark import java, versions
+from pipeline.spark import arrow_batches, java, versions
 from pipeline.spark.allocator import ALLOCATOR_SETTINGS
 from pipeline.spark.options import find_conf_folder, find_master, find_setting, is_submitted
 
@@ -53,7 +53,7 @@ _SETTINGS = {
     "spark.python.sql.dataFrameDebugging.enabled": "false",
     "spark.sql.session.timeZone": "UTC",
     "spark.sql.execution.arrow.pyspark.enabled": "true",
-    "spark.sql.execution.arrow.maxRecordsPerBatch": "50000",
+    arrow_batches.MAX_BYTES: arrow_batches.UNLIMITED,
     "spark.sql.maxConcurrentOutputFileWriters": "16",
     "spark.databricks.delta.snapshotPartitions": "2",
     "spark.databricks.delta.stats.collect": "false",
@@ -255,8 +255,8 @@ def _build_start_settings(
     log4j = f"-Dlog4j2.configurationFile={logging.absolute().as_uri()}"
     temp = f"-Djava.io.tmpdir={_get_temp_folder()}"
     flags = (
-        "-XX:+UseParallelGC", "-XX:MetaspaceSize=256m", "-Xss4m",
- "-Xlog:disable", log4j, temp, *tier, *sharing, *java_flags,
+        "-XX:+UseParallelGC", "-XX:MetaspaceSize=256m", "-Xss4m", "-Xlog:disable",
+        "-Darrow.enable_unsafe_memory_access=true", log4j, temp, *tier, *sharing, *java_flags,
     )  # fmt: skip
     settings = {
         "spark.ui.showConsoleProgress": "false",

@@ -13,6 +13,7 @@ from schemas.table import Table
 
 _SCALARS = {
     "string": pa.string(),
+    "binary": pa.binary(),
     "long": pa.int64(),
     "bigint": pa.int64(),
     "int": pa.int32(),

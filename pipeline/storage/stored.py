@@ -22,10 +22,6 @@ from pipeline.storage.workers import Result
 from schemas import bronze, gold, silver
 from schemas.table import Table
 
-ShareReader = Callable[[], Iterator[pa.Table]]
-ListReaders = Callable[[Table, Sequence[str]], Sequence[ShareReader]]
-"""Takes a table and columns, and does what `list_share_readers` does for one run."""
-
 SHARE_ROWS = 2_500_000
 """Rows that one task searches or aggregates. A smaller table costs no Spark job."""
 _ROWS_WORTH_A_FILE = 10_000

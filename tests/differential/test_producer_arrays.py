@@ -8,14 +8,13 @@ import pyarrow as pa
 import pytest
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import arrow_shuffle, partitions, views
-from pipeline.silver.arrow_shuffle import Pack
+from pipeline.silver import partitions, views
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.batch import MAX_SEQUENCE
 from schemas import bronze, silver
 from tests import builders, harness
 from tests.log_layout import LogDir
-from tests.producer_history import History, pack
+from tests.producer_history import History, to_record_batch
 from tests.together import map_together
 from tests.unit.replay.rows import ABORT, COMMIT, data, marker
 
@@ -48,14 +47,10 @@ def generate(count):
 
 
 @pytest.mark.parametrize("size", [1, 7])
-def test_steps_and_overlapping_packs_change_nothing(size, monkeypatch):
-    monkeypatch.setattr(arrow_shuffle, "STEP_ROWS", size)
+def test_the_size_of_steps_changes_nothing(size):
     for log in generate(40):
-        batches = log.batches if size == 1 else log.batches[::2] + log.batches[1::2][::-1]
-        packs = [pack(batches[at : at + size]) for at in range(0, len(batches), size)]
-        rows = partitions.build_partition_txns(
-            sorted(packs, key=lambda packed: packed.first_offset), **log.replica
-        )
+        steps = (log.batches[at : at + size] for at in range(0, len(log.batches), size))
+        rows = partitions.build_partition_txns(map(to_record_batch, steps), **log.replica)
         assert pa.table(rows).to_pylist() == [run._asdict() for run in log.runs]
 
 
@@ -143,7 +138,7 @@ def test_fields_that_a_dump_text_lacks_are_null() -> None:
     }  # fmt: skip
     marker = batch | {"base_offset": 9, "is_control": True, "records_count": 1}
     rows = pa.Table.from_pylist([batch, batch | {"base_offset": 7}, marker], schema=schema)
-    (run,) = pa.table(partitions.build_partition_txns([Pack(0, 5, rows)], 0, False)).to_pylist()
+    (run,) = pa.table(partitions.build_partition_txns(rows.to_batches(), 0, False)).to_pylist()
     assert run == {
         "producer_id": 1, "run_number": 0, "is_transactional": True, "is_open": False,
         "first_offset": 5, "last_offset": None, "batch_count": 2, "record_count": 4,

@@ -36,12 +36,13 @@ def test_every_byte_is_accounted_for(name: str, tmp_path: Path) -> None:
     file = next(root.glob(f"*/{SEGMENT}"))
     file.write_bytes(DAMAGES[name](file.read_bytes()))
     audit, file_name = harness.read(root), str(file.relative_to(root))
+    segments = [segment._asdict() for segment in audit.segments]
 
     def list_unaccounted(damage):
-        rows = tabulate_bytes(Profile({}, {}, audit.segments, damage), None)
+        rows = tabulate_bytes(Profile({}, {}, segments, [row._asdict() for row in damage]), None)
         return [row["what"] for row in rows if row["found"] != row["expected"]]
 
-    sizes = {segment["file"]: segment["size_bytes"] for segment in audit.segments}
+    sizes = {segment["file"]: segment["size_bytes"] for segment in segments}
     assert sizes[file_name] == file.stat().st_size
     assert list_unaccounted(audit.unreadable) == []
     assert list_unaccounted([]) == ([] if name == "empty" else [file_name])

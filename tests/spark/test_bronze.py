@@ -86,7 +86,7 @@ def test_damage_and_overlaps_reach_the_driver(spark, tmp_path):
     output = tmp_path / "output"
     ingested = ingest(spark, tmp_path / "input", output, "run")
     assert list(ingested.keep_from.values()) == [10]
-    assert [row["reason"] for row in ingested.unreadable] == ["torn_tail"]
+    assert [row.reason for row in ingested.unreadable] == ["torn_tail"]
     reasons = [row["reason"] for row in read_rows(spark, bronze.UNREADABLE, output, "run")]
     assert sorted(reasons) == ["bad_record", "torn_tail"]
 

@@ -1,4 +1,4 @@
-"""A task replays a transactional id with many records in rounds, and its rows do not depend on them."""
+"""A task replays a transactional id with many records in slices, and its rows do not depend on them."""
 
 from dataclasses import asdict
 
@@ -6,7 +6,7 @@ import pyarrow as pa
 import pytest
 
 from pipeline.replay.coverage import CoordinatorLog
-from pipeline.silver import arrow_shuffle, coordinator_rows
+from pipeline.silver import coordinator_rows
 from tests.unit.replay.histories import (
     BEGIN,
     COMPLETE_ABORT,
@@ -30,19 +30,17 @@ FENCED_OFTEN = [
 ]
 
 
-def start_replay():
-    """Returns the packs that the task has not taken yet and its output, both as iterators."""
+def start_replay(size):
+    """Returns the Arrow batches that the task has not taken yet and its output, both as iterators."""
     histories = {"early": [INIT, BEGIN], "hot": FENCED_OFTEN, "warm": FENCED_OFTEN[:9]}
     records = [
         asdict(record) | {"transactional_id": name, "replica_id": 1}
         for name, rows in histories.items()
-        for record in reversed(build_records(rows, version=2))
+        for record in build_records(rows, version=2)
     ]
-    table = pa.Table.from_pylist(records).rename_columns(coordinator_rows.BRONZE_NAMES)
-    job = coordinator_rows.make_job({1: CoordinatorLog(0, 0, None, 0, True)}, {}, 1)
-    packs = [pack for _, pack in arrow_shuffle.split_into_packs(job.sources[0].route(table))]
-    arriving = iter(sorted(packs, key=lambda pack: pack.place))
-    return arriving, job.function(job.shares[0], arriving)
+    arriving = iter(pa.Table.from_pylist(records).to_batches(size))
+    logs = {1: CoordinatorLog(0, 0, None, 0, True)}
+    return arriving, coordinator_rows.replay_records(logs, arriving)
 
 
 def sort_rows(batches):
@@ -50,12 +48,12 @@ def sort_rows(batches):
 
 
 @pytest.mark.parametrize("size", [1, 3, 7])
-def test_rounds_and_slices_give_the_same_rows_without_holding_all_records(monkeypatch, size):
-    expected = sort_rows(start_replay()[1])
+def test_slices_give_the_same_rows_without_holding_all_records(monkeypatch, size):
+    expected = sort_rows(start_replay(None)[1])
     assert sum(output["cause"] == "fence" for output in expected) == 11
-    for name in ("WINDOW_OFFSETS", "ROUND_ROWS", "SLICE_ROWS"):
-        monkeypatch.setattr(coordinator_rows, name, size)
-    assert sort_rows(start_replay()[1]) == expected
-    arriving, batches = start_replay()
+    assert sort_rows(start_replay(size)[1]) == expected
+    arriving, batches = start_replay(size)
     next(batch for batch in batches if batch["kind"][0].as_py() == "transaction")
     assert len(list(arriving)) >= 3
+    monkeypatch.setattr(coordinator_rows, "SLICE_ROWS", size)
+    assert sort_rows(start_replay(None)[1]) == expected

@@ -10,7 +10,7 @@ Source: `LogLoader.loadSegmentFiles`, `recoverSegment` and `recoverLog`, `Unifie
 from __future__ import annotations
 
 from collections.abc import Iterator
-from operator import itemgetter
+from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.certainty_limits import find_altered_dirs
@@ -93,7 +93,7 @@ def find_log_places(facts: Facts) -> dict[int, LogPlace]:
         if piece.is_certain and piece.kind in (END, AHEAD, MIXED)
     }
     # The same holds if a segment is left over that the cleaner did not replace.
-    with_leftovers = {segment["replica_id"] for segment in segments if segment["is_superseded"]}
+    with_leftovers = {segment.replica_id for segment in segments if segment.is_superseded}
     badly_copied |= {
         brokers[replica.log_dir]
         for replica in facts.replicas
@@ -145,13 +145,13 @@ def describe_distrusted(facts: Facts) -> Iterator[str]:
 
 def describe_leftovers(facts: Facts) -> Iterator[str]:
     """Names one leftover segment of each log directory, if the broker's sidecars are distrusted because of it."""
-    leftovers = [segment for segment in facts.segments if segment["is_superseded"]]
+    leftovers = [segment for segment in facts.segments if segment.is_superseded]
     places = find_log_places(facts) if leftovers else {}
     files: dict[str, str] = {}
-    for segment in sorted(leftovers, key=itemgetter("file")):
-        place = places.get(segment["replica_id"])
+    for segment in sorted(leftovers, key=attrgetter("file")):
+        place = places.get(segment.replica_id)
         if place is not None and place.is_distrusted and not place.is_cleaned:
-            files.setdefault(facts.replica_by_id[segment["replica_id"]].log_dir, segment["file"])
+            files.setdefault(facts.replica_by_id[segment.replica_id].log_dir, segment.file)
     for file in files.values():
         yield (
             f"{file} may be left over from an earlier copy, so the indexes and snapshots of its broker were not "

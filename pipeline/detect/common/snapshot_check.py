@@ -173,13 +173,14 @@ def find_wrong_entries(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator
     )
     stretches = []
     for segment in facts.segments:
-        offsets = bounds.get(segment["replica_id"], [])
-        if offsets and segment["first_offset"] is not None:
+        offsets = bounds.get(segment.replica_id, [])
+        if offsets and segment.first_offset is not None and segment.last_offset is not None:
             first, last = (
-                bisect_right(offsets, segment[name]) for name in ("first_offset", "last_offset")
+                bisect_right(offsets, offset)
+                for offset in (segment.first_offset, segment.last_offset)
             )
             stretches += [
-                (segment["replica_id"], segment["segment_id"], *stretch)
+                (segment.replica_id, segment.segment_id, *stretch)
                 for stretch in pairwise(offsets[max(first - 1, 0) : last + 1])
             ]
     return facts.select(_WRONG_ENTRIES, snapshots=snapshots, stretches=stretches)

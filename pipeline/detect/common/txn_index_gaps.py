@@ -61,21 +61,19 @@ def find_index_gaps(facts: Facts) -> list[IndexGap]:
         if replica_id in places and replica_id in logs:
             replayed_id = replayed.get(_get_partition(facts.replica_by_id[replica_id]))
             for segment in log:
-                has_entries = sizes.get((replica_id, "txnindex", segment["base_offset"]))
-                is_rebuilt = segment["file"].endswith(".swap")
-                if replayed_id and segment["marker_count"] and not has_entries and not is_rebuilt:
-                    segments[replayed_id, segment["base_offset"], segment["last_offset"]].append(
-                        segment
-                    )
+                has_entries = sizes.get((replica_id, "txnindex", segment.base_offset))
+                is_rebuilt = segment.file.endswith(".swap")
+                if replayed_id and segment.marker_count and not has_entries and not is_rebuilt:
+                    segments[replayed_id, segment.base_offset, segment.last_offset].append(segment)
     gaps = {}
     for abort in facts.select(_LAST_ABORTS, ranges=segments):
         for segment in segments[abort.replica_id, abort.base_offset, abort.last_offset]:
-            replica_id, base = segment["replica_id"], segment["base_offset"]
+            replica_id, base = segment.replica_id, segment.base_offset
             place = places[replica_id]
             if abort.marker_offset > place.history_start_offset:
                 has_indexes = any(
                     (replica_id, kind, base) in sizes for kind in ("index", "txnindex")
                 )
                 is_due = has_indexes and place.is_settled(abort.marker_offset)
-                gaps[segment["file"]] = IndexGap(segment["file"], abort.marker_offset, is_due)
+                gaps[segment.file] = IndexGap(segment.file, abort.marker_offset, is_due)
     return sorted(gaps.values())

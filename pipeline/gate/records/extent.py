@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import fnmatch
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -15,7 +15,7 @@ from pipeline.detect.common.rows import UNUSUAL_TXNS
 from pipeline.inputs.inventory import LOG
 from pipeline.model.query import Query
 from pipeline.settings.patterns import fits, suggest
-from pipeline.silver.run import Run, sum_by_replica
+from pipeline.silver.run import Run
 from schemas.codes import INTERNAL_TOPICS
 
 
@@ -76,18 +76,20 @@ class _Copy:
         self.planned = {replica.replica_id: replica for replica in run.plan.replicas}
         self.partitions = _list_partitions(run)
         self.stable_offsets = _read_last_stable_offsets(run)
-        self.record_counts = sum_by_replica(run, "record_count")
+        self.record_counts: Counter[int] = Counter()
+        for segment in run.ingested.segments:
+            self.record_counts[segment.replica_id] += segment.record_count
         self.missing = {
             (piece.log_dir_path, piece.topic, piece.partition): piece.what
             for piece in find_missing_pieces(run.plan, run.ingested.segments)
         }
         logs = {file.segment_id for file in run.plan.files if file.kind == "log"}
         self.unreadable = {
-            row["replica_id"]
+            row.replica_id
             for row in run.ingested.unreadable
-            if row["segment_id"] in logs
-            and row["reason"] not in ("torn_tail", "zero_tail")
-            and not row["reason"].startswith("sidecar")
+            if row.segment_id in logs
+            and row.reason not in ("torn_tail", "zero_tail")
+            and not row.reason.startswith("sidecar")
         }
 
     def find_extent(self, topic: str) -> TopicExtent:

@@ -115,9 +115,9 @@ def _divide_logs(
 
 def _send_shares(run: Run, shares: list[list[LogPart]], transactions: DataFrame) -> DataFrame:
     """Gives each task its files and the uncommitted transactions in them, so that no record waits for its outcome."""
-    segments = {segment["segment_id"]: segment for segment in run.ingested.segments}
+    segments = {segment.segment_id: segment for segment in run.ingested.segments}
     spans = {
-        (number, segment["replica_id"], segment["first_offset"], segment["last_offset"])
+        (number, segment.replica_id, segment.first_offset, segment.last_offset)
         for number, share in enumerate(shares)
         for segment in (segments[part.task.segment_id] for part in share)
     }

@@ -52,11 +52,6 @@ def measure_activity(times: Longs) -> CoordinatorActivity:
     return CoordinatorActivity(int(times[-1]), tuple(kept.tolist()), is_put_back)
 
 
-def find_needed_records(times: Longs) -> Longs:
-    """Returns the indices in a non-empty part of a log that `measure_activity` may need for the whole log."""
-    return np.asarray(np.union1d(_find_lasting_records(times), times.argmax()))
-
-
 def _find_lasting_records(times: Longs) -> Longs:
     """Returns the last records that no earlier time follows, one for each `PULSE_MS`."""
     lasting = np.flatnonzero(times == np.minimum.accumulate(times[::-1])[::-1])

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pyarrow as pa
 import pytest
 
+from pipeline.coverage.segments import Segment
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.open_transactions import list_outlooks
 from pipeline.detect.common.rows import PartitionTxn
@@ -164,8 +165,7 @@ def test_records_and_bytes_that_wait(lso, records, size_bytes):
         make_facts(batch=pa.table(batches).to_pylist()),
         replicas=[make_facts().replicas[0]._replace(replica_id=1, topic="t")],
         segments=[
-            {"replica_id": 1, "segment_id": base, "base_offset": base}
-            | {"size_bytes": size, "readable_bytes": size}
+            Segment(base, 1, "", base, size_bytes=size, readable_bytes=size)
             for base, size in ((0, 250), (9, 50))
         ],
     )

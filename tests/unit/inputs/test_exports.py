@@ -135,8 +135,8 @@ def test_text_columns_must_be_base64(is_base64, tmp_path, rows):
         assert audit.unreadable == []
     else:
         assert not audit.states
-        assert {row["reason"] for row in audit.unreadable} == {"io"}
-        assert "export it as binary" in audit.unreadable[0]["explanation"]
+        assert {row.reason for row in audit.unreadable} == {"io"}
+        assert "export it as binary" in audit.unreadable[0].explanation
 
 
 @pytest.mark.parametrize(

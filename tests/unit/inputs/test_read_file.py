@@ -169,7 +169,9 @@ def test_the_parts_of_a_split_file_give_the_same_rows_as_the_whole(tmp_path):
     assert parts["batch"] == whole["batch"]
     assert not find_disjointed(parts["scan"])
     (joined,), (plain,) = merge_parts(parts["scan"]), merge_parts(whole["scan"])
-    assert [name for name in bronze.SEGMENT.names if joined[name] != plain[name]] == []
+    assert [
+        name for name in bronze.SEGMENT.names if getattr(joined, name) != getattr(plain, name)
+    ] == []
 
 
 def test_a_split_inside_a_record_is_detected(tmp_path):
@@ -193,9 +195,9 @@ def test_an_offset_counts_once(tmp_path):
             "orders", 0, [builders.batch(number, 1) for number in range(first, last + 1)]
         )
     segments, keep_from = resolve_overlaps(merge_parts(read_input(tmp_path)["scan"]))
-    by_base = {row["base_offset"]: row for row in segments}
-    assert [by_base[base]["is_superseded"] for base in (0, 3, 8, 13)] == [False, True, False, False]
-    assert keep_from == {by_base[3]["segment_id"]: 10, by_base[8]["segment_id"]: 10}
+    by_base = {row.base_offset: row for row in segments}
+    assert [by_base[base].is_superseded for base in (0, 3, 8, 13)] == [False, True, False, False]
+    assert keep_from == {by_base[3].segment_id: 10, by_base[8].segment_id: 10}
 
 
 def test_work_is_balanced_and_complete():

@@ -11,7 +11,6 @@ from pipeline.replay.coordinator.activity import (
     compute_known_until_ms,
     compute_settled_ms,
     compute_waited_ms,
-    find_needed_records,
     measure_activity,
 )
 
@@ -50,16 +49,6 @@ def test_times_before_a_clock_was_put_back_are_ignored() -> None:
     assert activity.is_put_back
     assert activity.newest_ms == -3_591_000
     assert compute_waited_ms(activity, -3_600_000) == 8_000
-
-
-@pytest.mark.parametrize("seed", range(5))
-def test_parts_of_a_log_keep_what_the_whole_needs(seed: int) -> None:
-    rng = np.random.default_rng(seed)
-    times = np.cumsum(
-        rng.choice([-400_000, -5, 0, 300, 2_000, 40_000], 300, p=[0.01, 0.09, 0.1, 0.3, 0.3, 0.2])
-    )
-    parts = [part[find_needed_records(part)] for part in np.array_split(times, 7)]
-    assert measure_activity(np.concatenate(parts)) == measure_activity(times)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,61 @@
+"""What the driver knows of each segment file, and of the bytes in it that could not be used."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from pipeline.replay.index_check import IndexProblem
+from pipeline.replay.version_times import Level
+
+
+class Segment(NamedTuple):
+    """A row of `bronze.segment`, and further facts that are not stored.
+
+    Attributes:
+        last_timestamp_ms: The time in its last batch, by any clock.
+        kept_bytes: The bytes that the segment cache saved from being read.
+        epoch_starts: Each leader epoch with its first offset.
+        formats: The leader epoch, the format, the offset and the time in ms of the first record in each format.
+    """
+
+    segment_id: int
+    replica_id: int
+    file: str
+    base_offset: int
+    size_bytes: int = 0
+    readable_bytes: int = 0
+    first_offset: int | None = None
+    last_offset: int | None = None
+    batch_count: int = 0
+    record_count: int = 0
+    first_crc: int | None = None
+    last_crc: int | None = None
+    max_leader_epoch: int | None = None
+    hole_end_offset: int | None = None
+    shortened_end_offset: int | None = None
+    first_broker_ms: int | None = None
+    last_broker_ms: int | None = None
+    marker_count: int = 0
+    is_superseded: bool = False
+    last_timestamp_ms: int | None = None
+    kept_bytes: int = 0
+    epoch_starts: Sequence[tuple[int, int]] = ()
+    index_problems: Sequence[IndexProblem] = ()
+    formats: Sequence[tuple[int, str, int, int]] = ()
+    feature_levels: Sequence[Level] = ()
+
+
+class Unreadable(NamedTuple):
+    """A row of `bronze.unreadable`."""
+
+    segment_id: int
+    replica_id: int
+    position: int
+    file: str
+    size_bytes: int
+    reason: str
+    explanation: str
+    after_offset: int | None
+    next_offset: int | None
+    is_tail: bool
