@@ -34,8 +34,8 @@ from pipeline.silver.run import Run
 from pipeline.silver.sequence_events import write_events
 from pipeline.silver.sorted_replay import write_replay
 from pipeline.silver.views import DERIVED
-from pipeline.spark.arrow_batches import limit_batch_bytes
 from pipeline.storage import stored, tables
+from pipeline.storage.arrow_batches import limit_batch_bytes
 from pipeline.wire.altered import ALTERED
 from pipeline.wire.batch import is_damage, is_read_failure
 from schemas import silver

@@ -28,9 +28,10 @@ from pyspark.sql import SparkSession
 from pipeline.model.errors import AuditError, UnsupportedEnvironment
 from pipeline.model.installation import CONF, ROOT
 from pipeline.model.text import sanitise
-from pipeline.spark import arrow_batches, java, versions
+from pipeline.spark import java, versions
 from pipeline.spark.allocator import ALLOCATOR_SETTINGS
 from pipeline.spark.options import find_conf_folder, find_master, find_setting, is_submitted
+from pipeline.storage import arrow_batches
 
 JARS_VARIABLE = "AUDIT_JARS"
 """Names the Delta JARs in the form of a class path, if the Python environment does not hold them."""

@@ -7,7 +7,7 @@ from pyspark.sql import DataFrame
 from pipeline.settings.config import Config
 from pipeline.silver import build, content_repeats
 from pipeline.silver.sorted_replay import drop_overlaps, group_sorted
-from pipeline.spark.arrow_batches import limit_batch_bytes
+from pipeline.storage.arrow_batches import limit_batch_bytes
 from pipeline.storage.tables import make_local_frame
 from pipeline.storage.workers import balance
 from schemas import silver
