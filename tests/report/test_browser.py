@@ -6,18 +6,23 @@ import os
 import shutil
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pipeline.gold.figure_queries import compute_figures
+from pipeline.gold.figures import store_figures
 from pipeline.model.finding import Finding
 from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
+from pipeline.storage.queries import RunQueries
 from pipeline.storage.store import write_files
 from tests import stored_output
 from tests.report.hostile import corpus
 from tests.stored_output import RUN_ID, finding, summary
+from tests.together import get_spark
 
 webdriver = pytest.importorskip("selenium.webdriver")
 pytestmark = pytest.mark.slow
@@ -58,6 +63,9 @@ def _write_page(
     **changed: Any,
 ) -> Path:
     stored_output.write(root, rows or stored_output.tables(), summary())
+    if rows:
+        with closing(RunQueries(get_spark(), str(root), RUN_ID)) as queries:
+            store_figures(compute_figures(queries.select, str(root), RUN_ID), str(root), RUN_ID)
     directory = root / "runs" / RUN_ID
     run = summary(verdict="failed", **changed)
     settings = Config.model_validate({"max_examples": 100_000, "report": {"html_assets": assets}})
