@@ -134,4 +134,5 @@ class _Reader(DataSourceReader):
                 scans += parse_details(batch)
         if scans:
             segments, _ = resolve_overlaps(merge_parts(scans))
-            yield pa.RecordBatch.from_pylist(segments, schema=build_arrow_schema(table))
+            rows = [segment._asdict() for segment in segments]
+            yield pa.RecordBatch.from_pylist(rows, schema=build_arrow_schema(table))

@@ -4,6 +4,7 @@ import pytest
 
 from pipeline.coverage.gaps import find_segment_gaps
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.detect import damaged_log, visibility
 from pipeline.detect.common.broker_files import LogPlace
 from pipeline.inputs.inventory import LogDir, Plan
@@ -138,11 +139,8 @@ STOPPED = LogDir("/logs", is_clean_shutdown=True)
 
 
 def make_segment(number, base, first, last, **fields):
-    return {
-        "segment_id": number, "replica_id": 1, "base_offset": base, "first_offset": first,
-        "last_offset": last, "is_superseded": False, "max_leader_epoch": 0,
-        "hole_end_offset": None, "shortened_end_offset": None, **fields,
-    }  # fmt: skip
+    segment = Segment(number, 1, "", base, first_offset=first, last_offset=last, max_leader_epoch=0)
+    return segment._replace(**fields)
 
 
 FIRST, LAST = make_segment(1, 0, 0, 9), make_segment(3, 20, 20, 39)
@@ -165,7 +163,7 @@ CASES = {
     "a hole inside a segment": ([make_segment(1, 0, 0, 9, hole_end_offset=5), LAST], {}, []),
     "a shortened batch": ([FIRST, make_segment(3, 20, 20, 39, shortened_end_offset=30)], {}, []),
     "an internal topic": ([FIRST, LAST], {"topic": "__consumer_offsets"}, []),
-    "damage at its edge": ([FIRST, LAST], {"unreadable": [{"segment_id": 1}]}, []),
+    "damage at its edge": ([FIRST, LAST], {"unreadable": [Unreadable(1, 1, 0, "", 9, "crc", "", 9, None, True)]}, []),
     "the first batch of a segment was removed": ([FIRST, make_segment(3, 10, 20, 39)], {}, []),
     "old message sets": ([make_segment(1, 0, 0, 9, max_leader_epoch=None), LAST], {}, []),
     "a superseded segment bridges nothing": (
@@ -183,5 +181,5 @@ def test_only_a_segment_that_was_lost_is_a_gap(name):
     plan = Plan((), "cluster", (log_dir,), (), (), (), ())
     gaps = find_segment_gaps(plan, [REPLICA._replace(**facts)], segments, unreadable)
     assert [
-        (gap.last_offset, gap.segment["base_offset"], gap.is_running_copy) for gap in gaps
+        (gap.last_offset, gap.segment.base_offset, gap.is_running_copy) for gap in gaps
     ] == wanted
