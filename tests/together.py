@@ -46,6 +46,9 @@ def get_spark():
     for setting in (
         "spark.sql.shuffle.partitions=1",
         "spark.databricks.delta.snapshotPartitions=1",
+        "spark.sql.ui.retainedExecutions=20",
+        "spark.ui.retainedJobs=50",
+        "spark.ui.retainedStages=50",
     ):
         options += ["--conf", setting]
     return session.build(options=options, input_bytes=0, log=_make_folder() / "spark.log")

@@ -128,6 +128,9 @@ def build(
             "spark.sql.shuffle.partitions": cores,
             "spark.default.parallelism": cores,
         }
+        if not conf.contains("spark.driver.memory"):
+            # Each small join takes a whole page, which burdens a small heap. A task may have only 8,192 pages.
+            settings["spark.buffer.pageSize"] = "1m"
     if input_bytes < PLANNED_ONCE_BYTES:
         # Planning again after every shuffle would take much of the time of a small run.
         settings["spark.sql.adaptive.enabled"] = "false"
