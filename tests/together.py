@@ -128,8 +128,9 @@ class _Patches:
         self._calls.append(partial(getattr(self._patch, name), *arguments, **keywords))
         self._calls[-1]()
 
-    setattr, setitem, setenv, delenv = (
+    setattr, delattr, setitem, setenv, delenv = (
         partialmethod(_call, "setattr"),
+        partialmethod(_call, "delattr"),
         partialmethod(_call, "setitem"),
         partialmethod(_call, "setenv"),
         partialmethod(_call, "delenv"),

@@ -87,7 +87,7 @@ FIXED_IN = {
 }
 
 _ADVICE = Advice(
-    "Upgrade brokers that are older than 3.9.1 or 4.0.0. If a group seems to have resumed too early or too late, "
+    "If the brokers are older, upgrade to 3.9.1 or 4.0.0. If a group seems to have resumed too early or too late, "
     "compare its position with the committed offsets of this audit. The log is correct, and a restart of the group's "
     "coordinator makes the broker read it again."
 )

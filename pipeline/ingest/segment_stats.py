@@ -162,7 +162,7 @@ def merge_parts(scans: Iterable[Row]) -> list[Segment]:
 
 
 def _build_segment(scan: Row) -> Segment:
-    """The scan has passed through JSON, which makes lists of tuples."""
+    """Restores the named tuples that JSON has turned into lists."""
     return Segment(
         **{name: scan[name] for name in Segment._fields if name != "is_superseded"}
     )._replace(

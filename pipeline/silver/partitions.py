@@ -67,7 +67,7 @@ _OWNER = {
 _KEY = ["copy", "topic", "partition"]
 _REPLICAS = "place bigint, copy int, topic string, partition int, replica_id bigint"
 """The replayed replicas. A place is a short name for a partition: its index here, or negative if it was not copied."""
-_PLACE = pa.schema(map(build_arrow_schema(silver.PARTITION_TXN).field, (*_KEY, "replica_id")))
+_LOCATION = pa.schema(map(build_arrow_schema(silver.PARTITION_TXN).field, (*_KEY, "replica_id")))
 
 
 def plan_replay(run: Run) -> SortedReplay:
@@ -191,8 +191,10 @@ def judge_partitions(
             key, replica_id = (first["copy"], first["topic"], first["partition"]), 0
             txns = NO_PARTITION_TXNS
         txns = txns | partition.look_up_owners(txns["producer_id"])
-        for name, value in zip(_PLACE.names, (*key, replica_id), strict=True):
-            txns[name] = pa.repeat(pa.scalar(value, _PLACE.field(name).type), len(txns["is_open"]))
+        for name, value in zip(_LOCATION.names, (*key, replica_id), strict=True):
+            txns[name] = pa.repeat(
+                pa.scalar(value, _LOCATION.field(name).type), len(txns["is_open"])
+            )
         yield from judge_partition(key, pa.table(txns), partition.list_expected_markers(), coverage)
 
 
@@ -236,9 +238,8 @@ def build_partition_txns(
     arrays["max_epoch_before"][arrays["max_epoch_before"] < 0] = LOW
     is_transactional = arrays.pop("is_transactional") > 0
     return {
-        "producer_id": pa.array(
-            arrays.pop("producer_id")
-        ),  # It may equal `HIGH`, and is never null.
+        # It may equal `HIGH`, and is never null.
+        "producer_id": pa.array(arrays.pop("producer_id")),
         "is_transactional": pa.array(is_transactional),
         "is_open": pa.array(is_transactional & (arrays.pop("has_marker") == 0)),
     } | {

@@ -82,7 +82,7 @@ def drop_overlaps(entries: DataFrame, overlaps: DataFrame) -> DataFrame:
 def group_sorted(
     batches: Iterator[pa.RecordBatch], name: str
 ) -> Iterator[tuple[int, Iterator[pa.RecordBatch]]]:
-    """Yields each value of the column that rows are sorted by, with its rows in slices. Use them before the next."""
+    """Yields each value of the sort column with its rows in slices, which are gone once the next value is taken."""
 
     def cut(batch: pa.RecordBatch) -> Iterator[tuple[int, pa.RecordBatch]]:
         keys = batch[name].to_numpy()

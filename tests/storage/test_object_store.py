@@ -256,6 +256,7 @@ def test_the_sample_is_audited_into_a_bucket_and_asked_in_sql(output: str) -> No
 def test_the_next_night_is_killed_after_each_commit(output: str, tmp_path: Path, half: int) -> None:
     released.upload(tmp_path, output)
     earlier = rejudge.load(output, "wednesday")
+    earlier.summary["has_unfinished_audit"] = True  # So `gate` cannot pass after the kill.
     for point in [point for point in POINTS if point.startswith("after")][half::2]:
         killed = run_audit(output, killed_at=point)
         assert killed.returncode == -signal.SIGKILL, (point, killed.stderr)
