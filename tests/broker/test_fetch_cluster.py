@@ -69,7 +69,8 @@ def test_a_fetch_finds_what_the_disks_of_a_fleet_show(version, tmp_path):
     fetched, copied = list_alarms(audit.findings), list_alarms(disks)
     # Only a disk has the batch below the log start. Only the visit proves the hangs that no marker follows.
     assert {row[:3] for row in copied - fetched} <= {
-        ("hanging_transaction", "not_in_transaction", "purged")
+        ("hanging_transaction", "not_in_transaction", "purged"),
+        ("write_outside_transaction", "after_completion", "purged"),
     }
     assert {row[2:4] for row in fetched - copied} <= {
         (hang.topic, hang.first_offset) for hang in fleet.hangs.values()

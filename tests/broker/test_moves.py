@@ -6,6 +6,7 @@ import random
 import threading
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 
 import pytest
 
@@ -13,6 +14,7 @@ from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab import workload
 from tests.lab.copying import copy
 from tests.lab.lab import Fault, Lab, predict_hang, wait_until
+from tests.together import run_together
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -57,8 +59,9 @@ def test_between_disks(disks: Lab) -> None:
         return any(any(disk.glob("*-future")) for disk in broker.disks.values())
 
     expected_faults = _plant_hang(disks)
-    _move_under_load(disks, move, expected_faults, halfway=lambda: slow_down(2_000))
+    copies = _move_under_load(disks, move, halfway=lambda: slow_down(2_000))
     assert is_moving()
+    _check_copies(disks, copies, expected_faults)
     slow_down(1 << 30)
     wait_until(lambda: not is_moving())
     disks.settle()
@@ -83,7 +86,7 @@ def test_between_brokers(brokers: Lab) -> None:
     for topic in workload.TOPICS:
         brokers.ask.configure_topic(topic, follower_replication_throttled_replicas="*")
     brokers.ask.configure(follower_replication_throttled_rate="5000")
-    _move_under_load(brokers, move, expected_faults)
+    _check_copies(brokers, _move_under_load(brokers, move), expected_faults)
     assert None in taken
     brokers.ask.configure(follower_replication_throttled_rate=str(1 << 30))
     brokers.wait_for_reassignments()
@@ -103,11 +106,8 @@ def _plant_hang(lab: Lab) -> list[Fault]:
 
 
 def _move_under_load(
-    lab: Lab,
-    move: Move,
-    expected_faults: list[Fault],
-    halfway: Callable[[], None] = lambda: None,
-) -> None:
+    lab: Lab, move: Move, halfway: Callable[[], None] = lambda: None
+) -> list[tuple[str, int]]:
     """Clients write and partitions move; copies in one pass, and in two of which the second removes nothing."""
     workers = workload.make_workers(lab.cluster, SECONDS)
     copier = _Copier(lab)
@@ -122,9 +122,15 @@ def _move_under_load(
             time.sleep(rng.random() * 1.5)
     workload.finish(workers, copier)
     assert min(sum(thread.counts["commit"] for thread in workers), len(copier.copies)) > 0
-    for number, started_ms in copier.copies:
-        copied = lab.audit(lab.cluster.folder / number, started_ms)
-        assert copied.faults == set(expected_faults), number
+    return copier.copies
+
+
+def _check_copies(lab: Lab, copies: list[tuple[str, int]], expected_faults: list[Fault]) -> None:
+    def check(name: str, started_ms: int) -> None:
+        copied = lab.audit(lab.cluster.folder / name, started_ms)
+        assert copied.faults == set(expected_faults), name
+
+    run_together(partial(check, *taken) for taken in copies)
 
 
 class _Copier(threading.Thread):
