@@ -4,6 +4,7 @@ import os
 import sys
 
 import pytest
+from xdist.scheduler import LoadFileScheduling
 
 from tests import together
 
@@ -23,6 +24,15 @@ def spark():
     return together.get_spark()
 
 
+class _Scheduling(LoadFileScheduling):
+    def _split_scope(self, nodeid):
+        return together.get_scope(nodeid)
+
+
+def pytest_xdist_make_scheduler(config, log):
+    return _Scheduling(config, log)
+
+
 def pytest_sessionfinish():
     together.close_views()
 
@@ -30,6 +40,8 @@ def pytest_sessionfinish():
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
     """Marks the tests of each module that imports the harness or something built on it."""
+    # The largest scopes start first, so that no process ends long after the other.
+    items.sort(key=lambda item: not item.nodeid.startswith("tests/unit/"))
     for item in items:
         imported = (
             getattr(value, "__module__", None) or getattr(value, "__name__", None)

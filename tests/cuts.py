@@ -9,6 +9,7 @@ import random
 import shutil
 import struct
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 from tests import log_layout
@@ -56,6 +57,7 @@ def _list_broker_times(rows: list[Row]) -> list[int]:
     return times
 
 
+@cache
 def find_time_range(source: Path) -> tuple[int, int]:
     """Return the first and last broker-stamped time (ms) in `__transaction_state` and markers."""
     times = [

@@ -3,8 +3,9 @@
 Functions run as coroutines. One that needs Spark waits until all others wait or have ended. Then the query runs once,
 over the rows of all audits that ask it. Their copies and replicas get different numbers, as in one large run.
 
-The tests of a module that imports `tests.harness` run together in this way. A test runs by itself if it is marked
-`alone`, or if it takes a fixture that has to be torn down, other than `monkeypatch`.
+The tests of a module that imports `tests.harness` run together in this way, and so do all such modules of a folder
+of `tests/unit`. A test runs by itself if it is marked `alone`, or if it takes a fixture that has to be torn down,
+other than `monkeypatch`.
 """
 
 import atexit
@@ -31,7 +32,7 @@ from pipeline.storage.arrow import parse_ddl, to_arrow
 _COPIES = 1_000
 """The numbers of copies that one audit has for itself."""
 _IDS = ("replica_id", "replayed_id", "other_id", "segment_id")
-_AT_ONCE = 200
+_AT_ONCE = 400
 _serials = itertools.count()
 _STAGES = ["pipeline.silver.build", "pipeline.gold.findings"]
 _STAGES += [f"pipeline.detect.{detector.code}" for detector in DETECTORS]
@@ -44,6 +45,8 @@ def get_spark():
 
     options = []
     for setting in (
+        "spark.driver.memory=2g",
+        "spark.buffer.pageSize=1m",
         "spark.sql.shuffle.partitions=1",
         "spark.databricks.delta.snapshotPartitions=1",
         "spark.sql.ui.retainedExecutions=20",
@@ -51,7 +54,11 @@ def get_spark():
         "spark.ui.retainedStages=50",
     ):
         options += ["--conf", setting]
-    return session.build(options=options, input_bytes=0, log=_make_folder() / "spark.log")
+    # Two test processes share the cores, so parallel collection would only spin.
+    flags = ["-XX:ParallelGCThreads=1"]
+    return session.build(
+        options=options, input_bytes=0, log=_make_folder() / "spark.log", java_flags=flags
+    )
 
 
 @cache
@@ -310,13 +317,26 @@ def _is_parameter(item, name):
     )
 
 
+def get_scope(nodeid):
+    """Names the tests that one process takes as a whole."""
+    module = nodeid.partition("::")[0]
+    folder = module.rpartition("/")[0]
+    return folder if folder.startswith("tests/unit/") else module
+
+
+def _can_join(other, item):
+    if get_scope(other.nodeid) != get_scope(item.nodeid) or other.nodeid in _outcomes:
+        return False
+    fixtures = (every[-1] for every in other._fixtureinfo.name2fixturedefs.values())
+    has_module_fixture = any(fixture.scope == "module" for fixture in fixtures)
+    return can_run_together(other) and (other.module is item.module or not has_module_fixture)
+
+
 def run_test(item):
-    """Runs a test with the later ones of its module, and keeps their outcomes until pytest gets to them."""
+    """Runs a test with the later ones of its scope, and keeps their outcomes until pytest gets to them."""
     if item.nodeid not in _outcomes:
         later = item.session.items[item.session.items.index(item) :]
-        items = [
-            other for other in later if other.module is item.module and can_run_together(other)
-        ][:_AT_ONCE]
+        items = [other for other in later if _can_join(other, item)][:_AT_ONCE]
         outcomes = map_together(partial(_run_case, item._request.getfixturevalue), items)
         _outcomes.update(zip((other.nodeid for other in items), outcomes, strict=True))
     if error := _outcomes.pop(item.nodeid):

@@ -12,7 +12,7 @@ import pytest
 
 from tests.lab import artifacts
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark]
+pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "docs" / "examples" / "eos-test"
 VERSION = "4.3.1"
@@ -57,7 +57,6 @@ def test_the_faulty_application_fails(reader: dict[str, str], tmp_path: Path) ->
     assert answer in " ".join(first_lines)
 
 
-@pytest.mark.full
 def test_the_correct_application_passes(reader: dict[str, str], tmp_path: Path) -> None:
     earlier = _write_earlier_output(tmp_path)
     done = _run({**reader, "WORK": str(tmp_path)})

@@ -17,7 +17,7 @@ from tests.lab.raw import RawProducer, retry
 from tests.planting import in_sidecars
 from tests.planting.copied import CopiedLogs
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow]
+pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 
 DAMAGE = {
     "index_mismatch": ("damaged_log", in_sidecars.index_mismatch),

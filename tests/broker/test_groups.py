@@ -28,7 +28,7 @@ from tests.lab.lab import Fault, Lab, predict_hang, wait_until
 from tests.lab.questions import find_commands
 from tests.lab.raw import RawProducer, Refused, check, retry
 
-pytestmark = [pytest.mark.broker, pytest.mark.slow]
+pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 
 TOPIC, QUIET = "processed", "quiet"
 GROUPS = ("deleted", "offsets-deleted", "fenced", "died", "classic", "consumer")

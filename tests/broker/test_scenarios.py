@@ -39,6 +39,7 @@ def test_commits_and_aborts(lab: Lab) -> None:
     assert copied.read_offsets(group) == {(topic, 0): 4}
 
 
+@pytest.mark.full
 def test_copies_taken_while_clients_write_are_silent(lab: Lab) -> None:
     """Transactions begin and end between the files of a copy, and one stays open within its timeout."""
     topic = lab.create_topic("busy")
@@ -104,6 +105,7 @@ def test_data_outside_any_transaction_hangs(lab: Lab) -> None:
     lab.check(topic, [*by_hand, outside])
 
 
+@pytest.mark.full
 def test_a_run_of_an_older_epoch_hangs_unseen(lab: Lab) -> None:
     """`find-hanging` asks whether the id's transaction lists the partition, not with which epoch."""
     topic = lab.create_topic("blind")
@@ -145,6 +147,7 @@ def test_a_fenced_producer_is_refused(lab: Lab) -> None:
     lab.check(topic)
 
 
+@pytest.mark.full
 def test_a_silent_producer_is_timed_out(lab: Lab) -> None:
     topic = lab.create_topic("silent")
     silent = start_producer(lab, f"{topic}-id", **{"transaction.timeout.ms": 1000})
@@ -157,6 +160,7 @@ def test_a_silent_producer_is_timed_out(lab: Lab) -> None:
         silent.commit_transaction(30)
 
 
+@pytest.mark.full
 def test_a_batch_that_comes_again(lab: Lab) -> None:
     """Once the broker forgot a producer, it accepts a retry of a stored batch as new."""
     topic = lab.create_topic("again")
@@ -201,6 +205,7 @@ def test_a_killed_broker_comes_back(lab: Lab) -> None:
     lab.check(topic)
 
 
+@pytest.mark.full
 def test_an_operator_aborts_a_live_transaction(lab: Lab) -> None:
     """The broker takes the abort, the next write and the commit: one transaction, both outcomes."""
     topic = lab.create_topic("torn")

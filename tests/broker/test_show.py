@@ -29,7 +29,7 @@ from tests.lab.lab import AUDIT_SETTINGS, wait_until
 from tests.lab.raw import RawProducer
 from tests.spark.audits import list_findings, run_audit
 
-pytestmark = [pytest.mark.broker, pytest.mark.spark, pytest.mark.slow]
+pytestmark = [pytest.mark.broker, pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
 
 PARTITIONS = {
     (TOPIC, 0): "BLOCKED",

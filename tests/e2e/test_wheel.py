@@ -85,6 +85,7 @@ def test_help_explain_and_doctor_name_the_installed_command(command: Path, tmp_p
 
 
 @pytest.mark.spark
+@pytest.mark.full
 def test_the_sample_needs_no_java_and_no_network(command: Path, tmp_path: Path) -> None:
     folder = make_misleading_folder(tmp_path / "elsewhere")
     printed = _run(

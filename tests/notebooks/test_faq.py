@@ -29,6 +29,7 @@ def test_every_block_of_the_page_is_a_command_with_an_answer() -> None:
 
 @pytest.mark.spark
 @pytest.mark.slow
+@pytest.mark.full
 def test_the_answers_are_current(spark: SparkSession, tmp_path: Path) -> None:
     text = PAGE.read_text(encoding="utf-8")
     match = PREPARED.search(text)

@@ -61,6 +61,7 @@ def _run_queries(spark: SparkSession, name: str, output: Path) -> dict[int, list
     return {number: spark.sql(queries[number]).collect() for number in NOTHING_TO_FIND}
 
 
+@pytest.mark.full
 def test_queries_about_timeouts(spark: SparkSession, tmp_path: Path) -> None:
     rows = _run_queries(spark, "04a", tmp_path)
     assert {row["transactional_id"] for row in rows[8]} == {"to-1", "to-2", "to-3"}
@@ -69,6 +70,7 @@ def test_queries_about_timeouts(spark: SparkSession, tmp_path: Path) -> None:
     assert not rows[15]
 
 
+@pytest.mark.full
 def test_queries_about_fences_and_live_copies(spark: SparkSession, tmp_path: Path) -> None:
     fenced = {
         row["transactional_id"]: row["fences"]

@@ -1,6 +1,6 @@
 """Clean lives of the model, copied in every way, raise no false alarm. Minor health findings are allowed.
 
-AUDIT_HISTORIES sets how many (200).
+AUDIT_HISTORIES sets how many (60).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.score import format_finding, is_alarm, matches
 from tests.together import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone]
-HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "200"))
+HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "60"))
 FULL = 10_000
 AFTER_LOSS = [
     {"code": "committed_offset", "class": ["beyond_end", "regressed"]},
@@ -69,6 +69,7 @@ def divide_seeds(first: int, last: int) -> list[range]:
             pytest.param(seeds, False, marks=pytest.mark.full)
             for seeds in divide_seeds(HISTORIES, FULL)
         ),
+        pytest.param(range(HISTORIES // 2, HISTORIES // 2 + AT_ONCE), True, marks=pytest.mark.full),
     ],
     ids=str,
 )

@@ -22,6 +22,7 @@ from tests.spark.audits import run_audit
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
 
+@pytest.mark.full
 def test_a_real_kill(spark: SparkSession, tmp_path: Path) -> None:
     source, killed, whole = recording("06") / "logs", tmp_path / "killed", tmp_path / "whole"
     run_audit(spark, source, whole, run_id=EARLIER)

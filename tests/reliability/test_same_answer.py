@@ -110,6 +110,7 @@ def test_odd_times_are_read(seed: int, tmp_path: Path) -> None:
 
 @pytest.mark.spark
 @pytest.mark.slow
+@pytest.mark.full
 def test_tables_of_another_process_and_place(spark: SparkSession, tmp_path: Path) -> None:
     """A process of its own, with another hash seed, time zone and locale."""
     source = recording("06") / "logs"

@@ -29,6 +29,7 @@ def _run(folder: Path, script: str) -> list[Step]:
         ('mount -o remount,ro "$disk"; job report', "Read-only file system"),
     ],
 )
+@pytest.mark.full
 def test_the_last_good_page_stays_and_the_next_run_works(
     tmp_path: Path, script: str, cause: str
 ) -> None:

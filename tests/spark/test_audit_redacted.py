@@ -96,6 +96,7 @@ def test_no_name_leaves(
         rejudge.report(selecting.model_copy(update={"selection": Selection(group="orders")}))
 
 
+@pytest.mark.full
 def test_without_a_key_runs_do_not_compare(
     spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

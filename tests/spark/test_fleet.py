@@ -14,6 +14,7 @@ pytestmark = pytest.mark.spark
 TRANSACTIONS = 8_000
 
 
+@pytest.mark.full
 def test_the_driver_reads_few_rows_of_a_fleet(spark, tmp_path, monkeypatch):
     size = plan.Size(
         TRANSACTIONS, ids=40, data_partitions=80, brokers=3, replicas=2, offsets_partitions=2

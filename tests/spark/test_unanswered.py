@@ -49,6 +49,7 @@ def test_a_missing_broker_is_asked_for_where_nobody_else_has_its_partitions(
     ]
 
 
+@pytest.mark.full
 def test_a_run_over_some_topics_does_not_tell_what_brokers_had(
     spark: SparkSession, tmp_path: Path
 ) -> None:
@@ -72,6 +73,7 @@ def test_a_run_over_some_topics_does_not_tell_what_brokers_had(
         run_audit(spark, tmp_path / "in", out, selection=Selection(transactional_id="x"))
 
 
+@pytest.mark.full
 def test_a_broker_that_proved_a_loss_is_asked_for(spark: SparkSession, tmp_path: Path) -> None:
     """Its partitions are elsewhere too, but only its own replica holds what the others lost."""
     tree = shutil.copytree(recording("23") / "logs", tmp_path / "in")

@@ -5,11 +5,10 @@ some copies lack a coordinator partition, a broker or a segment, or hold an old 
 merged one. Grace and clock skew are scaled to recordings that last seconds.
 """
 
-import functools
 import os
 import random
 import shutil
-from unittest import mock
+from itertools import chain
 
 import pytest
 
@@ -18,9 +17,10 @@ from tests import cuts, harness
 from tests.planting.copied import CopiedLogs, split
 from tests.recordings import recording
 from tests.score import find_mismatches, format_finding, is_alarm, read_expectation
+from tests.together import map_together
 
 pytestmark = pytest.mark.slow
-CUTS = int(os.environ.get("AUDIT_CUTS", "50"))
+CUTS = int(os.environ.get("AUDIT_CUTS", "25"))
 CLEAN = (
     "01", "02", "04a", "05a", "10a", "10c", "11a", "11b", "12a", "13a", "14a", "25a", "26a", "30",
     "34", "36", "37b", "40b", "41a", "43a", "44a", "45a", "46b", "48a", "50a", "51a", "52a",
@@ -29,12 +29,6 @@ KINDS = ("whole", "whole", "coordinator", "broker", "segment", "merged")
 GRACE_MS = {"14a": 5_000, "26a": 25_000}
 """The longest that markers took, where that is more than the usual 100 ms."""
 OPEN_MS = {"14a": 60_000}
-
-
-@pytest.fixture(autouse=True, scope="module")
-def _remember_durations():
-    with mock.patch.object(cuts, "find_time_range", functools.cache(cuts.find_time_range)):
-        yield
 
 
 def make_config(number):
@@ -147,9 +141,9 @@ def _find_alarms_without(segment, source, target):
     ("number", "last"),
     [
         ("01", False),
-        ("02", False),
-        ("10a", False),
-        *((number, True) for number in ("01", "02", "10c", "40b")),
+        ("02", True),
+        *(pytest.param(number, False, marks=pytest.mark.full) for number in ("02", "10a")),
+        *(pytest.param(number, True, marks=pytest.mark.full) for number in ("01", "10c", "40b")),
     ],
 )
 def test_a_segment_that_was_not_copied_causes_no_alarm(number, last, tmp_path):
@@ -157,12 +151,10 @@ def test_a_segment_that_was_not_copied_causes_no_alarm(number, last, tmp_path):
     source = recording(number) / "logs"
     segments = _list_segments(source, last=last)
     chosen = random.Random(0).sample(segments, min(10, len(segments)))
-    alarms = [
-        finding
-        for file in chosen
-        for finding in _find_alarms_without(file, source, tmp_path / "in")
-    ]
-    assert alarms == []
+    alarms = map_together(
+        lambda file: _find_alarms_without(file, source, tmp_path / str(chosen.index(file))), chosen
+    )
+    assert list(chain.from_iterable(alarms)) == []
 
 
 @pytest.mark.parametrize("number", ["20a", "20b"])
