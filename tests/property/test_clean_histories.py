@@ -22,14 +22,14 @@ from tests.together import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone]
 HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "60"))
-FULL = 10_000
+FULL, FULL_MOVING = 10_000, 100
 AFTER_LOSS = [
     {"code": "committed_offset", "class": ["beyond_end", "regressed"]},
     {"code": "sequence_gap", "class": "lost"},
 ]
 """These are true after an unclean election. A group has read records that are lost, or starts again before them, and
 a broker that has forgotten a producer accepts its next batch."""
-AT_ONCE = 100
+AT_ONCE = 400
 """The number of histories in one test case."""
 
 
@@ -69,7 +69,10 @@ def divide_seeds(first: int, last: int) -> list[range]:
             pytest.param(seeds, False, marks=pytest.mark.full)
             for seeds in divide_seeds(HISTORIES, FULL)
         ),
-        pytest.param(range(HISTORIES // 2, HISTORIES // 2 + AT_ONCE), True, marks=pytest.mark.full),
+        *(
+            pytest.param(seeds, True, marks=pytest.mark.full)
+            for seeds in divide_seeds(HISTORIES // 2, FULL_MOVING)
+        ),
     ],
     ids=str,
 )
