@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
+from confluent_kafka import TopicPartition
 from kafka.protocol.metadata import FindCoordinatorRequest
 
 from tests.broker.conftest import run_lab
@@ -43,6 +44,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     settings = {
         "zookeeper.connect": f"{HOST}:{port}",
         "transaction.state.log.min.isr": 1,
+        "replica.high.watermark.checkpoint.interval.ms": 200,
         "offsets.retention.check.interval.ms": 200,
         "group.initial.rebalance.delay.ms": 2_000,
     }
@@ -54,7 +56,8 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 
 def test_the_abort_names_the_coordinator_epoch_that_the_broker_accepts(lab: Lab) -> None:
-    topic = lab.create_placed_topic("late", [1])
+    # A broker without any partition would go on listing the coordinators in its checkpoint.
+    topic = lab.create_placed_topic("late", [1, 2])
     lab.write_traffic()
     for node in (2, 1):  # Each move of a coordinator raises its epoch.
         lab.ask.reassign(
@@ -91,7 +94,10 @@ def test_an_old_offset_expires_while_a_member_joins(lab: Lab) -> None:
     group = "classic"
     lab.create_topic(TOPIC)
     make_coordinators(lab)
-    join_group(lab, group).close()
+    member = join_group(lab, group)
+    # An empty group without offsets could be deleted before the old commit arrives.
+    member.commit(offsets=[TopicPartition(TOPIC, 0, 1)], asynchronous=False)
+    member.close()
     _commit_at(lab, group, offset=7, commit_ms=time.time_ns() // 1_000_000 - 8 * DAY_MS)
     lab.settle()
     assert lab.ask.fetch_offsets(group) == {(TOPIC, 0): 7}

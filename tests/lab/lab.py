@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -25,6 +26,7 @@ from tests.lab.questions import Questions
 from tests.lab.raw import Raw, RawProducer
 from tests.lab.routed import Routed
 from tests.score import is_alarm
+from tests.together import run_together
 
 # On one machine with one clock a second is enough; the defaults are for clusters.
 GRACE_MS = 1_000
@@ -119,6 +121,7 @@ class Lab:
         self.cluster = cluster
         self.expected: dict[str, set[Fault]] = {}
         self._copies = 0
+        self._unchecked: list[Callable[[], None]] = []
         self._topics: dict[str, int] = {}
         self._watched: dict[str, int] = {}
         self._raw: Raw | None = None
@@ -241,9 +244,13 @@ class Lab:
         orphan.producer_id = 424_242
         return orphan.produce(topic, 0)
 
-    def check_live(self) -> None:
-        """Audits a copy of the running brokers at once, and checks that it has exactly the expected faults."""
-        assert self.copy_and_audit(is_live=True).faults == set().union(*self.expected.values())
+    def take_live_copy(self) -> None:
+        """Copies the running brokers at once. The next check audits that, so that no timeout of a broker passes now."""
+        faults = set().union(*self.expected.values())
+        self._unchecked.append(partial(self._check_copy, *self._take_copy(), faults))
+
+    def _check_copy(self, folder: Path, started_ms: int, faults: set[Fault]) -> None:
+        assert self.audit(folder, started_ms).faults == faults, folder
 
     def check(self, topic: str, expected_faults: Iterable[Fault] = ()) -> AuditedCopy:
         """Copies the running brokers, audits, and compares with expectation and broker.
@@ -271,10 +278,16 @@ class Lab:
         return copied
 
     def copy_and_audit(self, *, is_live: bool, config: Config | None = None) -> AuditedCopy:
+        """Audits a new copy, and with it those of `take_live_copy`."""
+        folder, started_ms = self._take_copy()
+        audit = partial(self.audit, folder, started_ms if is_live else None, config)
+        unchecked, self._unchecked = self._unchecked, []
+        return run_together([audit, *unchecked])[0]
+
+    def _take_copy(self) -> tuple[Path, int]:
         self._copies += 1
         folder = self.cluster.folder / f"copy-{self._copies}"
-        started_ms = copy(self.cluster, folder / "logs")
-        return self.audit(folder, started_ms if is_live else None, config)
+        return folder, copy(self.cluster, folder / "logs")
 
     def audit(
         self, folder: Path, started_ms: int | None, config: Config | None = None
