@@ -11,6 +11,7 @@ from tests import together
 os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
 
+_LONGEST = ("tests/spark/", "tests/storage/", "tests/unit/")
 _USE_SPARK = (
     "tests.harness",
     "tests.producer_history",
@@ -41,7 +42,7 @@ def pytest_sessionfinish():
 def pytest_collection_modifyitems(items):
     """Marks the tests of each module that imports the harness or something built on it."""
     # The largest scopes start first, so that no process ends long after the other.
-    items.sort(key=lambda item: not item.nodeid.startswith("tests/unit/"))
+    items.sort(key=lambda item: not item.nodeid.startswith(_LONGEST))
     for item in items:
         imported = (
             getattr(value, "__module__", None) or getattr(value, "__name__", None)

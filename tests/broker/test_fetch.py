@@ -208,7 +208,8 @@ def test_the_command_judges_contents_and_leaves_no_secret(lab, tmp_path):
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("is_growing", [False, pytest.param(True, marks=pytest.mark.full)])
+@pytest.mark.full
+@pytest.mark.parametrize("is_growing", [False, True])
 def test_the_fixture_finds_a_loss_unless_records_still_arrive(
     lab, tmp_path, spark, monkeypatch, is_growing
 ):

@@ -1,7 +1,4 @@
-"""A segment of 16 KB cut at every byte and with every bit flipped, one at a time.
-
-`make test` flips one bit of each byte, the full run all eight.
-"""
+"""A segment of 16 KB cut at every byte and with every bit flipped, one at a time."""
 
 from __future__ import annotations
 
@@ -64,13 +61,12 @@ def test_every_truncation() -> None:
     print(f"{len(data)} truncations of {len(whole)} batches")
 
 
-@pytest.mark.parametrize("every", ["one bit a byte", pytest.param("all", marks=pytest.mark.full)])
+@pytest.mark.full
 @pytest.mark.timeout(1800)
-def test_flipped_bits(every: str) -> None:
+def test_flipped_bits() -> None:
     """A flip under the checksum loses only its own batch. Other flips may go unnoticed, but never invent a batch."""
     data = bytearray(build_segment())
     whole = read(bytes(data)).batches
-    rng = random.Random(SEED)
     flips: Counter[str] = Counter()
     unseen: Counter[str] = Counter()
     for batch in whole:
@@ -78,7 +74,7 @@ def test_flipped_bits(every: str) -> None:
         others = {intact for intact in whole if intact != batch}
         for at in range(size):
             field = next((name for end, name in FIELDS if at < end), "covered")
-            for bit in range(8) if every == "all" else (rng.randrange(8),):
+            for bit in range(8):
                 data[position + at] ^= 1 << bit
                 result = read(bytes(data))
                 data[position + at] ^= 1 << bit

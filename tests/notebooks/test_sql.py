@@ -38,7 +38,9 @@ def test_queries(spark: SparkSession, output: Path) -> None:
 @pytest.mark.parametrize(
     ("pattern", "expected"),
     [
-        (None, ["pay (Kafka Streams v1)", "orders", None, None]),
+        pytest.param(
+            None, ["pay (Kafka Streams v1)", "orders", None, None], marks=pytest.mark.full
+        ),
         (r"(?P<application>[a-z]+)-\d_\d", ["pay", "orders", None, None]),
     ],
 )

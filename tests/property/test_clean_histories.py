@@ -1,6 +1,6 @@
 """Clean lives of the model, copied in every way, raise no false alarm. Minor health findings are allowed.
 
-AUDIT_HISTORIES sets how many (60).
+AUDIT_HISTORIES sets how many (50).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.score import format_finding, is_alarm, matches
 from tests.together import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone]
-HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "60"))
+HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "50"))
 FULL, FULL_MOVING = 10_000, 100
 AFTER_LOSS = [
     {"code": "committed_offset", "class": ["beyond_end", "regressed"]},

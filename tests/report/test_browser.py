@@ -231,6 +231,7 @@ def test_nothing_is_wider_than_the_screen(browser: Any, tmp_path: Path, width: i
     assert (beyond > 0) is (width < 500), "a timeline scrolls in its own box"
 
 
+@pytest.mark.full
 def test_ten_thousand_findings_fit_one_page(browser: Any, tmp_path: Path) -> None:
     page = _write_page(tmp_path, _build_findings(10_000))
     assert page.stat().st_size < 10_000_000

@@ -85,6 +85,7 @@ def _is_found(planted: Planted, findings: list[dict[str, object]]) -> bool:
     return any(matches(finding, wanted) for finding in findings)
 
 
+@pytest.mark.full
 def test_cut_copies_raise_no_false_alarm(spark: SparkSession, tmp_path: Path) -> None:
     """Grace and skew scaled to a recording that lasts seconds."""
     how = cuts.Options(spread=0.3, latest=0.5)

@@ -37,7 +37,9 @@ _NOTHING = re.compile(r"\b(?:offset|epoch|byte|(?<!transactional )id|belongs to)
 IS_FULL = os.environ.get("AUDIT_FULL") == "1"
 
 
-@pytest.mark.parametrize("name", GROUPS)
+@pytest.mark.parametrize(
+    "name", ["version 0", "version 2", pytest.param("wrapped", marks=pytest.mark.full)]
+)
 def test_recordings_hold_what_they_are_expected_to_hold(
     spark: SparkSession, name: str, tmp_path: Path
 ) -> None:

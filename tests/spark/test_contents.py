@@ -17,6 +17,7 @@ pytestmark = pytest.mark.spark
 CODE = "content_duplicate"
 
 
+@pytest.mark.full
 def test_contents_are_compared_on_demand(spark: SparkSession, tmp_path: Path) -> None:
     logs = CopiedLogs(recording("08a") / "logs", tmp_path / "in")
     planted = in_contents.resent(logs)

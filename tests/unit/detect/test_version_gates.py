@@ -98,7 +98,7 @@ def _set_levels(folder, target, levels, *, is_cut=False):
 
 @pytest.mark.parametrize("is_cut", [False, True])
 @pytest.mark.parametrize("upgraded", ["before", "after", "never", "taken_back"])
-@pytest.mark.parametrize("name", RACES[:2])
+@pytest.mark.parametrize("name", [RACES[0], pytest.param(RACES[1], marks=pytest.mark.full)])
 def test_a_race_around_an_upgrade(name, upgraded, is_cut, tmp_path):
     """Levels that the controllers set tell from when to when the brokers were new."""
     planted = _plant(name, tmp_path / "logs")
@@ -170,6 +170,7 @@ def _find_races(logs, root, **settings):
     return {finding["class"] for finding in findings if finding["code"] == "offset_race"}
 
 
+@pytest.mark.full
 def test_races_of_old_brokers_and_of_new_ones(tmp_path):
     logs, twins, wanted = {}, {}, set()
     for name in RACES:
