@@ -2,7 +2,7 @@
 # make test-fast   what needs no JVM
 # make test-full   also clusters of brokers, installations and the counts of docs/reliability.md
 # make fuzz        coverage-guided inputs of every decoder, RUNS each (Linux; installs atheris)
-# make reliability what docs/reliability.md counts, on demand: hours on 2 cores
+# make reliability the larger counts of docs/reliability.md, on demand: hours on 2 cores
 # make notebooks   notebooks/*.ipynb from notebooks/*.py
 # make docs        the pages of docs as a site in build/site
 # make lint        format, style, types, layers
