@@ -86,6 +86,7 @@ class Alignment:
             self._match_by_time(is_evidence)
             self._doubt_early(may_precede)
             self._doubt_repeats()
+            self._release_later_markers(~is_evidence & ~may_precede & ~ends_nothing)
             self._doubt_times_ahead()
             self._release_other_outcomes(is_evidence, ends_nothing)
             self._match_other_epochs(self.find_unexplained(is_evidence))
@@ -243,6 +244,24 @@ class Alignment:
             if self.matches[marker] >= 0:
                 offset = expected.prepare_offset[self.matches[marker]]
                 newest_offset[producer_id] = max(newest_offset[producer_id], offset)
+
+    def _release_later_markers(self, may_be_later: Mask) -> None:
+        """Undoes matches with a producer's last decision in the copy if an earlier marker is, or may be, its own.
+
+        A marker that ends records and is newer than the copied coordinator log may belong to a later transaction. The
+        last one holds such markers for the length of the skew, and for ever if the copy ends before its Complete*.
+        """
+        matched, rows = self._list_matches()
+        is_open_to_doubt = may_be_later[matched] & ~self._is_version_2[rows]
+        matched, rows = matched[is_open_to_doubt], rows[is_open_to_doubt]
+        if not len(matched):
+            return
+        producer_ids, prepared = self.expected.producer_id, np.flatnonzero(self._is_prepared)
+        prepared = prepared[np.argsort(self.expected.prepare_offset[prepared])][::-1]
+        last_rows = prepared[np.unique(producer_ids[prepared], return_index=True)[1]]
+        has_earlier = self._count_markers()[0][rows] != matched
+        has_earlier |= self.pair(np.flatnonzero(self.is_ambiguous), rows).has_marker()
+        self.matches[matched[has_earlier & np.isin(rows, last_rows)]] = -1
 
     def _doubt_times_ahead(self) -> None:
         """Flags markers that are stamped later than a marker after them: a clock was ahead and was set back."""

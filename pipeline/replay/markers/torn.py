@@ -23,7 +23,7 @@ from numpy.typing import NDArray
 from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.markers.alignment import ABORT, COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
-from pipeline.replay.markers.intervals import NONE
+from pipeline.replay.markers.intervals import NONE, OPEN_END
 from pipeline.replay.markers.partition import Partition
 
 LATE_COPY = "the marker before it was sent again and came late"
@@ -78,7 +78,7 @@ def _find_aborted_by_hand(
 ) -> Iterator[ForeignMarker]:
     """Finds ABORT markers of no transaction that came after a transaction began, and before its COMMIT marker.
 
-    The coordinator's log holds that whole transaction, so it need not go on after it.
+    If the coordinator's log holds that whole transaction, it need not go on after it.
     """
     txns, markers, expected = partition.txns, partition.markers, partition.expected
     get_offset = expected.transaction_offset.item
@@ -94,6 +94,9 @@ def _find_aborted_by_hand(
         if txns.marker_type[txn] != COMMIT or alignments[commit] != wanted:
             continue
         row = partition.alignment.matches[commit]
+        is_named = expected.transaction_version[row] == 2
+        if expected.end_ms[row] == OPEN_END and not (is_named or partition.is_evidence[commit]):
+            continue  # Retention may have taken its marker, and both of these may be of later transactions.
         if (
             expected.added_ms[row] == NONE
             or expected.producer_epoch[row] != txns.max_epoch[txn - 1]

@@ -16,6 +16,7 @@ from tests.unit.detect.small import (
     TAGS,
     TOPIC,
     find_alarms,
+    list_findings,
     start,
 )
 
@@ -126,3 +127,23 @@ def test_the_abort_of_a_hang_does_not_tear_the_next_transaction(tmp_path):
     logs.transaction(50_000)
     logs.write_one_broker(tmp_path).finish(clean=False)
     assert "marker_audit/torn" not in find_alarms(tmp_path)
+
+
+@pytest.mark.parametrize("is_complete", [False, True])
+@pytest.mark.parametrize("is_cut", [False, True])
+@pytest.mark.parametrize("later_ms", [1_060, 1_098, 60_000])
+def test_markers_after_the_copied_coordinator_log_are_not_those_of_its_last_transaction(
+    later_ms, is_cut, is_complete, tmp_path
+):
+    """The last marker within that log fits two transactions, or retention took it. An ABORT and two COMMITs follow."""
+    logs = start(1)
+    logs.transaction(0)
+    logs.transaction(100)
+    if not is_complete:
+        logs.states.pop()
+    for at, kind in enumerate((ABORT, COMMIT, COMMIT)):
+        logs.write(later_ms + 10 * at)
+        logs.mark(later_ms + 10 * at + 5, kind=kind)
+    del logs.data[: 4 * is_cut]
+    logs.write_one_broker(tmp_path).finish(clean=False)
+    assert set(list_findings(tmp_path, "marker_audit", "class")) <= {("ambiguous",)}
