@@ -37,6 +37,7 @@ def run_lab(
     try:
         cluster.start()
         yield lab
+        lab.check_live_copies()
     finally:
         lab.kill()
 

@@ -249,6 +249,11 @@ class Lab:
         faults = set().union(*self.expected.values())
         self._unchecked.append(partial(self._check_copy, *self._take_copy(), faults))
 
+    def check_live_copies(self) -> None:
+        """Audits the copies of `take_live_copy` that no check has followed."""
+        unchecked, self._unchecked = self._unchecked, []
+        run_together(unchecked)
+
     def _check_copy(self, folder: Path, started_ms: int, faults: set[Fault]) -> None:
         assert self.audit(folder, started_ms).faults == faults, folder
 
