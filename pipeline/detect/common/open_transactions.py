@@ -66,6 +66,12 @@ _ONGOING = ("open", "past_deadline")
 _PLACES_NAMED = 20
 FETCH_AGAIN = "fetch again when this is resolved"
 _SECOND_COPY = "take a second copy at least a minute later and audit it into the same --output"
+_ASK_CLUSTER = "ask the running cluster with the command `blocked`"
+_ALL_BROKERS = (
+    "copy all brokers, with __cluster_metadata, and audit again, because a copied replica may be out of sync; "
+    f"if the copy has all brokers and they use ZooKeeper, {_ASK_CLUSTER}"
+)
+"""Without the metadata log, the checkpoint of a broker that gave a partition away looks like a missing replica."""
 _RESTORE = (
     "The transactional id looks like Flink's. If the job is down, first restore the job from its checkpoint; an abort "
     "loses these records if the checkpoint includes them."
@@ -176,7 +182,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
     if not coordinator.is_read or coordinator.lacks_segment:
         return "copy every partition of __transaction_state, from all brokers, and audit again"
     if not (coordinator.is_current and log.is_current):
-        return "copy all brokers, with __cluster_metadata, and audit again, because a copied replica may be out of sync"
+        return _ALL_BROKERS
     earlier, was_read_beyond = log.earlier, coverage.tolerances.was_read_beyond
     was_seen_twice = (
         earlier is not None
@@ -184,7 +190,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
         and was_read_beyond(earlier.copied_ms, min(coordinator.copied_ms, log.copied_ms))
     )
     if was_seen_twice or txn.reason == DISPUTED:
-        return "ask the running cluster with the command `blocked`"
+        return _ASK_CLUSTER
     if facts.config.copy_started_ms is not None:
         return _SECOND_COPY
     if txn.after_ms is not None and was_read_beyond(txn.after_ms, log.seen_ms):

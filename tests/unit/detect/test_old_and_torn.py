@@ -77,6 +77,7 @@ def test_a_snapshot_that_a_broker_would_not_load_proves_nothing(snapshots, tmp_p
         (False, STARTED, 0, "take a second copy"),
         (True, None, 0, "audit this copy again with --copy-started"),
         (True, STARTED, 3, "copy all brokers"),
+        (True, STARTED, 3, "they use ZooKeeper, ask the running cluster"),
     ],
 )
 def test_an_undecided_transaction_is_named_with_the_deciding_step(
