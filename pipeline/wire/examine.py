@@ -162,7 +162,8 @@ def _check_content(batch: bytes, position: int, limits: DecodeLimits) -> Verifie
         raise WireError(f"compression {codec}", "bad_version")
     if not is_consistent(header):
         raise WireError(
-            f"{header.records_count} records, last offset delta {header.last_offset_delta}"
+            f"{header.records_count} records, last offset delta {header.last_offset_delta}, "
+            f"base offset {header.base_offset}"
         )
     if header.attributes & CONTROL_MASK:
         try:

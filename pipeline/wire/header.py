@@ -40,7 +40,8 @@ MAGIC_END = 17
 CRC_COVERS_FROM = 21
 MIN_LENGTH = HEADER.size - LOG_OVERHEAD
 LEGACY_MIN_LENGTH = 4 + 1 + 1 + 4 + 4  # crc, magic, attributes, key size, value size
-_MAX_OFFSET = 2**63 - 1
+MAX_OFFSET = 2**63 - 2
+"""The end of a log, one offset later, has to fit 64 bits too."""
 
 
 def read_header(data: bytes) -> Header:
@@ -50,5 +51,5 @@ def read_header(data: bytes) -> Header:
 def is_consistent(header: Header) -> Any:
     """Whether offsets and record count fit each other. For a header whose fields are arrays, the answer is an array."""
     delta, count = header.last_offset_delta, header.records_count
-    has_valid_offsets = (delta >= 0) & (header.base_offset <= _MAX_OFFSET - delta)
+    has_valid_offsets = (delta >= 0) & (header.base_offset <= MAX_OFFSET - delta)
     return has_valid_offsets & (count >= 0) & (count <= delta + 1)

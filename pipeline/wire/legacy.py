@@ -23,7 +23,7 @@ from pipeline.wire.batch import (
 from pipeline.wire.codecs import decompress
 from pipeline.wire.cursor import Cursor
 from pipeline.wire.errors import WireError
-from pipeline.wire.header import LEGACY_MIN_LENGTH, LOG_OVERHEAD, MAGIC_AT, Header
+from pipeline.wire.header import LEGACY_MIN_LENGTH, LOG_OVERHEAD, MAGIC_AT, MAX_OFFSET, Header
 from pipeline.wire.limits import DEFAULT_LIMITS, DecodeLimits, describe_excess
 
 _HEAD = struct.Struct(">IbB")  # CRC-32 of everything after it, magic, attributes
@@ -48,6 +48,8 @@ def is_crc_valid(entry: bytes) -> bool:
 def convert_header(entry: bytes, limits: DecodeLimits) -> Header:
     """Describes an entry with the header of a batch that has no producer."""
     outer = _read_entry(Cursor(entry))
+    if outer.offset > MAX_OFFSET:
+        raise WireError(f"offset {outer.offset}")
     messages = decode_messages(entry, limits) if outer.attributes & CODEC_MASK else [outer]
     return Header(
         base_offset=messages[0].offset,

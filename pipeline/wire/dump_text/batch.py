@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from pipeline.wire.batch import Batch, increment_sequence
 from pipeline.wire.dump_text.lines import DumpLine, get_number, parse_number
 from pipeline.wire.errors import WireError
+from pipeline.wire.header import MAX_OFFSET
 
 _CODECS = {"none": 0, "no": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
 _CONTROL_TYPES = {"ABORT": 0, "COMMIT": 1}
@@ -166,6 +167,7 @@ def is_in_range(batch: Batch) -> bool:
     fits = all(
         values[name] is None or -1 <= values[name] < 1 << bits for name, bits in _BITS.items()
     )
+    fits = fits and batch.last_offset <= MAX_OFFSET
     return fits and batch.magic in (0, 1, 2) and batch.position >= 0 and batch.base_offset >= 0
 
 

@@ -1,10 +1,12 @@
 """Values at the ends of their range, in batches with a valid checksum."""
 
+import pytest
+
 from schemas.codes import OFFSETS_TOPIC
 from tests import builders, harness
 from tests.builders import COMMIT, Rec
 from tests.log_layout import LogDir
-from tests.unit.detect.small import start
+from tests.unit.detect.small import TOPIC, start
 
 MIN, MAX = -(2**63), 2**63 - 1
 
@@ -29,3 +31,16 @@ def test_a_marker_of_no_time_is_in_no_race(tmp_path):
     log.segment(OFFSETS_TOPIC, 0, batches)
     log.finish()
     assert harness.read(tmp_path).tables["committed_offset"]["race_ms"].to_pylist() == [None, None]
+
+
+@pytest.mark.parametrize("is_legacy", [False, True])
+def test_an_offset_that_leaves_no_end_of_the_log_is_damage(is_legacy, tmp_path):
+    build = builders.legacy_message if is_legacy else builders.batch
+    log = LogDir(tmp_path)
+    log.segment(TOPIC, 0, [build(0)])
+    log.finish(clean=False)
+    with next(tmp_path.rglob("*.log")).open("ab") as file:
+        file.write(build(MAX))
+    audit = harness.read(tmp_path)
+    assert [replica.log_end_offset for replica in audit.replicas] == [1]
+    assert "damaged_log" in {finding["code"] for finding in audit.findings}
