@@ -170,6 +170,8 @@ def _describe_later_records(replica: Replica, log_dir: LogDir, end: int, *, is_w
         return f"high watermark {high_watermark}"
     if recovery_point > end:
         return f"recovery point {recovery_point}"
+    if (log_start := log_dir.log_starts.get(key, -1)) > max(end, high_watermark):
+        return f"log start offset {log_start}"
     snapshot = -1 if replica.snapshot_offset is None else replica.snapshot_offset
     # A snapshot after the end of a stopped log was left by an earlier copy.
     if snapshot > end and not (log_dir.is_clean_shutdown and recovery_point == end):

@@ -101,6 +101,16 @@ def test_a_checkpoint_that_was_copied_after_the_data_is_ahead(tmp_path):
     ]
 
 
+@pytest.mark.parametrize(("high_watermark", "is_certain"), [(24, True), (30, False)])
+def test_a_log_cannot_start_after_its_end_unless_it_went_on(high_watermark, is_certain, tmp_path):
+    folder = _copy(tmp_path, is_clean=False)
+    for name, offset in (("log-start", 28), ("replication", high_watermark)):
+        content = log_layout.offset_checkpoint({(TOPIC, 0): offset})
+        (folder / f"{name}-offset-checkpoint").write_bytes(content)
+    (piece,) = _list_missing(tmp_path)
+    assert piece.is_certain == is_certain == ("below its log start offset 28" in piece.what)
+
+
 def test_the_file_of_an_earlier_clean_stop_says_nothing(tmp_path):
     """A running broker was copied over the copy of a stop; its newest marker had yet to come."""
     folder = _copy(tmp_path, is_clean=True)
