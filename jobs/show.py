@@ -28,6 +28,7 @@ from pipeline.report.timeline.build import Timeline, build_timelines
 from pipeline.report.words import join_some
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, unfinished
+from pipeline.storage.lost_tables import check_tables
 from pipeline.storage.stored import read_completed_runs
 
 MIN_ID_LENGTH = 6
@@ -109,6 +110,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         return 0
     rule_text.print_unmet_rules(target, summary, question, newest.root)
     if question:
+        check_tables(newest.root, newest.run_id)
         copies = open_copies(newest.root, summary, findings)
         is_answered = _show_answer(question, newest, copies, findings)
         if not is_answered and not _show_pasted(question, copies, newest.root):

@@ -19,6 +19,7 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.replay.application import application_name
 from pipeline.silver import views
 from pipeline.storage import commits, stored, tables
+from pipeline.storage.lost_tables import check_tables
 from schemas import bronze, gold
 from schemas.bronze import SEGMENT
 from schemas.silver import TABLES as SILVER
@@ -47,12 +48,14 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
 
     Raises:
         UsageError: No output, or no such run in it; views would be empty, which looks like nothing found.
+        OutputChanged: The run has lost a table.
     """
     if not any(stored.exists(table, output) for table in (SEGMENT, *gold.TABLES)):
         raise UsageError(sanitise(f"no completed run in {output}: it holds no tables of an audit"))
     if run_id is not None:
         completed_runs(output, run_id)
     chosen = run_id or newest_run(output)
+    check_tables(output, chosen)
 
     def register_view(table: Declaration) -> None:
         rows = views.view(spark, table, output, chosen if table.layer == "silver" else None)
@@ -111,12 +114,20 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
                     sanitise(f"{name} is not the table in {folder}: use another schema")
                 )
     for table in set(bronze.TABLES) - set(folders):
+        columns = ", ".join(
+            f"`{column.name}` COMMENT {_quote(column.doc)}"
+            for column in table.add_code_names().columns
+        )
         spark.sql(
-            f"CREATE VIEW IF NOT EXISTS {prefix}.{table.view_name} AS "
+            f"CREATE VIEW IF NOT EXISTS {prefix}.{table.view_name} (run_id, {columns}) AS "
             f"SELECT run_id, {', '.join(views.list_expressions(table))} "
             f"FROM {prefix}.{bronze.ENTRY.view_name} WHERE kind = '{table.name}'"
         )
     return sorted({table.view_name for table in (*bronze.TABLES, *folders)})
+
+
+def _quote(text: str) -> str:
+    return "'" + text.replace("\\", "\\\\").replace("'", "\\'") + "'"
 
 
 def show(rows: DataFrame, count: int = 20, *, is_vertical: bool = False) -> None:

@@ -21,7 +21,8 @@ ENTRY = Table(
         Column(
             "kind",
             "string",
-            "batch, txn_state, offset_commit, group_metadata, sidecar, unreadable or scan.",
+            "batch, txn_state, offset_commit, group_metadata, sidecar, unreadable, or scan, which only the audit "
+            "reads.",
         ),
         *PLACE,
         Column(
@@ -347,8 +348,21 @@ _FURTHER = {
     for column in table.columns
     if column.name not in _ENTRY_BY_NAME
 }
+
+
+def _explain_by_kind(column: Column) -> Column:
+    """Gives a column of `ENTRY` the meaning that it has in each table."""
+    kinds_by_doc: dict[str, list[str]] = {}
+    for table in (BATCH, TXN_STATE, OFFSET_COMMIT, *_SMALL_KINDS):
+        for own in table.columns:
+            if own.name == column.name:
+                kinds_by_doc.setdefault(own.doc, []).append(table.name)
+    meanings = (f"{', '.join(kinds)}: {doc}" for doc, kinds in kinds_by_doc.items())
+    return column._replace(doc=" ".join(meanings) or column.doc)
+
+
 ENTRY = ENTRY._replace(
-    columns=(*ENTRY.columns, *_FURTHER.values()),
+    columns=tuple(map(_explain_by_kind, (*ENTRY.columns, *_FURTHER.values()))),
     parts=(
         *((table.name, table.names) for table in (BATCH, TXN_STATE, OFFSET_COMMIT)),
         *((kind, (*_DETAIL, *names)) for kind, names in IN_DETAIL.items()),

@@ -44,7 +44,7 @@ spark = session.build()
 run_id = catalog.open_tables(spark, "/audits")  # the newest completed run; or name one
 spark.sql(
     "select topic, partition, producer_id, first_offset, judgement, reason "
-    "from silver_partition_txn where is_open"
+    "from silver_partition_txn where is_open order by topic, partition"
 ).show(truncate=False)
 ```
 
@@ -64,6 +64,7 @@ Start it with `PYTHONPATH=. .venv/bin/python FILE` in the project's folder. With
 The view of `silver.partition_txn` is `silver_partition_txn`, and so on. Views of gold and bronze hold all
 runs, told apart by `run_id` (bronze views have that column beside those below); views of silver hold
 the chosen run. [Other engines](storage.md#other-engines) read the folders, without this package.
+There every table has `run_id`, which is part of its key.
 
 Offsets are inclusive unless a name says otherwise, times are milliseconds since 1970 in UTC, and null
 means "does not apply" or "not known".

@@ -28,6 +28,7 @@ from pipeline.report.timeline.build import Timeline
 from pipeline.settings.config import Config
 from pipeline.storage import store, stored
 from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.lost_tables import check_tables
 from schemas import bronze, gold, silver
 
 if TYPE_CHECKING:
@@ -89,6 +90,7 @@ class Run:
         if name not in _TABLES:
             hint = suggest_nearest(name, list(_TABLES))
             raise UsageError(sanitise(f"no table {name!r}{hint}: {', '.join(_TABLES)}"))
+        check_tables(self.output, self.run_id)
         with sql_job.explain_errors():
             spark = self._spark or sql_job.start_spark()
             rows = views.view(spark, _TABLES[name], self.output, self.run_id)

@@ -176,7 +176,8 @@ def _find_columns_to_check(table: Table, files: list[DataFile]) -> tuple[set[str
     with_nulls: set[str] = set()
     with_other_values: set[str] = set()
     for file in files:
-        footer = parquet.open_file(file.address).metadata
+        with parquet.open_file(file.address) as source:
+            footer = source.metadata
         for group in map(footer.row_group, range(footer.num_row_groups)):
             chunks = map(group.column, range(group.num_columns))
             statistics = {

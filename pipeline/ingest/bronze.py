@@ -116,5 +116,6 @@ def _read_details(output: str, run_id: str, kind: str) -> list[Row]:
     rows = []
     for file in stored.list_files(bronze.ENTRY, output, run_id):
         if file.partition[KIND] == kind:
-            rows += parse_details(open_file(file.address).read())
+            with open_file(file.address) as source:
+                rows += parse_details(source.read())
     return [row for row in rows if row["replica_id"] != WHOLE_LOG_DIR]

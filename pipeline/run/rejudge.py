@@ -31,6 +31,7 @@ from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import commits, store, stored, unfinished
+from pipeline.storage.lost_tables import check_tables
 from schemas import gold
 
 _VARYING_KEYS = ("timing", "judged_by", "has_unfinished_audit")
@@ -54,8 +55,7 @@ def load(output: str, run_id: str | None) -> CompletedRun:
         what = "no completed run" if run_id is None else f"no completed run {run_id}"
         raise UsageError(f"{output} holds {what}: audit something first")
     row = chosen[-1]
-    if not stored.exists(gold.FINDING, output):
-        raise UsageError(f"{output} has lost its table gold/finding: restore it, or audit again")
+    check_tables(output, row["run_id"])
     findings = publish.read_findings(output, row["run_id"])
     if not all(map(_can_be_shown, findings)):
         raise _describe_changed_findings(output, row["run_id"])
@@ -96,9 +96,9 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
 @commits.remember_listings()
 def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()) -> AuditResult:
     """Judges a run with the present settings, and updates its tables if the judgement changed."""
-    run = load(config.output, config.run_id)
     if config.run_id is None:
         _check_is_newest(config.output)
+    run = load(config.output, config.run_id)
     _check_findings(config.output, run)
     summary = run.summary
     is_private = "redaction" in summary

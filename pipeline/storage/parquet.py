@@ -18,6 +18,8 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from pipeline.model.errors import StorageError
+from pipeline.model.text import sanitise
 from pipeline.storage import store
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.derived_columns import derive_columns
@@ -58,13 +60,24 @@ class File(NamedTuple):
 def with_run(table: Table) -> Table:
     """Returns a table as readers see it, with the run as its last column."""
     columns = [column for column in table.columns if column.name != RUN]
-    return table._replace(columns=(*columns, Column(RUN, "string", "Run.")))
+    doc = "The run that wrote the row. Filter and join on it too: keys repeat between runs."
+    return table._replace(columns=(*columns, Column(RUN, "string", doc)))
 
 
-def open_file(address: str) -> pq.ParquetFile:
-    """Opens a Parquet file of an output, wherever it is stored."""
-    with store.reach(address) as (system, path):
-        return pq.ParquetFile(path, filesystem=system, pre_buffer=store.is_remote(address))
+@contextmanager
+def open_file(address: str) -> Iterator[pq.ParquetFile]:
+    """Opens a Parquet file of an output, wherever it is stored. Damage that the block meets is a `StorageError`."""
+    try:
+        with (
+            store.reach(address) as (system, path),
+            pq.ParquetFile(path, filesystem=system, pre_buffer=store.is_remote(address)) as file,
+        ):
+            yield file
+    except (pa.ArrowInvalid, OSError) as error:
+        cause = "it is missing" if isinstance(error, FileNotFoundError) else str(error)[:200]
+        raise StorageError(
+            sanitise(f"{address} cannot be read ({cause}): restore it, or audit again")
+        ) from error
 
 
 def make_writer(table: Table, folder: str, partition: str, function: Function | None) -> Function:

@@ -9,7 +9,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from pipeline.storage import parquet, store
+from pipeline.storage import parquet
 from pipeline.storage.commits import DataFile
 
 PIECE_ROWS = 65_536
@@ -42,7 +42,7 @@ class Search:
         """Yields the rows in pieces, none of them empty."""
         can_probe = 0 < 2 * len(self._tested) <= len(self._needed)
         for file in files:
-            with store.reach(file.address), parquet.open_file(file.address) as source:
+            with parquet.open_file(file.address) as source:
                 # While nothing matches, only the tested columns of a row group are decoded.
                 is_probing = can_probe and source.num_row_groups > 1
                 for group in range(source.num_row_groups):

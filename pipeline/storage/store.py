@@ -49,6 +49,7 @@ _CAUSES = {
     r"NETWORK_CONNECTION|error sending request": (
         "the storage does not answer: check AWS_ENDPOINT_URL, AWS_REGION and the network"
     ),
+    r"Kernel error: Json error": "a file in _delta_log is damaged: restore it, or use another --output",
 }
 
 write_guards: list[Callable[[], None]] = []

@@ -95,8 +95,8 @@ def read_types(table: Table, output: str, run_id: str) -> dict[str, pa.DataType]
         return declared
     stored = {column.name: declared[column.name] for column in table.columns if column.nullable}
     stored |= dict.fromkeys(data_files[0].partition, pa.string())
-    schema = parquet.open_file(data_files[0].address).schema_arrow
-    stored |= {field.name: field.type for field in schema}
+    with parquet.open_file(data_files[0].address) as file:
+        stored |= {field.name: field.type for field in file.schema_arrow}
     return {name: stored[name] for name in declared if name in stored}
 
 

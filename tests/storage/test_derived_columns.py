@@ -20,6 +20,7 @@ from schemas import bronze
 def test_an_oversized_value(kind, name, values, expected, tmp_path):
     batch = build_detail_batch(RowOrigin(1, 1), kind, [{name: value} for value in values])
     (file,) = parquet.write(iter([batch]), bronze.ENTRY, str(tmp_path), "run_id=a")
-    columns = parquet.open_file(str(tmp_path / file.path)).read().to_pydict()
+    with parquet.open_file(str(tmp_path / file.path)) as source:
+        columns = source.read().to_pydict()
     assert columns[name] == expected
     assert [json.loads(text)[name] for text in columns["detail"]] == values

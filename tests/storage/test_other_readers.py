@@ -17,7 +17,8 @@ from tests.spark.audits import run_audit
 
 pytestmark = pytest.mark.spark
 TABLES = (*bronze.TABLES, *silver.TABLES, *gold.TABLES)
-PAGE = (Path(__file__).parents[2] / "docs" / "tables.md").read_text()
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "tables.md").read_text()
 
 
 @pytest.fixture(scope="module")
@@ -59,9 +60,27 @@ def test_deltalake_reads_the_documented_columns(output, table):
     assert not any(rows[column.name].null_count for column in table.columns if not column.nullable)
     for name in table.coded_names:
         assert rows[f"{name}_name"].null_count == rows[name].null_count
+    fields = DeltaTable(locate(output, table)[0]).schema().fields
+    comments = {field.name: field.metadata["comment"] for field in fields}
+    assert all(comments.values())
     assert all(
-        field.metadata["comment"] for field in DeltaTable(locate(output, table)[0]).schema().fields
+        column.doc in comments[column.name] for column in table.columns if column.name != "run_id"
     )
+
+
+@pytest.mark.filterwarnings("error::DeprecationWarning")
+def test_the_documented_example_reads_one_run(output, tmp_path):
+    root = shutil.copytree(output, tmp_path / "audits")
+    rows = stored.read_rows(
+        silver.TRANSACTION, str(root), "night", silver.TRANSACTION.names
+    ).to_pylist()
+    for run_id in ("night", "unfinished"):
+        aborts = [list((row | {"outcome": 0}).values()) for row in rows]
+        stored.replace_rows(aborts, silver.TRANSACTION, str(root), run_id)
+    (example,) = re.findall(r"```python\n(.*?)```", (DOCS / "storage.md").read_text(), re.DOTALL)
+    names = {}
+    exec(example.replace("/audits", str(root)), names)
+    assert len(names["aborted"]) == len(rows) > 0
 
 
 def test_filters_match_group_ids_and_names_of_codes(output):
@@ -109,6 +128,11 @@ def test_one_call_registers_the_tables_in_a_catalog(spark, output, tmp_path):
     for table in (bronze.GROUP_METADATA, silver.LSO):
         rows = spark.table(f"audit.{table.view_name}").drop("run_id").toArrow()
         assert sort_rows(rows) == sort_rows(read_with_deltalake(output, table))
+    comments = {
+        column.name: column.description
+        for column in spark.catalog.listColumns("audit.bronze_sidecar")
+    }
+    assert all(comments[column.name] == column.doc for column in bronze.SIDECAR.columns)
     with pytest.raises(UsageError, match="is no table yet"):
         catalog.register_tables(spark, str(tmp_path), "audit")
     for table in TABLES:
