@@ -47,8 +47,7 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
         The run of the silver views; None when no run was completed.
 
     Raises:
-        UsageError: No output, or no such run in it; views would be empty, which looks like nothing found.
-        OutputChanged: The run has lost a table.
+        UsageError: No output, no such run in it, or a lost table; views would be empty, which looks like nothing found.
     """
     if not any(stored.exists(table, output) for table in (SEGMENT, *gold.TABLES)):
         raise UsageError(sanitise(f"no completed run in {output}: it holds no tables of an audit"))

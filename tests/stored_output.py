@@ -33,12 +33,11 @@ Tables = dict[str, list[Row]]
 _PHYSICAL = (
     bronze.ENTRY,
     bronze.SEGMENT,
-    silver.REPLICA,
     silver.COORDINATOR,
     silver.PARTITION_HISTORY,
-    silver.SEQUENCE_EVENT,
-    silver.COMMITTED_OFFSET,
+    *(table for table in silver.TABLES if table not in stored.MADE_TOGETHER),
     gold.FINDING,
+    gold.METRIC,
     gold.RUN,
 )
 FIGURES = figures.Figures(

@@ -96,9 +96,9 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
 @commits.remember_listings()
 def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()) -> AuditResult:
     """Judges a run with the present settings, and updates its tables if the judgement changed."""
+    run = load(config.output, config.run_id)
     if config.run_id is None:
         _check_is_newest(config.output)
-    run = load(config.output, config.run_id)
     _check_findings(config.output, run)
     summary = run.summary
     is_private = "redaction" in summary

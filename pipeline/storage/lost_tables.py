@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from pipeline.model.errors import OutputChanged
+from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise
 from pipeline.storage import commits, stored
 from schemas import bronze, gold, silver
@@ -20,14 +20,14 @@ _SILVER_OF_1_0 = (
 
 
 def check_tables(output: str, run_id: str | None) -> None:
-    """Raises `OutputChanged` if a completed run wrote a table that no longer exists."""
+    """Raises `UsageError` if a completed run wrote a table that no longer exists."""
     for run in stored.read_completed_runs(output):
         if run["run_id"] != run_id:
             continue
         is_old = json.loads(run["summary"]).get("version") == "1.0.0"
         for table in (*_ALWAYS, *(_SILVER_OF_1_0 if is_old else silver.TABLES)):
             if not commits.is_table(stored.locate(table, output)):
-                raise OutputChanged(
+                raise UsageError(
                     sanitise(
                         f"{output} has lost its table {table.layer}/{table.name}: restore it, or audit again"
                     )

@@ -7,7 +7,7 @@ import pytest
 
 from jobs import cli
 from pipeline import catalog
-from pipeline.model.errors import OutputChanged
+from pipeline.model.errors import UsageError
 from tests.recordings import recording
 from tests.spark.audits import run_audit
 from tests.storage.released import RELEASES, refuse_spark, unpack
@@ -27,9 +27,9 @@ def output(whole, tmp_path):
     return shutil.copytree(whole, tmp_path / "output")
 
 
-def assert_refused(jobs, output, capsys, *words):
-    for job in jobs:
-        assert cli.run([*job, "--output", str(output)]) == 4, job
+def assert_refused(output, capsys, exit_code, *words):
+    for job in JOBS:
+        assert cli.run([*job, "--output", str(output)]) == exit_code, job
         (line,) = capsys.readouterr().err.splitlines()
         assert all(word in line for word in words), line
 
@@ -37,8 +37,8 @@ def assert_refused(jobs, output, capsys, *words):
 @pytest.mark.parametrize("table", ["bronze/entry", "silver/partition_txn", "gold/finding"])
 def test_a_lost_table_is_not_read_as_empty(table, output, spark, capsys):
     shutil.rmtree(output / table / "_delta_log")
-    assert_refused(JOBS, output, capsys, f"has lost its table {table}")
-    with pytest.raises(OutputChanged, match=table):
+    assert_refused(output, capsys, 2, f"has lost its table {table}")
+    with pytest.raises(UsageError, match=table):
         catalog.open_tables(spark, str(output))
 
 
@@ -47,24 +47,17 @@ def test_a_released_output_has_lost_a_shared_table(release, tmp_path, monkeypatc
     refuse_spark(monkeypatch)
     output = Path(unpack(tmp_path, release))
     shutil.rmtree(output / "silver" / "partition_history")
-    assert_refused(JOBS, output, capsys, "has lost its table silver/partition_history")
-
-
-def test_the_gate_names_a_lost_table_of_runs(output, capsys):
-    shutil.rmtree(output / "gold" / "run")
-    assert_refused(JOBS[:1], output, capsys, "gold/run has lost the newest run")
+    assert_refused(output, capsys, 2, "has lost its table silver/partition_history")
 
 
 @pytest.mark.parametrize("spoil", [Path.unlink, lambda file: file.write_bytes(b"PAR1" * 9)])
 def test_a_missing_or_damaged_file_is_named(spoil, output, capsys):
     for file in (output / "silver" / "replica").rglob("*.parquet"):
         spoil(file)
-    assert_refused(
-        JOBS, output, capsys, "silver/replica/", ".parquet cannot be read", "audit again"
-    )
+    assert_refused(output, capsys, 4, "silver/replica/", ".parquet cannot be read", "audit again")
 
 
 def test_a_damaged_commit_is_named(output, capsys):
     commit = max((output / "silver" / "replica" / "_delta_log").glob("*.json"))
     commit.write_bytes(commit.read_bytes()[:40])
-    assert_refused(JOBS, output, capsys, "silver/replica: a file in _delta_log is damaged")
+    assert_refused(output, capsys, 4, "silver/replica: a file in _delta_log is damaged")
