@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import json
-
 from pipeline.model.errors import UsageError
+from pipeline.model.summary import parse_summary
 from pipeline.model.text import sanitise
 from pipeline.storage import commits, stored
 from schemas import bronze, gold, silver
@@ -24,7 +23,7 @@ def check_tables(output: str, run_id: str | None) -> None:
     for run in stored.read_completed_runs(output):
         if run["run_id"] != run_id:
             continue
-        is_old = json.loads(run["summary"]).get("version") == "1.0.0"
+        is_old = parse_summary(run["summary"]).get("version") == "1.0.0"
         for table in (*_ALWAYS, *(_SILVER_OF_1_0 if is_old else silver.TABLES)):
             if not commits.is_table(stored.locate(table, output)):
                 raise UsageError(
