@@ -66,6 +66,11 @@ _TOPIC_CONFIG, _BROKER_CONFIG = 2, 4
 _ANY, _ALL_OPERATIONS, _DESCRIBE, _DENY = 1, 2, 8, 2
 _TLS_ALERT = b"\x15\x03"
 _HOSTNAME_MISMATCHES = (62, 64)
+_REMOTE_WAIT_MS = 10_000
+"""Kafka 3.6 and 3.7 give a read from tiered storage only the request's `max_wait_ms`.
+
+A read from the local log never waits, because the request asks for no minimum of bytes.
+"""
 _LARGEST_ANSWER_BYTES = 1 << 28
 _LARGEST_RESPONSE_HEADER_BYTES = 1024
 
@@ -197,7 +202,7 @@ class Client:
             request,
             # From 13 on, topics are named by id, so a re-created topic is refused.
             version=min(channel.choose_version(request), 12 if None in names else 13),
-            max_wait_ms=0,
+            max_wait_ms=min(_REMOTE_WAIT_MS, int(500 * self.connection.request_timeout_s)),
             min_bytes=0,
             max_bytes=max_bytes,
             topics=[
@@ -215,6 +220,7 @@ class Client:
                     row.log_start_offset,
                     row.last_stable_offset,
                     row.high_watermark,
+                    row.preferred_read_replica if row.preferred_read_replica >= 0 else None,
                 )
             )
             for topic in answer.responses

@@ -87,12 +87,16 @@ class EpochOffset(NamedTuple):
 
 
 class Fetched(NamedTuple):
-    """Bytes of a log. They may begin before the offset asked for, and end inside a batch."""
+    """Bytes of a log. They may begin before the offset asked for, and end inside a batch.
+
+    A leader with a replica selector (KIP-392) may send no bytes and name a `preferred_read_replica` instead.
+    """
 
     records: bytes
     log_start_offset: int
     last_stable_offset: int
     high_watermark: int
+    preferred_read_replica: int | None = None
 
 
 class ActiveProducer(NamedTuple):

@@ -108,6 +108,7 @@ def visit_cluster(
         ),
         doubts=(*_describe_unexamined(visitor.unexamined | dead_coordinators), *doubts),
         notes=tuple(notes),
+        sasl_mechanism=client.connection.sasl.mechanism if client.connection.sasl else None,
     )
 
 

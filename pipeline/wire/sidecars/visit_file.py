@@ -59,6 +59,7 @@ class Visit:
             that offset has ended or is among `open_transactions`.
         doubts: Why partitions were not examined, or may be hidden.
         notes: Limits that do not change the verdict.
+        sasl_mechanism: How the visit logged in, if it used SASL. Some logins cannot abort a transaction.
     """
 
     cluster_id: str | None
@@ -68,6 +69,7 @@ class Visit:
     open_transactions: tuple[OpenTransaction, ...] = ()
     doubts: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    sasl_mechanism: str | None = None
     version: Literal[1] = 1
 
     def encode(self) -> bytes:
