@@ -99,16 +99,27 @@ def split_batches(data: bytes) -> Iterator[tuple[Batch, int]]:
 
 
 class BatchReader:
-    """Reads one partition at a time."""
+    """Reads one partition at a time.
 
-    def __init__(self, client: Client, bytes_per_second: float | None = None) -> None:
+    Args:
+        patience_s: How long a read may make no progress. The default is `PATIENCE_S`.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        bytes_per_second: float | None = None,
+        *,
+        patience_s: float | None = None,
+    ) -> None:
         self._client, self._rate = client, bytes_per_second
+        self._patience_s = PATIENCE_S if patience_s is None else patience_s
         self._answer_bytes = _ANSWER_BYTES
         if bytes_per_second:
             self._answer_bytes = min(int(bytes_per_second / _ANSWERS_PER_SECOND) + 1, _ANSWER_BYTES)
         self._due = time.monotonic()
         self._given_up: dict[int | None, NotFetched] = {}
-        self._patience_s: dict[str, float] = {}
+        self._failed_topics: set[str] = set()
 
     def read(
         self,
@@ -127,7 +138,7 @@ class BatchReader:
             follower: The broker to ask in place of the leader.
 
         Raises:
-            NotFetched: The range cannot be read, even after `PATIENCE_S`.
+            NotFetched: The range cannot be read, even after `patience_s`.
         """
         first_broker = partition.leader if follower is None else follower
         is_verified, deadline = after is None, None
@@ -145,12 +156,12 @@ class BatchReader:
             except NotFetched as error:
                 if not error.may_pass:
                     raise
-                deadline = deadline or time.monotonic() + self._patience_s.get(
-                    partition.topic, PATIENCE_S
-                )
+                has_failed = partition.topic in self._failed_topics
+                patience_s = RETRY_PAUSE_S if has_failed else self._patience_s
+                deadline = deadline or time.monotonic() + patience_s
                 if time.monotonic() > deadline:
                     # Each partition of a topic that was deleted meanwhile would wait again.
-                    self._patience_s[partition.topic] = RETRY_PAUSE_S
+                    self._failed_topics.add(partition.topic)
                     if error.detail or partition.leader is None:
                         self._given_up[first_broker] = error
                     raise
