@@ -60,6 +60,8 @@ class Visit:
         doubts: Why partitions were not examined, or may be hidden.
         notes: Limits that do not change the verdict.
         sasl_mechanism: How the visit logged in, if it used SASL. Some logins cannot abort a transaction.
+        may_miss_denied_topics: Whether a DENY rule could hide a selected topic without the visit noticing. `notes`
+            says why, and what to do.
     """
 
     cluster_id: str | None
@@ -70,6 +72,7 @@ class Visit:
     doubts: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     sasl_mechanism: str | None = None
+    may_miss_denied_topics: bool = False
     version: Literal[1] = 1
 
     def encode(self) -> bytes:
