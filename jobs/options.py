@@ -262,6 +262,14 @@ COMMON = RUN + JOB
 BLOCKED: Options = (
     *CONNECTION,
     _make_filter("--topics", "topics", "Ask only about these topics, separated by commas."),
+    click.option(
+        "--read-markers",
+        "cluster__read_markers",
+        is_flag=True,
+        default=None,
+        help="Also fetch the batches around each hang, to prove whether its records were committed. Payloads "
+        "cross the network, but are not decoded or stored.",
+    ),
     *_SETTINGS_AND_FORMAT,
     _NOW,
 )

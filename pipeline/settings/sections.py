@@ -46,6 +46,7 @@ class Cluster(Strict):
         payloads: store the keys, values and headers of records too.
         tiered_storage: also fetch what is only in tiered storage.
         all_replicas: also fetch the followers that are in sync, to compare them with their leaders.
+        read_markers: let `blocked` read the batch headers around a hanging transaction of a user topic.
         copy_folder: where an audit keeps what it fetched. None: `fetched` in the output; with `redact`, nowhere.
     """
 
@@ -56,6 +57,7 @@ class Cluster(Strict):
     payloads: bool = False
     tiered_storage: bool = False
     all_replicas: bool = False
+    read_markers: bool = False
     copy_folder: FilePath | None = None
 
 
