@@ -9,7 +9,7 @@ from jobs import lock
 from jobs.progress import show_progress
 from pipeline.cluster.fetch import FetchProgress, FetchResult, fetch_cluster
 from pipeline.cluster.fetch_folder import CopyFolder
-from pipeline.coverage.fetched_copies import describe_failures, describe_fetch
+from pipeline.coverage.fetched_copies import describe_failures, describe_fetch, list_limits
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import format_count, format_size, sanitise
@@ -42,16 +42,17 @@ def run(config: Config, style: str, wait_s: float) -> int:
 def _show(result: FetchResult, root: str, missing: list[str], style: str) -> None:
     partitions = len({log.task.partition.key for log in result.logs})
     stored_bytes = sum(file.size_bytes for log in result.logs for file in log.state.segments)
-    notes = list(describe_fetch(result.notes))
+    notes, limits = list(describe_fetch(result.notes)), list_limits(result.notes, [result.visit])
     if style == "json":
         sizes = {"fetched_bytes": result.fetched_bytes, "stored_bytes": stored_bytes}
         fields = {"output": root, "partitions": partitions, **sizes}
-        print(json.dumps(fields | {"notes": notes, "missing": missing}, indent=2))
+        print(json.dumps(fields | {"notes": notes + limits, "missing": missing}, indent=2))
         return
     lines = [
         f"{'INCOMPLETE' if missing else 'COMPLETE'}: fetched {format_size(result.fetched_bytes)}; the copy holds "
         f"{format_count(partitions, 'partition')} in {format_size(stored_bytes)}",
         *(f"Missing   {text}" for text in missing),
+        *(f"Note      {text}" for text in limits),
         *(f"Fetched   {text}" for text in notes),
         f"Next      {get_launcher()} --input {shlex.quote(root)}",
     ]

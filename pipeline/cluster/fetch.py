@@ -98,6 +98,7 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
         planner = Planner(client, config, folder.topics)
         metadata = planner.metadata
         folder.check_cluster(metadata.cluster_id)
+        settings = planner.settings
         tasks, visit = planner.plan()
         noted_at = time.monotonic()
         brokers = {*metadata.brokers, *(task.broker for task in tasks)}
@@ -124,6 +125,8 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
             time.sleep(max(noted_at + QUIET_S - time.monotonic(), 0))
         client.close()
         last_ends = planner.ask_leaders(costs, LATEST)
+        named_topics = {topic for log in logs for topic in log.state.named_topics}
+        planner.ask_for_topics(filter(planner.is_wanted, named_topics))
     _share_refusals(logs)
     notes = _note_cluster(config, planner, logs)
     # If this machine's clock is ahead, markers that came after the noted ends would look as if they never came.
@@ -132,7 +135,14 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
     complete, all_notes = [log for log in logs if not log.failure], []
     for broker in sorted(folder.brokers):
         own_logs = [log for log in complete if log.task.broker == broker]
-        all_notes.append(notes.model_copy(update={"logs": _note_logs(own_logs, last_ends)}))
+        log_notes = _note_logs(own_logs, last_ends)
+        topics = sorted(log_notes.keys() & settings.by_topic.keys())
+        own_notes = {
+            "logs": log_notes,
+            "topic_settings": {topic: settings.by_topic[topic] for topic in topics},
+            "broker_settings": settings.by_broker.get(broker, {}),
+        }
+        all_notes.append(notes.model_copy(update=own_notes))
         folder.finish(broker, own_logs, all_notes[-1], visit, period_ms)
     return FetchResult(source, complete, all_notes, visit, sum(log.fetched_bytes for log in logs))
 
@@ -220,6 +230,7 @@ def _note_cluster(config: Config, planner: Planner, logs: Sequence[LogCopy]) -> 
         topics=config.selection.topics,
         partition_counts=planner.partition_counts,
         failures=failures,
+        limits=planner.settings.limits,
         are_coordinators_idle=bool(coordinators)
         and all(failure.topic != TXN_TOPIC for failure in failures)
         and all(log.state.end_offset == log.task.noted_offset for log in coordinators),
@@ -231,12 +242,19 @@ def _note_logs(
 ) -> dict[str, dict[int, FetchedLog]]:
     notes: dict[str, dict[int, FetchedLog]] = defaultdict(dict)
     for log in logs:
-        key, start_offset = log.task.partition.key, log.state.segments[0].base_offset
+        partition, start_offset = log.task.partition, log.state.segments[0].base_offset
+        key = partition.key
         cut: Cut = "since" if start_offset > log.task.readable_offset else "tiered"
         notes[key.topic][key.partition] = FetchedLog(
             start_offset=start_offset,
+            end_offset=log.state.end_offset,
             cut=cut if start_offset > log.task.log_start_offset else None,
             change=log.change,
             has_grown=last_ends.get(key) != log.task.noted_offset,
+            may_skip_offsets=log.task.may_skip_offsets,
+            leader=partition.leader,
+            leader_epoch=partition.leader_epoch,
+            replicas=partition.replicas,
+            isr=partition.in_sync_replicas,
         )
     return dict(notes)

@@ -9,7 +9,15 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from pipeline.cluster.client import Client
-from pipeline.cluster.messages import EARLIEST, Fetched, Partition, Refusal, Unreachable
+from pipeline.cluster.fetch_settings import read_settings
+from pipeline.cluster.messages import (
+    EARLIEST,
+    EARLIEST_LOCAL,
+    Fetched,
+    Partition,
+    Refusal,
+    Unreachable,
+)
 from pipeline.inputs.fetch_notes import Change, Failure
 from pipeline.wire.header import HEADER, LEGACY_MIN_LENGTH, LOG_OVERHEAD, MIN_LENGTH
 from pipeline.wire.limits import MIB
@@ -20,6 +28,9 @@ RETRY_PAUSE_S = 0.25
 NO_LEADER = Refusal("LEADER_NOT_AVAILABLE", is_retriable=True)
 NO_READ = "the right Read on the topic is missing"
 _LONGEST_THROTTLE_S = 600
+_EMPTY_ANSWERS = 4
+"""So many answers in a row must be empty before the reader checks whether the cleaner removed the rest of a log."""
+_LATEST_MS = 2**63 - 1
 _ANSWER_BYTES = MIB
 _ANSWERS_PER_SECOND = 4
 """Under a low rate, answers are made so small that the traffic is even."""
@@ -70,6 +81,18 @@ class LogStartMoved(NotFetched):
     def __init__(self, log_start_offset: int) -> None:
         super().__init__("its records were deleted faster than they were fetched")
         self.log_start_offset = log_start_offset
+
+
+class _EmptyAnswer(NotFetched):
+    """A broker sent no batch and no error for an offset below its high watermark."""
+
+    def __init__(self, high_watermark: int) -> None:
+        super().__init__(
+            "the broker keeps sending no records below the high watermark; "
+            "if they are in tiered storage, raise the broker's remote.fetch.max.wait.ms",
+            may_pass=True,
+        )
+        self.high_watermark = high_watermark
 
 
 def explain_error(error: Refusal | Unreachable) -> NotFetched:
@@ -130,18 +153,19 @@ class BatchReader:
         after: Batch | None = None,
         follower: int | None = None,
     ) -> Iterator[Piece]:
-        """Yields the batches that hold the offsets of a range.
+        """Yields the batches that hold the offsets of a range. It ends only if the log has no further batch in it.
 
         Args:
             after: The batch before the range, which the log must still hold. The last batch is checked in the same
                 way after every error, because a new leader may have another log.
-            follower: The broker to ask in place of the leader.
+            follower: The only broker to ask. Without it, the reader follows the leader and its replica selector.
 
         Raises:
             NotFetched: The range cannot be read, even after `patience_s`.
         """
         first_broker = partition.leader if follower is None else follower
-        is_verified, deadline = after is None, None
+        is_verified, deadline, empty_count = after is None, None, 0
+        newest_ms = after.timestamp_ms if after else -1
         if first_broker in self._given_up:  # A dead broker is waited for only once.
             partition = self._refresh(partition)
             if follower is not None or partition.leader in (None, first_broker):
@@ -150,28 +174,41 @@ class BatchReader:
             try:
                 if after and not is_verified:
                     _verify(after, self._ask(partition, follower, after.last_offset, 1))
-                    is_verified = True
+                    is_verified, empty_count = True, 0
                     continue
                 answer = self._ask(partition, follower, start_offset, self._answer_bytes)
             except NotFetched as error:
                 if not error.may_pass:
                     raise
+                empty_count = empty_count + 1 if isinstance(error, _EmptyAnswer) else 0
+                if isinstance(error, _EmptyAnswer) and empty_count % _EMPTY_ANSWERS == 0:
+                    if after and not is_verified:
+                        if self._is_removed(
+                            partition, follower, after.base_offset, after.timestamp_ms
+                        ):
+                            raise LogChanged("compacted") from None
+                    elif error.high_watermark >= end_offset and self._is_removed(
+                        partition, follower, start_offset, newest_ms + 1
+                    ):
+                        return
                 has_failed = partition.topic in self._failed_topics
                 patience_s = RETRY_PAUSE_S if has_failed else self._patience_s
                 deadline = deadline or time.monotonic() + patience_s
-                if time.monotonic() > deadline:
+                if time.monotonic() > deadline and not 0 < empty_count < _EMPTY_ANSWERS:
                     # Each partition of a topic that was deleted meanwhile would wait again.
                     self._failed_topics.add(partition.topic)
                     if error.detail or partition.leader is None:
                         self._given_up[first_broker] = error
                     raise
                 time.sleep(RETRY_PAUSE_S)
-                partition, is_verified = self._refresh(partition), after is None
+                if not empty_count:  # An empty answer came from the same broker and leader epoch.
+                    partition, is_verified = self._refresh(partition), after is None
                 continue
             piece = _cut_piece(answer, start_offset, end_offset)
             if piece is None:
-                return  # The cleaner removed the rest.
-            after, deadline = piece.batches[-1], None
+                return  # The next batch of the log begins after the range.
+            after, deadline, empty_count = piece.batches[-1], None, 0
+            newest_ms = max(newest_ms, *(batch.timestamp_ms for batch in piece.batches))
             start_offset = after.last_offset + 1
             yield piece
 
@@ -193,10 +230,58 @@ class BatchReader:
             raise explain_error(error) from None
         if isinstance(answer, Refusal):
             raise explain_error(answer)
+        if not answer.records and answer.preferred_read_replica not in (None, broker):
+            if follower is not None:
+                raise NotFetched("a replica selector keeps readers away from one of its replicas")
+            assert answer.preferred_read_replica is not None
+            return self._ask_preferred(answer.preferred_read_replica, partition, offset, size)
         if answer.high_watermark <= offset:  # A follower or a new leader soon catches up.
             raise NotFetched("its high watermark is below the one that was noted", may_pass=True)
+        if not answer.records:
+            raise _EmptyAnswer(answer.high_watermark)
         self._keep_rate(len(answer.records))
         return answer
+
+    def _ask_preferred(self, broker: int, partition: Partition, offset: int, size: int) -> Fetched:
+        """Asks the replica that the leader's replica selector chose (KIP-392).
+
+        Its errors prove nothing about the leader or its log, and the leader may choose another replica next time.
+        """
+        try:
+            return self._ask(partition, broker, offset, size)
+        except NotFetched as error:
+            cause = f"its leader sends readers to broker {broker}, which did not deliver it"
+            raise NotFetched(f"{cause}: {error.cause}", may_pass=True) from None
+
+    def _is_removed(
+        self, partition: Partition, follower: int | None, offset: int, time_ms: int
+    ) -> bool:
+        """Returns whether empty answers show that the cleaner removed every batch from an offset on.
+
+        A read of the local log is empty only if no later batch exists (Kafka: `LocalLog.read`). A read of tiered
+        storage is also empty if it took too long (`DelayedRemoteFetch`). Other services need not follow these rules,
+        so a search by time must not find a record there either.
+
+        Args:
+            time_ms: The time to search from. It lies after the batches that were read before the offset.
+        """
+        broker = partition.leader if follower is None else follower
+        assert broker is not None
+        settings = read_settings(self._client, [partition.topic])
+        if not settings.may_be_compacted(partition.topic):
+            return False
+        try:
+            local_start, later_record = (
+                self._client.list_offsets(
+                    broker, [partition], timestamp_ms, any_replica=broker != partition.leader
+                )[partition.key]
+                for timestamp_ms in (EARLIEST_LOCAL, min(max(time_ms, 0), _LATEST_MS))
+            )
+        except Unreachable:
+            return False  # The next attempt reports it.
+        if isinstance(local_start, Refusal) or isinstance(later_record, Refusal):
+            return False
+        return 0 <= local_start.offset <= offset and later_record.offset < offset
 
     def _ask_within_quota(
         self, broker: int, partition: Partition, offset: int, size: int
@@ -242,7 +327,7 @@ def _verify(expected: Batch, answer: Fetched) -> None:
 def _cut_piece(answer: Fetched, start_offset: int, end_offset: int) -> Piece | None:
     """Leaves out what lies beyond the range. The first batch of an answer is whole, unless the log is damaged."""
     batches: list[Batch] = []
-    size, is_damaged = 0, bool(answer.records)
+    size, is_damaged = 0, True
     for batch, end in split_batches(answer.records):
         is_damaged = not start_offset <= batch.last_offset < answer.high_watermark
         if is_damaged or batch.base_offset >= end_offset:

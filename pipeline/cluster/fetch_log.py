@@ -27,11 +27,12 @@ from pipeline.cluster.fetch_batches import (
 from pipeline.cluster.messages import Partition
 from pipeline.inputs.fetch_notes import LOG_STATE, Change, Failure
 from pipeline.inputs.metadata import PARTITION_METADATA
+from pipeline.inputs.named_topics import read_named_topics
 from pipeline.storage import store
 from pipeline.wire import codecs
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import MIB
-from schemas.codes import TXN_TOPIC
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 _STORED_BYTES, _FETCHED_BYTES = 16 * MIB, 1024 * MIB
 """A segment is written when it holds, or stands for, so many bytes."""
@@ -46,6 +47,8 @@ class LogTask(NamedTuple):
     Attributes:
         readable_offset: The log start, or the local one if tiered storage is left alone.
         noted_offset: The high watermark when the fetch began. Only the coordinators' logs are fetched beyond it.
+        is_compared: Other replicas are fetched too, so no other broker may stand in for this one.
+        may_skip_offsets: See `FetchedLog`. Then a hole in the log does not show that the cleaner has run.
     """
 
     partition: Partition
@@ -56,10 +59,8 @@ class LogTask(NamedTuple):
     noted_offset: int
     end_offset: int
     has_payloads: bool
-
-    @property
-    def follower(self) -> int | None:
-        return None if self.broker == self.partition.leader else self.broker
+    is_compared: bool = False
+    may_skip_offsets: bool = False
 
     @property
     def topic_id(self) -> str | None:
@@ -78,13 +79,20 @@ class Segment(NamedTuple):
 
 
 class LogState(BaseModel):
-    """The content of `fetched.json`. `end_offset` is where the last fetch meant to end."""
+    """The content of `fetched.json`.
+
+    Attributes:
+        end_offset: Where the last fetch meant to end.
+        named_topics: The topics that the records of an internal topic name, up to `searched_offset`.
+    """
 
     topic_id: str | None
     has_payloads: bool
     end_offset: int
     segments: list[Segment] = []
     last_batch: Batch | None = None
+    named_topics: list[str] = []
+    searched_offset: int = 0
 
     def name_file(self, segment: Segment) -> str:
         return f"{segment.base_offset:020d}.log{'' if self.has_payloads else HEADERS_SUFFIX}"
@@ -113,12 +121,15 @@ class LogCopy:
         return self.state.segments[-1].end_offset if self.state.segments else self.task.start_offset
 
 
-def read_log_copy(root: str, task: LogTask) -> LogCopy:
-    """Returns what can be kept of an earlier fetch, as far as that shows without reading a batch."""
-    empty = LogState(
+def _begin_state(task: LogTask) -> LogState:
+    return LogState(
         topic_id=task.topic_id, has_payloads=task.has_payloads, end_offset=task.end_offset
     )
-    folder = task.locate(root)
+
+
+def read_log_copy(root: str, task: LogTask) -> LogCopy:
+    """Returns what can be kept of an earlier fetch, as far as that shows without reading a batch."""
+    empty, folder = _begin_state(task), task.locate(root)
     try:
         state = LogState.model_validate_json(store.read_bytes(store.join(folder, LOG_STATE)))
     except (FileNotFoundError, ValidationError):
@@ -164,7 +175,7 @@ def fetch_log(
                 log.change = error.change
             else:
                 break
-        log.state.segments, log.state.last_batch = [], None
+        log.state = _begin_state(log.task)
     return log
 
 
@@ -172,7 +183,8 @@ class _LogWriter:
     def __init__(self, root: str, log: LogCopy) -> None:
         self._log, self._folder = log, log.task.locate(root)
         # Above this offset, a hole may have swallowed the markers or tombstones of batches that the copy still has.
-        self._whole_from = log.state.end_offset if log.state.segments else None
+        is_continued = log.state.segments and not log.task.may_skip_offsets
+        self._whole_from = log.state.end_offset if is_continued else None
         self._last_batch, self._next_offset = log.state.last_batch, log.next_offset
         self._interval_s = _FIRST_WRITE_S
         self._begin_segment()
@@ -182,22 +194,44 @@ class _LogWriter:
         self._remove_unlisted()
         # While we read, the cleaner may drop a coordinator's record in favour of one beyond the end. So we catch up.
         high_watermark = task.end_offset
-        for _ in range(2 if task.partition.topic == TXN_TOPIC and task.follower is None else 1):
+        is_leader = task.broker == task.partition.leader
+        for _ in range(2 if task.partition.topic == TXN_TOPIC and is_leader else 1):
             log.state.end_offset = high_watermark
             for piece in reader.read(
                 task.partition,
                 self._next_offset,
                 log.state.end_offset,
                 after=self._last_batch,
-                follower=task.follower,
+                follower=task.broker if task.is_compared else None,
             ):
                 on_piece(piece.batches[-1].last_offset + 1 - self._next_offset)
                 self._add(piece)
                 high_watermark = piece.high_watermark
             if high_watermark <= log.state.end_offset:
                 break
+        self._check_hole(log.state.end_offset)
         if self._content or not log.state.segments:
             self._write_segment()
+        if task.partition.topic in (TXN_TOPIC, OFFSETS_TOPIC):
+            self._note_named_topics()
+
+    def _check_hole(self, next_offset: int) -> None:
+        """Raises `LogChanged` if the log continues only at `next_offset`, and that makes the earlier copy useless."""
+        if self._whole_from is not None and next_offset > max(self._next_offset, self._whole_from):
+            raise LogChanged("compacted")
+
+    def _note_named_topics(self) -> None:
+        state, topic = self._log.state, self._log.task.partition.topic
+        paths = [
+            store.join(self._folder, state.name_file(segment))
+            for segment in state.segments
+            if segment.size_bytes and segment.end_offset > state.searched_offset
+        ]
+        if paths:
+            topics = (read_named_topics(topic, _LoadedFile(path)) for path in paths)
+            state.named_topics = sorted(set(state.named_topics).union(*topics))
+            state.searched_offset = self._next_offset
+            store.write_bytes(store.join(self._folder, LOG_STATE), state.model_dump_json().encode())
 
     def _remove_unlisted(self) -> None:
         kept = {*self._log.state.list_files()}
@@ -219,9 +253,8 @@ class _LogWriter:
         log.fetched_bytes += len(piece.data)
         self._base_offset = min(self._base_offset, piece.batches[0].base_offset)
         for batch in piece.batches:
-            has_hole = batch.base_offset > self._next_offset and batch.leader_epoch >= 0
-            if has_hole and self._whole_from is not None and batch.base_offset > self._whole_from:
-                raise LogChanged("compacted")
+            if batch.leader_epoch >= 0:
+                self._check_hole(batch.base_offset)
             if log.first_new_ms is None and batch.base_offset >= log.task.noted_offset:
                 log.first_new_ms = batch.timestamp_ms
             self._last_batch, self._next_offset = batch, batch.last_offset + 1
@@ -246,6 +279,19 @@ class _LogWriter:
         files[LOG_STATE] = state.model_dump_json().encode()
         for name, content in files.items():
             store.write_bytes(store.join(self._folder, name), content)
+
+
+class _LoadedFile:
+    """A segment of the copy, which is small enough to be read at once."""
+
+    version = None
+
+    def __init__(self, address: str) -> None:
+        self._content = store.read_bytes(address)
+        self.size = len(self._content)
+
+    def read_at(self, position: int, length: int) -> bytes:
+        return self._content[position : position + length]
 
 
 def _decompress(codec: int, data: bytes) -> bytes:

@@ -5,14 +5,16 @@ from __future__ import annotations
 import re
 import time
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import cached_property
 
 from pipeline.cluster import fetch_batches
 from pipeline.cluster.client import Client
 from pipeline.cluster.fetch_batches import NO_LEADER, BatchReader, NotFetched, explain_error
 from pipeline.cluster.fetch_log import LogCopy, LogTask
+from pipeline.cluster.fetch_settings import ClusterSettings, read_settings
 from pipeline.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
@@ -59,6 +61,7 @@ class Planner:
     Attributes:
         metadata: The cluster at the beginning.
         failures: What cannot be fetched. It is not asked for again.
+        absent_topics: Those that were asked for by name and do not exist.
     """
 
     def __init__(self, client: Client, config: Config, known_topics: Collection[str]) -> None:
@@ -67,7 +70,7 @@ class Planner:
         self._partitions = {
             key: partition
             for key, partition in self.metadata.partitions.items()
-            if self._is_wanted(key.topic)
+            if self.is_wanted(key.topic)
         }
         self.partition_counts = Counter(key.topic for key in self._partitions)
         if not all(
@@ -78,21 +81,33 @@ class Planner:
         named = {TXN_TOPIC, OFFSETS_TOPIC, *known_topics, *split(patterns)}
         named.update(config.gate.records.topics)
         visible = {key.topic for key in self.metadata.partitions}
-        unlisted = client.read_metadata(sorted(filter(_TOPIC_NAME.fullmatch, named - visible)))
-        refusals = {**self.metadata.refused_topics, **unlisted.refused_topics}
-        self.absent_topics = {
-            topic for topic in refusals if refusals[topic].name == "UNKNOWN_TOPIC_OR_PARTITION"
-        }
-        self.failures: list[Failure] = [
-            explain_error(refusals[topic]).to_failure(topic, None)
-            for topic in sorted(refusals.keys() - self.absent_topics)
-            if self._is_wanted(topic)
-        ]
+        self.absent_topics: set[str] = set()
+        self.failures: list[Failure] = []
+        self._asked_topics = visible | self.metadata.refused_topics.keys()
+        self._note_refusals(self.metadata.refused_topics)
+        self.ask_for_topics(named)
         names = visible | {failure.topic for failure in self.failures}
         if patterns and (unmatched := find_unmatched(patterns, names)):
             raise UsageError(
                 f"--topics {unmatched} fits no topic that this user may describe{suggest(unmatched, names)}"
             )
+
+    def ask_for_topics(self, topics: Iterable[str]) -> None:
+        """Asks by name for the topics that the cluster did not list, to tell hidden ones from deleted ones."""
+        if names := sorted(filter(_TOPIC_NAME.fullmatch, set(topics) - self._asked_topics)):
+            self._asked_topics.update(names)
+            self._note_refusals(self._client.read_metadata(names).refused_topics)
+
+    def _note_refusals(self, refusals: Mapping[str, Refusal]) -> None:
+        for topic, refusal in sorted(refusals.items()):
+            if refusal.name == "UNKNOWN_TOPIC_OR_PARTITION":
+                self.absent_topics.add(topic)
+            elif self.is_wanted(topic):
+                self.failures.append(explain_error(refusal).to_failure(topic, None))
+
+    @cached_property
+    def settings(self) -> ClusterSettings:
+        return read_settings(self._client, sorted(self.partition_counts), self.metadata.brokers)
 
     def plan(self) -> tuple[list[LogTask], Visit]:
         """Notes the ends and visits the cluster.
@@ -137,6 +152,8 @@ class Planner:
                 noted_offset=ends[key],
                 end_offset=ends[key],
                 has_payloads=settings.payloads and key.topic not in INTERNAL_TOPICS,
+                is_compared=settings.all_replicas and len(partition.in_sync_replicas) > 1,
+                may_skip_offsets=self._may_skip_offsets(key.topic),
             )
             for key, partition in self._partitions.items()
             for broker in partition.replicas
@@ -210,8 +227,12 @@ class Planner:
             estimates.append(size * (end - log.next_offset) // max(on_disk, 1))
         return estimates
 
-    def _is_wanted(self, topic: str) -> bool:
+    def is_wanted(self, topic: str) -> bool:
         return topic in INTERNAL_TOPICS or fits(topic, self._config.selection.topics or "*")
+
+    def _may_skip_offsets(self, topic: str) -> bool:
+        """Redpanda has no `__transaction_state`. In Kafka, a hole may be from a time when the topic was compacted."""
+        return TXN_TOPIC in self.absent_topics and not self.settings.may_be_compacted(topic)
 
     def _may_cut(self, topic: str) -> bool:
         """An old record of an internal topic may be the present state, and rules on records need all records."""

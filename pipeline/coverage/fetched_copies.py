@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from pipeline.inputs.fetch_notes import Failure, FetchedLog, FetchNotes
 from pipeline.inputs.inventory import Plan
 from pipeline.model.summary import FetchCoverage
-from pipeline.model.text import format_count, plural
+from pipeline.model.text import format_count, plural, sanitise
 from pipeline.settings.patterns import fits
+from pipeline.wire.sidecars.visit_file import Visit
 from schemas.codes import INTERNAL_TOPICS
 
 _NAMED = 5
@@ -41,7 +42,18 @@ def summarise_fetch(plan: Plan) -> FetchCoverage:
     if not (notes := list_notes(plan)):
         return {}
     ends_ms = (disk.manifest.finished_ms or 0 for disk in plan.log_dirs if disk.manifest)
-    return {"fetched": list(describe_fetch(notes)), "fetched_ms": max(ends_ms)}
+    return {
+        "fetched": list(describe_fetch(notes)),
+        "fetched_ms": max(ends_ms),
+        "fetch_limits": list_limits(notes, (disk.visit for disk in plan.log_dirs if disk.visit)),
+    }
+
+
+def list_limits(notes: Sequence[FetchNotes], visits: Iterable[Visit]) -> list[str]:
+    """Returns what the cluster did not show, although the verdict does not depend on it."""
+    texts = [text for visit in visits for text in visit.notes]
+    texts += [text for note in notes for text in note.limits]
+    return list(dict.fromkeys(map(sanitise, texts)))
 
 
 def describe_failures(notes: Sequence[FetchNotes], topics: str | None = None) -> Iterator[str]:

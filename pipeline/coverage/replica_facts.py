@@ -35,6 +35,7 @@ class ReplicaFacts(NamedTuple):
         last_timestamp_ms: The time of the last batch, whether a broker or a client set it.
         lacks_segment: A segment before the newest one is damaged, or missing although the cleaner did not remove it.
         unbroken_offset: The files hold every batch from here on, also below the log start.
+        skipped_count: How many offsets the service used for transactions and does not serve.
     """
 
     replica_id: int
@@ -64,6 +65,7 @@ class ReplicaFacts(NamedTuple):
     last_timestamp_ms: int | None = None
     lacks_segment: bool = False
     unbroken_offset: int = 0
+    skipped_count: int = 0
 
 
 def collect_replica_facts(
@@ -106,6 +108,15 @@ def _build_facts(
     log_start, cleaner = log_dir.log_starts.get(key, 0), log_dir.cleaner_offsets.get(key, 0)
     # A log whose records were all removed is one empty segment, named after the offset at which it continues.
     start = _find_history_start(filled) if filled else log[-1].base_offset
+    log_end = max(list_values("last_offset")) + 1 if filled else start
+    skipped_count = None
+    if fetched := log_dir.fetch and log_dir.fetch.get_log(*key):
+        if fetched.may_skip_offsets:
+            skipped_count = _count_skipped(log_dir, key, log, log_end)
+        if skipped_count is not None:
+            start = log[0].base_offset
+        elif fetched.end_offset and log_dir.high_watermarks.get(key, log_end) < fetched.end_offset:
+            start = fetched.end_offset  # The cleaner removed the last batches.
     history_start = start if replica.topic == TXN_TOPIC else max(start, log_start, cleaner)
     return ReplicaFacts(
         replica_id=replica.replica_id,
@@ -122,7 +133,7 @@ def _build_facts(
         local_log_start_offset=local_start,
         cleaner_offset=log_dir.cleaner_offsets.get(key),
         high_watermark=log_dir.high_watermarks.get(key),
-        log_end_offset=max(list_values("last_offset")) + 1 if filled else start,
+        log_end_offset=log_end if filled else start,
         max_leader_epoch=max(list_values("max_leader_epoch"), default=None),
         first_broker_ms=min(list_values("first_broker_ms"), default=None),
         read_until_ms=next(reversed(list_values("last_broker_ms")), None),
@@ -134,7 +145,26 @@ def _build_facts(
         last_timestamp_ms=filled[-1].last_timestamp_ms if filled else None,
         lacks_segment=bool(replica.lost_segments) or _lacks_segment(log, log_start, cleaner),
         unbroken_offset=start,
+        skipped_count=skipped_count or 0,
     )
+
+
+def _count_skipped(
+    log_dir: LogDir, key: tuple[str, int], log: list[Segment], log_end: int
+) -> int | None:
+    """Returns how many offsets of a log hold no record, or None unless its transactions explain them all.
+
+    Redpanda begins each transaction with a fence batch, which takes an offset and is never served.
+    """
+    if any(
+        row.shortened_end_offset is not None or row.readable_bytes < row.size_bytes for row in log
+    ):
+        return None
+    open_txns = log_dir.visit.open_transactions if log_dir.visit else ()
+    txn_count = sum(segment.marker_count for segment in log)
+    txn_count += sum((txn.topic, txn.partition) == key for txn in open_txns)
+    count = log_end - log[0].base_offset - sum(segment.record_count for segment in log)
+    return count if 0 <= count <= txn_count else None
 
 
 def _find_local_log_starts(plan: Plan, logs: dict[int, list[Segment]]) -> dict[int, int]:

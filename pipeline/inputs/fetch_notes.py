@@ -5,30 +5,41 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BaseModel, Field
+from pydantic import AfterValidator, BaseModel, Field, ValidationError
 
 from pipeline.model.text import sanitise
+from pipeline.wire.errors import WireError
 
 LOG_STATE = "fetched.json"
-"""The file in a partition's folder from which the next fetch continues. The audit does not read it."""
+"""The file in a partition's folder from which the next fetch continues."""
 Cut = Literal["since", "tiered"]
 Change = Literal["truncated", "re-created", "compacted"]
 _Text = Annotated[str, AfterValidator(sanitise)]
+_Int32 = Annotated[int, Field(ge=-1, lt=1 << 31)]
 
 
 class FetchedLog(BaseModel, frozen=True):
     """A replica that was fetched up to the high watermark.
 
     Attributes:
+        end_offset: The log has no further batch below it. Earlier versions did not make sure of that, and left it out.
         cut: Why `start_offset` lies above the log start.
         change: What had happened to the log, so that it was fetched anew.
         has_grown: Its high watermark moved before the fetch ended, or could not be asked for again.
+        may_skip_offsets: The service may use an offset for each transaction without serving it, as Redpanda does.
+        leader, leader_epoch, replicas, isr: The partition when the fetch began.
     """
 
     start_offset: int
+    end_offset: int | None = None
     cut: Cut | None = None
     change: Change | None = None
     has_grown: bool = False
+    may_skip_offsets: bool = False
+    leader: _Int32 | None = None
+    leader_epoch: _Int32 = -1
+    replicas: tuple[_Int32, ...] = ()
+    isr: tuple[_Int32, ...] = ()
 
 
 class Failure(BaseModel, frozen=True):
@@ -41,15 +52,21 @@ class Failure(BaseModel, frozen=True):
 
 
 class FetchNotes(BaseModel, frozen=True):
-    """`logs` are those of one broker, by topic and partition. All else is about the cluster.
+    """`logs` and the settings are those of one broker. All else is about the cluster.
 
     Attributes:
+        logs: By topic and partition.
+        topic_settings: Those in effect for each topic of `logs`, if the cluster showed them.
+        limits: What could not be read, although the copy is complete without it. They name no topic and no host.
         topics: The patterns of --topics.
         partition_counts: Of each topic that was to be fetched.
         are_coordinators_idle: No coordinator wrote from before the first end offset was noted until the fetch ended.
     """
 
     logs: dict[_Text, dict[int, FetchedLog]] = {}
+    topic_settings: dict[_Text, dict[_Text, _Text]] = {}
+    broker_settings: dict[_Text, _Text] = {}
+    limits: list[_Text] = []
     topics: _Text | None = None
     partition_counts: dict[_Text, Annotated[int, Field(ge=0, le=1_000_000)]] = {}
     failures: list[Failure] = []
@@ -62,6 +79,9 @@ class FetchNotes(BaseModel, frozen=True):
         """Renames the topics, and leaves out hosts and patterns."""
         return FetchNotes(
             logs={rename(topic): logs for topic, logs in self.logs.items()},
+            topic_settings={rename(topic): rows for topic, rows in self.topic_settings.items()},
+            broker_settings=self.broker_settings,
+            limits=self.limits,
             topics=self.topics and "***",
             partition_counts={rename(name): count for name, count in self.partition_counts.items()},
             failures=[
@@ -70,3 +90,15 @@ class FetchNotes(BaseModel, frozen=True):
             ],
             are_coordinators_idle=self.are_coordinators_idle,
         )
+
+
+class _NotedEnd(BaseModel):
+    end_offset: int
+
+
+def read_noted_end(data: bytes) -> int:
+    """Returns the offset from `fetched.json` at which the fetch meant to end, or raises `WireError`."""
+    try:
+        return _NotedEnd.model_validate_json(data).end_offset
+    except ValidationError:
+        raise WireError("it is not what fetch wrote; fetch again", "io") from None

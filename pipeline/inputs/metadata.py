@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from jobs.collect import MANIFEST
-from pipeline.inputs.fetch_notes import LOG_STATE
+from pipeline.inputs.fetch_notes import LOG_STATE, read_noted_end
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import ListedFile, Skipped
 from pipeline.inputs.manifest import read_manifest
@@ -46,6 +46,7 @@ _DECODERS: dict[str, Callable[[bytes], Any]] = {
     META_PROPERTIES: checkpoints.read_meta_properties,
     CLEAN_SHUTDOWN: checkpoints.read_clean_shutdown,
     VISIT_FILE: read_visit,
+    LOG_STATE: read_noted_end,
     PARTITION_METADATA: checkpoints.read_partition_metadata,
     LEADER_EPOCHS: checkpoints.read_leader_epoch_checkpoint,
 }

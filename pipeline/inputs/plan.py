@@ -24,6 +24,7 @@ from pipeline.inputs.inventory import (
 from pipeline.inputs.manifest import Manifest
 from pipeline.inputs.metadata import CLEAN_SHUTDOWN, HIGH_WATERMARKS, RECOVERY_POINTS, read_metadata
 from pipeline.inputs.metadata_log import read_histories
+from pipeline.inputs.unverified_fetches import verify_fetches
 from pipeline.model.errors import UsageError
 from pipeline.model.text import redact, sanitise
 from pipeline.wire.log_dir import MAX_INT32, complete_swaps, parse_file, parse_name
@@ -52,6 +53,7 @@ def build_plan(inputs: Sequence[str], *, cluster_id: str | None = None) -> Plan:
         if partition.log_dir not in log_dirs:
             name = add_label(partition.label, partition.log_dir_name)
             log_dirs[partition.log_dir] = LogDir(partition.log_dir, name=name)
+    verify_fetches(scanner, log_dirs)
     _skip_earlier_fetches(scanner, log_dirs)
     epochs = scanner.read_each(partitions, metadata.LEADER_EPOCHS)
     disk_moves.skip_stale_partitions(scanner, log_dirs, topic_ids, epochs)

@@ -20,6 +20,7 @@ Outcome = Literal["passed", "failed", "unknown", "not_asked"]
 class FetchCoverage(TypedDict, total=False):
     fetched: list[str]
     fetched_ms: int
+    fetch_limits: list[str]
 
 
 class RemoteHistory(TypedDict, total=False):

@@ -33,7 +33,7 @@ CANNOT_SEE = (
     "the producers' settings (acks, enable.idempotence, retries) and whether applications handle aborts",
     "the consumers' isolation.level and what they did with the records",
     "records that a client never sent, or sent twice as two records",
-    "settings in the brokers' server.properties, which apply where a topic has none of its own",
+    "in a copy of disks: settings in the brokers' server.properties, which apply where a topic has none of its own",
 )
 
 

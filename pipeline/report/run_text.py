@@ -125,6 +125,7 @@ def _list_limits(summary: Summary) -> Iterator[str]:
             f"{_name_brokers(brokers)} {plural(len(brokers), 'is', 'are')} not in this copy, but "
             f"{plural(len(brokers), 'was', 'were')} in {f'run {run_id}' if run_id else 'the cluster'}"
         )
+    yield from summary["coverage"].get("fetch_limits", ())
     yield from (f"the gate's {rule}" for rule in summary["gate"].get("idle_rules", ()))
 
 

@@ -1,4 +1,4 @@
-"""Answers what `__cluster_metadata` shows about the durability of the topics that transactions use."""
+"""Answers what `__cluster_metadata` or a fetch shows about the durability of the topics that transactions use."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection
 from typing import Literal
 
+from pipeline.coverage.fetched_state import NO_OFFSET
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.words import Row, format_utc, join_some
 from pipeline.storage import stored
@@ -17,7 +18,7 @@ State = Literal["good", "look", "unknown"]
 
 
 class TopicHealth:
-    """The topics as the newest copy has them at the end of its metadata log."""
+    """The topics as the newest copy has them at the end of its metadata log, or when it was fetched."""
 
     def __init__(self, tables: ReportTables) -> None:
         rows = stored.read_rows(cluster.TOPIC, tables.output, tables.run_id).to_pylist()
@@ -27,6 +28,7 @@ class TopicHealth:
             for row in rows
             if row["read_until_ms"] == self._until_ms and row["deleted_ms"] is None
         }
+        self._is_fetched = any(row["offset"] == NO_OFFSET for row in self.topics.values())
 
     def check_replication(self, names: Collection[str]) -> tuple[State, str]:
         risk = "With one replica, a lost disk loses committed records."
@@ -62,8 +64,13 @@ class TopicHealth:
         parts = [
             f"{str(value).lower()} for {join_some(by_value[value])}" for value in sorted(by_value)
         ]
-        parts += [f"not in {METADATA_TOPIC} for {join_some(unset)}"] if unset else []
+        absence = "not known" if self._is_fetched else f"not in {METADATA_TOPIC}"
+        parts += [f"{absence} for {join_some(unset)}"] if unset else []
         text = f"{label} is {'; '.join(parts)} (as of {format_utc(self._until_ms)})."
+        if self._is_fetched and self.topics.keys() & unset:
+            text += (
+                " To read a topic's settings, the user needs the permission DescribeConfigs on it."
+            )
         if any(map(is_risky, by_value)):
             return "look", f"{text} {risk}"
         return "unknown" if unset else "good", text

@@ -1,10 +1,11 @@
-"""Stores the history of the cluster, which planning has read from `__cluster_metadata`."""
+"""Stores the history of the cluster, which planning has read from `__cluster_metadata`, or what a fetch was told."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from operator import attrgetter
 
+from pipeline.coverage.fetched_state import build_fetched_states
 from pipeline.inputs.inventory import Plan
 from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.silver.run import Run
@@ -23,9 +24,8 @@ def write_cluster_tables(run: Run) -> None:
 
 def list_rows(plan: Plan, table: Table) -> list[Values]:
     """Returns the rows of one of `cluster.TABLES`, with their values in the order of its columns."""
-    return [
-        (copy, *row) for copy, history in plan.histories.items() for row in _ROWS[table](history)
-    ]
+    histories = build_fetched_states(plan) | plan.histories
+    return [(copy, *row) for copy, history in histories.items() for row in _ROWS[table](history)]
 
 
 def _list_topics(history: ClusterHistory) -> Iterator[Values]:

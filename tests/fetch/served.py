@@ -3,6 +3,7 @@
 import base64
 import uuid
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from unittest import mock
 
 from pipeline.cluster import fetch, fetch_batches, fetch_plan
@@ -27,7 +28,7 @@ from schemas.codes import INTERNAL_TOPICS, METADATA_TOPIC
 
 @dataclass
 class Log:
-    """`batches` holds each batch's identity and bytes."""
+    """`batches` holds each batch's identity and bytes. `cleaned_end` outlasts the removal of the last ones."""
 
     leader: int | None = 1
     topic_id: uuid.UUID | None = None
@@ -35,10 +36,15 @@ class Log:
     local_start: int = 0
     stable: int | None = None
     batches: list = field(default_factory=list)
+    cleaned_end: int = 0
+    followers: tuple = ()
+    preferred: int | None = None
+    settings: dict = field(default_factory=dict)
 
     @property
     def end(self):
-        return max(self.batches[-1][0].last_offset + 1 if self.batches else 0, self.start)
+        end = self.batches[-1][0].last_offset + 1 if self.batches else 0
+        return max(end, self.start, self.cleaned_end)
 
     def append(self, data):
         start = 0
@@ -54,13 +60,20 @@ class Served(dict):
     connection = load_connection("never-dialled.invalid:1")
     cluster_id = "served"
     answer_bytes = 1 << 20
+    hidden_topics = frozenset()
+    visit_notes = ()
+    broker_settings = MappingProxyType({})
+    settings_refusal = None
+
+    def is_slow(self, key, offset):
+        """A test replaces this to get empty answers, as after a slow read of tiered storage."""
 
     def before_fetch(self, key, offset):
         """A test replaces this to change the cluster in mid-fetch."""
 
     def fetch_into(self, root, **settings):
         config = load(None, {name.replace("__", "."): settings[name] for name in settings})
-        visit = Visit(self.cluster_id, tuple(self.read_metadata().brokers))
+        visit = Visit(self.cluster_id, tuple(self.read_metadata().brokers), notes=self.visit_notes)
         with (
             mock.patch.multiple(fetch, connect=lambda _: self, Client=lambda *_: self, QUIET_S=0),
             mock.patch.multiple(fetch_batches, PATIENCE_S=0.05, RETRY_PAUSE_S=0.01),
@@ -79,13 +92,25 @@ class Served(dict):
 
     def read_metadata(self, topics=()):
         partitions = {
-            TopicPartition(*key): Partition(*key, log.topic_id, log.leader, 0, (log.leader,), ())
+            TopicPartition(*key): Partition(*key, log.topic_id, log.leader, 0, replicas, replicas)
             for key, log in self.items()
+            for replicas in [(log.leader, *log.followers)]
         }
-        brokers = dict.fromkeys({log.leader for log in self.values()} - {None})
+        brokers = dict.fromkeys(
+            {id_ for row in partitions.values() for id_ in row.replicas} - {None}
+        )
         unknown = set(topics) - {topic for topic, _ in self}
         refusals = dict.fromkeys(unknown, Refusal("UNKNOWN_TOPIC_OR_PARTITION", True))
+        for topic in unknown & self.hidden_topics:
+            refusals[topic] = Refusal("TOPIC_AUTHORIZATION_FAILED", False)
         return Metadata(self.cluster_id, brokers, partitions, refusals)
+
+    def describe_topic_configs(self, topics, keys):
+        settings = {topic: log.settings for (topic, _), log in self.items()}
+        return {topic: self.settings_refusal or settings[topic] for topic in topics}
+
+    def describe_broker_configs(self, broker, keys):
+        return self.settings_refusal or self.broker_settings
 
     def read_log_sizes(self, broker):
         return {key: sum(len(data) for _, data in log.batches) for key, log in self.items()}
@@ -103,10 +128,14 @@ class Served(dict):
         ((partition, offset),) = offsets.items()
         self.before_fetch(partition.key, offset)
         log = self[partition.key]
-        if broker != log.leader:
+        if broker not in (log.leader, *log.followers):
             return {partition.key: Refusal("NOT_LEADER_OR_FOLLOWER", True)}
         if not log.start <= offset <= log.end:
             return {partition.key: Refusal("OFFSET_OUT_OF_RANGE", False)}
+        if (preferred := log.preferred if broker == log.leader else None) or self.is_slow(
+            partition.key, offset
+        ):
+            return {partition.key: Fetched(b"", log.start, log.end, log.end, preferred)}
         rest = [data for batch, data in log.batches if batch.last_offset >= offset] or [b""]
         records = b"".join(rest)[: max(min(max_bytes, self.answer_bytes), len(rest[0]))]
         return {partition.key: Fetched(records, log.start, log.end, log.end)}

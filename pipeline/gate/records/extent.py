@@ -31,6 +31,18 @@ _NOT_COPIED = Query(
 )
 
 
+@dataclass(frozen=True)
+class VisibleOffsets:
+    """A range of offsets. Its length leaves out those that the service used itself and does not serve."""
+
+    start: int
+    stop: int
+    skipped_count: int
+
+    def __len__(self) -> int:
+        return max(self.stop - self.start - self.skipped_count, 0)
+
+
 @dataclass
 class TopicExtent:
     """What the copy holds of a topic.
@@ -43,7 +55,7 @@ class TopicExtent:
     """
 
     gaps: list[str]
-    visible: dict[ReplicaFacts, range] = field(default_factory=dict)
+    visible: dict[ReplicaFacts, VisibleOffsets] = field(default_factory=dict)
     is_final: bool = False
 
 
@@ -102,7 +114,9 @@ class _Copy:
             if gap := self._find_missing_offsets(replica):
                 extent.gaps.append(gap)
             end_offset, cause = min(self._list_limits(replica))
-            extent.visible[replica] = range(self._find_start_offset(replica), end_offset)
+            extent.visible[replica] = VisibleOffsets(
+                self._find_start_offset(replica), end_offset, replica.skipped_count
+            )
             if end_offset < replica.log_end_offset:
                 extent.gaps.append(
                     f"read_committed consumers of {topic}-{replica.partition} stop at offset {end_offset}: {cause}"
@@ -153,7 +167,8 @@ class _Copy:
 
     def _find_start_offset(self, replica: ReplicaFacts) -> int:
         """A log with a record at every offset is whole, even if the cleaner has gone over it."""
-        is_dense = self.record_counts[replica.replica_id] == replica.log_end_offset
+        end_offset = max(replica.log_end_offset, replica.history_start_offset)
+        is_dense = self.record_counts[replica.replica_id] == end_offset
         return 0 if is_dense and not replica.log_start_offset else replica.history_start_offset
 
     def _find_missing_offsets(self, replica: ReplicaFacts) -> str | None:
