@@ -27,6 +27,7 @@ _OAUTH_ALIASES = {
 }
 """Options of the login module that can also be given as a property of Kafka, or under Strimzi's name."""
 _FIXED_TOKEN, _UNSECURED_CLAIM = "oauth.access.token", "unsecuredLoginStringClaim_"
+_ASSERTION_PREFIXES = ("sasl.oauthbearer.assertion.", "oauth.client.assertion")
 _TOKEN_TIMEOUT_S = 10
 
 
@@ -109,6 +110,11 @@ def read_sasl(properties: Mapping[str, str]) -> Sasl:
                 "OAUTHBEARER needs sasl.oauthbearer.token.endpoint.url: https://... or file:..."
             )
         if not options.get("tokenEndpoint", "file:").startswith("file:"):
+            if not options.get("clientSecret") and _uses_assertion(properties, options):
+                raise ConfigError(
+                    "OAuth assertions (sasl.oauthbearer.assertion.*) are not supported. Use clientId and "
+                    "clientSecret, or write a token to a file and set sasl.oauthbearer.token.endpoint.url=file:PATH"
+                )
             _require(options, "clientId", "clientSecret")
     elif mechanism == MSK_IAM:
         if find_spec("botocore") is None:
@@ -119,6 +125,11 @@ def read_sasl(properties: Mapping[str, str]) -> Sasl:
         supported = ", ".join((*_WITH_PASSWORD, OAUTHBEARER, MSK_IAM))
         raise ConfigError(f"sasl.mechanism has to be one of {supported}")
     return Sasl(mechanism, options)
+
+
+def _uses_assertion(properties: Mapping[str, str], options: Mapping[str, str]) -> bool:
+    """Whether the client would prove its identity with a signed JWT, by Kafka's settings or by Strimzi's."""
+    return any(name.startswith(_ASSERTION_PREFIXES) for name in (*properties, *options))
 
 
 def _require(options: Mapping[str, str], *names: str) -> None:

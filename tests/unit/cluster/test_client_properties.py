@@ -15,6 +15,10 @@ from tests.lab.secured import KEY_PASSWORD, PASSWORD, write_stores
 PLAIN = (
     "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=a.Module required "
 )
+OAUTH = (
+    "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n"
+    "sasl.oauthbearer.token.endpoint.url=https://login.invalid/token\n"
+)
 KEYS = f"security.protocol=SSL\nssl.keystore.password={PASSWORD}\nssl.keystore.location="
 TRUST = "security.protocol=SSL\nssl.truststore.location="
 
@@ -76,6 +80,15 @@ def test_stores_travel_with_the_connection(load):
         ("security.protocol=TLS", "one of PLAINTEXT"),
         ("security.protocol=SASL_SSL\nsasl.mechanism=GSSAPI", "one of PLAIN,"),
         ("security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER", "token.endpoint.url"),
+        (
+            f"{OAUTH}sasl.oauthbearer.assertion.private.key.passphrase={PASSWORD}",
+            "assertions .* not supported",
+        ),
+        (
+            f'{OAUTH}sasl.jaas.config=a.Module required oauth.client.assertion="{PASSWORD}";',
+            "assertions",
+        ),
+        (OAUTH, "no clientId and no clientSecret"),
         ("request.timeout.ms=soon", "milliseconds"),
         (f"{TRUST}absent.jks", "No such file"),
         (f"{TRUST}cut.jks", "cannot be opened"),
