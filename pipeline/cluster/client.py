@@ -55,6 +55,7 @@ _VERSIONS = {
     admin.DescribeLogDirsRequest: (1, 4),
     admin.DescribeAclsRequest: (1, 3),
     admin.DescribeProducersRequest: (0, 0),
+    admin.ListGroupsRequest: (1, 3),
     admin.ListTransactionsRequest: (0, 0),
     admin.DescribeTransactionsRequest: (0, 0),
     SaslHandshakeRequest: (1, 1),
@@ -268,7 +269,7 @@ class Client:
         return _describe_configs(self._find_channel(broker), _BROKER_CONFIG, [name], keys)[name]
 
     def read_log_sizes(self, broker: int) -> dict[TopicPartition, int] | Refusal:
-        """Returns the bytes of each replica on a broker's disks. Before 3.2, a missing right gives none."""
+        """Returns the bytes of each replica on a broker's disks. Before 3.2, a missing permission gives none."""
         answer = self._find_channel(broker).ask(admin.DescribeLogDirsRequest, topics=None)
         return _read_error(answer) or {
             TopicPartition(topic.name, row.partition_index): row.partition_size
@@ -336,6 +337,11 @@ class Client:
             )
             for row in answer.transaction_states
         }
+
+    def list_groups(self, broker: int) -> list[str] | Refusal:
+        """Returns the groups of a broker's coordinators: all with Describe on the cluster, else those with Describe."""
+        answer = self._find_channel(broker).ask(admin.ListGroupsRequest)
+        return _read_error(answer) or [row.group_id for row in answer.groups]
 
     def list_denied_names(self, resource: Resource) -> list[str] | Refusal:
         """Returns the names and prefixes on which an ACL denies Describe to anybody."""

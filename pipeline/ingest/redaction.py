@@ -26,7 +26,7 @@ from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits, split
 from pipeline.settings.record_rules import is_pattern
 from pipeline.storage import store
-from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
+from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit, describe_follower_transactions
 from schemas.codes import TXN_TOPIC
 
 NOTE = "bronze/_names"
@@ -35,7 +35,7 @@ AS_THEY_ARE, PSEUDONYMS = "as they are", "as pseudonyms (redact: true)"
 KEY_NAME, COUNTS = "key_name", "transaction_state_partitions"
 _PATTERN = re.compile(r"[*?\[]")
 _PSEUDONYM = re.compile(r"(?:connect-cluster-)?id[0-9a-f]{16}\S*")
-_ERROR_CODE = re.compile(r"\([A-Z_]+_FAILED\)$")
+_ERROR_CODE = re.compile(r"\((?:TOPIC|TRANSACTIONAL_ID|CLUSTER)_AUTHORIZATION_FAILED\)")
 _DETAIL_NAMES = ("group_id", "member_id")
 _NAME_FIELD = re.compile("|".join(f'"{field}"' for field in (*_DETAIL_NAMES, "topic")))
 
@@ -246,7 +246,10 @@ def _redact_log_dir(log_dir: LogDir, names: Pseudonyms) -> LogDir:
 
 
 def redact_visit(visit: Visit, names: Pseudonyms) -> Visit:
-    """Replaces the names in a visit. Doubts can name topics and hosts, so only their error codes stay."""
+    """Replaces the names in a visit.
+
+    The doubts about followers are written anew. Other doubts can name topics and hosts, so only their error codes stay.
+    """
 
     def redact_doubt(text: str) -> str:
         code = _ERROR_CODE.search(text)
@@ -258,11 +261,22 @@ def redact_visit(visit: Visit, names: Pseudonyms) -> Visit:
         doubt = txn.doubt and redact_doubt(txn.doubt)
         return replace(txn, topic=names.topic(txn.topic), owner=owner, doubt=doubt)
 
+    on_followers = tuple(
+        replace(
+            txn,
+            topic=names.topic(txn.topic),
+            transactional_id=txn.transactional_id and names.transactional_id(txn.transactional_id),
+        )
+        for txn in visit.follower_transactions
+    )
+    rewritten = set(describe_follower_transactions(visit.follower_transactions))
+    others = dict.fromkeys(redact_doubt(text) for text in visit.doubts if text not in rewritten)
     return replace(
         visit,
         examined={names.topic(topic): ends for topic, ends in visit.examined.items()},
         open_transactions=tuple(map(redact_transaction, visit.open_transactions)),
-        doubts=tuple(dict.fromkeys(map(redact_doubt, visit.doubts))),
+        doubts=(*describe_follower_transactions(on_followers), *others),
+        follower_transactions=on_followers,
     )
 
 

@@ -30,15 +30,15 @@ from tests.lab.raw import check
 
 PASSWORD = "planted-Secret-4711"
 KEY_PASSWORD = PASSWORD + "-of-the-key"
-USERS = [f"user{number}" for number in range(20)]
-"""They log in with PLAIN and have no rights. `admin` has all, and logs in with every mechanism."""
+USERS = [f"user{number}" for number in range(40)]
+"""They log in with PLAIN and have no permissions. `admin` has all, and logs in with every mechanism."""
 _MODULES = "org.apache.kafka.common.security."
 PLAIN_MODULE = _MODULES + "plain.PlainLoginModule required"
 SCRAM_MODULE = _MODULES + "scram.ScramLoginModule required"
 OAUTH_MODULE = _MODULES + "oauthbearer.OAuthBearerLoginModule required"
 _LISTENERS = {"SSL": "SSL", "SASL_SSL": "SASL_SSL", "SASL": "SASL_PLAINTEXT", "HIDDEN": "PLAINTEXT"}
 _RESOURCES = {"topic": 2, "group": 3, "cluster": 4, "id": 5}
-_OPERATIONS = {"Read": 3, "Describe": 8, "DescribeConfigs": 10}
+_OPERATIONS = {"Read": 3, "Alter": 7, "Describe": 8, "ClusterAction": 9, "DescribeConfigs": 10}
 SESSION_MS = 3000
 
 
@@ -119,7 +119,7 @@ class _SecuredBroker(Broker):
 
 
 class SecuredLab(Lab):
-    """A lab whose own plaintext connections have all rights.
+    """A lab whose own plaintext connections have all permissions.
 
     Attributes:
         addresses: By listener. SSL needs a client certificate; HIDDEN advertises `closed_address`.

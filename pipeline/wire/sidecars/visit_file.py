@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass, field
 from typing import Literal
 
 from pipeline.wire.errors import WireError
 
 VISIT_FILE = "visit.json"
+_REBUILD_REPLICA = (
+    "Its records have already been deleted, so rebuild the replica, which hides no record: with "
+    "kafka-reassign-partitions.sh, remove that broker from the partition's replicas and keep the leader. "
+    "If fewer than min.insync.replicas would remain, add another broker in the same step. "
+    "When the reassignment has finished, you can add the broker again."
+)
+_COMPARE_REPLICAS = (
+    "The leader has not deleted that offset, so the two replicas may hold different records. Keep both, "
+    "and compare them: run fetch with --all-replicas, and audit that copy."
+)
 
 
 @dataclass(frozen=True)
@@ -50,6 +62,42 @@ class OpenTransaction:
 
 
 @dataclass(frozen=True)
+class FollowerTransaction:
+    """A transaction that an in-sync follower holds open, although it has caught up with a leader that does not.
+
+    Attributes:
+        follower: The id of the follower's broker.
+        is_deleted: Whether it begins before the leader's log start offset. If not, the two logs may differ.
+    """
+
+    topic: str
+    partition: int
+    first_offset: int
+    producer_id: int
+    transactional_id: str | None
+    follower: int
+    is_deleted: bool
+
+
+def describe_follower_transactions(transactions: Iterable[FollowerTransaction]) -> Iterator[str]:
+    """Yields the doubts of a visit about such transactions. Those that need the same steps share one."""
+    places = defaultdict(list)
+    for txn in transactions:
+        owner = f", transactional id {txn.transactional_id}" if txn.transactional_id else ""
+        places[txn.is_deleted].append(
+            f"{txn.topic}-{txn.partition}@{txn.first_offset} on broker {txn.follower} "
+            f"(producer {txn.producer_id}{owner})"
+        )
+    for is_deleted, names in places.items():
+        yield (
+            f"a transaction hangs on an in-sync follower, but not on the leader: {'; '.join(names)}. "
+            "It blocks read_committed consumers that read from that broker, and all of them if that broker "
+            "becomes the leader. Do not abort it: an abort goes to the leader, where it is not open. "
+            + (_REBUILD_REPLICA if is_deleted else _COMPARE_REPLICAS)
+        )
+
+
+@dataclass(frozen=True)
 class Visit:
     """One look at a cluster.
 
@@ -57,8 +105,8 @@ class Visit:
         transaction_version: The level of the feature `transaction.version`.
         examined: Topic -> partition -> an offset that it had reached before the visit. A transaction that began below
             that offset has ended or is among `open_transactions`.
-        doubts: Why partitions were not examined, or may be hidden.
-        notes: Limits that do not change the verdict.
+        doubts: Why partitions were not examined, or may be hidden, and the text about `follower_transactions`.
+        notes: Limits of the visit. They name no topic, id or host, so redaction keeps them.
         sasl_mechanism: How the visit logged in, if it used SASL. Some logins cannot abort a transaction.
         may_miss_denied_topics: Whether a DENY rule could hide a selected topic without the visit noticing. `notes`
             says why, and what to do.
@@ -73,6 +121,7 @@ class Visit:
     notes: tuple[str, ...] = ()
     sasl_mechanism: str | None = None
     may_miss_denied_topics: bool = False
+    follower_transactions: tuple[FollowerTransaction, ...] = ()
     version: Literal[1] = 1
 
     def encode(self) -> bytes:

@@ -41,6 +41,9 @@ class ScriptedClient:
     def read_features(self):
         return {}
 
+    def list_groups(self, broker):
+        return []
+
     def list_denied_names(self, resource):
         return []
 

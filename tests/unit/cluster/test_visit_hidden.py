@@ -1,0 +1,126 @@
+"""A visit says which topics the cluster may hide from it, and blames only what really hides them."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from pipeline.cluster.connection import Address
+from pipeline.cluster.messages import EpochOffset, Metadata, Partition, Refusal, UnsupportedRequest
+from pipeline.cluster.sasl import MSK_IAM, Sasl
+from pipeline.cluster.visit import visit_cluster
+from pipeline.ingest.redaction import redact_visit
+from pipeline.replay.pseudonyms import Pseudonyms
+from pipeline.wire.sidecars.visit_file import read_visit
+from schemas.codes import OFFSETS_TOPIC
+
+REFUSED = Refusal("TOPIC_AUTHORIZATION_FAILED", False)
+UNKNOWN = Refusal("UNKNOWN_TOPIC_OR_PARTITION", True)
+NO_ACLS = Refusal("CLUSTER_AUTHORIZATION_FAILED", False)
+TOPICS = ("orders", "payments", OFFSETS_TOPIC)
+
+
+class GuardedClient:
+    """One idle broker. `allowed` and `denied` are this user's prefixes; `rules` is the answer about all users."""
+
+    def __init__(
+        self, allowed=("",), denied=(), rules=(), topics=TOPICS, unlisted=(), groups=(), sasl=None
+    ):  # fmt: skip
+        self.allowed, self.denied, self.rules = allowed, denied, rules
+        self.topics, self.unlisted, self.groups = topics, unlisted, groups
+        self.connection = SimpleNamespace(sasl=sasl)
+
+    def read_metadata(self, topics=None):
+        partitions, refused = {}, {}
+        for name in set(self.topics) - set(self.unlisted) if topics is None else topics:
+            if not name.startswith(self.allowed) or name.startswith(self.denied):
+                refused[name] = REFUSED
+            elif name in self.topics:
+                partition = Partition(name, 0, None, 1, 0, (1,), (1,))
+                partitions[partition.key] = partition
+            else:
+                refused[name] = UNKNOWN
+        brokers = {1: Address("kafka", 9092)}
+        return Metadata("id", brokers, partitions, {} if topics is None else refused)
+
+    def list_denied_names(self, resource):
+        if self.rules is None:
+            raise UnsupportedRequest("no DescribeAcls")
+        return self.rules if isinstance(self.rules, Refusal) else [*self.rules, *self.denied]
+
+    def list_groups(self, broker):
+        return list(self.groups)
+
+    def read_features(self):
+        return {}
+
+    def describe_producers(self, broker, partitions):
+        return {partition.key: [] for partition in partitions}
+
+    def list_offsets(self, broker, partitions, timestamp_ms):
+        return {partition.key: EpochOffset(0, 0) for partition in partitions}
+
+
+@pytest.mark.parametrize(
+    ("script", "topics", "words"),
+    [
+        ({"rules": ["pay"]}, None, None),
+        ({"allowed": TOPICS, "rules": ["pay"]}, None, "Grant Read on the topic resource `*`"),
+        ({"allowed": TOPICS, "rules": ["pay"]}, "orders,payments", None),
+        ({"allowed": TOPICS, "rules": ["pay"]}, "ord*,payments", "the topic prefix ord or"),
+        ({"allowed": TOPICS, "rules": ["pay"]}, "orders*,p*", "the topic prefix p or"),
+        ({"denied": ("pay",)}, None, "a DENY rule hides the topic or prefix pay "),
+        ({"denied": ("pay",)}, "p*", "a DENY rule hides the topic or prefix pay "),
+        ({"denied": ("pay",)}, "paym*", "no DENY rule against it"),
+        ({"denied": ("pay",)}, "o*", None),
+        ({"denied": ("pay",), "rules": NO_ACLS}, "payments", "the topic payments was not checked"),
+        ({"allowed": ("orders",)}, "orders", "offset commits were not checked"),
+    ],
+)
+def test_only_the_real_cause_is_named(script, topics, words):
+    result = visit_cluster(GuardedClient(**script), topics)
+    assert [words in doubt for doubt in result.doubts] == [True] * bool(words), result.doubts
+    assert (result.notes, result.may_miss_denied_topics) == ((), False)
+
+
+@pytest.mark.parametrize(
+    ("script", "cause"),
+    [
+        ({"rules": NO_ACLS}, "the permission Describe on the cluster is missing"),
+        ({"rules": None}, "does not show its ACLs"),
+        ({"sasl": Sasl(MSK_IAM, {})}, "IAM policies cannot be read"),
+    ],
+)
+@pytest.mark.parametrize("topics", [None, "orders,p*", "order[s]"])
+def test_invisible_deny_rules_matter_unless_each_topic_is_named(script, cause, topics):
+    result = visit_cluster(GuardedClient(**script), topics)
+    (note,) = result.notes
+    assert (result.may_miss_denied_topics, result.doubts) == (True, ())
+    assert cause in note
+    assert "by name in --topics" in note
+    assert ("grant" in note) == ("permission" in cause)
+    named = visit_cluster(GuardedClient(**script), "orders,payments")
+    assert (named.may_miss_denied_topics, named.notes, named.doubts) == (False, (), ())
+
+
+def test_groups_show_that_an_unknown_offsets_topic_is_hidden():
+    hidden = visit_cluster(GuardedClient(topics=["orders"], groups=["billing"]))
+    assert [doubt.split(":")[0] for doubt in hidden.doubts] == ["offset commits were not checked"]
+    fresh = visit_cluster(GuardedClient(topics=["orders"]))
+    assert fresh.doubts == ()
+    assert "no offset commits were checked" in fresh.notes[0]
+
+
+def test_a_topic_that_is_shown_only_by_name_is_examined():
+    result = visit_cluster(GuardedClient(unlisted=[OFFSETS_TOPIC], groups=["billing"]))
+    assert (result.examined.keys(), result.doubts) == (set(TOPICS), ())
+
+
+def test_redaction_keeps_the_error_code():
+    result = visit_cluster(GuardedClient(denied=("payments",)))
+    (doubt,) = redact_visit(result, Pseudonyms(b"k" * 16, None, [])).doubts
+    assert doubt == f"the cluster gave no full answer ({REFUSED.name})"
+
+
+def test_a_visit_of_an_earlier_release_loads():
+    stored = read_visit(b'{"cluster_id": "id", "brokers": [1], "notes": [], "version": 1}')
+    assert (stored.may_miss_denied_topics, stored.follower_transactions) == (False, ())
