@@ -7,20 +7,26 @@ from dataclasses import replace
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
+from pipeline.cluster.fetch_batches import explain_error
+from pipeline.cluster.hang_logs import HangLogs
+from pipeline.cluster.messages import Unreachable
 from pipeline.cluster.pending_commits import PendingCommits, read_pending_commits
 from pipeline.cluster.visit import visit_cluster
 from pipeline.ingest.redaction import redact_visit
-from pipeline.model.advice import ANY_CLUSTER
 from pipeline.model.errors import UsageError
-from pipeline.model.installation import LAUNCHER, get_launcher
+from pipeline.model.installation import get_launcher
+from pipeline.replay.coverage import Tolerances
+from pipeline.replay.markers.outcome import Records
+from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.report.blocked import Blocked
 from pipeline.report.screen import make_console
 from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import find_unmatched, fits, suggest
-from pipeline.wire.sidecars.visit_file import OpenTransaction
-from schemas.codes import OFFSETS_TOPIC
+from pipeline.silver.visited_records import replay_hangs
+from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 
 def run(config: Config, style: str) -> int:
@@ -37,18 +43,25 @@ def run(config: Config, style: str) -> int:
             )
             raise UsageError(f"--topics: {pattern} fits no topic{suggest(pattern, names)}")
         pending = read_pending_commits(client, visit.open_transactions)
-    selected = [txn for txn in visit.open_transactions if _may_concern(pending.get(txn), topics)]
+        selected = [
+            txn for txn in visit.open_transactions if _may_concern(pending.get(txn), topics)
+        ]
+        visit = replace(visit, open_transactions=tuple(selected))
+        records, unread = _read_logs(client, visit, config)
     options = ["--bootstrap-server", connection.bootstrap_server]
     if connection.command_config:
         options += ["--command-config", connection.command_config]
-    audit = [*options, *(f"--map-address={mapping}" for mapping in cluster.map_address)]
-    audit += ["--topics", topics] if topics else []
+    options += [f"--map-address={mapping}" for mapping in cluster.map_address]
+    options += ["--topics", topics] if topics else []
     answer = Blocked(
-        replace(visit, open_transactions=tuple(selected)),
+        visit,
         pending,
         config,
-        tool_options=shlex.join(options),
-        audit_command=f"{get_launcher()} {shlex.join(audit)} --output audit-output",
+        records=records,
+        unread=unread,
+        address=(connection.bootstrap_server, connection.command_config),
+        launcher=get_launcher(),
+        own_options=shlex.join(options),
     )
     if config.redact:
         answer = _redact(answer)
@@ -57,6 +70,26 @@ def run(config: Config, style: str) -> int:
     else:
         answer.print_screen(make_console())
     return answer.verdict.exit_code
+
+
+def _read_logs(
+    client: Client, visit: Visit, config: Config
+) -> tuple[dict[OpenTransaction, Records], dict[str, str]]:
+    """Returns what the logs say about the records of each hang, and why some topics could not be read."""
+    hangs = [
+        txn
+        for txn in visit.open_transactions
+        if judge_visited(txn, visit.transaction_version).outcome_basis
+    ]
+    if not hangs:
+        return {}, {}
+    try:
+        logs = HangLogs(client, hangs)
+    except Unreachable as error:
+        return {}, {TXN_TOPIC: explain_error(error).cause}
+    tolerances = Tolerances(config.marker_grace_ms, config.clock_skew_ms)
+    records = replay_hangs(logs, tolerances, reads_user_topics=config.cluster.read_markers)
+    return records, logs.failures
 
 
 def _may_concern(pending: PendingCommits | None, topics: str | None) -> bool:
@@ -72,7 +105,10 @@ def _redact(answer: Blocked) -> Blocked:
     names = Pseudonyms(key, config.health.application_pattern, [])
     visit = redact_visit(answer.visit, names)
     pending: dict[OpenTransaction, PendingCommits] = {}
+    records = {}
     for txn, renamed in zip(answer.visit.open_transactions, visit.open_transactions, strict=True):
+        if txn in answer.records:
+            records[renamed] = answer.records[txn]
         if txn in answer.pending:
             commits = {
                 offset: row._replace(
@@ -81,4 +117,5 @@ def _redact(answer: Blocked) -> Blocked:
                 for offset, row in answer.pending[txn].commits.items()
             }
             pending[renamed] = answer.pending[txn]._replace(commits=commits)
-    return Blocked(visit, pending, config, ANY_CLUSTER, f"{LAUNCHER} {ANY_CLUSTER} --output DIR")
+    unread = {names.topic(topic): cause for topic, cause in answer.unread.items()}
+    return Blocked(visit, pending, config, records=records, unread=unread)

@@ -54,6 +54,13 @@ FINDING = Table(
             "`advice` in its order: words, and the command after them if there is one. The words say when it is safe.",
             True,
         ),
+        Column(
+            "record_outcome",
+            "string",
+            "Whether the records of a `hanging_transaction` were committed: not_committed or committed, both proven, "
+            "or unknown. Null while a coordinator may still end the transaction, or if none was asked or read.",
+            True,
+        ),
     ),
     ("run_id", "finding_id"),
 )

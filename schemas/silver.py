@@ -316,6 +316,21 @@ PARTITION_TXN = Table(
             True,
         ),
         Column("reason", "string", "Why it was judged so, or why it could not be judged.", True),
+        Column(
+            "outcome_basis",
+            "string",
+            "Whether its records were committed, if it hangs or was aborted by hand. Proven not committed: "
+            "no_transaction, no_commit. Proven committed: lost_commit. Not known: partly_lost_commit, "
+            "signs_of_lost_commit, markers_unknown, history_cut, history_not_read.",
+            True,
+        ),
+        Column(
+            "can_commit",
+            "boolean",
+            "With `outcome_basis`: a transactional id still holds the producer id, so its next commit in this "
+            "partition would end the records.",
+            True,
+        ),
     ),
     ("replica_id", "producer_id", "run_number"),
 )

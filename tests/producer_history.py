@@ -7,7 +7,7 @@ from operator import itemgetter
 import pyarrow as pa
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import history, partitions, sequence_events
+from pipeline.silver import history, partition_txns, partitions, sequence_events
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl
 from pipeline.storage.tables import make_local_frame
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
@@ -61,7 +61,7 @@ class History:
 
     @cached_property
     def runs(self):
-        rows = partitions.build_partition_txns([to_record_batch(self.batches)], **self.replica)
+        rows = partition_txns.build_partition_txns([to_record_batch(self.batches)], **self.replica)
         return [PartitionTransaction(**row) for row in pa.table(rows).to_pylist()]
 
     @cached_property

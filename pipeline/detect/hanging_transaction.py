@@ -28,17 +28,17 @@ not copied or was copied too early.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterator
+from dataclasses import replace
 from operator import attrgetter
 
 from pipeline.coverage.visits import find_visits
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.hanging_advice import advise_hanging
+from pipeline.detect.common.hanging_advice import Hang, join_instructions
 from pipeline.detect.common.open_transactions import (
     ENDS_WITH_MARKER,
     LATE,
     UNDECIDED,
-    Outlook,
     choose_deciding_step,
     list_outlooks,
     name_possible_hangs,
@@ -47,7 +47,6 @@ from pipeline.detect.common.open_transactions import (
 from pipeline.detect.common.rows import (
     UNUSUAL_COMMITS,
     UNUSUAL_TXNS,
-    CommittedOffset,
 )
 from pipeline.detect.common.visited import list_unreplayed, list_visit_doubts
 from pipeline.model.advice import Advice
@@ -122,29 +121,34 @@ _WHY = {
     "past_deadline": "the coordinator was alive long past the transaction's deadline",
     "snapshot_only": "no batch of it is left, only the producer snapshot holds it open",
 }
-DESCRIBE_PRODUCERS = (3, 0)
-"""First release whose brokers all answer DescribeProducers (KIP-664), with which an abort by offset begins."""
+DESCRIBE_TRANSACTIONS = (3, 0)
+"""The first release that can list and describe transactions (KIP-664), which the check before an abort needs."""
 _WITHOUT_OWNER = ("orphan_producer", "not_in_transaction", "epoch_mismatch", "owner_not_copied")
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields partition transactions that were judged to hang."""
     hanging = [txn for txn in facts.select(UNUSUAL_TXNS) if txn.judgement in (*_WHY, LATE)]
-    new_copies = broker_versions.find_copies_at_least(facts, DESCRIBE_PRODUCERS)
+    new_copies = broker_versions.find_copies_at_least(facts, DESCRIBE_TRANSACTIONS)
     pending = group_rows(
         (commit for commit in facts.select(UNUSUAL_COMMITS) if commit.outcome == "pending"),
         attrgetter("copy", "offsets_partition", "producer_id"),
     )
-    # Brokers that have answered a visit know DescribeProducers.
-    visited = {copy for copy, visit in find_visits(facts.plan).items() if visit.examined}
+    visits = find_visits(facts.plan)
     unreplayed = [outlook for outlook in list_unreplayed(facts) if outlook.txn.judgement in _WHY]
     for outlook in [*list_outlooks(facts, hanging), *unreplayed]:
-        txn = outlook.txn
+        txn, seen, visit = outlook.txn, outlook.seen, visits.get(outlook.txn.copy)
+        # Kafka 2.8 answers the leaders' part of a visit, but not that of the coordinators.
+        was_described = seen is not None and seen.doubt is None
         yield describe_hanging(
-            outlook,
-            pending[txn.copy, txn.partition, txn.producer_id],
-            finds_offset=txn.copy in {*new_copies, *visited},
-            is_redacted=facts.config.redact,
+            Hang(
+                outlook,
+                commits=pending[txn.copy, txn.partition, txn.producer_id],
+                has_new_brokers=was_described or txn.copy in new_copies,
+                is_redacted=facts.config.redact,
+                has_config=bool(facts.config.cluster.command_config),
+                sasl_mechanism=visit.sasl_mechanism if visit else None,
+            )
         )
 
 
@@ -174,15 +178,9 @@ def _list_undecided(facts: Facts) -> Iterator[str]:
         )
 
 
-def describe_hanging(
-    outlook: Outlook,
-    commits: Sequence[CommittedOffset] = (),
-    *,
-    finds_offset: bool = True,
-    is_redacted: bool = False,
-) -> Finding:
-    """Makes the finding about a hanging transaction. The other arguments are those of `advise_hanging`."""
-    txn = outlook.txn
+def describe_hanging(hang: Hang) -> Finding:
+    """Makes the finding about a hanging transaction."""
+    outlook, txn = hang.outlook, hang.outlook.txn
     judgement = "owner_not_copied" if txn.judgement == LATE else str(txn.judgement)
     label = (
         "snapshot_only" if txn.batch_count == 0 and txn.judgement in _WITHOUT_OWNER else judgement
@@ -191,10 +189,8 @@ def describe_hanging(
     if batches := txn.batch_count:
         records = txn.record_count or 0
         size = f"{batches} {plural(batches, 'batch', 'batches')}, {records} {plural(records, 'record')},"
-    advice = advise_hanging(
-        outlook, judgement, commits, finds_offset=finds_offset, is_redacted=is_redacted
-    )
-    return txn.describe_data(
+    advice = join_instructions(hang.list_instructions())
+    finding = txn.describe_data(
         label=label,
         severity=rate_open_transaction(txn.judgement)[0],
         certainty=CONSISTENT_WITH if judgement == "owner_not_copied" else PROVEN,
@@ -210,6 +206,7 @@ def describe_hanging(
         producer_epoch=txn.max_epoch,
         until_ms=txn.after_ms,
     )
+    return replace(finding, record_outcome=txn.outcome and txn.outcome.value)
 
 
 def _get_cause_key(finding: Finding) -> Hashable | None:

@@ -32,6 +32,11 @@ from pipeline.silver.facts import Facts
 CODE = "manual_abort"
 CLASSES = (FindingClass("manual_abort", (INFO,), PROVEN, "an operator's abort"),)
 FIXED_IN = "no defect"
+_NOTHING = "Nothing to do; check that the abort was intended."
+_SEND_AGAIN = (
+    "This abort ended records of a commit whose marker was lost. Unless you have done so, send those records again, or "
+    "in __consumer_offsets, set the group's offsets again."
+)
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -45,7 +50,9 @@ def find(facts: Facts) -> Iterator[Finding]:
                 f"epoch {format_value(txn.marker_coordinator_epoch)}) has no record in __transaction_state: "
                 "kafka-transactions abort wrote it. It ended the transaction that began at offset "
                 f"{format_value(txn.first_offset)}.",
-                advice=Advice("Nothing to do; check that the abort was intended."),
+                advice=Advice(
+                    _SEND_AGAIN if txn.basis and txn.basis.points_to_commit else _NOTHING
+                ),
                 refuted_by="a Prepare* record at that time that is not in the copy",
                 places=[txn.cite(txn.marker_offset, "ABORT marker")],
             )

@@ -20,7 +20,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.open_transactions import INSIDE_HANGING_TRANSACTION
+from pipeline.detect.common.open_transactions import (
+    INSIDE_HANGING_TRANSACTION,
+    identify_stray_write,
+)
 from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
 )
@@ -98,6 +101,7 @@ DETECTOR = Detector(
     page=__doc__,
     fixed_in=FIXED_IN,
     classes=CLASSES,
+    get_fault_key=identify_stray_write,
     cause_rank=2,
     caused_by=INSIDE_HANGING_TRANSACTION,
 )

@@ -21,7 +21,10 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.open_transactions import INSIDE_HANGING_TRANSACTION
+from pipeline.detect.common.open_transactions import (
+    INSIDE_HANGING_TRANSACTION,
+    identify_stray_write,
+)
 from pipeline.detect.common.rows import (
     SEQUENCE_EVENTS,
     UNUSUAL_TXNS,
@@ -160,6 +163,7 @@ DETECTOR = Detector(
     page=__doc__,
     fixed_in=FIXED_IN,
     classes=CLASSES,
+    get_fault_key=identify_stray_write,
     cause_rank=1,
     caused_by=INSIDE_HANGING_TRANSACTION,
     get_cause_key=_get_cause_key,

@@ -11,7 +11,7 @@ from functools import reduce
 from typing import Any, NamedTuple
 
 from pipeline.coverage import certainty_limits
-from pipeline.detect import DETECTORS, get_detector
+from pipeline.detect import BY_CODE, DETECTORS, get_detector
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.elections import Elections, find_unclean_elections
 from pipeline.model.advice import Advice
@@ -255,6 +255,7 @@ def assign_statuses(
         find_resolved: Given those that this run does not report, gives the ids of the resolved ones.
     """
     previous_ids = {finding.finding_id for finding in previous}
+    findings = _keep_earlier_descriptions(findings, previous)
     current_ids = {finding.finding_id for finding in findings}
     result = [
         replace(finding, status="open" if finding.finding_id in previous_ids else "new")
@@ -269,6 +270,25 @@ def assign_statuses(
             for finding in absent
         ]
     return sort_by_severity(result)
+
+
+def _keep_earlier_descriptions(findings: list[Finding], previous: list[Finding]) -> list[Finding]:
+    """Puts an earlier finding in the place of a new one that describes the same fault in another way."""
+    current_ids = {finding.finding_id for finding in findings}
+    previous_ids = {finding.finding_id for finding in previous}
+    absent = {
+        key: finding
+        for finding in previous
+        if finding.finding_id not in current_ids
+        and finding.code in BY_CODE
+        and (key := BY_CODE[finding.code].get_fault_key(finding))
+    }
+    return [
+        finding
+        if finding.finding_id in previous_ids
+        else absent.pop(get_detector(finding.code).get_fault_key(finding), finding)
+        for finding in findings
+    ]
 
 
 def to_stored_rows(findings: list[Finding], run_id: str) -> list[tuple[Any, ...]]:

@@ -7,7 +7,8 @@ pending offset or a stuck coordinator.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
 from functools import cache
 from operator import attrgetter
 from typing import NamedTuple
@@ -16,7 +17,9 @@ from pipeline.detect import BY_CODE
 from pipeline.detect.common.detector import Ending
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query
+from pipeline.replay.coverage import PartitionCoverage
 from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.open_at_snapshot import read_producer_states
 
 
 class _Resolved(NamedTuple):
@@ -46,7 +49,41 @@ def find_resolved(
             resolved.update(
                 row.finding_id for row in facts.select(_build_query(ending), findings=waiting)
             )
-    return resolved
+            if ending.is_open_transaction:
+                resolved.update(_find_ended_and_deleted(facts, findings))
+    return resolved | set(_find_consequences(previous, resolved))
+
+
+def _find_ended_and_deleted(facts: Facts, findings: list[Finding]) -> Iterator[str]:
+    """Yields the transactions that began before their partition's history, and that its brokers do not hold open."""
+    states = read_producer_states(facts)
+    logs: dict[tuple[str | None, int | None], list[PartitionCoverage]] = defaultdict(list)
+    for key, log in facts.coverage.partitions.items():
+        logs[key[1:]].append(log._replace(state=states.get(key, log.state)))
+    for finding in findings:
+        offset = finding.first_offset or 0
+        if any(
+            log.state
+            and offset < min(log.history_start_offset, log.state.offset)
+            and not log.state.holds_open(offset)
+            and (log.is_current or log.visit)
+            for log in logs.get((finding.topic, finding.partition), ())
+        ):
+            yield finding.finding_id
+
+
+def _find_consequences(previous: list[Finding], resolved: set[str]) -> Iterator[str]:
+    """Yields the states that ended with their cause, such as an offset commit that was pending in a transaction."""
+    causes = group_rows(
+        (finding for finding in previous if finding.finding_id in resolved),
+        attrgetter("code", "producer_id"),
+    )
+    for finding in previous:
+        detector = BY_CODE.get(finding.code)
+        if detector and detector.ending and (rule := detector.caused_by):
+            candidates = causes[rule.code, finding.producer_id]
+            if any(rule.explains(cause, finding) for cause in candidates):
+                yield finding.finding_id
 
 
 @cache

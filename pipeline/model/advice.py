@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 ANY_CLUSTER = "--bootstrap-server <host:port>"
 """Commands hold this where the cluster's address is not known."""
+CONSOLE_CONSUMER = "kafka-console-consumer.sh"
 _SHELL_WORD = r"""(?:[\w@%+=:,./-]|'[^']*'|"'")+"""
 _COMMAND = re.compile(
     rf"kafka-[a-z-]+\.sh (?:{ANY_CLUSTER}|--bootstrap-server {_SHELL_WORD}(?: --command-config {_SHELL_WORD})?)"
@@ -53,16 +54,27 @@ class Advice:
             *(Step(change(words), command and change(command)) for words, command in self.steps)
         )
 
-    def fill_address(self, tool_options: str) -> Advice:
+    def fill_address(self, bootstrap_server: str, command_config: str | None = None) -> Advice:
         """Puts the options that reach a cluster into the commands. Words and names stay as they are."""
+        return Advice(
+            *(
+                Step(words, command and fill_command(command, bootstrap_server, command_config))
+                for words, command in self.steps
+            )
+        )
 
-        def fill(command: str) -> str:
-            tool, _, arguments = command.partition(" ")
-            if not arguments.startswith(ANY_CLUSTER):
-                return command
-            return f"{tool} {tool_options}{arguments.removeprefix(ANY_CLUSTER)}"
 
-        return Advice(*(Step(words, command and fill(command)) for words, command in self.steps))
+def fill_command(command: str, bootstrap_server: str, command_config: str | None) -> str:
+    """Does for one command what `Advice.fill_address` does."""
+    tool, _, arguments = command.partition(" ")
+    if not arguments.startswith(ANY_CLUSTER):
+        return command
+    options = ["--bootstrap-server", bootstrap_server]
+    if command_config:
+        # The console consumer takes --command-config only from Kafka 4.2 on.
+        flag = "--consumer.config" if tool == CONSOLE_CONSUMER else "--command-config"
+        options += [flag, command_config]
+    return f"{tool} {shlex.join(options)}{arguments.removeprefix(ANY_CLUSTER)}"
 
 
 def recover_steps(text: str) -> Advice:

@@ -120,6 +120,7 @@ class Finding:
     last_offset: int | None = None
     first_timestamp_ms: int | None = None
     last_timestamp_ms: int | None = None
+    record_outcome: str | None = None
     evidence: tuple[Evidence, ...] = ()
     copy: int = 0
     places: Sequence[Place] = ()
@@ -135,7 +136,7 @@ class Finding:
     @property
     def has_plain_names(self) -> bool:
         """Whether neither a shell nor a reader could misread its topic, transactional id or group."""
-        return _are_plain(self.topic, self.transactional_id, self.group_id)
+        return are_plain(self.topic, self.transactional_id, self.group_id)
 
     def get_column(self, name: str) -> Any:
         """Returns the value that settings refer to by the name of its column."""
@@ -154,12 +155,15 @@ class Finding:
 
     @classmethod
     def from_row(cls, row: Mapping[str, Any]) -> Finding:
-        """Reads a row of `gold.finding` or a line of `findings.jsonl`. The gate checks the values."""
+        """Reads a row of `gold.finding` or a line of `findings.jsonl`, which lacks the columns of later versions.
+
+        The gate checks the values.
+        """
         return cls(
             label=row["class"],
             advice=_read_advice(row),
             evidence=tuple(Evidence(**item) for item in row["evidence"] or ()),
-            **{name: row[name] for name in _PLAIN_COLUMNS},
+            **{name: row[name] for name in _PLAIN_COLUMNS if name in row},
         )
 
 
@@ -168,10 +172,10 @@ def _read_advice(row: Mapping[str, Any]) -> Advice:
     if (steps := row.get("advice_steps")) is not None:
         return Advice(*(Step(**step) for step in steps))
     text = row["advice"] or ""
-    if _are_plain(row["topic"], row["transactional_id"], row["group_id"]):
+    if are_plain(row["topic"], row["transactional_id"], row["group_id"]):
         return recover_steps(text)
     return Advice(text)
 
 
-def _are_plain(*names: str | None) -> bool:
+def are_plain(*names: str | None) -> bool:
     return all(_PLAIN_NAME.fullmatch(name or "") for name in names)

@@ -58,6 +58,4 @@ def _trim(words: str) -> str:
 
 def fill_address(finding: Finding, bootstrap_server: str, command_config: str | None) -> Finding:
     """Puts a cluster's address into the commands."""
-    options = ["--bootstrap-server", bootstrap_server]
-    options += ["--command-config", command_config] if command_config else []
-    return replace(finding, advice=finding.advice.fill_address(shlex.join(options)))
+    return replace(finding, advice=finding.advice.fill_address(bootstrap_server, command_config))

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import KW_ONLY, asdict, dataclass, field, replace
 from functools import cached_property
 
 from rich.console import Console
 
 from pipeline.cluster.pending_commits import PendingCommits
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
+from pipeline.detect.common.hanging_advice import Hang
 from pipeline.detect.common.open_transactions import (
     HANGING,
     MAY_HANG,
@@ -21,26 +22,25 @@ from pipeline.detect.common.open_transactions import (
 from pipeline.detect.common.rows import CommittedOffset
 from pipeline.detect.common.visited import build_outlook
 from pipeline.gold import findings
-from pipeline.model.advice import ANY_CLUSTER, Advice
+from pipeline.model.advice import ANY_CLUSTER, Advice, Step
 from pipeline.model.finding import INFO, Finding
+from pipeline.model.installation import LAUNCHER
 from pipeline.model.text import format_count
 from pipeline.model.verdict import Verdict
 from pipeline.model.version import VERSION
+from pipeline.replay.markers.outcome import RecordOutcome, Records
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
-from pipeline.replay.markers.visit_judgement import OUTCOME_UNKNOWN
-from pipeline.report.examples import group_by_cause, sort_findings
-from pipeline.report.finding_text import print_list_entry
-from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
-from pipeline.report.words import join_some, shorten
+from pipeline.report.hang_text import HangRow, print_hang_table, print_remedies
+from pipeline.report.screen import COLOURS, print_labelled, print_line
+from pipeline.report.words import COMMAND, join_some, shorten
 from pipeline.settings.config import Config
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
-from schemas.codes import TWO_PHASE_TIMEOUT_MS
+from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 
 MAX_SHOWN = 20
 OVERDUE_MS = 120_000
 """A coordinator looks for timeouts every 10 or 60 seconds. The rest allows for this machine's clock."""
 _OVERDUE = "by this machine's clock its deadline has passed, but its coordinator has not aborted it"
-_AUDIT_TELLS = "The whole audit reads the coordinator's history, and can tell"
 _LEGAL = "Do not abort: its owner can still commit it. {deadline}"
 _UNDECIDED = "Do not abort: it is not known whether it hangs, because {reason}."
 _REFUTED_BY = "a later look at the cluster, in which it has ended or its owner lists the partition"
@@ -53,15 +53,21 @@ class Blocked:
 
     Attributes:
         config: Only `now_ms`, `redact` and `health.application_pattern` are used. The time can only prevent a pass.
-        tool_options: The options with which Kafka's tools reach the cluster.
-        audit_command: The command for the whole audit of the cluster.
+        records: What the logs say about each hang whose coordinator's log was read.
+        unread: For each topic that could not be read for that, the cause.
+        address: The bootstrap server and the command config for Kafka's tools, unless they are secret.
+        own_options: The options with which `launcher` reaches the cluster.
     """
 
     visit: Visit
     pending: Mapping[OpenTransaction, PendingCommits]
     config: Config
-    tool_options: str
-    audit_command: str
+    _: KW_ONLY
+    records: Mapping[OpenTransaction, Records] = field(default_factory=dict)
+    unread: Mapping[str, str] = field(default_factory=dict)
+    address: tuple[str, str | None] | None = None
+    launcher: str = LAUNCHER
+    own_options: str = ANY_CLUSTER
 
     @property
     def verdict(self) -> Verdict:
@@ -80,7 +86,7 @@ class Blocked:
                 | {"judgement": outlook.txn.judgement, "deadline_ms": _find_deadline(txn)}
                 for txn, outlook in self._outlooks.items()
             ],
-            "notes": self.visit.notes,
+            "notes": [*self.visit.notes, *self._list_unread()],
             "cluster_id": self.visit.cluster_id,
             "coverage": {
                 "brokers": self.visit.brokers,
@@ -100,8 +106,12 @@ class Blocked:
         }
         print_line(target, f"{verdict.upper()}: {headline[verdict]}", f"bold {COLOURS[verdict]}")
         legal = sorted(self._select("open"), key=lambda txn: txn.owner.start_ms if txn.owner else 0)
+        print_hang_table(target, [self._build_row(txn) for txn in hanging[:MAX_SHOWN]])
+        if len(hanging) > MAX_SHOWN:
+            print_labelled(
+                target, [("Blocked", f"and {len(hanging) - MAX_SHOWN:,} more in {_REST}")]
+            )
         lists = {
-            "Blocked": list(map(self._introduce, hanging)),
             "Unchecked": self._list_doubts(),
             "Open": [
                 f"{self._introduce(txn)}. It is legal. {_advise_waiting(self._outlooks[txn])}"
@@ -110,21 +120,65 @@ class Blocked:
         }
         for label, texts in lists.items():
             print_labelled(target, [(label, text) for text in shorten(texts, MAX_SHOWN, _REST)])
-        faults = [
-            finding for finding in sort_findings(self._list_findings()) if finding.severity != INFO
-        ]
-        for finding, consequences in group_by_cause(faults)[:MAX_SHOWN]:
-            print_list_entry(target, finding, consequences)
-        print_labelled(target, [("Note", note) for note in self.visit.notes])
+        if proof := self._proof:
+            print_labelled(target, [("Next", proof.instruction), (COMMAND, proof.command or "")])
+        print_remedies(target, list(map(self._make_hang, hanging[:MAX_SHOWN])), self.address)
+        print_labelled(target, [("Note", note) for note in self._list_notes()])
         extent = (
             f"{format_count(self._count_partitions(), 'partition')} of "
             f"{format_count(len(self.visit.examined), 'topic')} on "
             f"{format_count(len(self.visit.brokers), 'broker')}"
         )
         print_labelled(target, [("Checked", extent)])
-        if hanging or self._select(UNACCOUNTED):
-            print_labelled(target, [("Next", f"{_AUDIT_TELLS} what became of the records:")])
-            print_whole(target, f"          {self.audit_command}")
+
+    @cached_property
+    def _proof(self) -> Step | None:
+        """The command that can decide what this one left open."""
+        unknown = [
+            txn
+            for txn, outlook in self._outlooks.items()
+            if outlook.txn.outcome is RecordOutcome.UNKNOWN
+        ]
+        audit = f"{self.launcher} {self.own_options} --output audit-output"
+        needs_markers = any(txn in self.records and txn.topic != OFFSETS_TOPIC for txn in unknown)
+        if needs_markers and not self.config.cluster.read_markers:
+            return Step(
+                "The markers in the blocked partition can often prove whether the records were committed. Before you "
+                "act on records that are not known, run:",
+                f"{self.launcher} blocked {self.own_options} --read-markers",
+            )
+        if unknown:
+            return Step(
+                "The audit reads the whole logs, so it may prove whether the records were committed:",
+                audit,
+            )
+        if self._select(UNACCOUNTED):
+            return Step(
+                "The audit reads the whole logs, so it may tell whether a transaction hangs:", audit
+            )
+        return None
+
+    def _list_notes(self) -> list[str]:
+        notes = () if self.visit.may_miss_denied_topics else self.visit.notes
+        return [*notes, *self._list_unread()]
+
+    def _list_unread(self) -> list[str]:
+        return [f"{topic} could not be read: {cause}" for topic, cause in self.unread.items()]
+
+    def _build_row(self, txn: OpenTransaction) -> HangRow:
+        return HangRow(txn, self._outlooks[txn].txn.outcome, self._list_groups(txn))
+
+    def _make_hang(self, txn: OpenTransaction) -> Hang:
+        outlook = self._outlooks[txn]
+        return Hang(
+            outlook,
+            is_redacted=self.config.redact or ANY_CLUSTER in (outlook.txn.transactional_id or ""),
+            has_config=bool(self.config.cluster.command_config),
+            sasl_mechanism=self.visit.sasl_mechanism,
+        )
+
+    def _list_groups(self, txn: OpenTransaction) -> list[str]:
+        return sorted({commit.group_id for commit in self._list_commits(txn)})
 
     def _count_partitions(self) -> int:
         return sum(map(len, self.visit.examined.values()))
@@ -138,7 +192,7 @@ class Blocked:
         text = f"{txn.topic}-{txn.partition}@{txn.first_offset}: producer {txn.producer_id}"
         if txn.owner is not None:
             text += f", transactional id {txn.owner.transactional_id}"
-        if groups := sorted({commit.group_id for commit in self._list_commits(txn)}):
+        if groups := self._list_groups(txn):
             text += f", offsets of group {join_some(groups)}"
         return text
 
@@ -150,14 +204,17 @@ class Blocked:
             f"{MAY_HANG}: {join_some(names, '; ')}. {_UNDECIDED.format(reason=reason)}"
             for reason, names in by_reason.items()
         )
-        return [*undecided, *self.visit.doubts]
+        # An audit looks for hidden topics in the coordinators' logs, so only here is that note a doubt.
+        hidden = self.visit.notes if self.visit.may_miss_denied_topics else ()
+        return [*undecided, *self.visit.doubts, *hidden]
 
     @cached_property
     def _outlooks(self) -> dict[OpenTransaction, Outlook]:
         return {txn: self._build_outlook(txn) for txn in self.visit.open_transactions}
 
     def _build_outlook(self, txn: OpenTransaction) -> Outlook:
-        outlook, deadline_ms = build_outlook(txn, self.visit, self.config), _find_deadline(txn)
+        outlook = build_outlook(txn, self.visit, self.config, records=self.records.get(txn))
+        deadline_ms = _find_deadline(txn)
         is_overdue = deadline_ms and deadline_ms + OVERDUE_MS < (self.config.now_ms or 0)
         if outlook.txn.judgement == "open" and is_overdue:
             return outlook._replace(
@@ -191,7 +248,9 @@ class Blocked:
         for txn, outlook in self._outlooks.items():
             for code, finding in self._describe(txn, txn is oldest[txn.topic, txn.partition]):
                 finding = findings.complete_finding(code, finding, txn.broker)
-                advice = finding.advice.fill_address(self.tool_options)
+                advice = (
+                    finding.advice.fill_address(*self.address) if self.address else finding.advice
+                )
                 if finding.severity == INFO:
                     advice = Advice(_advise_waiting(outlook))
                 completed.append(
@@ -202,11 +261,12 @@ class Blocked:
     def _describe(self, txn: OpenTransaction, is_oldest: bool) -> Iterator[tuple[str, Finding]]:
         outlook = self._outlooks[txn]
         if outlook.txn.judgement in HANGING:
-            is_renamed = self.config.redact or ANY_CLUSTER in (outlook.txn.transactional_id or "")
-            finding = hanging_transaction.describe_hanging(outlook, is_redacted=is_renamed)
-            if (outlook.txn.reason or "").endswith(OUTCOME_UNKNOWN):
-                hint = f"{_AUDIT_TELLS} whether they were committed: {self.audit_command}"
-                finding = replace(finding, explanation=f"{finding.explanation} {hint}")
+            finding = hanging_transaction.describe_hanging(self._make_hang(txn))
+            if finding.record_outcome == RecordOutcome.UNKNOWN and (proof := self._proof):
+                finding = replace(
+                    finding,
+                    explanation=f"{finding.explanation} {proof.instruction} {proof.command}",
+                )
             yield hanging_transaction.CODE, finding
         if is_oldest:
             yield lso_pinned.CODE, _describe_pin(txn, outlook)

@@ -5,9 +5,10 @@ Arrays settle the ordinary cases. Only unusual markers and partition transaction
 
 from __future__ import annotations
 
+from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
-from itertools import product
 from typing import Any
 
 import numpy as np
@@ -28,7 +29,7 @@ from pipeline.replay.markers.intervals import (
     to_optional,
 )
 from pipeline.replay.markers.partition import Key, Partition, PartitionTransactions
-from pipeline.replay.markers.torn import find_foreign_markers
+from pipeline.replay.markers.torn import SKIPPED, find_foreign_markers
 from pipeline.replay.markers.txn_judgement import (
     ClosingMarker,
     Judgement,
@@ -56,15 +57,10 @@ def judge_partition(
         # Most partitions of a cluster see no transaction, and matching has a fixed cost.
         yield from _build_rows(silver.PARTITION_TXN, txns, {"alignment": ["none"] * len(txns)})
         return
-    ids = expected["transactional_id"]
-    arrays = PartitionTransactions(
-        *(to_longs(txns[name], NONE) for name in PartitionTransactions._fields)
-    )
-    partition = Partition(
-        key, arrays, _read_expected(expected), lambda row: ids[row].as_py(), coverage
-    )
+    partition = _align(key, txns, expected, coverage)
     if len(txns):
-        yield from _build_rows(silver.PARTITION_TXN, txns, _TxnJudge(partition, txns).judge(ids))
+        judged = _TxnJudge(partition, txns).judge(expected["transactional_id"])
+        yield from _build_rows(silver.PARTITION_TXN, txns, judged)
     markers, first_marker = partition.markers, partition.alignment.first_marker
     columns = {
         "marker_offset": _to_nullable(take_or_none(markers.offset, first_marker)),
@@ -76,6 +72,25 @@ def judge_partition(
         "reason": partition.reasons,
     }
     yield from _build_rows(silver.TRANSACTION_PARTITION, expected, columns)
+
+
+def describe_open_transaction(
+    key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage, producer_id: int
+) -> PartitionTransaction | None:
+    """Returns the facts by which `judge_partition` would judge the open transaction of one producer."""
+    partition = _align(key, txns, expected, coverage)
+    rows = np.flatnonzero(
+        (partition.txns.producer_id == producer_id) & (partition.txns.is_open > 0)
+    )
+    return _TxnJudge(partition, txns).describe_txn(int(rows[0]), -1) if len(rows) else None
+
+
+def _align(key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage) -> Partition:
+    ids = expected["transactional_id"]
+    arrays = PartitionTransactions(
+        *(to_longs(txns[name], NONE) for name in PartitionTransactions._fields)
+    )
+    return Partition(key, arrays, _read_expected(expected), lambda row: ids[row].as_py(), coverage)
 
 
 def _read_expected(rows: pa.Table) -> ExpectedMarkers:
@@ -133,15 +148,19 @@ class _TxnJudge:
         self._timelines: dict[int, _ProducerTimeline] = {}
         self._matches = partition.alignment.matches.copy()
         self._alignments = np.full(len(self._matches), None)
+        self._classify_markers()
+        self._foreign_markers = [
+            foreign
+            for foreign in find_foreign_markers(partition, self._alignments)
+            if not (foreign.reason == SKIPPED and self._was_only_way_out(foreign.marker))
+        ]
+        for foreign in self._foreign_markers:
+            self._alignments[foreign.marker] = foreign.alignment
+            self._matches[foreign.marker] = foreign.transaction
 
     def judge(self, transactional_ids: pa.ChunkedArray) -> dict[str, Any]:
         """Returns the computed columns of `silver.partition_txn`."""
         partition, txns = self._partition, self._partition.txns
-        self._classify_markers()
-        foreign_markers = find_foreign_markers(partition, self._alignments)
-        for foreign in foreign_markers:
-            self._alignments[foreign.marker] = foreign.alignment
-            self._matches[foreign.marker] = foreign.transaction
         marker_of = np.full(len(self._rows), -1)
         marker_of[partition.txn_of_marker] = np.arange(len(self._matches))
         alignments = np.append(self._alignments, "none")[marker_of]
@@ -154,10 +173,10 @@ class _TxnJudge:
             is_unusual |= txns.first_append_ms != NONE
         judgements = np.full((len(Judgement._fields), len(self._rows)), None)
         for txn in np.flatnonzero(is_unusual & (txns.is_transactional > 0)).tolist():
-            described = self._describe_txn(txn, marker_of[txn])
+            described = self.describe_txn(txn, marker_of[txn])
             judgements[:, txn] = judge_with_visit(described, txns.producer_id[txn])
         columns: dict[str, Any] = dict(zip(Judgement._fields, judgements, strict=True))
-        for foreign in foreign_markers:
+        for foreign in self._foreign_markers:
             columns["reason"][partition.txn_of_marker[foreign.marker]] = foreign.reason
         matched_ids = transactional_ids.take(pa.array(matches, mask=matches < 0))
         return columns | {
@@ -170,6 +189,24 @@ class _TxnJudge:
             "before_ms": _to_nullable(partition.before_ms),
             "after_ms": _to_nullable(partition.after_ms),
         }
+
+    def _was_only_way_out(self, marker: int) -> bool:
+        """Whether an operator aborted records that no commit could end any more, as the advice for them says.
+
+        The fault is then the missing marker, which has its own finding.
+        """
+        owner = self._get_owner(self._partition.txn_of_marker[marker])
+        if self._alignments[marker] != "manual_abort" or owner is None or owner.is_current:
+            return False
+        has_expired = owner.state is None
+        return not has_expired or (owner.append_ms or 0) <= self._partition.markers.ms[marker]
+
+    def _get_owner(self, txn: int) -> OwnerState | None:
+        if not self._rows["transactional_id"][txn].is_valid:
+            return None
+        return OwnerState(
+            *(self._rows[f"owner_{name}"][txn].as_py() for name in OwnerState._fields)
+        )
 
     def _classify_markers(self) -> None:
         alignment, alignments = self._partition.alignment, self._alignments
@@ -245,23 +282,22 @@ class _TxnJudge:
         is_fault = label in ("torn", "unexpected", "early_completion")
         return "in_flight" if is_fault and not partition.is_provable[marker] else label
 
-    def _describe_txn(self, txn: int, marker: int) -> PartitionTransaction:
+    def describe_txn(self, txn: int, marker: int) -> PartitionTransaction:
+        """Returns the facts around a partition transaction. `marker` is -1 if it is open."""
         partition, txns = self._partition, self._partition.txns
-        producer_id, min_epoch = txns.producer_id[txn], int(txns.min_epoch[txn])
+        producer_id = txns.producer_id[txn]
         closing = None if marker < 0 else self._describe_marker(marker)
         if closing is None:
             # A producer has at most one open partition transaction, so all its transactions can be scanned.
             own = partition.select_by_producer(producer_id)
             rows = list(own[partition.alignment.first_marker[own] < 0])
         else:
-            keys = product([producer_id], (min_epoch, min_epoch + 1), (False, True))
-            rows = [self._missing[key] for key in keys if key in self._missing]
+            rows = self._find_unmarked_near(txn)
             if partition.alignment.matches[marker] < 0:
                 rows += self._get_timeline(producer_id).find_ongoing(*closing.coordinator_time)
-        owner = (self._rows[f"owner_{name}"][txn].as_py() for name in OwnerState._fields)
         return PartitionTransaction(
             first_offset=int(txns.first_offset[txn]),
-            min_epoch=min_epoch,
+            min_epoch=int(txns.min_epoch[txn]),
             max_epoch=int(txns.max_epoch[txn]),
             max_epoch_before=to_optional(txns.max_epoch_before[txn]),
             first_append_ms=None
@@ -272,20 +308,20 @@ class _TxnJudge:
             last_ms=partition.last_ms,
             marker=closing,
             transactions=self._list_transactions(rows),
-            owner=OwnerState(*owner) if self._rows["transactional_id"][txn].is_valid else None,
+            owner=self._get_owner(txn),
             partition=partition.coverage,
             coordinator=partition.get_coordinator(txns.coordinator_partition[txn]),
             tolerances=partition.tolerances,
-            unmatched_ms=None if closing else self._find_unmatched_before(txn),
+            previous=self._describe_previous_marker(txn) if rows else None,
+            batch_count=self._rows["batch_count"][txn].as_py(),
         )
 
-    def _find_unmatched_before(self, txn: int) -> int | None:
-        """Returns the time of the producer's previous marker, if that is newer than the copied coordinator log."""
+    def _describe_previous_marker(self, txn: int) -> ClosingMarker | None:
+        """The partition transactions of a producer follow each other."""
         txns, markers = self._partition.txns, self._partition.markers
         if not txn or txns.producer_id[txn - 1] != txns.producer_id[txn]:
             return None
-        marker = markers.offset.searchsorted(txns.marker_offset[txn - 1])
-        return to_optional(markers.ms[marker]) if self._alignments[marker] == "in_flight" else None
+        return self._describe_marker(int(markers.offset.searchsorted(txns.marker_offset[txn - 1])))
 
     def _describe_marker(self, marker: int) -> ClosingMarker:
         partition, row, alignment = self._partition, self._matches[marker], self._alignments[marker]
@@ -299,18 +335,33 @@ class _TxnJudge:
             partition.get_expected_marker(row) if row >= 0 else None,
         )
 
+    def _find_unmarked_near(self, txn: int) -> list[int]:
+        """Returns transactions without a marker that may have written an ended partition transaction.
+
+        Of each epoch and outcome, those are the two that ended last before its first batch and first after it.
+        """
+        partition, txns = self._partition, self._partition.txns
+        earliest_ms = partition.before_ms[txn] - partition.tolerances.clock_skew_ms
+        by_epoch = self._unmarked.get(txns.producer_id[txn], {})
+        rows: list[int] = []
+        for epoch in range(txns.min_epoch[txn], txns.max_epoch[txn] + 2) if by_epoch else ():
+            for same in by_epoch.get(epoch, {}).values():
+                position = bisect_left(same, earliest_ms, key=partition.expected.end_ms.item)
+                rows += same[max(position - 1, 0) : position + 1]
+        return rows
+
     @cached_property
-    def _missing(self) -> dict[tuple[int, int, bool], int]:
-        """Producer id, epoch and whether its beginning is known -> the first transaction whose marker is missing."""
+    def _unmarked(self) -> dict[int, dict[int, dict[int, list[int]]]]:
+        """Producer id -> epoch -> outcome -> the transactions without a marker, by the time of their end."""
         expected = self._partition.expected
-        return {
-            (
-                expected.producer_id[row],
-                expected.producer_epoch[row],
-                expected.added_ms[row] != NONE,
-            ): row
-            for row in np.flatnonzero(self._partition.statuses == "missing")[::-1].tolist()
-        }
+        rows = np.flatnonzero(self._partition.alignment.first_marker < 0)
+        unmarked: dict[int, dict[int, dict[int, list[int]]]] = defaultdict(dict)
+        for row in sorted(rows.tolist(), key=expected.end_ms.item):
+            by_outcome = unmarked[expected.producer_id[row]].setdefault(
+                expected.producer_epoch[row], {}
+            )
+            by_outcome.setdefault(expected.outcome[row], []).append(row)
+        return unmarked
 
     def _get_timeline(self, producer_id: int) -> _ProducerTimeline:
         if producer_id not in self._timelines:

@@ -6,20 +6,20 @@ which matches and judges them.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 
-import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.replay.coverage import NOT_COPIED, Coverage, PartitionCoverage
+from pipeline.replay.coverage import Coverage
 from pipeline.replay.markers.partition import Key
-from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
+from pipeline.replay.producer.arrays import INPUT, LOW
 from pipeline.silver.alignment import judge_partition
-from pipeline.silver.open_at_snapshot import read_producer_states, restore_open
+from pipeline.silver.open_at_snapshot import read_producer_states
+from pipeline.silver.partition_txns import build_partition_txns
 from pipeline.silver.run import Run
 from pipeline.silver.sorted_replay import (
     Input,
@@ -29,7 +29,6 @@ from pipeline.silver.sorted_replay import (
     list_overlaps,
 )
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.arrow_arrays import to_longs
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
@@ -218,34 +217,6 @@ class _PartitionRows:
         owners = pa.Table.from_batches(self._owners)
         owners = owners.take(pc.index_in(producer_ids, owners["producer_id"]))
         return {name: owners[name] for name in _OWNER.values()}
-
-
-def build_partition_txns(
-    steps: Iterable[pa.RecordBatch],
-    history_start_offset: int,
-    is_offsets: bool,
-    log: PartitionCoverage = NOT_COPIED,
-) -> dict[str, pa.Array]:
-    """Returns the columns of one replica's partition transactions, not judged yet, from batches in offset order."""
-    builder = PartitionTransactionBuilder(history_start_offset, is_offsets)
-    for batches in steps:
-        builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
-    arrays = restore_open(
-        builder.finish(), log.state.entries if log.state else (), log.unbroken_offset
-    )
-    txn_first, data_first = arrays.pop("txn_first_offset"), arrays.pop("data_first_offset")
-    arrays["first_offset"] = np.where(txn_first != HIGH, txn_first, data_first)
-    arrays["max_epoch_before"][arrays["max_epoch_before"] < 0] = LOW
-    is_transactional = arrays.pop("is_transactional") > 0
-    return {
-        # It may equal `HIGH`, and is never null.
-        "producer_id": pa.array(arrays.pop("producer_id")),
-        "is_transactional": pa.array(is_transactional),
-        "is_open": pa.array(is_transactional & (arrays.pop("has_marker") == 0)),
-    } | {
-        name: pa.array(values, mask=(values == LOW) | (values == HIGH))
-        for name, values in arrays.items()
-    }
 
 
 NO_PARTITION_TXNS = build_partition_txns((), 0, False)

@@ -8,7 +8,7 @@ import pyarrow as pa
 import pytest
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import partitions, views
+from pipeline.silver import partition_txns, views
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.batch import MAX_SEQUENCE
 from schemas import bronze, silver
@@ -50,7 +50,7 @@ def generate(count):
 def test_the_size_of_steps_changes_nothing(size):
     for log in generate(40):
         steps = (log.batches[at : at + size] for at in range(0, len(log.batches), size))
-        rows = partitions.build_partition_txns(map(to_record_batch, steps), **log.replica)
+        rows = partition_txns.build_partition_txns(map(to_record_batch, steps), **log.replica)
         assert pa.table(rows).to_pylist() == [run._asdict() for run in log.runs]
 
 
@@ -138,7 +138,7 @@ def test_fields_that_a_dump_text_lacks_are_null() -> None:
     }  # fmt: skip
     marker = batch | {"base_offset": 9, "is_control": True, "records_count": 1}
     rows = pa.Table.from_pylist([batch, batch | {"base_offset": 7}, marker], schema=schema)
-    (run,) = pa.table(partitions.build_partition_txns(rows.to_batches(), 0, False)).to_pylist()
+    (run,) = pa.table(partition_txns.build_partition_txns(rows.to_batches(), 0, False)).to_pylist()
     assert run == {
         "producer_id": 1, "run_number": 0, "is_transactional": True, "is_open": False,
         "first_offset": 5, "last_offset": None, "batch_count": 2, "record_count": 4,

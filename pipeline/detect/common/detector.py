@@ -37,6 +37,8 @@ class Ending(NamedTuple):
         offset: The column of the row that equals the finding's `first_offset`.
         label: The class of findings that end this way; None for all classes.
         is_later: That column is greater instead. This holds even if the finding's own offset was deleted.
+        is_open_transaction: The finding is also resolved if retention has deleted that row, but a snapshot or the
+            running cluster shows that no transaction is open at its `first_offset` any more.
     """
 
     table: Table
@@ -45,6 +47,7 @@ class Ending(NamedTuple):
     offset: str
     label: str | None = None
     is_later: bool = False
+    is_open_transaction: bool = False
 
 
 class Cause(NamedTuple):
@@ -78,6 +81,8 @@ class Detector(NamedTuple):
         second_instance: For each class that shows two instances of one id, what the health checklist says.
         ending: How a finding is resolved; None for faults that stay in the log.
         not_in_id: Fields that may change from run to run while the fault stays the same.
+        get_fault_key: Gives equal keys to findings, also of other detectors, that describe the same fault in different
+            ways, and None to all others. The description of the first run that found the fault is kept.
         cause_rank: Of several findings about the same bytes, the one with the lowest rank is the cause.
         caused_by: Which finding about other bytes can be the cause of one of its findings.
         offset_elsewhere: Classes whose `first_offset` is an offset of `__transaction_state`, not of their partition.
@@ -104,6 +109,7 @@ class Detector(NamedTuple):
     second_instance: Mapping[str, str] = MappingProxyType({})
     ending: Ending | None = None
     not_in_id: tuple[str, ...] = ()
+    get_fault_key: Callable[[Finding], Hashable | None] = lambda finding: None
     cause_rank: int = 100
     caused_by: Cause | None = None
     offset_elsewhere: tuple[str, ...] = ()

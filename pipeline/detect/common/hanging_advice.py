@@ -1,282 +1,445 @@
-"""What to do about a hanging transaction. Every abort comes after its cost and a check on the running cluster."""
+"""What to do about a hanging transaction.
+
+The advice follows from whether its records were committed (`pipeline.replay.markers.outcome`). Without that value
+there is no abort, and every abort comes after its cost and after a check on the running cluster.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from enum import IntEnum, auto
+from typing import NamedTuple
 
+from pipeline.cluster.sasl import MSK_IAM
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, Outlook
-from pipeline.detect.common.rows import (
-    CommittedOffset,
-    PartitionTxn,
-)
-from pipeline.model.advice import Advice, Step, format_option, make_command
-from pipeline.model.text import (
-    format_value,
-    plural,
-    sanitise,
-)
-from pipeline.replay.markers.txn_judgement import (
-    LAST_EPOCH,
-    LOST_ABORT,
-    LOST_COMMIT,
-    MAYBE_COMMITTED,
-    SUCCEEDED,
-)
-from pipeline.replay.markers.visit_judgement import LISTED_LATER, OUTCOME_UNKNOWN
-from schemas.codes import (
-    OFFSETS_TOPIC,
-)
+from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
+from pipeline.model.advice import CONSOLE_CONSUMER, Advice, Step, format_option, make_command
+from pipeline.model.text import format_count, format_value, sanitise
+from pipeline.replay.markers.outcome import Basis, RecordOutcome
+from pipeline.replay.markers.txn_judgement import UNLISTED
+from schemas.codes import OFFSETS_TOPIC
 
 _TOOL = "kafka-transactions.sh"
-_LIST = make_command(_TOOL, "list")
 _COMMITS_NAMED = 3
 """The advice names at most this many pending commits."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]+")
+_PRINT_RECORDS = (
+    "--property print.offset=true --property print.key=true --property print.headers=true"
+)
+_PRINT_COMMITS = "--formatter org.apache.kafka.tools.consumer.OffsetsMessageFormatter"
+_MOST_MESSAGES = 2**31 - 1
+_WHY_UNKNOWN = {
+    Basis.PARTLY_LOST_COMMIT: "A commit lost its marker in {partition}, but some of the {records} may not belong "
+    "to that commit.",
+    Basis.SIGNS_OF_LOST_COMMIT: "The cluster shows the signs of a lost COMMIT marker: {owner} committed a transaction "
+    "that fits the last batch.",
+    Basis.MARKERS_UNKNOWN: "An earlier commit of the producer lists {partition}, and the markers that were read do "
+    "not show that it was finished there.",
+    Basis.HISTORY_CUT: "The history that was read from __transaction_state does not cover the time at which they "
+    "were written.",
+    Basis.HISTORY_NOT_READ: "The history in __transaction_state could not be read.",
+}
 
 
-def advise_hanging(
-    outlook: Outlook,
-    judgement: str,
-    commits: Sequence[CommittedOffset],
-    *,
-    finds_offset: bool,
-    is_redacted: bool,
-) -> Advice:
-    """Chooses the advice by the reason of the judgement, or else by the judgement.
+class Stage(IntEnum):
+    """The order of instructions. Facts are not steps."""
 
-    Args:
-        outlook: The transaction.
-        judgement: One of the classes, but never `snapshot_only`.
-        commits: Its pending offset commits.
-        finds_offset: All brokers can find a transaction by its first offset.
-        is_redacted: The transactional id is a pseudonym.
-    """
-    txn, reason = outlook.txn, outlook.txn.reason or ""
-    hang = _Hang(txn, commits, finds_offset, is_redacted)
-    if by_reason := hang.advise_by_reason():
-        return by_reason
-    if judgement == "owner_not_copied":
-        advice = Advice(
-            f"Do not abort: it could tear a live transaction. To decide, {outlook.step}."
-        )
-    else:
-        advice = hang.advise_by_judgement(judgement)
-    if reason.endswith(MAYBE_COMMITTED):
-        return Advice(hang.warn_of_commit(), advice)
-    if reason.endswith(OUTCOME_UNKNOWN):
-        can_save = not hang.is_offsets and txn.batch_count != 0
-        return Advice(
-            "The cluster's present state cannot show whether these records were committed and only their marker was "
-            "lost; a whole audit with the history in __transaction_state can. ",
-            "If they matter, save them first with a read_uncommitted consumer. "
-            if can_save
-            else "",
-            advice,
-        )
-    return advice
+    FACT = auto()
+    CAUSE = auto()
+    COST = auto()
+    SAVE = auto()
+    STOP = auto()
+    COMMIT = auto()
+    CHECK = auto()
+    ABORT = auto()
+    OLD_ABORT = auto()
+    REPAIR = auto()
+
+    @property
+    def is_step(self) -> bool:
+        return self > Stage.COST
+
+
+class Instruction(NamedTuple):
+    """Whole sentences, perhaps a command to which they lead, and what the output of that command means."""
+
+    stage: Stage
+    text: str
+    command: str | None = None
+    result: str = ""
+
+
+def join_instructions(instructions: Iterable[Instruction]) -> Advice:
+    """Makes the advice of one finding."""
+    parts: list[str | Step] = []
+    for _, text, command, result in instructions:
+        separator = ". " if parts and isinstance(parts[-1], Step) else " " if parts else ""
+        parts.append(Step(f"{separator}{text} ", command) if command else separator + text)
+        parts += [f". {result}"] if result else []
+    return Advice(*parts)
 
 
 @dataclass(frozen=True)
-class _Hang:
-    txn: PartitionTxn
-    commits: Sequence[CommittedOffset]
-    finds_offset: bool
-    is_redacted: bool
+class Hang:
+    """A hanging transaction, and what its advice depends on.
+
+    Attributes:
+        commits: Its pending offset commits.
+        has_new_brokers: The brokers can describe transactions, and find one by its first offset (Kafka 3.0).
+        is_redacted: The transactional id is a pseudonym.
+        has_config: The commands get the `--command-config` with which the cluster was read.
+        sasl_mechanism: How that reading logged in.
+        is_one_of_many: Only the commands name it, so that several hangs can share the words.
+    """
+
+    outlook: Outlook
+    commits: Sequence[CommittedOffset] = ()
+    has_new_brokers: bool = True
+    is_redacted: bool = False
+    has_config: bool = False
+    sasl_mechanism: str | None = None
+    is_one_of_many: bool = False
+
+    def list_instructions(self) -> list[Instruction]:
+        basis = self._txn.basis
+        instructions = self._leave_to_coordinator() if basis is None else self._resolve(basis)
+        return sorted(instructions, key=lambda instruction: instruction.stage)
+
+    @property
+    def _txn(self) -> PartitionTxn:
+        return self.outlook.txn
 
     @property
     def is_offsets(self) -> bool:
-        return self.txn.topic == OFFSETS_TOPIC
+        return self._txn.topic == OFFSETS_TOPIC
+
+    @property
+    def _is_stuck(self) -> bool:
+        """Of the transactions that a coordinator holds open, only one of the last epoch has an outcome."""
+        return self._txn.judgement == "past_deadline"
+
+    @property
+    def _records(self) -> str:
+        return "offsets" if self.is_offsets else "records"
+
+    @property
+    def _partition(self) -> str:
+        return "the blocked partition" if self.is_one_of_many else self._txn.name
 
     @property
     def _owner(self) -> str:
-        return format_value(self.txn.transactional_id)
+        name = self._txn.transactional_id
+        return "the transactional id" if self.is_one_of_many or name is None else name
 
-    @property
-    def _offsets(self) -> str:
-        return f"offsets {self.txn.first_offset}..{format_value(self.txn.last_offset)}"
+    def _leave_to_coordinator(self) -> Iterator[Instruction]:
+        judgement = self._txn.judgement
+        if judgement in UNLISTED:
+            yield Instruction(
+                Stage.FACT,
+                f"Do not abort: {self._owner} has a live transaction in {self._partition}, which an abort could tear. "
+                f"{self._explain_next_marker()}",
+            )
+        elif judgement in ("prepare_stuck", "past_deadline"):
+            problem = (
+                "Do not abort by hand: the outcome is decided. Bring the partition's leader back, then restart the "
+                "broker that leads the coordinator's partition: it resends the markers on loading."
+                if judgement == "prepare_stuck"
+                else "Look at the coordinator: its abort scan does not run or its appends fail. Restart the leader of "
+                "its __transaction_state partition."
+            )
+            text = f"{problem} CoordinatorId in the output of this command is that broker:"
+            yield Instruction(Stage.CHECK, text, self._describe())
+        else:
+            text = (
+                f"Do not abort: it could tear a live transaction. To decide, {self.outlook.step}."
+            )
+            yield Instruction(Stage.FACT, text)
 
-    def advise_by_reason(self) -> Advice | None:
-        txn, owner = self.txn, self._owner
-        save = f"First save the records at {self._offsets} with a read_uncommitted consumer. "
-        succeeded = f"{owner} has another producer id now. "
-        next_marker = (
-            f"The next marker of {owner} in {txn.name} decides them as well: a COMMIT shows them, an ABORT hides them "
-            "for good. "
-        )
-        never_ended = (
-            f"{self._explain_cost()}These offsets were committed, and no marker will ever apply them: {succeeded}Set "
-            "the group's offsets to the later ones before it starts, or it processes records twice. Check: "
-            if self.is_offsets
-            else f"These records were committed, and no marker will ever show them: {succeeded}{save}Then end the "
-            "transaction and have them sent again. Check: "
-        )
-        return {
-            LOST_COMMIT: Advice(
-                f"Do not abort by hand: these records were committed, an abort hides them for good. {next_marker}",
-                "" if self.is_offsets else save,
-                "Do not stop or restart the application before it has committed a transaction with a record to "
-                f"{txn.name}. {SKIPPED_PARTITION}",
-            ),
-            LOST_COMMIT + SUCCEEDED: Advice(never_ended, self._abort_unowned()),
-            LOST_ABORT: Advice(
-                f"These records were aborted. {next_marker}Stop its application before it commits there, and end them "
-                "first. Check: ",
-                self._abort_owned(),
-            ),
-            LOST_ABORT + SUCCEEDED: Advice(
-                f"These records were aborted, and no marker will come: {succeeded}Check: ",
-                self._abort_unowned(),
-            ),
-            LISTED_LATER: Advice(
-                f"Do not abort: {owner} has a live transaction in this partition, which an abort could tear. "
-                f"{next_marker}End the old client if it still runs."
-            ),
-            LAST_EPOCH: Advice(
+    def _resolve(self, basis: Basis) -> Iterator[Instruction]:
+        if self._is_stuck:
+            yield Instruction(
+                Stage.CAUSE,
                 "Restarting the coordinator does not help: brokers from 4.0.0 to 4.2.2 can neither end nor abort a "
                 "transaction of epoch 32767 (KAFKA-20090), and may leave others open that are over their timeout. "
-                "Upgrade all brokers to 4.3.0 or later: the coordinator then aborts it, and its records have to be "
-                "sent again. Where consumers cannot wait for that, stop the application, give it another "
-                "transactional.id, and check: ",
-                self._describe(),
-                '; after an error ("could not be found" too), another state or another epoch, do not abort. Only if it '
-                "is "
-                "still Ongoing with ProducerEpoch 32767: ",
-                self._make_abort(f"--start-offset {txn.first_offset}"),
-            ),
-        }.get(txn.reason or "")
-
-    def advise_by_judgement(self, judgement: str) -> Advice:
-        cost = self._explain_cost()
-        coordinator = Advice(
-            "CoordinatorId in the output of this command is that broker: ", self._describe()
-        )
-        return {
-            "orphan_producer": Advice(cost, "First: ", self._abort_unowned()),
-            "not_in_transaction": Advice(cost, "First: ", self._abort_owned()),
-            "epoch_mismatch": Advice(
-                cost,
-                "End the old client first: it is a zombie, and find-hanging misses it while the id lists this "
-                "partition. Then: ",
-                self._abort_owned(),
-            ),
-            "prepare_stuck": Advice(
-                "Do not abort by hand: the outcome is decided. Bring the partition's leader back, then restart the "
-                "broker that leads the coordinator's partition: it resends the markers on loading. ",
-                coordinator,
-            ),
-            "past_deadline": Advice(
-                "Look at the coordinator: its abort scan does not run or its appends fail. Restart the leader of its "
-                "__transaction_state partition. ",
-                coordinator,
-            ),
-        }[judgement]
-
-    def warn_of_commit(self) -> str:
-        doubt = (
-            "may have been committed: the copy does not show that every commit of "
-            f"{self._owner} got its marker here."
-        )
-        if self.is_offsets:
-            return f"These offsets {doubt} If they were, the group processes records twice after an abort. "
-        return f"These records {doubt} Before anything else, save {self._offsets} with a read_uncommitted consumer. "
-
-    def _explain_cost(self) -> str:
-        """Says what an abort costs: records, or in `__consumer_offsets` what the groups read again."""
-        if not self.is_offsets:
-            count = self.txn.record_count
-            if count == 0:
-                return "Its records are already deleted, so an abort hides none. "
-            records = "records" if count is None else f"{count} {plural(count, 'record')}"
-            return (
-                f"An abort hides its {records} from read_committed consumers for good: have them sent again where they "
-                "matter. "
+                "Upgrade all brokers to 4.3.0 or later, and the coordinator aborts it. The steps below are for "
+                "consumers that cannot wait for that.",
             )
-        start = "An abort drops its offset commits, no record is lost: "
-        names = [name for commit in self.commits for name in (commit.group_id, commit.topic)]
-        if not names or not all(map(_PLAIN_NAME.fullmatch, names)):
-            return f"{start}the consumer group goes on from its last commit and reads again what follows. "
-        places = sorted(
-            {(commit.topic, commit.partition, _describe_restart(commit)) for commit in self.commits}
+            yield Instruction(
+                Stage.STOP, "Stop the application, and give it another transactional.id."
+            )
+        if basis.outcome is RecordOutcome.NOT_COMMITTED:
+            yield from self._resolve_uncommitted(basis)
+        elif basis.outcome is RecordOutcome.COMMITTED:
+            yield from self._resolve_committed()
+        else:
+            yield from self._resolve_unknown(basis)
+
+    def _resolve_uncommitted(self, basis: Basis) -> Iterator[Instruction]:
+        yield Instruction(
+            Stage.FACT,
+            f"The {self._records} were not committed: the coordinator's history has no commit that they can belong to.",
         )
-        named = ", ".join(words for *_, words in places[:_COMMITS_NAMED])
-        more = f" and {len(places) - _COMMITS_NAMED} more" if len(places) > _COMMITS_NAMED else ""
-        groups = ", ".join(sorted({commit.group_id for commit in self.commits}))
+        yield Instruction(Stage.COST, self._explain_plain_abort())
+        if self._txn.zombie:
+            yield Instruction(
+                Stage.STOP, "Stop the fenced instance that wrote them, if it is still running."
+            )
+        elif basis is Basis.NO_COMMIT and self._txn.can_commit:
+            yield Instruction(
+                Stage.STOP,
+                f"Stop the application of {self._owner}, because its next commit in {self._partition} would commit "
+                f"these {self._records} too.",
+            )
+        yield from self._check_and_abort("Only then abort the transaction")
+
+    def _resolve_committed(self) -> Iterator[Instruction]:
+        yield Instruction(
+            Stage.FACT, f"The {self._records} were committed, and only the COMMIT marker was lost."
+        )
+        yield Instruction(Stage.CAUSE, SKIPPED_PARTITION)
+        yield from self._save()
+        if self._txn.can_commit:
+            yield Instruction(Stage.COST, f"Do not abort. {self._explain_wrong_abort()}")
+            yield self._finish_commit("Finish the commit.")
+            return
+        yield Instruction(
+            Stage.COST,
+            "No commit can end them any more, because the transactional id has expired or has a new producer id. Only "
+            "an abort frees the consumers, so you have to repair its effect.",
+        )
+        yield from self._check_and_abort("Only then abort the transaction")
+        yield Instruction(
+            Stage.REPAIR,
+            f"Before the group starts again, set its offsets to the saved ones{self._name_commits()}, with "
+            "kafka-consumer-groups.sh --reset-offsets. Otherwise it processes committed input again."
+            if self.is_offsets
+            else "Send the saved records of this transaction again. Consumers get them after the records that were "
+            "written in between.",
+        )
+
+    def _resolve_unknown(self, basis: Basis) -> Iterator[Instruction]:
+        records = self._records
+        yield Instruction(
+            Stage.FACT,
+            f"It is not known what became of the {records}: they may have been committed, with only the marker lost.",
+        )
+        why = _WHY_UNKNOWN[basis].format(
+            records=records, partition=self._partition, owner=self._owner
+        )
+        yield Instruction(Stage.CAUSE, why)
+        yield from self._save()
+        if not self._txn.can_commit:
+            yield Instruction(
+                Stage.COST,
+                f"No commit can end them any more, so consumers wait until you abort. {self._explain_wrong_abort()}",
+            )
+            yield from self._check_and_abort("Only then abort the transaction")
+            return
+        wrong_commit = (
+            "A commit applies all these offsets, so the group skips input if they were never committed."
+            if self.is_offsets
+            else "A commit shows all these records to consumers, including any that were never committed."
+        )
+        costs = f"{self._explain_wrong_abort()} {wrong_commit}"
+        if basis.points_to_commit:
+            yield Instruction(Stage.COST, f"Do not abort. {costs}")
+            yield self._finish_commit("Unless you learn that they were not committed, commit them.")
+            return
+        yield Instruction(
+            Stage.COST,
+            f"You can commit them or abort them. {costs} The application's own logs may show which is right.",
+        )
+        yield self._finish_commit("If you choose to commit, do only this step.")
+        yield from self._check_and_abort("Only then, if you choose to abort")
+
+    def _explain_next_marker(self) -> str:
         return (
-            f"{start}consumer group {groups} goes on from its last commit and reads again what follows, "
-            f"{named}{more}. "
+            f"The next marker of {self._owner} in {self._partition} also ends these {self._records}: a COMMIT "
+            "commits them, and an ABORT drops them permanently."
         )
 
-    def _describe(self) -> Step:
-        return make_command(_TOOL, "describe", format_option("--transactional-id", self._owner))
+    def _explain_wrong_abort(self) -> str:
+        if self.is_offsets:
+            return "An abort drops the offsets. If they were committed, the group then processes input a second time."
+        if self.outlook.are_records_deleted:
+            return "The records are already deleted, so an abort hides none."
+        return (
+            "An abort hides the records from read_committed consumers permanently. Committed records are then lost, "
+            "unless you send them again."
+        )
 
-    def _make_abort(self, transaction: str) -> Step:
-        topic = format_option("--topic", self.txn.topic)
-        return make_command(_TOOL, "abort", topic, f"--partition {self.txn.partition}", transaction)
-
-    def _abort_owned(self) -> Advice:
-        name = self.txn.transactional_id
-        if name and not self.is_redacted and sanitise(name) == name:
-            check = Advice(
-                self._describe(),
-                f'; if it lists {self.txn.name}, the transaction is alive: do not abort. "could not be found" means '
-                "that "
-                "the id has expired; any other error proves nothing. Only if it does not list the partition, or has "
-                "expired: ",
+    def _explain_plain_abort(self) -> str:
+        if self.is_offsets:
+            groups = ", ".join(sorted({commit.group_id for commit in self._named_commits}))
+            return (
+                "An abort drops them, and no record is lost: "
+                f"{f'consumer group {groups}' if groups else 'the consumer group'} goes on from its last commit and "
+                f"reads again what follows{self._name_restarts()}."
             )
-        else:  # A pseudonym or an escaped name would look like an id that has expired.
-            check = Advice(
-                _LIST,
-                f"; describe the TransactionalId of the row with ProducerId {self.txn.producer_id}, not the name in "
-                "this "
-                'report, which "could not be found". If that lists the partition, the transaction is alive: do not '
-                "abort. "
-                "An error proves nothing. Only if it does not list the partition, or there is no such row: ",
-            )
-        on_old_brokers = (
-            f"describe it: there stop the producer of {self._owner} first, wait until its transaction timeout is "
-            "over, then"
-        )
-        return Advice(check, self._abort(on_old_brokers))
-
-    def _abort_unowned(self) -> Advice:
-        return Advice(
-            _LIST,
-            f"; if a row has ProducerId {self.txn.producer_id}, the transaction may be alive: do not abort. An error, "
-            "or an offline partition of __transaction_state, proves nothing. Only if no row has it: ",
-            self._abort(
-                "list transactions: there wait for transaction.max.timeout.ms, and only if the last stable offset has "
-                "not moved"
-            ),
+        if self.outlook.are_records_deleted:
+            return "The records are already deleted, so an abort hides none."
+        count = self._txn.record_count
+        records = f"the {format_count(count, 'record')}" if count else "them"
+        return (
+            f"An abort hides {records} from read_committed consumers permanently. If you need the data, the "
+            "application must send it again."
         )
 
-    def _abort(self, on_old_brokers: str) -> Advice:
-        """Unless all brokers are new, the old command follows.
+    @property
+    def _named_commits(self) -> Sequence[CommittedOffset]:
+        """A name that is not plain could pass for a command."""
+        names = [name for commit in self.commits for name in (commit.group_id, commit.topic)]
+        return self.commits if all(map(_PLAIN_NAME.fullmatch, names)) else ()
 
-        Brokers before 3.0 came without the tool, and those before 2.8 refuse the one of Kafka 4. A broker takes no
-        coordinator epoch below that of the producer's last marker in the partition, which may not be in the copy.
+    def _name_restarts(self) -> str:
+        places = {
+            (commit.topic, commit.partition): _describe_restart(commit)
+            for commit in self._named_commits
+        }
+        return _list_some([places[place] for place in sorted(places)])
+
+    def _name_commits(self) -> str:
+        in_order = sorted(self._named_commits, key=lambda commit: commit.record_offset)
+        newest = {(commit.group_id, commit.name): commit.committed_offset for commit in in_order}
+        return _list_some(
+            [f"{name} of {group} to {offset}" for (group, name), offset in sorted(newest.items())]
+        )
+
+    def _save(self) -> Iterator[Instruction]:
+        """The consumer would skip to the end of the log if retention has deleted the first offset."""
+        if self.outlook.are_records_deleted:
+            return
+        txn = self._txn
+        last_offset = max(self.outlook.last_offset or 0, txn.open_offset)
+        command = make_command(
+            CONSOLE_CONSUMER,
+            format_option("--topic", txn.topic),
+            f"--partition {txn.partition} --offset {txn.open_offset}",
+            f"--max-messages {min(last_offset - txn.open_offset + 1, _MOST_MESSAGES)} --timeout-ms 10000",
+            "--isolation-level read_uncommitted --consumer-property auto.offset.reset=earliest",
+            _PRINT_COMMITS if self.is_offsets else _PRINT_RECORDS,
+            format_option(">", f"saved-{txn.name}-{txn.open_offset}.txt"),
+        )
+        tools = ", with the tools of Kafka 3.9 or later" if self.is_offsets else ""
+        yield Instruction(
+            Stage.SAVE,
+            f"First save the {self._records}{tools}:",
+            command.command,
+            "Look at the file before you go on. It also holds what other producers wrote in between.",
+        )
+
+    def _finish_commit(self, opening: str) -> Instruction:
+        content = "offsets of the same group" if self.is_offsets else "a record for that partition"
+        by_hand = (
+            "the saved offsets with sendOffsetsToTransaction"
+            if self.is_offsets
+            else "one record for that partition, which consumers must be able to ignore"
+        )
+        return Instruction(
+            Stage.COMMIT,
+            f"{opening} {self._explain_next_marker()} So keep the application running until it has committed a "
+            f"transaction with {content}. If it is stopped or will not do that, stop it cleanly, start a producer with "
+            f"the same transactional.id, and commit {by_hand}.",
+        )
+
+    def _describe(self) -> str | None:
+        name = format_value(self._txn.transactional_id)
+        return make_command(_TOOL, "describe", format_option("--transactional-id", name)).command
+
+    def _check_and_abort(self, opening: str) -> Iterator[Instruction]:
+        """Brokers before 3.0 came without the tool, and those before 2.8 refuse the one of Kafka 4.
+
+        A broker takes no coordinator epoch below that of the producer's last marker in the partition, which may not be
+        in the copy.
         """
-        txn = self.txn
+        txn = self._txn
+        yield self._check()
         abort = self._make_abort(f"--start-offset {txn.first_offset}")
-        if self.finds_offset:
-            return Advice(abort)
+        yield Instruction(Stage.ABORT, f"{opening}{self._name_permission()}:", abort)
+        if self.has_new_brokers or self._is_stuck:
+            return
         epoch = txn.coordinator_epoch_before
         is_known = epoch is not None and epoch >= 0
-        return Advice(
-            abort,
-            f" (brokers older than 3.0 cannot {on_old_brokers}, with the tools of Kafka 3.9: ",
+        yield Instruction(
+            Stage.OLD_ABORT,
+            "Brokers older than 2.8 refuse that command. There, use this one with the tools of Kafka 3.9:",
             self._make_abort(
                 f"--producer-id {txn.producer_id} --producer-epoch {txn.max_epoch} "
                 f"--coordinator-epoch {epoch if is_known else 0}"
             ),
-            ")"
+            ""
             if is_known
-            else "; if the broker refuses coordinator epoch 0, its log names the current one)",
+            else "If the broker refuses coordinator epoch 0, its log names the current one.",
         )
+
+    def _make_abort(self, transaction: str) -> str | None:
+        topic = format_option("--topic", self._txn.topic)
+        partition = f"--partition {self._txn.partition}"
+        return make_command(_TOOL, "abort", topic, partition, transaction).command
+
+    def _name_permission(self) -> str:
+        if self.sasl_mechanism == MSK_IAM:
+            return (
+                ". Before Kafka 3.8, IAM cannot grant that on Amazon MSK, so change --command-config to a SCRAM or "
+                "mTLS login there"
+            )
+        if self.has_config or self.sasl_mechanism:
+            return (
+                ". That needs other permissions than reading, so use a --command-config whose login has ClusterAction "
+                "on the cluster or, from Kafka 3.8 on, Alter on the cluster"
+            )
+        return ""
+
+    def _check(self) -> Instruction:
+        txn, name = self._txn, self._txn.transactional_id
+        opening = "Before an abort, check that the transaction is not active:"
+        if self._is_stuck:
+            result = (
+                'After an error ("could not be found" too), another state or another epoch, do not abort. Go on only '
+                "if it is still Ongoing with ProducerEpoch 32767."
+            )
+            return Instruction(Stage.CHECK, "Then check its state:", self._describe(), result)
+        producer = "the hanging producer's id" if self.is_one_of_many else txn.producer_id
+        command = make_command(_TOOL, "list").command
+        if not (name and txn.can_commit):
+            result = (
+                f"If a row has {producer} as its ProducerId, the transaction may be active: do not abort. An error, or "
+                "an offline partition of __transaction_state, proves nothing."
+            )
+        elif self.is_redacted or sanitise(name) != name:
+            # A pseudonym or an escaped name would look like an id that has expired.
+            result = (
+                f"Describe the TransactionalId of the row that has {producer} as its ProducerId, not the name in this "
+                f"report. If the output lists {self._partition}, the transaction is active: do not abort. If it does "
+                "not, or there is no such row, go on. An error proves nothing."
+            )
+        else:
+            command = self._describe()
+            result = (
+                f"If the output lists {self._partition}, the transaction is active: do not abort. If it does not, or "
+                'the id "could not be found", go on. Any other error proves nothing.'
+            )
+        if not self.has_new_brokers:
+            wait = (
+                f"stop the producer of {self._owner} and wait for its transaction timeout"
+                if name and txn.can_commit
+                else "wait for transaction.max.timeout.ms"
+            )
+            result += (
+                f" But brokers older than 3.0 do not support this check. There, {wait} instead, and go on if the last "
+                "stable offset has not moved."
+            )
+        return Instruction(Stage.CHECK, opening, command, result)
 
 
 def _describe_restart(commit: CommittedOffset) -> str:
     if commit.previous_committed_offset is None:
         return f"{commit.name} as auto.offset.reset says"
     return f"{commit.name} from {commit.previous_committed_offset} instead of {format_value(commit.committed_offset)}"
+
+
+def _list_some(texts: Sequence[str]) -> str:
+    more = f" and {len(texts) - _COMMITS_NAMED} more" if len(texts) > _COMMITS_NAMED else ""
+    return f" ({', '.join(texts[:_COMMITS_NAMED])}{more})" if texts else ""

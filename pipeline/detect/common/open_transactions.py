@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -26,8 +26,13 @@ from pipeline.model.text import (
 )
 from pipeline.replay.application import FLINK, identify_application
 from pipeline.replay.coverage import NO_COORDINATOR, NOT_COPIED
-from pipeline.replay.markers.txn_judgement import BROKEN_LOG, DISPUTED, LAST_EPOCH, UNACCOUNTED
-from pipeline.replay.markers.visit_judgement import LISTED_LATER
+from pipeline.replay.markers.txn_judgement import (
+    BROKEN_LOG,
+    DISPUTED,
+    LAST_EPOCH,
+    LISTED_LATER,
+    UNACCOUNTED,
+)
 from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas import silver
@@ -56,10 +61,11 @@ ENDS_WITH_MARKER = Ending(
     key=("topic", "partition", "producer_id"),
     offset="marker_offset",
     is_later=True,
+    is_open_transaction=True,
 )
 SKIPPED_PARTITION = (
-    "From 4.3.0 on (open in 4.4.0) a coordinator skips a partition that has no leader at that moment (KAFKA-20734): "
-    "keep replicas in sync on several brokers."
+    "One known cause is KAFKA-20734 (from 4.3.0 on, open in 4.4.0): a coordinator skips a partition that has no leader "
+    "at that moment. To prevent it, keep replicas in sync on several brokers."
 )
 _ONGOING = ("open", "past_deadline")
 """Judgements of a transaction that its coordinator holds open, so that its producer can still commit it."""
@@ -93,22 +99,52 @@ class Outlook(NamedTuple):
         rescue: Advice that saves the records of a Flink job, which does not send them again. It is empty unless a
             restored job could still commit them.
         step: What decides whether the transaction hangs. It is empty if the copy does.
+        seen: What the running cluster said about it, if that was asked.
     """
 
     txn: PartitionTxn
     deadline: str
     rescue: str
     step: str = ""
+    seen: OpenTransaction | None = None
+
+    @property
+    def are_records_deleted(self) -> bool:
+        """Only the cluster can prove that. A copy without the batches may just lack their segment."""
+        return self.seen is not None and is_deleted(self.seen)
+
+    @property
+    def last_offset(self) -> int | None:
+        """An offset that its last batch does not exceed."""
+        if self.seen is None or self.txn.batch_count:
+            return self.txn.last_offset
+        return self.seen.high_watermark - 1
 
     def advise_deciding(self) -> str:
         """Returns the advice if it may hang, or else an empty text."""
         return f"Do not abort yet. It may hang; to decide, {self.step}." if self.step else ""
 
 
+def is_deleted(seen: OpenTransaction) -> bool:
+    """Whether retention has left no record in the partition of an open transaction."""
+    return seen.first_offset < seen.log_start_offset == seen.high_watermark
+
+
 def contains_offset(transaction: Finding, finding: Finding) -> bool:
     """Whether the first offset of a finding lies among the offsets of a finding about a transaction."""
     first, last, offset = transaction.first_offset, transaction.last_offset, finding.first_offset
     return first is not None and last is not None and offset is not None and first <= offset <= last
+
+
+def identify_stray_write(finding: Finding) -> Hashable | None:
+    """Returns the batch that a finding says no transaction wrote.
+
+    Whether such a batch counts as a zombie's or as outside a transaction depends on what its owner did last. An abort
+    or a restart changes that, but it is still the same fault.
+    """
+    if finding.label not in ("after_fence", "after_completion", "partition_not_added"):
+        return None
+    return finding.topic, finding.partition, finding.producer_id, finding.first_offset
 
 
 def is_same_partition(finding: Finding, other: Finding) -> bool:
@@ -139,7 +175,7 @@ def list_outlooks(facts: Facts, txns: Sequence[PartitionTxn]) -> Iterator[Outloo
         if seen and seen.owner:
             txn = txn._replace(transactional_id=seen.owner.transactional_id)
         rescue = advise_rescue(txn, facts.config.health.application_pattern)
-        yield Outlook(txn, explain_deadline(txn, timing), rescue, step)
+        yield Outlook(txn, explain_deadline(txn, timing), rescue, step, seen)
 
 
 def _find_visited(facts: Facts, txn: PartitionTxn) -> OpenTransaction | None:

@@ -10,6 +10,7 @@ from typing import NamedTuple, Unpack
 from pipeline.model.finding import Finding, Place, Statement
 from pipeline.model.query import Query, format_list
 from pipeline.replay.coordinator.transaction_state import ONGOING, PREPARE
+from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 UNJUDGED_ALIGNMENTS = ("other_clock", "ambiguous")
@@ -51,11 +52,22 @@ class PartitionTxn(NamedTuple):
     before_ms: int | None = None
     after_ms: int | None = None
     reason: str | None = None
+    outcome_basis: str | None = None
+    can_commit: bool | None = None
 
     @property
     def name(self) -> str:
         """The name of its partition."""
         return f"{self.topic}-{self.partition}"
+
+    @property
+    def basis(self) -> Basis | None:
+        """What is known about the outcome of its records. None while that is for a coordinator to decide."""
+        return None if self.outcome_basis is None else Basis(self.outcome_basis)
+
+    @property
+    def outcome(self) -> RecordOutcome | None:
+        return self.basis.outcome if self.basis else None
 
     @property
     def open_offset(self) -> int:

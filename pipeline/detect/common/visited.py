@@ -13,12 +13,14 @@ from pipeline.detect.common.open_transactions import (
     advise_rescue,
     explain_deadline,
     get_timing,
+    is_deleted,
     name_possible_hangs,
 )
 from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
     PartitionTxn,
 )
+from pipeline.replay.markers.outcome import Records
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.settings.config import Config
@@ -30,10 +32,15 @@ from schemas.codes import (
 )
 
 
-def build_outlook(seen: OpenTransaction, visit: Visit, config: Config, copy: int = 0) -> Outlook:
-    """Describes an open transaction as far as a visit shows it."""
-    result = judge_visited(seen, visit.transaction_version)
-    is_deleted = seen.first_offset < seen.log_start_offset == seen.high_watermark
+def build_outlook(
+    seen: OpenTransaction,
+    visit: Visit,
+    config: Config,
+    copy: int = 0,
+    records: Records | None = None,
+) -> Outlook:
+    """Describes an open transaction as far as a visit shows it. `records` is what the logs add."""
+    result = judge_visited(seen, visit.transaction_version, records)
     txn = PartitionTxn(
         copy=copy,
         topic=seen.topic,
@@ -42,16 +49,18 @@ def build_outlook(seen: OpenTransaction, visit: Visit, config: Config, copy: int
         is_open=True,
         first_offset=seen.first_offset,
         last_offset=max(seen.high_watermark - 1, seen.first_offset),
-        batch_count=0 if is_deleted else None,
-        record_count=0 if is_deleted else None,
+        batch_count=0 if is_deleted(seen) else None,
+        record_count=0 if is_deleted(seen) else None,
         max_epoch=seen.producer_epoch,
         coordinator_epoch_before=seen.coordinator_epoch,
         transactional_id=seen.owner.transactional_id if seen.owner else None,
         judgement=result.judgement,
         reason=result.reason,
+        outcome_basis=result.outcome_basis,
+        can_commit=result.can_commit,
     )
     deadline = explain_deadline(txn, get_timing(seen) if txn.judgement == "open" else None)
-    return Outlook(txn, deadline, advise_rescue(txn, config.health.application_pattern))
+    return Outlook(txn, deadline, advise_rescue(txn, config.health.application_pattern), seen=seen)
 
 
 def list_unreplayed(facts: Facts) -> Iterator[Outlook]:

@@ -20,7 +20,12 @@ from pipeline.replay.coverage import (
 
 
 class ExpectedMarker(NamedTuple):
-    """One transaction that lists the partition. `is_doubtful` means that an unmatched marker may be its own."""
+    """One transaction that lists the partition.
+
+    Attributes:
+        is_doubtful: An unmatched marker may be its own.
+        is_marked_by_count: It is doubtful, but there are as many such markers as transactions that they may belong to.
+    """
 
     transactional_id: str
     has_marker: bool
@@ -41,11 +46,16 @@ class ExpectedMarker(NamedTuple):
     complete_offset: int | None = None
     complete_ms: int | None = None
     complete_leader_epoch: int | None = None
+    is_marked_by_count: bool = False
 
     @property
     def listed_ms(self) -> int | None:
         """The time of the first remaining record that lists the partition."""
         return self.prepare_ms if self.added_ms is None else self.added_ms
+
+    def may_have_epoch(self, min_epoch: int, max_epoch: int) -> bool:
+        """Whether its data may have one of some epochs. Without its Ongoing record, it may show a bumped epoch."""
+        return min_epoch <= self.producer_epoch <= max_epoch + (self.added_ms is None)
 
     def is_ongoing(self, *, added_by_ms: int, undecided_at_ms: int) -> bool:
         """Whether the partition was added by one time, and Prepare* was not yet written at another."""

@@ -5,7 +5,7 @@ The rules of this package take single transactions as plain values. This module 
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from functools import cached_property
 from typing import NamedTuple
@@ -177,9 +177,24 @@ class Partition:
         """Returns one transaction as plain values."""
         numbers = (to_optional(getattr(self.expected, name).item(row)) for name in _COPIED_FIELDS)
         has_marker, is_doubtful = self.alignment.first_marker[row] >= 0, self._is_doubtful[row]
-        return ExpectedMarker._make(
-            (self._get_transactional_id(row), has_marker, is_doubtful, self.statuses[row], *numbers)
-        )
+        head = (self._get_transactional_id(row), has_marker, is_doubtful, self.statuses[row])
+        return ExpectedMarker._make((*head, *numbers, is_doubtful and row in self._marked_by_count))
+
+    @cached_property
+    def _marked_by_count(self) -> set[int]:
+        """The transactions that each have a marker, although their times do not show which one.
+
+        Only a marker that ends records counts, because a repeated one ends none.
+        """
+        is_counted = self.alignment.is_ambiguous & self.is_evidence
+        is_counted &= self.txns.first_offset[self.txn_of_marker] != NONE
+        marker_counts = Counter(zip(*self.markers.get_keys(np.flatnonzero(is_counted))))
+        rows = self._unmarked[self._is_doubtful[self._unmarked]]
+        keys = list(zip(*self.expected.get_keys(rows)))
+        txn_counts = Counter(keys)
+        return {
+            row for row, key in zip(rows.tolist(), keys) if marker_counts[key] == txn_counts[key]
+        }
 
     def get_coordinator_time(self, marker: int) -> tuple[int, int]:
         """Returns the earliest and the latest time of a marker on the coordinator's clock."""

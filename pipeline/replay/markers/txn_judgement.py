@@ -10,7 +10,13 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from pipeline.replay.coordinator.activity import compute_waited_ms
-from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH, ONGOING, PREPARE
+from pipeline.replay.coordinator.transaction_state import (
+    COMPLETE,
+    IN_PROGRESS,
+    MAX_EPOCH,
+    ONGOING,
+    PREPARE,
+)
 from pipeline.replay.coverage import (
     ALWAYS,
     NEVER,
@@ -20,20 +26,20 @@ from pipeline.replay.coverage import (
 )
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
+from pipeline.replay.markers.outcome import Basis, Records, decide_outcome
 from schemas.codes import STATE_NAMES, TWO_PHASE_TIMEOUT_MS
 
-LOST_COMMIT = "its transaction was committed, no marker came"
-LOST_ABORT = "its transaction was aborted, no marker came"
-SUCCEEDED = "; its transactional id has another producer id now"
-"""Follows either of the two reasons above: no marker of that producer will come any more."""
-MAYBE_COMMITTED = "; it may belong to a committed transaction whose marker never came"
-"""Follows the owner's state where the copy cannot tell whether a commit got its marker in this partition."""
+LOST_COMMIT = "a commit that lists the partition got no marker in it"
+LOST_ABORT = "an abort that lists the partition got no marker in it"
 LAST_EPOCH = f"it was begun at the last producer epoch, {MAX_EPOCH}"
 """Only brokers 4.0.0 to 4.2.2 give a client that epoch. They then can neither end the transaction nor abort it.
 
 Their coordinator has no epoch left to fence it with (Kafka: `TransactionMetadata.prepareFenceProducerEpoch`,
 KAFKA-20090).
 """
+LISTED_LATER = "a later transaction of its owner lists the partition"
+UNLISTED = ("orphan_producer", "not_in_transaction", "epoch_mismatch")
+"""Judgements of a hanging transaction that its coordinator does not list, and so will never end."""
 UNACCOUNTED = "unaccounted"
 """No transaction of the coordinator explains why the records are open, but the copy does not prove that they hang."""
 DISPUTED = "only some replicas of the partition still hold it open"
@@ -69,12 +75,14 @@ class OwnerState(NamedTuple):
 
 
 class Judgement(NamedTuple):
-    """The class of a partition transaction and why; the classes of its write outside a transaction or as a zombie."""
+    """The columns of `silver.partition_txn` that classify a partition transaction."""
 
     judgement: str | None = None
     reason: str | None = None
     outside: str | None = None
     zombie: str | None = None
+    outcome_basis: Basis | None = None
+    can_commit: bool | None = None
 
 
 class ClosingMarker(NamedTuple):
@@ -97,7 +105,8 @@ class PartitionTransaction(NamedTuple):
         marker: None if the records are open.
         transactions: Transactions of its producer that list the partition, in log order.
         coordinator: The coverage of the owner's coordinator partition; without an owner, of all together.
-        unmatched_ms: The time of the producer's previous marker, if the copied coordinator log ends before it.
+        previous: The producer's last marker before the records.
+        batch_count: None if the partition may hold more batches of it than were read.
     """
 
     first_offset: int
@@ -114,14 +123,92 @@ class PartitionTransaction(NamedTuple):
     partition: PartitionCoverage
     coordinator: CoordinatorCoverage
     tolerances: Tolerances
-    unmatched_ms: int | None = None
+    previous: ClosingMarker | None = None
+    batch_count: int | None = None
 
     def judge(self) -> Judgement:
         """Returns the columns of `silver.partition_txn` that classify it."""
         if self._is_cut():
-            return Judgement(None, _CUT) if self.marker else self._judge_cut()
-        result = self._judge_closed(self.marker) if self.marker else self._judge_open()
-        return result._replace(zombie="after_fence") if self._is_zombie() else result
+            result = Judgement(None, _CUT) if self.marker else self._judge_cut()
+        else:
+            result = self._judge_closed(self.marker) if self.marker else self._judge_open()
+            result = self._keep_proven_accusations(result)
+        if result.judgement in UNLISTED and self._is_listed_later():
+            return result._replace(reason=LISTED_LATER)
+        is_aborted_by_hand = self.marker is not None and self.marker.alignment == "manual_abort"
+        is_stuck = result.judgement == "past_deadline" and self.max_epoch == MAX_EPOCH
+        if not (result.judgement in UNLISTED or is_stuck or is_aborted_by_hand):
+            return result
+        return result._replace(
+            outcome_basis=decide_outcome(self.describe_records()),
+            can_commit=self.owner is not None and self.owner.is_current and not is_stuck,
+        )
+
+    def _is_listed_later(self) -> bool:
+        """Whether the marker of a transaction that is still in progress will end the records."""
+        last = self.transactions[-1] if self.transactions else None
+        is_active = self.owner is not None and self.owner.state in IN_PROGRESS
+        return is_active and last is not None and last.state in IN_PROGRESS and not last.has_marker
+
+    def _keep_proven_accusations(self, result: Judgement) -> Judgement:
+        """Records count as a zombie's, or as outside a transaction, only if no transaction can have written them.
+
+        The lost marker of a legal transaction leaves the same picture. Both accusations are about the first batches.
+        """
+        is_zombie = result.zombie or self._has_later_epoch()
+        if not (is_zombie or result.outside):
+            return result
+        first_batch = self._replace(max_epoch=self.min_epoch, batch_count=1)
+        if decide_outcome(first_batch.describe_records()) is not Basis.NO_TRANSACTION:
+            return result._replace(zombie=None, outside=None)
+        if decide_outcome(self.describe_records()).points_to_commit:
+            result = result._replace(outside=None)  # Its finding would name the later batches too.
+        return result._replace(zombie="after_fence" if is_zombie else None)
+
+    def describe_records(self) -> Records | None:
+        """Returns what decides whether the records were committed, or None without their coordinator's log."""
+        if not self.coordinator.is_read:
+            return None
+        # What is gone may have been written at any earlier time, and with any earlier epoch.
+        has_start = self.first_offset >= self.partition.unbroken_offset
+        unmarked = [
+            txn for txn in self.transactions if not (txn.has_marker or txn.is_marked_by_count)
+        ]
+        return Records(
+            min_epoch=self.min_epoch if has_start else 0,
+            max_epoch=self.max_epoch,
+            batch_count=self.batch_count if has_start else None,
+            before_ms=NEVER if self.before_ms is None else self.before_ms,
+            ended_ms=(self.marker and self.marker.ms) or ALWAYS,
+            transactions=unmarked,
+            unended=set(filter(self._is_unended, unmarked)),
+            is_history_whole=self._is_history_known() and self._does_history_reach_the_end(),
+            skew_ms=self.tolerances.clock_skew_ms,
+        )
+
+    def _is_unended(self, expected: ExpectedMarker) -> bool:
+        """Whether a transaction certainly got no marker here, and no later marker ended its records either."""
+        is_log_whole = self.partition.history_start_offset == 0
+        if expected.is_doubtful or expected.complete_offset is None:
+            return False
+        if not (is_log_whole or expected.status in ("missing", "in_flight")):
+            return False
+        previous = self.previous
+        if previous is None:
+            return True
+        if previous.alignment == "aligned" and previous.transaction:
+            return (previous.transaction.complete_offset or ALWAYS) < expected.complete_offset
+        return (previous.ms or ALWAYS) + self.tolerances.clock_skew_ms < (
+            expected.added_ms or NEVER
+        )
+
+    def _does_history_reach_the_end(self) -> bool:
+        """Whether the coordinator's log would show every transaction that can have written one of the batches."""
+        if self._is_one_instant() or (self.owner and self.owner.is_past(self.max_epoch)):
+            return True
+        if marker := self.marker:
+            return bool(marker.transaction) or marker.alignment in ("manual_abort", "unexpected")
+        return self._would_show_owner() and (self.batch_count == 1 or self.coordinator.is_current)
 
     def _is_cut(self) -> bool:
         return self.first_offset < self.partition.history_start_offset
@@ -142,17 +229,8 @@ class PartitionTransaction(NamedTuple):
             return Judgement(UNACCOUNTED, DISPUTED)
         return Judgement(label, reason)
 
-    def _is_zombie(self) -> bool:
-        """Whether it has two epochs, or the marker of a later epoch closed it.
-
-        A lost marker of the first epoch explains both. A coordinator skips a partition that has no leader at that
-        moment, as if it were deleted (KAFKA-20734).
-        """
-        if any(
-            expected.status == "missing" and _may_own(expected, self.min_epoch)
-            for expected in self.transactions
-        ):
-            return False
+    def _has_later_epoch(self) -> bool:
+        """Whether it has two epochs, or the marker of a later epoch closed it."""
         closer = self.marker.transaction if self.marker else None
         # A transaction whose Ongoing record was cleaned may have begun one epoch below its Prepare*.
         return self.min_epoch < self.max_epoch or (
@@ -174,10 +252,8 @@ class PartitionTransaction(NamedTuple):
         is_swallowed = marker.transaction and self._is_swallowed(marker.transaction, marker.ms)
         return Judgement(outside="swallowed" if is_swallowed else None)
 
-    def _classify_outside(self, owner_state: int | None = None) -> str | None:
+    def _classify_outside(self, owner_state: int | None = None) -> str:
         """Tells late data of a producer whose marker came already from a partition that was never added."""
-        if not self._is_history_known():
-            return None
         is_late = self.max_epoch_before is not None and self.max_epoch_before >= self.max_epoch
         return "after_completion" if is_late and owner_state != ONGOING else "partition_not_added"
 
@@ -190,9 +266,8 @@ class PartitionTransaction(NamedTuple):
         return self.first_append_ms + behind_ms < closer.added_ms - self.tolerances.clock_skew_ms
 
     def _judge_open(self) -> Judgement:
-        doubtful_outcomes = set()
         for expected in reversed(self.transactions):
-            if expected.has_marker or not _may_own(expected, self.max_epoch):
+            if expected.has_marker or not expected.may_have_epoch(self.max_epoch, self.max_epoch):
                 continue
             if expected.complete_ms is not None:
                 if self._begins_after(expected.complete_ms):
@@ -200,7 +275,6 @@ class PartitionTransaction(NamedTuple):
                 is_doubtful = expected.status in ("ambiguous", "context")
                 if is_doubtful and self._is_partition_read_beyond(expected.complete_ms):
                     # Either it has its marker and does not own these records, or no marker will come for them.
-                    doubtful_outcomes.add(expected.outcome)
                     continue
             result = self._judge_listed(expected)
             if result.judgement in ("open", "in_flight") and (doubt := self._doubt(expected)):
@@ -211,11 +285,7 @@ class PartitionTransaction(NamedTuple):
         if self.coordinator.lacks_segment and not is_owner_recent and not self._is_history_known():
             # That segment may hold the newest record of the owner.
             return self._judge_not_copied("a segment of __transaction_state is missing or damaged")
-        return (
-            self._judge_unlisted(self.owner, doubtful_outcomes)
-            if self.owner
-            else self._judge_unowned()
-        )
+        return self._judge_unlisted(self.owner) if self.owner else self._judge_unowned()
 
     def _doubt(self, expected: ExpectedMarker) -> str | None:
         """Says why a transaction that lists the partition does not explain that the records are still open."""
@@ -228,7 +298,9 @@ class PartitionTransaction(NamedTuple):
                 "its transaction was decided long before, but no marker follows" if is_due else None
             )
         listed_ms = expected.listed_ms or ALWAYS
-        if (self.unmatched_ms or NEVER) > listed_ms - tolerances.clock_skew_ms:
+        # A marker that is newer than the copied coordinator log may have ended the listed transaction.
+        newer = self.previous if self.previous and self.previous.alignment == "in_flight" else None
+        if newer and (newer.ms or NEVER) > listed_ms - tolerances.clock_skew_ms:
             return _OLDER_FILE
         if self._is_one_instant() or expected.txn_timeout_ms == TWO_PHASE_TIMEOUT_MS:
             return None
@@ -250,7 +322,6 @@ class PartitionTransaction(NamedTuple):
             return Judgement("in_flight", f"its transaction is complete, marker {expected.status}")
         is_fenced = self.owner and self.owner.has_fenced(self.max_epoch)
         reason = LOST_COMMIT if expected.outcome == COMMIT else LOST_ABORT
-        reason += SUCCEEDED if self.owner and not self.owner.is_current else ""
         return Judgement("epoch_mismatch" if is_fenced else "not_in_transaction", reason)
 
     def _judge_ongoing(self, expected: ExpectedMarker) -> Judgement:
@@ -276,7 +347,7 @@ class PartitionTransaction(NamedTuple):
             return Judgement("past_deadline", LAST_EPOCH)
         return Judgement("past_deadline", f"coordinator lived {overdue_ms} ms beyond its deadline")
 
-    def _judge_unlisted(self, owner: OwnerState, doubtful_outcomes: set[int | None]) -> Judgement:
+    def _judge_unlisted(self, owner: OwnerState) -> Judgement:
         if not self.coordinator.is_read:
             return self._judge_not_copied("its coordinator partition is not in the copy")
         is_older = owner.producer_epoch is not None and owner.producer_epoch < self.max_epoch
@@ -292,11 +363,9 @@ class PartitionTransaction(NamedTuple):
             "no known state" if owner.state is None else STATE_NAMES.get(owner.state, owner.state)
         )
         reason = f"owner in {state}, epoch {owner.producer_epoch}"
-        reason += MAYBE_COMMITTED if COMMIT in doubtful_outcomes else ""
         if owner.has_fenced(self.max_epoch):
             return Judgement("epoch_mismatch", reason, zombie="after_fence")
-        outside = None if doubtful_outcomes else self._classify_outside(owner.state)
-        return Judgement("not_in_transaction", reason, outside)
+        return Judgement("not_in_transaction", reason, self._classify_outside(owner.state))
 
     def _judge_unowned(self) -> Judgement:
         if not self.coordinator.is_read:
@@ -375,9 +444,3 @@ class PartitionTransaction(NamedTuple):
     def _is_partition_read_beyond(self, event_ms: int) -> bool:
         log = self.partition
         return self.tolerances.was_read_beyond(event_ms, log.read_until_ms, log.copied_ms)
-
-
-def _may_own(expected: ExpectedMarker, producer_epoch: int) -> bool:
-    """Whether data of an epoch may be the transaction's. Without its Ongoing record, it may show a bumped epoch."""
-    bump = expected.producer_epoch - producer_epoch
-    return bump == 0 or (bump == 1 and expected.added_ms is None)

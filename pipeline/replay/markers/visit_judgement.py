@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.replay.coverage import ALWAYS
+from pipeline.replay.markers.outcome import Records, decide_outcome
 from pipeline.replay.markers.txn_judgement import (
+    LISTED_LATER,
     UNACCOUNTED,
+    UNLISTED,
     Judgement,
     OwnerState,
     PartitionTransaction,
@@ -13,31 +16,32 @@ from pipeline.replay.markers.txn_judgement import (
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas.codes import STATE_NAMES
 
-OUTCOME_UNKNOWN = "; seen on the running cluster"
-"""Ends the reason where no log shows whether the records belong to a commit whose marker was lost."""
-LISTED_LATER = "a later transaction of its owner lists the partition"
 _STATES = {name: state for state, name in STATE_NAMES.items()}
-_UNLISTED = ("orphan_producer", "not_in_transaction", "epoch_mismatch")
 
 
-def judge_visited(seen: OpenTransaction, transaction_version: int) -> Judgement:
-    """Judges by the visit alone."""
+def judge_visited(
+    seen: OpenTransaction, transaction_version: int, records: Records | None = None
+) -> Judgement:
+    """Judges by the visit. `records` is what the logs add about the outcome of a hanging transaction."""
     owner = seen.owner
     if seen.doubt is not None:
         return Judgement(UNACCOUNTED, seen.doubt)
     if owner is None:
-        return Judgement("orphan_producer", "every coordinator was asked" + OUTCOME_UNKNOWN)
-    if owner.lists_partition:
+        result = Judgement("orphan_producer", "every coordinator was asked")
+    elif owner.lists_partition:
         if owner.producer_epoch > seen.producer_epoch:
             return Judgement("epoch_mismatch", LISTED_LATER)
         return Judgement("open", "listed by its coordinator")
-    state = OwnerState(
-        True, _STATES.get(owner.state), owner.producer_epoch, transaction_version, None
-    )
-    return Judgement(
-        "epoch_mismatch" if state.has_fenced(seen.producer_epoch) else "not_in_transaction",
-        f"owner in {owner.state}, epoch {owner.producer_epoch}{OUTCOME_UNKNOWN}",
-    )
+    else:
+        state = OwnerState(
+            True, _STATES.get(owner.state), owner.producer_epoch, transaction_version, None
+        )
+        result = Judgement(
+            "epoch_mismatch" if state.has_fenced(seen.producer_epoch) else "not_in_transaction",
+            f"owner in {owner.state}, epoch {owner.producer_epoch}",
+        )
+    basis = decide_outcome(records, seen, transaction_version)
+    return result._replace(outcome_basis=basis, can_commit=owner is not None)
 
 
 def judge_with_visit(txn: PartitionTransaction, producer_id: int) -> Judgement:
@@ -50,17 +54,41 @@ def judge_with_visit(txn: PartitionTransaction, producer_id: int) -> Judgement:
         if txn.first_offset >= visit.end_offset or logged.judgement == "context":
             return logged
         return Judgement("in_flight", "it ended while the cluster was fetched")
-    live = judge_visited(seen, visit.transaction_version)
+    records = describe_visited(txn, seen, visit.end_offset)
+    live = judge_visited(seen, visit.transaction_version, records)
     if live.judgement == "open":
         return logged if logged.judgement in ("open", "past_deadline") else live
     if live.judgement == UNACCOUNTED:
         is_prepared = any(expected.state in PREPARE for expected in txn.transactions)
         return live if logged.judgement == "in_flight" and is_prepared else logged
-    # The visit has seen the partition and the coordinator at one instant.
-    logged = txn._replace(
+    logged = _freeze(txn).judge()
+    if live.outcome_basis is None or logged.judgement == "open":
+        return Judgement(live.judgement, LISTED_LATER, zombie=logged.zombie)
+    if logged.judgement not in UNLISTED:
+        return live
+    return logged._replace(outcome_basis=live.outcome_basis, can_commit=live.can_commit)
+
+
+def describe_visited(
+    txn: PartitionTransaction, seen: OpenTransaction, end_offset: int
+) -> Records | None:
+    """Describes the records of a transaction that a visit saw open, from logs that were read after the visit.
+
+    The partition was read up to `end_offset`, and the producer may have written more behind that.
+    """
+    return (
+        _freeze(txn)
+        ._replace(
+            max_epoch=max(txn.max_epoch, seen.producer_epoch),
+            batch_count=txn.batch_count if seen.high_watermark <= end_offset else None,
+        )
+        .describe_records()
+    )
+
+
+def _freeze(txn: PartitionTransaction) -> PartitionTransaction:
+    """The visit has seen the partition and the coordinator at one instant."""
+    return txn._replace(
         partition=txn.partition._replace(is_one_instant=True),
         coordinator=txn.coordinator._replace(read_until_ms=ALWAYS),
-    ).judge()
-    if live.reason == LISTED_LATER or logged.judgement == "open":
-        return live._replace(reason=LISTED_LATER, zombie=logged.zombie)
-    return logged if logged.judgement in _UNLISTED else live
+    )

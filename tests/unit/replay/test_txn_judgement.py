@@ -43,6 +43,7 @@ OPEN_TXN = PartitionTransaction(
     partition=PARTITION,
     coordinator=COORDINATOR,
     tolerances=Tolerances(),
+    batch_count=1,
 )
 
 
@@ -200,7 +201,7 @@ WITH_OWNER = {
         | with_partition(seen_ms=LATE),
         "a marker ended what the coordinator lists": LISTED
         | with_activity(NOW + 1)
-        | {"unmatched_ms": NOW},
+        | {"previous": with_marker(alignment="in_flight")["marker"]},
     },
     "in_flight": {
         "prepared just now": with_transaction(PREPARED),
@@ -285,7 +286,7 @@ CLOSED = {
 
 
 def judge(facts):
-    label, reason, outside, zombie = OPEN_TXN._replace(**facts).judge()
+    label, reason, outside, zombie, *_ = OPEN_TXN._replace(**facts).judge()
     assert label is None or reason
     parts = (label, outside and f"outside={outside}", zombie and f"zombie={zombie}")
     return " ".join(filter(None, parts))
@@ -312,16 +313,11 @@ LAST_EPOCH = {"min_epoch": 32767, "max_epoch": 32767} | with_transaction(
         (MISSING, txn_judgement.LOST_COMMIT),
         (MISSING | UNOWNED, txn_judgement.LOST_COMMIT),
         (
-            MISSING | with_owner(is_current=False),
-            txn_judgement.LOST_COMMIT + txn_judgement.SUCCEEDED,
-        ),
-        (
             with_transaction(COMPLETE, status="missing", outcome=builders.ABORT),
             txn_judgement.LOST_ABORT,
         ),
-        (AMBIGUOUS, "owner in CompleteCommit, epoch 0" + txn_judgement.MAYBE_COMMITTED),
         (LAST_EPOCH, txn_judgement.LAST_EPOCH),
     ],
 )
-def test_the_reasons_that_decide_the_advice(facts, reason):
+def test_the_reasons(facts, reason):
     assert OPEN_TXN._replace(**facts).judge().reason == reason

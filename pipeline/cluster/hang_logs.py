@@ -1,0 +1,227 @@
+"""Reads, within limits, the parts of the logs that show whether the records of a hang were committed."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple
+
+import numpy as np
+
+from pipeline.cluster.client import Client
+from pipeline.cluster.fetch_batches import NO_LEADER, BatchReader, NotFetched, explain_error
+from pipeline.cluster.messages import EARLIEST, LATEST, Refusal, TopicPartition, Unreachable
+from pipeline.replay.coordinator.transaction_state import (
+    LIST_SEPARATOR,
+    PARTITION_SEPARATOR,
+    TxnRecord,
+)
+from pipeline.replay.coverage import ALWAYS, NEVER
+from pipeline.wire.arrays import Chunk
+from pipeline.wire.batch import PASSED_OVER, Damage
+from pipeline.wire.internal_topics import txn_state
+from pipeline.wire.internal_topics.keyed import decode_each, find_data_batches
+from pipeline.wire.limits import MIB
+from pipeline.wire.log_dir import partition_for
+from pipeline.wire.scan import scan
+from pipeline.wire.sidecars.visit_file import OpenTransaction
+from schemas.codes import TXN_TOPIC
+
+HISTORY_RECORDS = 100_000
+"""The partitions of `__transaction_state` that are needed share this number of their newest records."""
+MOST_BYTES, MOST_SECONDS = 128 * MIB, 10
+"""The limits of all reads together."""
+_PATIENCE_S = 1.0
+_PRODUCER_ID = slice(2, 10)
+"""Where a value of `__transaction_state` has its producer id."""
+
+
+class LogPart(NamedTuple):
+    """Consecutive batches of a log. No batch is missing or shortened from `unbroken_offset` to `end_offset`."""
+
+    chunks: list[Chunk]
+    unbroken_offset: int
+    end_offset: int
+
+
+class History(NamedTuple):
+    """The records of some transactional ids in one partition of `__transaction_state`.
+
+    Attributes:
+        frontier_offset: The log was read without a gap from here to its end.
+        frontier_ms: The time of that record, or `NEVER` if it is the first that was ever written.
+    """
+
+    records: Mapping[str, list[TxnRecord]]
+    frontier_offset: int
+    frontier_ms: int
+
+
+class HangLogs:
+    """The logs behind some hanging transactions.
+
+    Attributes:
+        failures: For each topic that could not be read, the cause.
+    """
+
+    def __init__(self, client: Client, hangs: Collection[OpenTransaction]) -> None:
+        self._client, self._hangs = client, hangs
+        self._reader = BatchReader(client, patience_s=_PATIENCE_S)
+        self._partitions = client.read_metadata(
+            {TXN_TOPIC, *(txn.topic for txn in hangs)}
+        ).partitions
+        self._left_bytes, self._deadline = MOST_BYTES, time.monotonic() + MOST_SECONDS
+        self.failures: dict[str, str] = {}
+
+    def read_histories(self) -> dict[OpenTransaction, list[History]]:
+        """Returns the partition of each owner. A producer id without an owner may have lived in any partition."""
+        count = sum(key.topic == TXN_TOPIC for key in self._partitions)
+        if not count:
+            self.failures[TXN_TOPIC] = "the cluster does not show this topic"
+            return {}
+        needed = {
+            txn: {partition_for(txn.owner.transactional_id, count)}
+            if txn.owner
+            else set(range(count))
+            for txn in self._hangs
+        }
+        of_owners = {number for txn in needed if txn.owner for number in needed[txn]}
+        histories = self._read_newest(of_owners)
+        histories |= self._read_newest(set().union(*needed.values()) - of_owners)
+        return {
+            txn: [histories[number] for number in numbers]
+            for txn, numbers in needed.items()
+            if numbers <= histories.keys()
+        }
+
+    def read_around(self, txn: OpenTransaction, offset_count: int) -> LogPart | None:
+        """Reads so many offsets before and after the beginning of a transaction."""
+        middle = max(txn.first_offset, txn.log_start_offset)
+        return self._read(
+            TopicPartition(txn.topic, txn.partition),
+            max(middle - offset_count, txn.log_start_offset),
+            min(middle + offset_count, txn.high_watermark),
+        )
+
+    def _read_newest(self, numbers: Iterable[int]) -> dict[int, History]:
+        keys = [TopicPartition(TXN_TOPIC, number) for number in numbers]
+        starts, ends = self._list_offsets(keys, EARLIEST), self._list_offsets(keys, LATEST)
+        # What a short partition leaves of its share goes to the longer ones.
+        by_length = sorted(starts.keys() & ends.keys(), key=lambda key: ends[key] - starts[key])
+        histories, left_count = {}, HISTORY_RECORDS
+        for position, key in enumerate(by_length):
+            start = max(starts[key], ends[key] - left_count // (len(by_length) - position))
+            left_count -= ends[key] - start
+            if (part := self._read(key, start, ends[key])) and (history := self._decode(part)):
+                histories[key.partition] = history
+        return histories
+
+    def _list_offsets(
+        self, keys: Iterable[TopicPartition], timestamp_ms: int
+    ) -> dict[TopicPartition, int]:
+        by_leader, offsets = defaultdict(list), {}
+        for key in keys:
+            by_leader[self._partitions[key].leader].append(self._partitions[key])
+        for leader, partitions in by_leader.items():
+            if leader is None:
+                self.failures[TXN_TOPIC] = explain_error(NO_LEADER).cause
+                continue
+            try:
+                answers = self._client.list_offsets(leader, partitions, timestamp_ms)
+            except Unreachable as error:
+                self.failures[TXN_TOPIC] = explain_error(error).cause
+                continue
+            for key, answer in answers.items():
+                if isinstance(answer, Refusal):
+                    self.failures[TXN_TOPIC] = explain_error(answer).cause
+                else:
+                    offsets[key] = answer.offset
+        return offsets
+
+    def _read(self, key: TopicPartition, start_offset: int, end_offset: int) -> LogPart | None:
+        chunks: list[Chunk] = []
+        try:
+            if key not in self._partitions:
+                raise NotFetched("it was deleted")
+            self._check_limits()
+            for piece in self._reader.read(self._partitions[key], start_offset, end_offset):
+                self._left_bytes -= len(piece.data)
+                self._check_limits()
+                chunks += _verify_batches(bytes(piece.data))
+        except NotFetched as error:
+            self.failures[key.topic] = error.cause
+            return None
+        return LogPart(chunks, _find_unbroken_offset(chunks, start_offset, end_offset), end_offset)
+
+    def _check_limits(self) -> None:
+        if self._left_bytes < 0 or time.monotonic() > self._deadline:
+            limits = f"{MOST_BYTES // MIB} MiB, for at most {MOST_SECONDS} seconds"
+            raise NotFetched(f"this command reads at most {limits}")
+
+    def _decode(self, part: LogPart) -> History | None:
+        """Decodes only the ids that have, or once had, the producer id of a hang."""
+        producer_ids = {txn.producer_id.to_bytes(8, signed=True) for txn in self._hangs}
+        keys: set[bytes | None] = set()
+
+        def decode(key: bytes | None, value: bytes | None) -> txn_state.TxnEntry | None:
+            if value and value[_PRODUCER_ID] in producer_ids:
+                keys.add(key)
+            return txn_state.decode(key, value) if key in keys else None
+
+        records, frontier_ms = defaultdict(list), NEVER if part.unbroken_offset == 0 else ALWAYS
+        for chunk in part.chunks:
+            batches = chunk.arrays
+            decoded, damages = decode_each(chunk, find_data_batches(chunk), decode)
+            if damage := next((row for row in damages if row.reason != PASSED_OVER), None):
+                self.failures[TXN_TOPIC] = (
+                    f"it holds a record that cannot be decoded ({damage.reason})"
+                )
+                return None
+            if frontier_ms == ALWAYS and batches.base_offset[-1] >= part.unbroken_offset:
+                first = batches.base_offset.searchsorted(part.unbroken_offset)
+                frontier_ms = int(batches.max_timestamp_ms[first])
+            for index, offset, entry in decoded:
+                if entry is not None:
+                    records[entry.transactional_id].append(_to_record(entry, offset, chunk, index))
+        return History(records, part.unbroken_offset, frontier_ms)
+
+
+def _verify_batches(data: bytes) -> list[Chunk]:
+    chunks = []
+    for item in scan(lambda position, size: data[position : position + size], len(data)):
+        if isinstance(item, Damage):
+            raise NotFetched(f"it holds a batch that cannot be read ({item.reason})")
+        chunks.append(item)
+    return chunks
+
+
+def _find_unbroken_offset(chunks: Iterable[Chunk], start_offset: int, end_offset: int) -> int:
+    """Returns the offset after the last hole, and after the last batch that the cleaner changed."""
+    unbroken_offset = next_offset = start_offset
+    for batches in (chunk.arrays for chunk in chunks):
+        ends = batches.last_offset + 1
+        after_holes = batches.base_offset[batches.base_offset > np.append(next_offset, ends[:-1])]
+        after_changes = ends[batches.records_count < ends - batches.base_offset]
+        unbroken_offset = int(np.append(after_holes, after_changes).max(initial=unbroken_offset))
+        next_offset = int(ends[-1])
+    return unbroken_offset if next_offset >= end_offset else end_offset
+
+
+def _to_record(entry: txn_state.TxnEntry, offset: int, chunk: Chunk, index: int) -> TxnRecord:
+    return TxnRecord(
+        offset=offset,
+        append_ms=int(chunk.arrays.max_timestamp_ms[index]),
+        leader_epoch=int(chunk.arrays.partition_leader_epoch[index]),
+        value_version=entry.value_version,
+        state=entry.state,
+        producer_id=entry.producer_id,
+        producer_epoch=entry.producer_epoch,
+        txn_timeout_ms=entry.txn_timeout_ms,
+        partitions=LIST_SEPARATOR.join(
+            f"{topic}{PARTITION_SEPARATOR}{number}" for topic, number in entry.partitions
+        ),
+        start_ms=entry.start_ms,
+        next_producer_id=entry.next_producer_id,
+        client_transaction_version=entry.client_transaction_version,
+    )

@@ -1,0 +1,181 @@
+"""Decides whether records that never got their own marker were committed. `blocked` and the audit both ask here.
+
+A coordinator can commit a transaction although one partition gets no marker (KAFKA-20734). Those records hang like a
+late write does, and an abort would hide them although their producer was told that they are committed. So the answer
+is "not known" unless the logs prove another one for every batch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, get_state_name
+from pipeline.replay.coverage import ALWAYS, NEVER
+from pipeline.replay.markers.alignment import COMMIT
+from pipeline.replay.markers.expected_markers import ExpectedMarker
+from pipeline.wire.sidecars.visit_file import OpenTransaction
+
+_BATCH_AGE_MS = 1_000
+"""A client stamps a record before it adds the partition, which begins the transaction."""
+
+
+class RecordOutcome(StrEnum):
+    """The values of `gold.finding.record_outcome`."""
+
+    NOT_COMMITTED = "not_committed"
+    COMMITTED = "committed"
+    UNKNOWN = "unknown"
+
+
+class Basis(StrEnum):
+    """What the outcome rests on. These are the values of `silver.partition_txn.outcome_basis`."""
+
+    NO_TRANSACTION = "no_transaction"
+    """No transaction of the coordinator can have written the records."""
+    NO_COMMIT = "no_commit"
+    """Transactions without a marker may have written them, but none of those was committed."""
+    LOST_COMMIT = "lost_commit"
+    """Every batch belongs to a commit whose marker was lost."""
+    PARTLY_LOST_COMMIT = "partly_lost_commit"
+    """A commit lost its marker here, but some of the batches may not belong to it."""
+    SIGNS_OF_LOST_COMMIT = "signs_of_lost_commit"
+    """Nothing is proven, but the running cluster shows what a lost commit leaves behind."""
+    MARKERS_UNKNOWN = "markers_unknown"
+    """A commit lists the partition, and the partition's log does not show whether it got its marker."""
+    HISTORY_CUT = "history_cut"
+    """The coordinator's log does not cover the time of every batch."""
+    HISTORY_NOT_READ = "history_not_read"
+
+    @property
+    def outcome(self) -> RecordOutcome:
+        if self in (Basis.NO_TRANSACTION, Basis.NO_COMMIT):
+            return RecordOutcome.NOT_COMMITTED
+        return RecordOutcome.COMMITTED if self is Basis.LOST_COMMIT else RecordOutcome.UNKNOWN
+
+    @property
+    def points_to_commit(self) -> bool:
+        """Whether an abort would certainly or probably hide committed records."""
+        return self in (Basis.LOST_COMMIT, Basis.PARTLY_LOST_COMMIT, Basis.SIGNS_OF_LOST_COMMIT)
+
+
+class Records(NamedTuple):
+    """The batches of one producer between two of its markers, and what the coordinator's log says about them.
+
+    Attributes:
+        min_epoch: The lowest epoch of the batches, or 0 if the first batches were not read.
+        batch_count: None if not all batches were read.
+        before_ms: The first batch was not written before this time; `NEVER` if that is not known.
+        ended_ms: The time of the marker that ended the batches; `ALWAYS` while they are open.
+        transactions: The producer's transactions that list the partition and have no marker in it.
+        unended: Those of them that no later marker of the producer can have ended either.
+        is_history_whole: The coordinator's log is unbroken from before the first batch until after the last one.
+        skew_ms: The largest tolerated difference between two brokers' clocks.
+    """
+
+    min_epoch: int
+    max_epoch: int
+    batch_count: int | None
+    before_ms: int
+    ended_ms: int
+    transactions: Sequence[ExpectedMarker]
+    unended: Collection[ExpectedMarker]
+    is_history_whole: bool
+    skew_ms: int
+
+    def may_belong_to(self, txn: ExpectedMarker) -> bool:
+        """Times exclude a transaction only where neither its epoch nor the order of the markers includes it."""
+        if (epoch := _identify_by_epoch(txn)) is not None:
+            return self.min_epoch <= epoch <= self.max_epoch
+        if not txn.may_have_epoch(self.min_epoch, self.max_epoch):
+            return False
+        if txn.added_ms is not None and txn.added_ms > self.ended_ms + self.skew_ms:
+            return False
+        return not self.begin_after(txn) or (txn.status == "missing" and txn in self.unended)
+
+    def begin_after(self, txn: ExpectedMarker) -> bool:
+        return self.before_ms > (txn.complete_ms or ALWAYS) + self.skew_ms
+
+
+def decide_outcome(
+    records: Records | None, seen: OpenTransaction | None = None, transaction_version: int = 0
+) -> Basis:
+    """Says whether the records were committed, and what that rests on.
+
+    Args:
+        records: None if the log of their coordinator was not read.
+        seen: What the running cluster said about them, if it was asked. That is never proof.
+        transaction_version: The level of the feature `transaction.version` on that cluster.
+    """
+    writers = list(filter(records.may_belong_to, records.transactions)) if records else []
+    commits = [txn for txn in writers if txn.outcome == COMMIT]
+    if records is None:
+        basis = Basis.HISTORY_NOT_READ
+    elif commits:
+        basis = _weigh_commits(records, commits, has_other_writers=len(writers) > len(commits))
+    elif records.is_history_whole:
+        return Basis.NO_COMMIT if writers else Basis.NO_TRANSACTION
+    else:
+        basis = Basis.HISTORY_CUT
+    if seen and not basis.points_to_commit and _shows_signs(seen, transaction_version, commits):
+        return Basis.SIGNS_OF_LOST_COMMIT
+    return basis
+
+
+def _weigh_commits(
+    records: Records, commits: Sequence[ExpectedMarker], *, has_other_writers: bool
+) -> Basis:
+    """Decides for records that commits without a marker may have written.
+
+    A client adds a partition when it sends to it, and commits only when all its records are acknowledged. So each
+    commit that no marker has ended owns at least one of the batches. Before transaction version 2, nothing tells a
+    further batch of that commit from a late write with the same epoch.
+    """
+    named_epochs = {_identify_by_epoch(txn) for txn in commits} - {None}
+    lost = [txn for txn in commits if txn in records.unended]
+    if not has_other_writers:
+        if len(named_epochs) > records.max_epoch - records.min_epoch:
+            return Basis.LOST_COMMIT
+        owned_count = sum(not records.begin_after(txn) for txn in lost)
+        if records.is_history_whole and 0 < (records.batch_count or 0) <= owned_count:
+            return Basis.LOST_COMMIT
+    is_first_epoch_named = records.batch_count is not None and records.min_epoch in named_epochs
+    if lost or records.max_epoch in named_epochs or is_first_epoch_named:
+        return Basis.PARTLY_LOST_COMMIT
+    return Basis.MARKERS_UNKNOWN
+
+
+def _identify_by_epoch(txn: ExpectedMarker) -> int | None:
+    """Returns the epoch of a commit's records, if no other transaction of its producer has that epoch (KIP-890).
+
+    An abort identifies nothing. A coordinator writes the abort after a timeout with the cluster's version, although
+    an older client may have committed many transactions with the same epoch.
+    """
+    if txn.outcome != COMMIT or txn.transaction_version != 2 or txn.prepare_epoch is None:
+        return None
+    return txn.prepare_epoch - 1
+
+
+def _shows_signs(
+    seen: OpenTransaction, transaction_version: int, commits: Sequence[ExpectedMarker]
+) -> bool:
+    """Whether the owner's last commit ended the epoch of the last batch, or a commit holds the time of that batch.
+
+    That time is usually the client's, so it can only hold an abort back.
+    """
+    owner = seen.owner
+    if owner is None:
+        return False
+    has_just_committed = (
+        transaction_version == 2
+        and owner.state == get_state_name(COMPLETE_COMMIT)
+        and owner.producer_epoch == seen.producer_epoch + 1
+    )
+    return has_just_committed or any(
+        (txn.start_ms or ALWAYS) - _BATCH_AGE_MS
+        < seen.last_timestamp_ms
+        < (txn.prepare_ms or NEVER)
+        and txn.may_have_epoch(seen.producer_epoch, seen.producer_epoch)
+        for txn in commits
+    )

@@ -1,0 +1,119 @@
+"""Prints hanging transactions on a terminal: a table with one line for each, and then their steps, each only once."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import count
+from typing import NamedTuple
+
+from rich.console import Console
+
+from pipeline.detect.common.hanging_advice import Hang, Instruction
+from pipeline.model.advice import fill_command
+from pipeline.model.finding import are_plain
+from pipeline.model.text import format_count, sanitise
+from pipeline.replay.markers.outcome import RecordOutcome
+from pipeline.report.screen import COLOURS, print_line, print_whole
+from pipeline.report.words import join_some
+from pipeline.wire.sidecars.visit_file import OpenTransaction
+
+_OUTCOMES = {
+    RecordOutcome.COMMITTED: "committed",
+    RecordOutcome.UNKNOWN: "not known",
+    RecordOutcome.NOT_COMMITTED: "not committed",
+    None: "not decided",
+}
+"""The words for what became of the records, in the order in which their advice is printed."""
+_HEADINGS = ("PARTITION@OFFSET", "RECORDS", "PRODUCER", "TRANSACTIONAL ID")
+
+
+class HangRow(NamedTuple):
+    """`groups` are the consumer groups whose offsets hang."""
+
+    txn: OpenTransaction
+    outcome: RecordOutcome | None
+    groups: Sequence[str]
+
+    def list_cells(self) -> list[str]:
+        txn = self.txn
+        owner = txn.owner.transactional_id if txn.owner else "(none)"
+        if self.groups:
+            owner += f", offsets of group {join_some(self.groups)}"
+        place = f"{txn.topic}-{txn.partition}@{txn.first_offset}"
+        return [sanitise(place), _OUTCOMES[self.outcome], str(txn.producer_id), sanitise(owner)]
+
+
+def print_hang_table(target: Console, rows: Sequence[HangRow]) -> None:
+    if not rows:
+        return
+    lines = [_HEADINGS, *(row.list_cells() for row in rows)]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    for number, cells in enumerate(lines):
+        text = "  ".join(map(str.ljust, cells, widths)).rstrip()
+        label, style = ("Blocked", COLOURS["blocked"]) if number else ("", "dim")
+        print_whole(target, f"{label:9} {text}", style)
+
+
+def print_remedies(
+    target: Console, hangs: Sequence[Hang], address: tuple[str, str | None] | None
+) -> None:
+    """Prints one section for all hangs that get the same kind of advice."""
+    sections = defaultdict(list)
+    for hang in hangs:
+        sections[_classify(hang)].append(hang)
+    for (_, outcome, *_), section in sorted(sections.items(), key=lambda item: item[0]):
+        places = [f"{hang.outlook.txn.name}@{hang.outlook.txn.first_offset}" for hang in section]
+        subject = places[0] if len(places) == 1 else format_count(len(places), "hang")
+        target.print()
+        print_line(target, f"{outcome.capitalize()}: {subject}", "bold")
+        if 1 < len(section) < len(hangs):
+            print_line(target, ", ".join(places), prefix="  ")
+        _print_steps(target, section, address)
+    if hangs:
+        target.print()
+
+
+def _classify(hang: Hang) -> tuple[int, str, bool, bool, bool]:
+    """Hangs share a section only if they have the same choices, so that no step of another hang can be misapplied."""
+    txn = hang.outlook.txn
+    outcome = txn.outcome
+    is_same_for_all = outcome is RecordOutcome.NOT_COMMITTED
+    return (
+        list(_OUTCOMES).index(outcome),
+        _OUTCOMES[outcome],
+        hang.is_offsets,
+        not is_same_for_all and not txn.can_commit,
+        bool(txn.basis and txn.basis.points_to_commit),
+    )
+
+
+def _print_steps(
+    target: Console, hangs: Sequence[Hang], address: tuple[str, str | None] | None
+) -> None:
+    commands: dict[Instruction, dict[str, bool]] = defaultdict(dict)
+    places: dict[Instruction, list[str]] = defaultdict(list)
+    for hang in hangs:
+        txn = hang.outlook.txn
+        for instruction in replace(hang, is_one_of_many=len(hangs) > 1).list_instructions():
+            words = instruction._replace(command=None)
+            places[words].append(f"{txn.name}@{txn.first_offset}")
+            if command := instruction.command:
+                command = fill_command(command, *address) if address else command
+                commands[words][command] = are_plain(txn.topic, txn.transactional_id)
+    numbers = count(1)
+    for words in sorted(places, key=lambda instruction: instruction.stage):
+        prefix = f"  {next(numbers)}. " if words.stage.is_step else "  "
+        indent, is_for_all = " " * len(prefix), len(places[words]) == len(hangs)
+        # Commands name their hang themselves, unless several hangs share one.
+        is_clear = is_for_all or len(commands[words]) == len(places[words]) > 1
+        scope = "" if is_clear else f"For {', '.join(places[words])}: "
+        print_line(target, scope + words.text, prefix=prefix)
+        for command, is_plain in commands[words].items():
+            if is_plain:
+                print_whole(target, f"{indent}  {command}")
+            else:  # A shell or a reader could misread a name, so this is not offered as a line to copy.
+                print_line(target, f"(check the quoting of the names) {command}", prefix=indent)
+        if words.result:
+            print_line(target, words.result, prefix=indent)

@@ -1,0 +1,41 @@
+"""Makes the partition transactions of one replica from its batches. This needs no Spark, so `blocked` uses it too."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import numpy as np
+import pyarrow as pa
+
+from pipeline.replay.coverage import NOT_COPIED, PartitionCoverage
+from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
+from pipeline.silver.open_at_snapshot import restore_open
+from pipeline.storage.arrow_arrays import to_longs
+
+
+def build_partition_txns(
+    steps: Iterable[pa.RecordBatch],
+    history_start_offset: int,
+    is_offsets: bool,
+    log: PartitionCoverage = NOT_COPIED,
+) -> dict[str, pa.Array]:
+    """Returns the columns of one replica's partition transactions, not judged yet, from batches in offset order."""
+    builder = PartitionTransactionBuilder(history_start_offset, is_offsets)
+    for batches in steps:
+        builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
+    arrays = restore_open(
+        builder.finish(), log.state.entries if log.state else (), log.unbroken_offset
+    )
+    txn_first, data_first = arrays.pop("txn_first_offset"), arrays.pop("data_first_offset")
+    arrays["first_offset"] = np.where(txn_first != HIGH, txn_first, data_first)
+    arrays["max_epoch_before"][arrays["max_epoch_before"] < 0] = LOW
+    is_transactional = arrays.pop("is_transactional") > 0
+    return {
+        # It may equal `HIGH`, and is never null.
+        "producer_id": pa.array(arrays.pop("producer_id")),
+        "is_transactional": pa.array(is_transactional),
+        "is_open": pa.array(is_transactional & (arrays.pop("has_marker") == 0)),
+    } | {
+        name: pa.array(values, mask=(values == LOW) | (values == HIGH))
+        for name, values in arrays.items()
+    }
