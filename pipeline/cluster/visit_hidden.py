@@ -54,8 +54,6 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
     rules = list_denied_names(requests.client, Resource.TOPIC) if probes else []
     denied = set() if isinstance(rules, Obstacle) else set(rules) - {TXN_TOPIC, OFFSETS_TOPIC}
     denied = {name for name in denied - literals if name.startswith(tuple(probes.values()))}
-    # A group implies the topic, so asking in this order is safe while the first group is being created.
-    has_groups = (OFFSETS_TOPIC, 0) not in listing.partitions and _has_groups(requests, listing)
     named = requests.client.read_metadata(sorted({OFFSETS_TOPIC, *literals, *probes, *denied}))
 
     refused = {
@@ -84,7 +82,7 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
         if fits(name, patterns)
     ]
     if OFFSETS_TOPIC in named.refused_topics.keys() - refused.keys():
-        if has_groups:
+        if _is_offsets_topic_hidden(requests, listing):
             doubts.append(
                 "offset commits were not checked: the cluster has consumer groups, but does not show "
                 f"{OFFSETS_TOPIC}. Some managed services hide that topic; only their operator can check it."
@@ -127,7 +125,11 @@ def _explain_hidden_prefix(prefix: str, error: Refusal) -> str:
     )
 
 
-def _has_groups(requests: Requests, listing: Metadata) -> bool:
-    """Whether a broker shows a consumer group. Unlike a search for a coordinator, asking creates no topic."""
+def _is_offsets_topic_hidden(requests: Requests, listing: Metadata) -> bool:
+    """Whether a broker shows a group, which cannot exist without the topic, and the topic is still unknown afterwards.
+
+    Unlike a search for a coordinator, listing the groups does not create the topic.
+    """
     answers = requests.ask_brokers(listing.brokers, requests.client.list_groups)
-    return any(isinstance(groups, list) and groups for groups in answers.values())
+    has_groups = any(isinstance(groups, list) and groups for groups in answers.values())
+    return has_groups and not requests.client.read_metadata([OFFSETS_TOPIC]).partitions

@@ -110,6 +110,15 @@ def test_groups_show_that_an_unknown_offsets_topic_is_hidden():
     assert "no offset commits were checked" in fresh.notes[0]
 
 
+def test_a_first_group_that_appears_during_the_visit_is_no_sign_of_hiding():
+    class StartingClient(GuardedClient):
+        def list_groups(self, broker):
+            self.topics = TOPICS
+            return ["billing"]
+
+    assert visit_cluster(StartingClient(topics=["orders"])).doubts == ()
+
+
 def test_a_topic_that_is_shown_only_by_name_is_examined():
     result = visit_cluster(GuardedClient(unlisted=[OFFSETS_TOPIC], groups=["billing"]))
     assert (result.examined.keys(), result.doubts) == (set(TOPICS), ())
