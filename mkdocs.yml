@@ -30,6 +30,7 @@ nav:
   - Start: index.md
   - Installing: install.md
   - Who blocks my consumers: blocked.md
+  - May I abort: abort.md
   - Connecting: connecting.md
   - Concepts: concepts.md
   - A running cluster: fetch.md

@@ -16,6 +16,9 @@ producer snapshot and the batches after it decide, as they do for a broker.
 * `past_deadline`: The coordinator let the deadline pass.
 * `snapshot_only`: No batch is left, no coordinator owns the transaction, and only the producer snapshot holds it open.
   This is info unless all coordinators were read.
+The advice depends on whether the records were committed, which `record_outcome` states. They are `not_committed` only
+if the coordinator's history is unbroken since before the first batch, and each commit that lists the partition has its
+marker. They are `committed` only if every batch belongs to a commit whose marker was lost. Otherwise that is `unknown`.
 
 Normal: A transaction may be open while its owner lists the partition and its deadline has not passed. A two-phase
 commit may be open for any time. Nothing is reported that may have been in flight while running brokers were copied.

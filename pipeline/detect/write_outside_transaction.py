@@ -10,7 +10,8 @@ Rule: The coordinator's log has no transaction that can own the data.
   LogAppendTime can show this.
 
 Normal: CreateTime comes from the client's clock, so it may be earlier than the previous marker or than AddPartitions.
-Data that is older than the complete part of the coordinator's log is not judged.
+Data that is older than the complete part of the coordinator's log is not judged. Neither is data that may belong
+to a transaction whose marker was lost.
 
 Refuted by: An Ongoing record that lists the partition, in a part of `__transaction_state` that is not in the copy.
 """

@@ -3,15 +3,17 @@
 Promise: Once a newer instance has called InitProducerId, nothing of an older epoch enters the log (KIP-98, KIP-588).
 Once a newer coordinator has written a marker, no marker of an older one follows (Kafka: `ProducerAppendInfo`).
 
-Rule: Only the order in the logs counts, never a timestamp.
+Rule: The order in the logs counts, never a client's timestamp.
 * `epoch_regressed`: A data batch has a lower epoch than an earlier batch or marker of its producer in the partition.
 * `after_fence`: Two epochs have no marker between them; or the marker of a later epoch's transaction ended the data; or
-  the transactional id has moved on, and no transaction of the old epoch is left.
+  the transactional id has moved on, and no transaction of the old epoch is left. The coordinator's unbroken history
+  has to show that no transaction wrote the data.
 * `stale_coordinator`: A marker has a lower coordinator epoch than an earlier one.
 
 Normal: An ABORT with the next epoch right after the data is the fence itself. A new producer id starts at epoch 0.
 CreateTime may have any value. If a transaction never got its marker here, data of a later epoch may follow it;
-`marker_audit` reports that.
+`marker_audit` reports that. Where compaction has removed the coordinator's records of that time, or they were not
+copied, a lost marker cannot be excluded, and `after_fence` is not reported.
 
 Refuted by: A marker between the two epochs that was removed from the copy.
 """

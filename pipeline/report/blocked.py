@@ -31,7 +31,7 @@ from pipeline.model.version import VERSION
 from pipeline.replay.markers.outcome import RecordOutcome, Records
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.report.hang_text import HangRow, print_hang_table, print_remedies
-from pipeline.report.screen import COLOURS, print_labelled, print_line
+from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
 from pipeline.report.words import COMMAND, join_some, shorten
 from pipeline.settings.config import Config
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
@@ -121,7 +121,8 @@ class Blocked:
         for label, texts in lists.items():
             print_labelled(target, [(label, text) for text in shorten(texts, MAX_SHOWN, _REST)])
         if proof := self._proof:
-            print_labelled(target, [("Next", proof.instruction), (COMMAND, proof.command or "")])
+            print_line(target, proof.instruction, prefix=f"{COMMAND:9} ")
+            print_whole(target, f"{'':9} {proof.command}")
         print_remedies(target, list(map(self._make_hang, hanging[:MAX_SHOWN])), self.address)
         print_labelled(target, [("Note", note) for note in self._list_notes()])
         extent = (

@@ -341,7 +341,7 @@ class Hang:
             Stage.COMMIT,
             f"{opening} {self._explain_next_marker()} So keep the application running until it has committed a "
             f"transaction with {content}. If it is stopped or will not do that, stop it cleanly, start a producer with "
-            f"the same transactional.id, and commit {by_hand}.",
+            f"the same transactional.id, and commit {by_hand}. If an ABORT comes first, you need the saved file.",
         )
 
     def _describe(self) -> str | None:

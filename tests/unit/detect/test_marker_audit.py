@@ -104,14 +104,13 @@ def test_data_after_its_marker_is_a_zombie_write(tmp_path):
     assert MISSING not in alarms
 
 
-@pytest.mark.parametrize("kind", [COMMIT, ABORT])
-def test_the_advice_warns_if_open_records_may_have_been_committed(kind, tmp_path):
-    """Nothing proves that a marker is missing from the first transaction of a partition."""
+@pytest.mark.parametrize(("kind", "outcome"), [(COMMIT, "committed"), (ABORT, "not_committed")])
+def test_the_first_transaction_of_a_partition_has_an_outcome(kind, outcome, tmp_path):
+    """Nothing proves that the partition existed when its marker was due, so that is not reported."""
     logs = start(1)
     logs.transaction(0, kind=kind, has_marker=False)
     assert MISSING not in continue_and_audit(logs, tmp_path)
-    [(advice,)] = list_findings(tmp_path, "hanging_transaction", "advice")
-    assert advice.startswith("These records may have been committed") == (kind == COMMIT)
+    assert list_findings(tmp_path, "hanging_transaction", "record_outcome") == [(outcome,)]
 
 
 @pytest.mark.parametrize("after_ms", [100, 800, 5_000])

@@ -7,12 +7,14 @@ import pytest
 
 from pipeline.coverage.segments import Segment
 from pipeline.detect import hanging_transaction, lso_pinned
+from pipeline.detect.common.hanging_advice import Hang
 from pipeline.detect.common.open_transactions import list_outlooks
 from pipeline.detect.common.rows import PartitionTxn
 from pipeline.gold.findings import run_detector
 from pipeline.model.finding import Finding
 from pipeline.model.query import build_row
-from pipeline.replay.markers.txn_judgement import LAST_EPOCH, LOST_ABORT, LOST_COMMIT, SUCCEEDED
+from pipeline.replay.markers.outcome import Basis
+from pipeline.replay.markers.txn_judgement import LAST_EPOCH
 from pipeline.report.advice import extract_commands
 from pipeline.settings.config import Config
 from schemas import silver
@@ -177,13 +179,14 @@ DESCRIBE = f"{TOOL} describe --transactional-id payments-1"
 LIST = f"{TOOL} list"
 ABORT = f"{TOOL} abort --topic orders --partition 0 --start-offset 5"
 OLD_ABORT = f"{TOOL} abort --topic orders --partition 0 --producer-id 7 --producer-epoch 1 --coordinator-epoch"
-LOG_NAMES_IT = "if the broker refuses coordinator epoch 0, its log names the current one"
+LOG_NAMES_IT = "If the broker refuses coordinator epoch 0, its log names the current one"
 
 
 def make_transaction(**values):
     owner = {"producer_id": 7, "max_epoch": 1, "transactional_id": "payments-1"}
     plain = {"topic": "orders", "first_offset": 5, "judgement": "orphan_producer"}
-    plain |= {"batch_count": 1, "record_count": 2}
+    plain |= {"batch_count": 1, "record_count": 2, "outcome_basis": Basis.NO_TRANSACTION}
+    plain["can_commit"] = values.get("judgement", "orphan_producer") != "orphan_producer"
     return stored_output.row(silver.PARTITION_TXN, **owner | plain | values)
 
 
@@ -201,7 +204,7 @@ def test_old_brokers_get_another_check_than_describe(judgement):
     first = [LIST] if judgement == "orphan_producer" else [DESCRIBE]
     assert extract_commands(Finding.from_row(new)) == [*first, ABORT]
     assert extract_commands(Finding.from_row(old)) == [*first, ABORT, f"{OLD_ABORT} 0"]
-    check = "cannot describe it: there stop the producer of payments-1 first"
+    check = "stop the producer of payments-1"
     assert check not in new["advice"]
     assert (check in old["advice"]) == (DESCRIBE in first)
     assert (LOG_NAMES_IT in new["advice"], LOG_NAMES_IT in old["advice"]) == (False, True)
@@ -222,19 +225,26 @@ def test_a_transaction_without_batches_is_ended_on_old_brokers_too(epoch, printe
     assert (LOG_NAMES_IT in finding["advice"]) == (epoch is None)
 
 
+@pytest.mark.parametrize("basis", [*Basis, None])
 @pytest.mark.parametrize(
-    ("reason", "check"),
+    ("judgement", "can_commit", "check"),
     [
-        (None, DESCRIBE),
-        (LOST_ABORT, DESCRIBE),
-        (LAST_EPOCH, DESCRIBE),
-        (LOST_ABORT + SUCCEEDED, LIST),
-        (LOST_COMMIT + SUCCEEDED, LIST),
+        ("not_in_transaction", True, DESCRIBE),
+        ("epoch_mismatch", False, LIST),
+        ("past_deadline", False, DESCRIBE),
     ],
 )
-def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(reason, check):
-    finding = advise("3.0.0", judgement="not_in_transaction", reason=reason)
-    assert extract_commands(Finding.from_row(finding)) == [check, ABORT]
+def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(
+    basis, judgement, can_commit, check
+):
+    finding = advise("3.0.0", judgement=judgement, outcome_basis=basis, can_commit=can_commit)
+    commands = extract_commands(Finding.from_row(finding))
+    if basis is None or (basis.points_to_commit and can_commit):
+        assert ABORT not in commands
+        return
+    *saves, first, last = commands
+    assert (first, last) == (check, ABORT)
+    assert len(saves) == (finding["record_outcome"] != "not_committed")
     between = finding["advice"].partition(check)[2].partition(ABORT)[0]
     assert "do not abort" in between
     assert ("could not be found" in between) == (check == DESCRIBE)
@@ -244,7 +254,9 @@ def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(reason, chec
 def test_a_name_that_the_broker_cannot_know_is_not_taken_for_expired(name, is_redacted):
     row = make_transaction(judgement="not_in_transaction", transactional_id=name)
     (outlook,) = list_outlooks(make_facts(), [build_row(PartitionTxn, row)])
-    advice = str(hanging_transaction.describe_hanging(outlook, is_redacted=is_redacted).advice)
+    advice = str(
+        hanging_transaction.describe_hanging(Hang(outlook, is_redacted=is_redacted)).advice
+    )
     assert LIST in advice
     assert "--transactional-id" not in advice
 
@@ -262,12 +274,12 @@ def make_commit(group_id, partition, committed, before):
     [
         (
             [make_commit("app", 0, 200, 190), make_commit("app", 1, 50, None)],
-            "consumer group app goes on from its last commit and reads again what follows, "
-            "orders-0 from 190 instead of 200, orders-1 as auto.offset.reset says. ",
+            "consumer group app goes on from its last commit and reads again what follows "
+            "(orders-0 from 190 instead of 200, orders-1 as auto.offset.reset says). ",
         ),
         (
             [make_commit("app", number, 9, 8) for number in range(5)],
-            "orders-2 from 8 instead of 9 and 2 more. ",
+            "orders-2 from 8 instead of 9 and 2 more). ",
         ),
         (
             [make_commit("kafka-x.sh --bootstrap-server <host:port> -x", 0, 9, 8)],

@@ -171,7 +171,11 @@ WITH_OWNER = {
         "the marker may have been cut away": MARKER_CUT,
         "several markers may be the transaction's": AMBIGUOUS,
     },
-    "epoch_mismatch": {"marker missing": MISSING | FENCED},
+    "epoch_mismatch": {
+        "marker missing": MISSING | FENCED,
+        "the marker may have been cut away": MARKER_CUT | FENCED,
+        "its transaction may have been cleaned away": CLEANED | FENCED,
+    },
     "epoch_mismatch zombie=after_fence": {
         "plain": FENCED,
         "version 2, bumped twice": with_owner(producer_epoch=2, transaction_version=2),
@@ -241,12 +245,13 @@ TWO_EPOCHS = with_marker(NEXT_EPOCH) | {"max_epoch": 1}
 MANUAL = with_marker(alignment="manual_abort")
 UNEXPECTED = with_marker(alignment="unexpected")
 AT_COMPLETION = with_marker(COMPLETE, ms=NOW + 100)
-JUST_DECIDED = COMPLETE._replace(added_ms=NOW - 20, prepare_ms=NOW - 3)
-BETWEEN = {"transactions": [JUST_DECIDED, COMPLETE._replace(added_ms=NOW + 3)]}
+MARKED = COMPLETE._replace(has_marker=True)
+JUST_DECIDED = MARKED._replace(added_ms=NOW - 20, prepare_ms=NOW - 3)
+BETWEEN = {"transactions": [JUST_DECIDED, MARKED._replace(added_ms=NOW + 3)]}
 CLOSED = {
     "zombie=after_fence": {
         "two epochs": TWO_EPOCHS,
-        "the first epoch has its marker": TWO_EPOCHS | with_transaction(COMPLETE, status="present"),
+        "the first epoch has its marker": TWO_EPOCHS | with_transaction(COMPLETE, has_marker=True),
         "only the second epoch lost a marker": TWO_EPOCHS
         | with_transaction(NEXT_EPOCH, status="missing"),
         "closed by a later epoch": with_marker(NEXT_EPOCH),
@@ -265,6 +270,13 @@ CLOSED = {
     "": {
         "plain": with_marker(COMPLETE),
         "two epochs, the first lost its marker": TWO_EPOCHS | MISSING,
+        "two epochs, the first may have lost its marker": TWO_EPOCHS | AMBIGUOUS,
+        "two epochs, coordinator cleaned": TWO_EPOCHS | CLEANED,
+        "two epochs, coordinator not copied": TWO_EPOCHS | NOT_COPIED,
+        "aborted by hand after a lost marker": MANUAL | MISSING,
+        "appended before it was added, after a lost marker": AT_COMPLETION
+        | MISSING
+        | {"first_append_ms": NOW - 1_001},
         "two epochs, below history": TWO_EPOCHS | with_partition(history_start_offset=11),
         "closed by a later epoch after a lost marker": with_marker(NEXT_EPOCH) | MISSING,
         "its transaction's beginning was cleaned": with_marker(NEXT_EPOCH._replace(added_ms=None)),

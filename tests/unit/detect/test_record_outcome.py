@@ -1,0 +1,300 @@
+"""Whether the records of a hang were committed, the advice that follows from it, and the audit after that advice."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from pipeline.gold import coverage_report, lifecycle
+from pipeline.gold.findings import assign_statuses
+from pipeline.model.finding import Finding
+from tests import builders, harness, log_layout
+from tests.builders import ABORT, EMPTY, NOW_MS, ONGOING
+from tests.score import find_mismatches, read_expectation
+from tests.unit.detect.small import OTHER, STATE_TOPIC, TAGS, TOPIC, start
+
+FAULTS = Path(__file__).parents[2] / "faults"
+CHECK_AND_ABORT = ["describe", "abort", "abort"]
+"""The second abort is for old brokers, which these logs do not exclude."""
+ACCUSATIONS = ("zombie_write", "write_outside_transaction")
+
+
+def list_actions(hang):
+    commands = [step["command"].split() for step in hang["advice_steps"] if step["command"]]
+    return ["save" if "console" in words[0] else words[3] for words in commands]
+
+
+def select_hangs(findings):
+    return [row for row in findings if row["code"] == "hanging_transaction"]
+
+
+def begin(version=0):
+    """Another producer has written markers, so the partition existed before producer 1 came."""
+    return start(1, OTHER, at=-60_000, **TAGS[version]).commit_regularly(-50_000, -10_000, OTHER)
+
+
+def finish(logs, root):
+    logs.commit_regularly(100_000, 200_000, OTHER).write_one_broker(root).finish()
+    return harness.read(root)
+
+
+def compact(logs):
+    """Removes all records of the coordinator so far but the last, as the cleaner may."""
+    del logs.states[:-1]
+
+
+def late_write(logs):
+    logs.transaction(0)
+    logs.write(5_000)
+
+
+def late_write_after_two_quick_commits(logs):
+    logs.transaction(0)
+    logs.transaction(300)
+    logs.write(5_000)
+
+
+def zombie(logs):
+    late_write(logs)
+    logs.state(6_000, EMPTY, epoch=1)
+
+
+def lost_abort(logs):
+    logs.transaction(0, kind=ABORT, has_marker=False)
+
+
+def lost_commit(logs):
+    logs.transaction(0, has_marker=False)
+
+
+def lost_commit_of_version_2(logs):
+    logs.transaction(0, version=2, has_marker=False)
+    logs.write(5)
+
+
+def two_lost_commits_of_version_2(logs):
+    logs.transaction(0, version=2, has_marker=False)
+    logs.transaction(5_000, version=2, epoch=1, has_marker=False)
+
+
+def lost_commit_then_late_write(logs):
+    lost_commit(logs)
+    logs.write(5_000)
+
+
+def lost_commit_then_lost_abort(logs):
+    logs.transaction(0, version=2, has_marker=False)
+    logs.transaction(5_000, kind=ABORT, version=2, epoch=1, has_marker=False)
+
+
+def lost_commit_ended_by_the_next_then_late_write(logs):
+    lost_commit(logs)
+    logs.transaction(5_000)
+    logs.write(10_000)
+
+
+def lost_commit_of_a_replaced_producer_id(logs):
+    lost_commit(logs)
+    value = builders.txn_value(EMPTY, producer_id=99, producer_epoch=0)
+    logs.states.append(
+        builders.txn_entry(logs.state_end, "writer-1", value, timestamp_ms=NOW_MS + 5_000)
+    )
+    logs.state_end += 1
+
+
+def compacted_lost_commit(logs):
+    lost_commit_of_version_2(logs)
+    logs.state(6_000, EMPTY, epoch=2)
+    compact(logs)
+
+
+def surviving_decision(logs):
+    lost_commit_of_version_2(logs)
+    del logs.states[:-2]
+
+
+def compacted_zombie(logs):
+    zombie(logs)
+    compact(logs)
+
+
+def zombie_after_compaction(logs):
+    logs.transaction(-5_000)
+    compact(logs)
+    zombie(logs)
+
+
+def zombie_whose_owner_lists_the_partition(logs):
+    zombie(logs)
+    logs.state(199_000, ONGOING, epoch=1, txn_timeout_ms=900_000)
+
+
+@pytest.mark.parametrize(
+    ("history", "basis", "actions", "accusation"),
+    [
+        (late_write, "no_transaction", CHECK_AND_ABORT, "write_outside_transaction"),
+        (late_write_after_two_quick_commits, "no_transaction", CHECK_AND_ABORT, ...),
+        (zombie, "no_transaction", CHECK_AND_ABORT, "zombie_write"),
+        (zombie_after_compaction, "no_transaction", CHECK_AND_ABORT, "zombie_write"),
+        (lost_commit_ended_by_the_next_then_late_write, "no_transaction", CHECK_AND_ABORT, ...),
+        (lost_abort, "no_commit", CHECK_AND_ABORT, None),
+        (lost_commit, "lost_commit", ["save"], None),
+        (lost_commit_of_version_2, "lost_commit", ["save"], None),
+        (two_lost_commits_of_version_2, "lost_commit", ["save"], None),
+        (surviving_decision, "lost_commit", ["save"], None),
+        (lost_commit_of_a_replaced_producer_id, "lost_commit", ["save", "list", "abort", "abort"], None),
+        (lost_commit_then_late_write, "partly_lost_commit", ["save"], None),
+        (lost_commit_then_lost_abort, "partly_lost_commit", ["save"], None),
+        (compacted_lost_commit, "history_cut", ["save", "describe", "abort"], None),
+        (compacted_zombie, "history_cut", ["save", *CHECK_AND_ABORT], None),
+        (zombie_whose_owner_lists_the_partition, None, [], "zombie_write"),
+    ],
+)  # fmt: skip
+def test_the_advice_follows_from_what_is_proven(history, basis, actions, accusation, tmp_path):
+    logs = begin()
+    history(logs)
+    audit = finish(logs, tmp_path)
+    (hang,) = select_hangs(audit.findings)
+    (row,) = (row for row in audit.runs if row["is_open"])
+    outcomes = {
+        "no_transaction": "not_committed",
+        "no_commit": "not_committed",
+        "lost_commit": "committed",
+        None: None,
+    }
+    assert (row["outcome_basis"], hang["record_outcome"]) == (basis, outcomes.get(basis, "unknown"))
+    assert list_actions(hang) == actions
+    assert hang["advice"].startswith("It is not known") == (hang["record_outcome"] == "unknown")
+    if accusation is not ...:
+        accused = [row["code"] for row in audit.findings if row["code"] in ACCUSATIONS]
+        assert accused == ([accusation] if accusation else [])
+
+
+def test_markers_that_fit_two_commits_prove_nothing_if_one_is_missing(tmp_path):
+    logs = start(1, OTHER, at=-60_000)
+    logs.transaction(0)
+    logs.transaction(300, has_marker=False)
+    (hang,) = select_hangs(finish(logs, tmp_path).findings)
+    assert hang["record_outcome"] != "not_committed"
+
+
+def list_statuses(before, audit):
+    """Returns the status of each finding above info in a second audit into the same output."""
+    previous = [Finding.from_row(row) for row in before]
+    attempts = coverage_report.find_unmet_needs(audit)
+    findings = assign_statuses(
+        [Finding.from_row(row) for row in audit.findings],
+        previous,
+        lambda absent: lifecycle.find_resolved(audit, attempts, absent),
+    )
+    return {(row.code, row.status) for row in findings if row.severity != "info"}
+
+
+RESOLVED = {("hanging_transaction", "resolved"), ("lso_pinned", "resolved")}
+
+
+def abort_by_hand(logs):
+    logs.mark(210_000, kind=ABORT)
+
+
+def restart_and_abort(logs):
+    logs.state(205_000, EMPTY, epoch=1)
+    abort_by_hand(logs)
+
+
+def commit_again(logs):
+    logs.state(205_000, EMPTY, epoch=2, **TAGS[2])
+    logs.transaction(210_000, epoch=2, version=2)
+
+
+def restart(logs):
+    logs.state(205_000, EMPTY, epoch=1)
+
+
+@pytest.mark.parametrize(
+    ("history", "action", "statuses"),
+    [
+        (late_write, abort_by_hand, RESOLVED | {("write_outside_transaction", "open")}),
+        (late_write, restart_and_abort, RESOLVED | {("write_outside_transaction", "open")}),
+        (zombie, abort_by_hand, RESOLVED | {("zombie_write", "open")}),
+        (lost_abort, abort_by_hand, RESOLVED | {("marker_audit", "open")}),
+        (lost_commit_of_version_2, commit_again, RESOLVED | {("marker_audit", "open")}),
+        (compacted_lost_commit, commit_again, RESOLVED),
+        (compacted_lost_commit, abort_by_hand, RESOLVED),
+        (lost_commit_of_a_replaced_producer_id, abort_by_hand, RESOLVED | {("marker_audit", "open")}),
+        (late_write, restart, {(code, "open") for code in ("hanging_transaction", "lso_pinned", ACCUSATIONS[1])}),
+    ],
+)  # fmt: skip
+def test_following_the_advice_raises_no_new_finding(history, action, statuses, tmp_path):
+    logs = begin()
+    history(logs)
+    before = finish(logs, tmp_path / "before").findings
+    action(logs)
+    logs.commit_regularly(220_000, 300_000, OTHER).write_one_broker(tmp_path / "after").finish()
+    assert list_statuses(before, harness.read(tmp_path / "after")) == statuses
+
+
+def test_an_abort_against_the_advice_tears_the_transaction(tmp_path):
+    logs = begin()
+    lost_commit(logs)
+    logs.mark(50_000, kind=ABORT)
+    findings = finish(logs, tmp_path).findings
+    assert {row["class"] for row in findings if row["severity"] == "critical"} == {"torn"}
+
+
+@pytest.mark.parametrize(
+    ("is_aborted", "has_snapshot", "status"),
+    [(True, True, "resolved"), (False, True, "open"), (True, False, "not_seen")],
+)
+def test_a_hang_whose_records_and_marker_are_deleted(is_aborted, has_snapshot, status, tmp_path):
+    logs = begin()
+    lost_abort(logs)
+    before = finish(logs, tmp_path / "before").findings
+    offset = select_hangs(before)[0]["first_offset"]
+    if is_aborted:
+        abort_by_hand(logs)
+    cut = len(logs.data)
+    logs.commit_regularly(220_000, 300_000, OTHER)
+    log = log_layout.LogDir(tmp_path / "after")
+    log.segment(TOPIC, 0, logs.data[cut:])
+    log.segment(STATE_TOPIC, 0, logs.states)
+    if has_snapshot:
+        entry = (1, 0, 0, offset, 0, NOW_MS, -1, -1 if is_aborted else offset)
+        file = log.partition(TOPIC, 0) / log_layout.segment_name(cut, "snapshot")
+        file.write_bytes(log_layout.snapshot([entry]))
+    log.finish()
+    statuses = list_statuses(before, harness.read(tmp_path / "after"))
+    assert {("hanging_transaction", status), ("lso_pinned", status)} <= statuses
+
+
+def read_fault(name, folder, night="logs"):
+    shutil.unpack_archive(FAULTS / name / f"{night}.tar.gz", folder, filter="data")
+    return harness.read(folder / night)
+
+
+def test_a_real_lost_commit_gets_no_abort(tmp_path):
+    (hang,) = select_hangs(read_fault("blocked-aborts-a-commit", tmp_path).findings)
+    assert (hang["record_outcome"], list_actions(hang)) == ("committed", ["save"])
+
+
+def test_real_lost_commits_are_no_zombies_after_compaction(tmp_path):
+    name = "compacted-commit-called-zombie"
+    findings = read_fault(name, tmp_path).findings
+    assert find_mismatches(findings, read_expectation(FAULTS / name)) == []
+    assert [(hang["record_outcome"], list_actions(hang)) for hang in select_hangs(findings)] == [
+        ("unknown", ["save", "describe", "abort"])
+    ] * 2
+
+
+def test_kafka_2_8_gets_a_check_that_it_can_answer(tmp_path):
+    hangs = select_hangs(read_fault("check-fails-on-2.8", tmp_path).findings)
+    assert ["stop the producer" in hang["advice"] for hang in hangs] == [True, True]
+
+
+def test_a_real_zombie_keeps_its_finding_after_the_abort(tmp_path):
+    first, second = (
+        read_fault("abort-makes-new-critical", tmp_path, night) for night in ("night-1", "night-2")
+    )
+    (hang,) = select_hangs(first.findings)
+    assert (hang["record_outcome"], list_actions(hang)) == ("not_committed", ["describe", "abort"])
+    assert list_statuses(first.findings, second) == RESOLVED | {("zombie_write", "open")}
