@@ -88,6 +88,9 @@ def test_one_fetch_decides_every_hang_and_stores_no_payload(lab, tmp_path):
     assert _find_files(tmp_path, SECRET, PASSWORD.encode()) == []
     audit = harness.read(tmp_path)
     assert (_list_hangs(audit.findings), list_doubts(audit)) == (HANGS, [])
+    notes = audit.plan.log_dirs[0].fetch
+    assert notes.topic_settings["bulk"]["min.insync.replicas"] == "1"
+    assert notes.broker_settings["transaction.partition.verification.enable"] == "false"
     states = describe_detectors(audit, find_unmet_needs(audit))
     assert states["visibility"].text.startswith("not attempted")
     assert "only the brokers' disks" in states["damaged_log"].text
@@ -129,6 +132,20 @@ def test_missing_rights_are_named_and_the_rest_is_judged(lab, tmp_path, denied):
     assert reason in list_doubts(audit)
     assert _list_hangs(audit.findings) == HANGS
     assert find_unmet_needs(audit)["marker_audit"]
+
+
+@pytest.mark.full
+def test_a_denied_topic_is_noticed_without_describe_on_the_cluster(lab, tmp_path):
+    rules = ["allow Read topic *", "allow Describe id *"]
+    _commit(lab, lab.create_topic("deleted", 1), [1])
+    lab.ask.delete("deleted")
+    notes = " ".join(run_fetch(tmp_path / "whole", *lab.create_user(*rules))["notes"])
+    assert "DENY" in notes
+    assert "the permission DescribeConfigs on the topic is missing" in notes
+    options = lab.create_user(*rules, "deny Read topic late", "deny Describe topic late")
+    (reason,) = run_fetch(tmp_path / "denied", *options, exit_code=3)["missing"]
+    assert reason.startswith("late could not be fetched")
+    assert reason in list_doubts(harness.read(tmp_path / "denied"))
 
 
 @pytest.mark.parametrize("job", ["fetch", "audit"])

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import random
+import shutil
+import subprocess
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,17 +13,19 @@ from typing import Any
 
 import pytest
 
-from pipeline.gold.coverage_report import describe_skipped, summarise_remote_history
+from pipeline.gold.coverage_report import describe_skipped, list_doubts, summarise_remote_history
 from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.lab import artifacts, workload
 from tests.lab.clients import consume_offsets, start_producer
+from tests.lab.fetching import run_fetch
 from tests.lab.lab import AuditedCopy, Lab, predict_hang, wait_until
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
 LOAD_SECONDS = 40
 STORAGE = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage"
+SLOW_STORAGE = Path(__file__).parents[1] / "faults/slow-tiered-read-ends-log/SlowTieredStorage.java"
 TIERED = {
     "remote_storage_enable": "true", "segment_ms": "300", "local_retention_ms": "300",
     "retention_ms": "3600000",
@@ -113,6 +118,53 @@ def test_replicas_begin_where_the_leader_does(brokers: Lab) -> None:
     _move_under_load(brokers, places)
     brokers.check(topic)
     brokers.check_stopped()
+
+
+@pytest.fixture
+def slow_lab(version: str, tmp_path: Path) -> Iterator[Lab]:
+    """A broker whose remote reads take as many milliseconds as the file `delay-ms` says."""
+    if not (compiler := shutil.which("javac")):
+        pytest.skip("the slow remote storage needs javac")
+    jars, classes = artifacts.fetch_tiered_storage(version), tmp_path / "classes"
+    class_path = f"{jars}/*:{artifacts.fetch_broker(version)}/*"
+    subprocess.run([compiler, "-cp", class_path, "-d", classes, SLOW_STORAGE], check=True)
+    (tmp_path / "delay-ms").write_text("0")
+    settings = _build_settings(version, tmp_path / "remote") | {
+        "remote.log.storage.manager.class.name": SLOW_STORAGE.stem,
+        "remote.log.storage.manager.class.path": f"{classes}/:{jars}/*",
+        "storage.delay.file": tmp_path / "delay-ms",
+    }
+    yield from run_lab(version, tmp_path / "lab", settings)
+
+
+@pytest.mark.parametrize("version", [*VERSIONS, "3.7.2"])
+def test_a_slow_remote_read_does_not_end_the_log(
+    slow_lab: Lab, version: str, tmp_path: Path
+) -> None:
+    """Kafka 3.6 and 3.7 wait as long as the request allows. Later versions send no records after 500 ms."""
+    topic = slow_lab.create_topic("tiered", **TIERED)
+    _write(slow_lab, topic, 3)
+    wait_until(lambda: all(_is_emptied(slow_lab, topic, partition) for partition in (0, 1)))
+    copy, delay = tmp_path / "copy", tmp_path / "delay-ms"
+    options = [
+        "--bootstrap-server",
+        slow_lab.cluster.bootstrap,
+        "--topics",
+        topic,
+        "--tiered-storage",
+    ]
+    delay.write_text("800")
+    if not version.startswith(("3.6.", "3.7.")):
+        (missing,) = run_fetch(copy, *options, exit_code=3)["missing"]
+        assert missing.startswith(f"2 partitions of {topic} could not be fetched")
+        threading.Timer(3, delay.write_text, ["0"]).start()
+    run_fetch(copy, *options)
+    audit = harness.read(copy)
+    logs = audit.list_replayed(topic)
+    assert [(log.history_start_offset, log.log_end_offset) for log in logs] == [
+        (0, slow_lab.ask.fetch_ends(topic, partition).read_uncommitted) for partition in (0, 1)
+    ]
+    assert (list_doubts(audit), harness.find_faults(copy)) == ([], [])
 
 
 def _reassign(lab: Lab, places: list[tuple[str, int]], nodes: list[int]) -> None:
