@@ -94,9 +94,14 @@ class Planner:
 
     def ask_for_topics(self, topics: Iterable[str]) -> None:
         """Asks by name for the topics that the cluster did not list, to tell hidden ones from deleted ones."""
-        if names := sorted(filter(_TOPIC_NAME.fullmatch, set(topics) - self._asked_topics)):
-            self._asked_topics.update(names)
+        if not (names := sorted(filter(_TOPIC_NAME.fullmatch, set(topics) - self._asked_topics))):
+            return
+        self._asked_topics.update(names)
+        try:
             self._note_refusals(self._client.read_metadata(names).refused_topics)
+        except Unreachable as error:
+            wanted = filter(self.is_wanted, names)
+            self.failures += [explain_error(error).to_failure(name, None) for name in wanted]
 
     def _note_refusals(self, refusals: Mapping[str, Refusal]) -> None:
         for topic, refusal in sorted(refusals.items()):

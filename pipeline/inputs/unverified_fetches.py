@@ -17,10 +17,12 @@ from pipeline.settings.patterns import fits
 from pipeline.storage.files import describe_error, open_input
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
-_SHORT = "an earlier version stopped reading before the end of the log; fetch again"
+_SHORT = (
+    "an earlier version stopped reading before the end of the log, which the next fetch repairs"
+)
 _UNLISTED = (
     "the cluster did not list it, although a transaction or a consumer group used it. "
-    "It was deleted, or a DENY rule hides it; fetch again to find out which"
+    "It was deleted, or a DENY rule hides it; the next fetch finds out which"
 )
 _SHARE_BYTES = 4 << 20
 

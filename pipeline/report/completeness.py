@@ -81,7 +81,7 @@ def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
     for what in find_missing_brokers(plan).gaps:
         yield CopyGap(_format_path(path, "."), what, "copy the log directories of every broker")
     for failure in describe_failures(list_notes(plan)):
-        yield CopyGap(path, failure, "fetch again once that is resolved")
+        yield CopyGap(path, failure, "fetch again, and remove the cause if it lasts")
     for file in plan.unread:
         yield CopyGap(
             _format_path(path, file.name), f"it cannot be read ({file.detail})", "copy it again"

@@ -252,6 +252,25 @@ def test_the_fixture_finds_a_loss_unless_records_still_arrive(
     assert not list(tmp_path.rglob("*.headers"))
 
 
+@pytest.mark.full
+def test_a_log_without_its_last_batches_is_complete_if_it_is_compacted(lab, tmp_path):
+    """The files are as the cleaner leaves them if it removes all that precedes an empty active segment."""
+    for policy in ("compact", "delete"):
+        lab.create_topic(f"tail-{policy}", 1, cleanup_policy=policy)
+        _commit(lab, f"tail-{policy}", range(3))
+    lab.stop()
+    for folder in lab.cluster.brokers[0].folder.glob("data/tail-*"):
+        (folder / f"{10:020d}.log").touch()
+    lab.start()
+    answer = run_fetch(tmp_path, *_log_in(lab), "--topics", "tail-*", exit_code=3)
+    (reason,) = answer["missing"]
+    assert reason.startswith("tail-delete-0 could not be fetched: the broker keeps sending no")
+    (log,) = harness.read(tmp_path).list_replayed("tail-compact")
+    assert (log.log_end_offset, log.history_start_offset) == (4, 10)
+    for policy in ("compact", "delete"):
+        lab.ask.delete(f"tail-{policy}")
+
+
 def test_findings_equal_those_of_the_stopped_disk(lab, tmp_path):
     run_fetch(tmp_path, *_log_in(lab))
     lab.stop()
