@@ -46,7 +46,7 @@ def _show(result: FetchResult, root: str, missing: list[str], style: str) -> Non
     if style == "json":
         sizes = {"fetched_bytes": result.fetched_bytes, "stored_bytes": stored_bytes}
         fields = {"output": root, "partitions": partitions, **sizes}
-        print(json.dumps(fields | {"notes": notes + limits, "missing": missing}, indent=2))
+        print(json.dumps(fields | {"notes": notes, "limits": limits, "missing": missing}, indent=2))
         return
     lines = [
         f"{'INCOMPLETE' if missing else 'COMPLETE'}: fetched {format_size(result.fetched_bytes)}; the copy holds "

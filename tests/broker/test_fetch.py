@@ -139,7 +139,7 @@ def test_a_denied_topic_is_noticed_without_describe_on_the_cluster(lab, tmp_path
     rules = ["allow Read topic *", "allow Describe id *"]
     _commit(lab, lab.create_topic("deleted", 1), [1])
     lab.ask.delete("deleted")
-    notes = " ".join(run_fetch(tmp_path / "whole", *lab.create_user(*rules))["notes"])
+    notes = " ".join(run_fetch(tmp_path / "whole", *lab.create_user(*rules))["limits"])
     assert "DENY" in notes
     assert "the permission DescribeConfigs on the topic is missing" in notes
     options = lab.create_user(*rules, "deny Read topic late", "deny Describe topic late")
