@@ -115,6 +115,7 @@ def _run(
         )
     plan = _filter_plan_by_topics(plan, config)
     redacting = redaction.prepare_redaction(config, plan)
+    settings_hash = redaction.hash_settings(config, redacting, plan)
     if redacting is not None:
         config = redaction.redact_settings(config, redacting.names, plan)
         plan = redaction.redact_plan(plan, redacting.names)
@@ -139,11 +140,11 @@ def _run(
     current_run = build.prepare_run(spark, plan, ingested, config, run_id, select, earlier_runs)
     if config.stage == "ingest":
         bronze.write_segments(ingested, config.output, run_id)
-        return _conclude_partial_run(current_run, redacting, laps, started)
+        return _conclude_partial_run(current_run, redacting, settings_hash, laps, started)
     build.build(current_run, begin_stage)
     if config.stage == "replay":
-        return _conclude_partial_run(current_run, redacting, laps, started)
-    result = _detect_and_judge(current_run, earlier_runs, redacting, begin_stage)
+        return _conclude_partial_run(current_run, redacting, settings_hash, laps, started)
+    result = _detect_and_judge(current_run, earlier_runs, redacting, settings_hash, begin_stage)
 
     begin_stage("writing the report")
     other_runs = [row for row in history if row["run_id"] != run_id]
@@ -168,6 +169,7 @@ def _detect_and_judge(
     current_run: Run,
     earlier_runs: list[dict[str, Any]],
     redacting: redaction.Redaction | None,
+    settings_hash: str,
     begin_stage: Progress,
 ) -> AuditResult:
     """Runs the detectors on the replayed run, stores their findings, and returns the verdict."""
@@ -200,7 +202,9 @@ def _detect_and_judge(
     _write_findings(findings, current_run)
 
     begin_stage("judging")
-    summary = _collect_summary_facts(current_run, unmet_needs, earlier_runs, redacting)
+    summary = _collect_summary_facts(
+        current_run, unmet_needs, earlier_runs, redacting, settings_hash
+    )
     summary["duplicate_keys"] = count_duplicate_keys(current_run.select)
     if config.gate.records.rules:
         summary["records"] = measure_records(current_run)
@@ -273,14 +277,18 @@ def _open_segment_cache(
 
 
 def _conclude_partial_run(
-    current_run: Run, redacting: redaction.Redaction | None, laps: dict[str, float], started: float
+    current_run: Run,
+    redacting: redaction.Redaction | None,
+    settings_hash: str,
+    laps: dict[str, float],
+    started: float,
 ) -> AuditResult:
     """Ends a job that stops before the detectors. Its summary says that it judged nothing."""
     reason = f"only {current_run.config.stage} was asked for: no detector ran"
     unmet_needs: dict[str, str | None] = {
         detector.code: f"not attempted: {reason}" for detector in DETECTORS
     }
-    facts = _collect_summary_facts(current_run, unmet_needs, [], redacting)
+    facts = _collect_summary_facts(current_run, unmet_needs, [], redacting, settings_hash)
     summary: Summary = {
         **facts,
         "verdict": Verdict.UNKNOWN.value,
@@ -331,6 +339,7 @@ def _collect_summary_facts(
     unmet_needs: dict[str, str | None],
     earlier: list[dict[str, Any]],
     redacting: redaction.Redaction | None,
+    settings_hash: str,
 ) -> RunFacts:
     """Returns the parts of the summary that do not depend on the verdict."""
     replayed = current_run.to_facts()
@@ -343,7 +352,7 @@ def _collect_summary_facts(
         "detectors": {code: state.text for code, state in states.items()},
         "detector_extents": {code: state.extent.value for code, state in states.items()},
         "coverage": _add_lost_brokers(coverage.summarise_coverage(replayed), current_run, earlier),
-        "configuration": current_run.config.fingerprint(),
+        "configuration": settings_hash,
         "application_pattern": current_run.config.health.application_pattern,
         "input": {
             "paths": list(current_run.plan.roots),

@@ -72,6 +72,25 @@ def prepare_redaction(config: Config, plan: Plan) -> Redaction | None:
     return Redaction(names, user_key is not None)
 
 
+class _Blanks(Pseudonyms):
+    """Gives all names of one form the same pseudonym."""
+
+    def _digest(self, text: str, digits: int) -> str:
+        return "0" * digits
+
+
+def hash_settings(config: Config, redacting: Redaction | None, plan: Plan) -> str:
+    """Returns the hash that reports show for the settings as the user gave them.
+
+    With `redact`, it must not let anybody try out likely names. Pseudonyms under a key of one run would change it
+    every time, so then the names are left out.
+    """
+    if redacting is None:
+        return config.fingerprint()
+    names = redacting.names if redacting.is_given else _Blanks(b"")
+    return redact_settings(config, names, plan).fingerprint()
+
+
 def redact_settings(config: Config, names: Pseudonyms, plan: Plan) -> Config:
     """Returns the settings that apply once names are pseudonyms.
 
