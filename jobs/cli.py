@@ -252,17 +252,22 @@ def _show(what: tuple[str, ...], file: str | None, output: str) -> int:
 
 
 @cli.command("sql")
-@click.argument("question")
+@click.argument("question", required=False)
 @_OUTPUT
 @click.option("--run-id", metavar="ID", help="The run to ask.  [default: the newest completed one]")
-def _sql(question: str, output: str, run_id: str | None) -> int:
+def _sql(question: str | None, output: str, run_id: str | None) -> int:
     """Answer a question in SQL from the tables of an audit.
 
     QUESTION is a query on views such as gold_finding and silver_transaction ("show views" lists them), or the number of
-    a question of docs/sql.md. Silver views hold one run. The others hold all, so add: where run_id = :run_id
+    a ready-made question. Without QUESTION, these are listed.
+
+    Silver views hold one run. The others hold all, so add: where run_id = :run_id
     """
     from jobs import sql
 
+    if question is None:
+        print("\n".join(sql.list_questions()))
+        return 0
     return sql.run(question, output, run_id, click.get_current_context().obj)
 
 

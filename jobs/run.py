@@ -22,6 +22,7 @@ from jobs import lock, self_check
 from jobs.progress import StageCallback, show_progress
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import CONF
+from pipeline.model.summary import describe_loss
 from pipeline.model.text import sanitise
 from pipeline.settings.config import Config, load
 from pipeline.spark import java, options
@@ -117,6 +118,8 @@ def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence
             raise
         except Exception as error:
             raise _make_failure(error, _place_log(config.output)) from error
+    if lost := result.summary.get("lost_tables"):
+        print(f"warning: {describe_loss(lost)}", file=sys.stderr)
     _show(result, style)
     return result.exit_code if job == "gate" else 0
 

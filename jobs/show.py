@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from pipeline.model.errors import AuditError, UsageError
+from pipeline.model.errors import AuditError, LostTable, UsageError
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import PartialSummary, Summary, parse_summary
@@ -25,11 +25,11 @@ from pipeline.report.answers.pasted import describe_pasted
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import Timeline, build_timelines
-from pipeline.report.words import join_some
+from pipeline.report.words import Line, join_some
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, unfinished
-from pipeline.storage.lost_tables import check_tables
-from pipeline.storage.stored import read_completed_runs
+from pipeline.storage.lost_tables import find_lost_tables
+from pipeline.storage.stored import read_completed_runs, refuse_tables
 
 MIN_ID_LENGTH = 6
 EVENTS, LANES = 200, 50
@@ -110,13 +110,13 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         return 0
     rule_text.print_unmet_rules(target, summary, question, newest.root)
     if question:
-        check_tables(newest.root, newest.run_id)
-        copies = open_copies(newest.root, summary, findings)
-        is_answered = _show_answer(question, newest, copies, findings)
-        if not is_answered and not _show_pasted(question, copies, newest.root):
-            return _show_text_alone(
-                question, _explain_no_match(question, summary, copies, findings)
-            )
+        with refuse_tables(find_lost_tables(newest.root, newest.run_id)):
+            copies = open_copies(newest.root, summary, findings)
+            is_answered = _show_answer(question, newest, copies, findings)
+            if not is_answered and not _show_pasted(question, copies, newest.root):
+                return _show_text_alone(
+                    question, _explain_no_match(question, summary, copies, findings)
+                )
     else:
         screen.print_labelled(target, run_text.list_possible_hangs(summary))
         heading = f"Findings of run {newest.run_id}: {len(findings) or 'none'}"
@@ -194,9 +194,15 @@ def _show_answer(
     question: str, stored: StoredRun, copies: Sequence[CopyTables], findings: list[Finding]
 ) -> bool:
     """Prints the answer, then the findings about the subject or its timeline."""
-    target, lines = screen.make_console(), questions.answer(copies, question)
-    screen.print_labelled(target, lines)
+    target = screen.make_console()
     exact, related = questions.match_findings(findings, question)
+    try:
+        lines = questions.answer(copies, question)
+    except LostTable as error:
+        if not exact and not related:
+            raise
+        lines = [Line("UNKNOWN", f"Only the findings can be shown: {error}.")]
+    screen.print_labelled(target, lines)
     if exact:
         if lines:
             print()
@@ -296,7 +302,9 @@ def _show_finding(finding: Finding, findings: list[Finding], stored: StoredRun) 
 def _show_timeline(subject: Finding | Coordinates, stored: StoredRun, max_events: int) -> None:
     target = screen.make_console()
     try:
-        timeline = next(build_timelines(stored.root, stored.run_id, [subject], max_events, LANES))
+        with refuse_tables({}):  # The events that remain are still true.
+            (timeline,) = build_timelines(stored.root, stored.run_id, [subject], max_events, LANES)
+        lost = find_lost_tables(stored.root, stored.run_id)
     except (AuditError, OSError) as error:
         text = f"no timeline: the tables of run {stored.run_id} cannot be read: {error}"
         screen.print_line(target, text, prefix="  ")
@@ -305,3 +313,6 @@ def _show_timeline(subject: Finding | Coordinates, stored: StoredRun, max_events
             finding_text.print_timeline(target, timeline)
         else:
             stored.timelines.append(timeline)
+        if folders := sorted({lost[table] for table in lost if table.layer != "gold"}):
+            text = f"The timeline may be incomplete: the output has lost {', '.join(folders)}."
+            screen.print_line(target, text, prefix="  ")

@@ -14,10 +14,11 @@ from pathlib import Path
 from textwrap import TextWrapper
 from typing import TYPE_CHECKING, NamedTuple
 
-from pipeline.model.errors import UsageError
+from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
 from pipeline.storage import store, stored, unfinished
+from pipeline.storage.lost_tables import find_lost_tables
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 PAGE = Path(__file__).with_name("questions.md")
 """A link to docs/sql.md, so that a wheel carries it."""
 _QUERY = re.compile(r"^## (\d+)\. .*?^```sql\n(.*?)^```", re.MULTILINE | re.DOTALL)
+_TITLE = re.compile(r"^## (\d+)\. (.+)", re.MULTILINE)
 
 
 class ChosenRun(NamedTuple):
@@ -40,13 +42,28 @@ def run(
     query, chosen = resolve_question(question), choose_run(output, run_id)
     if chosen.warning:
         print(f"warning: {chosen.warning}", file=sys.stderr)
+    check_views(query, chosen.root, chosen.run_id)
     from pipeline import catalog
 
     spark = start_spark(spark_options, with_delta="delta" in query.lower())
-    catalog.open_tables(spark, chosen.root, chosen.run_id)
+    catalog.register_views(spark, chosen.root, chosen.run_id)
     cells = collect_cells(spark, query, run_id=chosen.run_id)
     print("\n".join(format_to_width(cells, make_console().width)))
     return 0
+
+
+def list_questions() -> list[str]:
+    """Returns a line for each ready-made question, with its number."""
+    titles = _TITLE.findall(PAGE.read_text(encoding="utf-8"))
+    return [f"{number:>2}  {title}" for number, title in titles]
+
+
+def check_views(query: str, output: str, run_id: str) -> None:
+    """Raises `LostTable` if a query names the view of a table that the run has lost."""
+    words = set(re.findall(r"\w+", query.lower()))
+    for table, folder in find_lost_tables(output, run_id).items():
+        if table.view_name in words:
+            raise LostTable(folder)
 
 
 def read_queries() -> dict[int, str]:
@@ -59,7 +76,9 @@ def resolve_question(question: str) -> str:
         return question
     queries = read_queries()
     if int(question) not in queries:
-        raise UsageError(f"docs/sql.md has the questions 1 to {max(queries)}")
+        raise UsageError(
+            f"the questions have the numbers 1 to {max(queries)}; `sql` without a question lists them"
+        )
     return queries[int(question)]
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import sys
+import warnings
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
@@ -19,7 +20,7 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.replay.application import application_name
 from pipeline.silver import views
 from pipeline.storage import commits, stored, tables
-from pipeline.storage.lost_tables import check_tables
+from pipeline.storage.lost_tables import find_lost_tables
 from schemas import bronze, gold
 from schemas.bronze import SEGMENT
 from schemas.silver import TABLES as SILVER
@@ -27,9 +28,9 @@ from schemas.table import Table as Declaration
 
 WIDTH = 120
 """Characters of a line in the cell of a notebook."""
+_last_opened: tuple[SparkSession, str, str | None] | None = None
 
 
-@commits.remember_listings()
 def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> str | None:
     """Registers `bronze_*`, `silver_*` and `gold_*` as temporary views, and the function `application` for SQL.
 
@@ -37,6 +38,7 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
     they are now: call this again to see a later run.
     `application(transactional_id)` is the application that an id tells and its framework, by the rules of that run;
     null where it tells none.
+    A table that the run has lost gets no view, and a warning names it.
 
     Args:
         spark: Any session, for instance that of `pipeline.spark.session.build`.
@@ -47,27 +49,49 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
         The run of the silver views; None when no run was completed.
 
     Raises:
-        UsageError: No output, no such run in it, or a lost table; views would be empty, which looks like nothing found.
+        UsageError: No output, or no such run in it; views would be empty, which looks like nothing found.
     """
+    chosen = register_views(spark, output, run_id)
+    if lost := find_lost_tables(output, chosen):
+        names = ", ".join(table.view_name for table in lost)
+        warnings.warn(
+            f"The output has lost tables, so these views do not exist: {names}", stacklevel=2
+        )
+    return chosen
+
+
+def has_views(spark: SparkSession, output: str, run_id: str) -> bool:
+    """Whether the views that were registered last are those of this run."""
+    return _last_opened == (spark, output, run_id)
+
+
+@commits.remember_listings()
+def register_views(spark: SparkSession, output: str, run_id: str | None) -> str | None:
+    """Does what `open_tables` does, without the warning."""
+    global _last_opened
     if not any(stored.exists(table, output) for table in (SEGMENT, *gold.TABLES)):
         raise UsageError(sanitise(f"no completed run in {output}: it holds no tables of an audit"))
     if run_id is not None:
         completed_runs(output, run_id)
     chosen = run_id or newest_run(output)
-    check_tables(output, chosen)
+    lost, _last_opened = find_lost_tables(output, chosen), None
 
     def register_view(table: Declaration) -> None:
+        if table in lost or (table.layer == "silver" and chosen is None):
+            spark.catalog.dropTempView(table.view_name)  # It may show another run.
+            return
         rows = views.view(spark, table, output, chosen if table.layer == "silver" else None)
         rows.createOrReplaceTempView(table.view_name)
 
     with ThreadPoolExecutor(4) as pool:  # Delta reads the log of each table with a job.
-        list(pool.map(register_view, (*bronze.TABLES, *gold.TABLES, *(SILVER if chosen else ()))))
+        list(pool.map(register_view, (*bronze.TABLES, *gold.TABLES, *SILVER)))
     pattern = _read_application_pattern(output, chosen)
     spark.udf.register(
         "application",
         lambda transactional_id: application_name(transactional_id or "", pattern) or None,
         "string",
     )
+    _last_opened = spark, output, chosen
     return chosen
 
 

@@ -42,7 +42,7 @@ class Answers:
 
     def __init__(self, spark: SparkSession, root: Path) -> None:
         self._spark, self._root = spark, root
-        self._opened = ""
+        self._opened = self._run_id = ""
 
     def page(self, text: str) -> str:
         """The page with the output of now."""
@@ -80,9 +80,10 @@ class Answers:
             return printed.getvalue().splitlines()
         if words[:3] == ["./spark-submit.sh", "sql", "--output"]:
             if words[3] != self._opened:
-                catalog.open_tables(self._spark, words[3])
+                self._run_id = catalog.open_tables(self._spark, words[3]) or ""
                 self._opened = words[3]
-            return sql.format_table(sql.collect_cells(self._spark, sql.resolve_question(words[4])))
+            query = sql.resolve_question(words[4])
+            return sql.format_table(sql.collect_cells(self._spark, query, run_id=self._run_id))
         raise ValueError(f"the page may not use this command: {command}")
 
 

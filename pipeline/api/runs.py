@@ -20,7 +20,7 @@ from jobs import run as audit_job
 from jobs import show as show_job
 from jobs import sql as sql_job
 from pipeline.api.display import Answer, Rows, convert_rows, render
-from pipeline.model.errors import UsageError
+from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.verdict import Verdict
 from pipeline.report import screen, terminal
@@ -28,7 +28,7 @@ from pipeline.report.timeline.build import Timeline
 from pipeline.settings.config import Config
 from pipeline.storage import store, stored
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.lost_tables import check_tables
+from pipeline.storage.lost_tables import find_lost_tables
 from schemas import bronze, gold, silver
 
 if TYPE_CHECKING:
@@ -65,6 +65,7 @@ class Run:
     @cached_property
     def findings(self) -> Rows:
         """The rows of `findings.jsonl`, the most severe first. Only `verdict` tells whether none means clean."""
+        self._check_is_stored()
         schema = build_arrow_schema(gold.FINDING)
         lines = [finding.to_row(self.run_id) for finding in self._stored.read_findings()]
         rows = convert_rows(pa.Table.from_pylist(lines, schema))
@@ -77,9 +78,11 @@ class Run:
         from pipeline import catalog
 
         spark = self._spark or sql_job.start_spark()
-        if Run._with_views != (self, spark):
+        # All runs share the session's views, which `catalog.open_tables` and the command `sql` replace too.
+        is_open = catalog.has_views(spark, self.output, self.run_id)
+        if not is_open or Run._with_views != (self, spark):
             Run._with_views = None
-            catalog.open_tables(spark, self.output, self.run_id)
+            catalog.register_views(spark, self.output, self.run_id)
             Run._with_views = self, spark
         return spark
 
@@ -90,7 +93,9 @@ class Run:
         if name not in _TABLES:
             hint = suggest_nearest(name, list(_TABLES))
             raise UsageError(sanitise(f"no table {name!r}{hint}: {', '.join(_TABLES)}"))
-        check_tables(self.output, self.run_id)
+        self._check_is_stored()
+        if folder := find_lost_tables(self.output, self.run_id).get(_TABLES[name]):
+            raise LostTable(folder)
         with sql_job.explain_errors():
             spark = self._spark or sql_job.start_spark()
             rows = views.view(spark, _TABLES[name], self.output, self.run_id)
@@ -105,6 +110,8 @@ class Run:
         run; bronze and gold views hold all runs of the output.
         """
         text = sql_job.resolve_question(str(query))
+        self._check_is_stored()
+        sql_job.check_views(text, self.output, self.run_id)
         values = sql_job.select_used(text, {"run_id": self.run_id, **values})
         arguments = {name: _to_plain(value) for name, value in values.items()}
         with sql_job.explain_errors(), sql_job.allow_parameters(self.spark):
@@ -112,6 +119,7 @@ class Run:
 
     def show(self, what: str | int = "") -> Answer:
         """Answers as the job `show` does: for `orders-3@1200`, a partition, an id, a group, a finding or a text."""
+        self._check_is_stored()
         timelines: list[Timeline] = []
         with redirect_stdout(io.StringIO()) as text:
             show_job.run(str(what), self.output, self._stored._replace(timelines=timelines))
@@ -122,6 +130,11 @@ class Run:
         __tracebackhide__ = True  # pytest then shows the line of the test.
         if self.verdict != Verdict.PASSED:
             raise AssertionError(repr(self).strip())
+
+    def _check_is_stored(self) -> None:
+        """Later audits remove old runs (`keep_runs`). Their tables would then read as empty."""
+        if not store.exists(store.join(store.parent(self.report), "summary.json")):
+            raise UsageError(sanitise(f"{self.output} no longer holds run {self.run_id}"))
 
     def __repr__(self) -> str:
         text, findings = io.StringIO(), self._stored.read_findings()

@@ -82,6 +82,8 @@ def _check(
 ) -> Checked:
     if expected.expectation is None:
         return Checked(expected.name, expected.promise, "not_asked")
+    if any(table.layer in expected.layers for table in run.lost_tables):
+        return _recall(expected, run)
     try:
         rows = list(expected.tabulate(profile, run))
         frame = pd.DataFrame(rows)
@@ -96,6 +98,17 @@ def _check(
         return Checked(expected.name, expected.promise, expected.on_failure, count, evidence)
     except Exception as error:
         return _make_unknown(expected, describe_crash(error))
+
+
+def _recall(expected: Expected, run: Judged) -> Checked:
+    """The findings were made from whole tables, so the result of that time still says whether to trust them."""
+    for check in run.earlier_checks:
+        if check["name"] == expected.name:
+            evidence = tuple(check["evidence"])
+            return Checked(
+                expected.name, expected.promise, check["outcome"], check["offences"], evidence
+            )
+    return _make_unknown(expected, "its tables are lost, and the audit did not store its result")
 
 
 def _check_records(source: BatchDefinition[Any], rule: RecordRule, run: Judged) -> Checked:

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple
 
 from pipeline.gate.policy import is_failing
 from pipeline.gate.profile import Profile, Row, format_type
 from pipeline.model.finding import Finding
+from pipeline.model.summary import Check
 from pipeline.model.text import format_span
 from pipeline.settings.sections import Gate
 from pipeline.storage.arrow import build_arrow_schema
 from schemas import bronze, gold, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from schemas.table import Table
 
 _PARTLY_STORED = (TXN_TOPIC, OFFSETS_TOPIC)
 """`bronze.batch` does not hold all batches of these topics. The ingest checks their offsets while it reads them."""
@@ -31,6 +33,8 @@ class Judged(NamedTuple):
         name_finding: Returns the class and place of a finding, as the reports write them.
         duplicate_keys: What `keys.count_duplicate_keys` gave in the audit.
         records: The measurements for `gate.records`, if the audit had such rules.
+        lost_tables: The tables that the run wrote and the output no longer holds.
+        earlier_checks: The results of the last judgement, which stay valid for the lost tables.
     """
 
     output: str
@@ -43,6 +47,8 @@ class Judged(NamedTuple):
     name_finding: Callable[[Finding], str]
     duplicate_keys: Mapping[str, int]
     records: Mapping[str, Any] | None = None
+    lost_tables: Collection[Table] = ()
+    earlier_checks: Sequence[Check] = ()
 
 
 def tabulate_columns(layer: str, profile: Profile, run: Judged) -> Iterator[Row]:

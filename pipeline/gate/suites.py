@@ -25,6 +25,7 @@ class Expected(NamedTuple):
         tabulate: Builds the rows to judge.
         expectation: None if the settings do not ask for it.
         on_failure: The outcome if a row does not meet it.
+        layers: The layers that it needs whole. If one has lost a table, its last result stays.
     """
 
     name: str
@@ -32,6 +33,7 @@ class Expected(NamedTuple):
     tabulate: Callable[[Profile, Judged], Iterable[Row]]
     expectation: gxe.Expectation | None
     on_failure: Outcome = "failed"
+    layers: tuple[str, ...] = ()
 
 
 def build_suites(gate: Gate) -> tuple[Expected, ...]:
@@ -51,18 +53,21 @@ def _build_column_suite() -> Iterator[Expected]:
             f"columns of {layer} tables are stored as they are declared",
             tabulate_columns,
             gxe.ExpectColumnPairValuesToBeEqual(column_A="stored", column_B="declared"),
+            layers=(layer,),
         )
         yield Expected(
             f"{layer}.not_null",
             f"required columns of {layer} tables hold no null",
             tabulate_columns,
             _expect_values("nulls", 0),
+            layers=(layer,),
         )
         yield Expected(
             f"{layer}.accepted_values",
             f"columns of {layer} tables with a fixed set of values hold no other",
             tabulate_columns,
             _expect_values("outside", 0),
+            layers=(layer,),
         )
         yield Expected(
             f"{layer}.keys",
@@ -79,24 +84,28 @@ def _build_count_suite() -> Iterator[Expected]:
         "each segment has the batches, records and markers that were decoded from it",
         frames.tabulate_bronze_counts,
         equal_counts,
+        layers=("bronze", "silver"),
     )
     yield Expected(
         "bronze.bytes_accounted",
         "every byte of a segment is in a whole batch or skipped with a reason",
         frames.tabulate_bytes,
         equal_counts,
+        layers=("bronze",),
     )
     yield Expected(
         "bronze.offsets_contiguous",
         "offsets of a segment follow each other, but for the holes that are reported",
         frames.tabulate_offsets,
         _expect_values("missing", 0),
+        layers=("bronze", "silver"),
     )
     yield Expected(
         "silver.row_counts",
         "every record that was read is replayed once",
         frames.tabulate_silver_counts,
         equal_counts,
+        layers=("bronze", "silver"),
     )
     yield Expected(
         "gold.row_counts",

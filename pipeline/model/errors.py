@@ -35,6 +35,17 @@ class OutputConflict(UsageError):
     """The output root belongs to another cluster, or to a version with other tables."""
 
 
+class LostTable(UsageError):
+    """An answer needs a table that the output no longer holds. `folder` is its place, such as `bronze/entry`."""
+
+    def __init__(self, folder: str) -> None:
+        super().__init__(folder)
+        self.folder = folder
+
+    def __str__(self) -> str:
+        return f"the output has lost its table {self.folder}, which this answer needs: restore it, or audit again"
+
+
 class StorageError(AuditError):
     """An object store or the log of a Delta table cannot be read or written."""
 

@@ -131,6 +131,7 @@ class _Additions(TypedDict, total=False):
         selection: The options that limit what was judged. `shown` has those that limit what `report` shows.
         data_docs: The address of the Data Docs within the run's folder.
         judged_by: The `gate` that judged the run again.
+        lost_tables: The folders of the run's tables that were gone when it was last judged or shown.
     """
 
     selection: dict[str, Any]
@@ -141,6 +142,7 @@ class _Additions(TypedDict, total=False):
     timing: Timing
     judged_by: JudgedBy
     has_unfinished_audit: bool
+    lost_tables: list[str]
 
 
 class RunFacts(_Additions):
@@ -204,6 +206,14 @@ def parse_summary(text: str | bytes) -> Summary:
             code: _infer_extent(words).value for code, words in summary.get("detectors", {}).items()
         }
     return summary
+
+
+def describe_loss(folders: Sequence[str]) -> str:
+    """Says what the `lost_tables` of a summary mean for its reports."""
+    return (
+        f"The output has lost these tables of the run: {', '.join(folders)}. The findings are complete. The checks "
+        "of the lost tables keep their earlier results, and timelines and figures may be incomplete."
+    )
 
 
 def _infer_extent(text: str) -> Extent:

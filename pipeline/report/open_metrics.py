@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from pipeline.model.errors import LostTable
 from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
@@ -50,12 +51,18 @@ def _list_gauges(output: str, summary: Summary) -> Iterator[_Gauge]:
         "From the newest broker time in the copy to the audit.",
         _measure_seconds(end_ms, now_ms),
     )
-    copies = open_copies(output, summary, ())
-    if not copies:
+    if not summary["coverage"]["replicas"]:
         return
     findings = {name: summary["counts"]["by_severity"].get(name, 0) for name in SEVERITIES}
     yield _Gauge("findings", "New and open findings that are not suppressed.", findings, "severity")
-    newest = copies[0]
+    try:
+        for newest in open_copies(output, summary, ())[:1]:
+            yield from _list_blocking_gauges(newest)
+    except LostTable:
+        return  # What is unknown has no sample. The command names the lost table.
+
+
+def _list_blocking_gauges(newest: CopyTables) -> Iterator[_Gauge]:
     if newest.blockers or any(topic not in INTERNAL_TOPICS for topic, _ in newest.partitions):
         yield _Gauge(
             "blocked_partitions",

@@ -11,7 +11,7 @@ from markupsafe import Markup
 
 from pipeline.model.finding import Finding
 from pipeline.model.installation import LAUNCHER
-from pipeline.model.summary import Policy, Summary
+from pipeline.model.summary import Policy, Summary, describe_loss
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import advice, examples, health, run_text, words
 from pipeline.report.causes import find_effects
@@ -45,6 +45,7 @@ def render_page_files(
         summary=summary,
         output=advice.hide_output(summary, output),
         assets={name: Markup(text) for name, text in assets.items() if is_inline},
+        loss=describe_loss(summary["lost_tables"]) if "lost_tables" in summary else None,
         shown=shown,
         left_out=left_out,
         ranks={finding.finding_id: rank for rank, finding in enumerate(shown)},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, cast
@@ -17,8 +17,16 @@ from pipeline.gold import findings as finding_rows
 from pipeline.gold.coverage_report import count_findings
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.detector_state import DetectorState, Extent
+from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
-from pipeline.model.summary import Policy, RunFacts, Summary, SuppressionUsage, read_detector_states
+from pipeline.model.summary import (
+    Check,
+    Policy,
+    RunFacts,
+    Summary,
+    SuppressionUsage,
+    read_detector_states,
+)
 from pipeline.model.verdict import Verdict
 from pipeline.report import open_metrics
 from pipeline.report.answers.overview import build_overview
@@ -31,7 +39,9 @@ from pipeline.report.page import render_page_files
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import store, stored
+from pipeline.storage.lost_tables import find_lost_tables
 from schemas import gold, silver
+from schemas.table import Table
 
 
 @dataclass(frozen=True)
@@ -115,10 +125,12 @@ def conclude(
     config: Config,
     findings: list[Finding],
     suppressions: list[SuppressionUsage],
+    earlier_checks: Sequence[Check] = (),
 ) -> AuditResult:
     """Judges a run whose tables are written.
 
     `facts` are the parts of the summary that do not depend on the gate, and `suppressions` is the usage of each entry.
+    `earlier_checks` are the results of the last judgement, if the run is judged again.
     """
     shown = select_findings(findings, config.selection)
     doubts = [
@@ -137,6 +149,8 @@ def conclude(
         name_finding=format_reference,
         duplicate_keys=facts["duplicate_keys"],
         records=facts.get("records"),
+        lost_tables=_find_lost(config.output, facts),
+        earlier_checks=earlier_checks,
     )
     # This import takes seconds, so `jobs.run` starts it in the background.
     from pipeline.gate import checkpoint, data_docs, own_suites
@@ -156,7 +170,7 @@ def conclude(
         "expectations": [check.to_dict() for check in checks],
         "suppressions": suppressions,
     }
-    add_overview(summary, findings, config)
+    add_overview(summary, findings, config, facts.get("selection", {}))
     directory = store.join(config.output, "runs", facts["run_id"])
     if config.gate.data_docs or "data_docs" in facts:  # Pages of an earlier verdict must not stay.
         summary["data_docs"] = data_docs.write_data_docs(
@@ -172,7 +186,8 @@ def _summarise_policy(run: Judged, gate: Gate) -> Policy:
         is_failing(finding, without_rules) and not is_failing(finding, gate)
         for finding in run.shown
     )
-    idle_rules = find_idle_rules(gate, read_topics(run.output, run.run_id))
+    has_topics = silver.REPLICA not in run.lost_tables
+    idle_rules = find_idle_rules(gate, read_topics(run.output, run.run_id)) if has_topics else []
     return {
         **cast(Policy, gate.model_dump(mode="json")),
         "failing": len(failing),
@@ -192,10 +207,27 @@ def read_topics(output: str, run_id: str) -> set[str]:
     return set(stored.read_rows(silver.REPLICA, output, run_id, ["topic"])["topic"].to_pylist())
 
 
-def add_overview(summary: Summary, findings: list[Finding], config: Config) -> None:
-    """Adds the lines about timeouts and waiting consumers, as far as the selection shows them."""
+def _find_lost(output: str, facts: RunFacts) -> dict[Table, str]:
+    """An audit has just written its tables, so only a run that `rejudge.load` has marked can lack one."""
+    return find_lost_tables(output, facts["run_id"]) if "lost_tables" in facts else {}
+
+
+def add_overview(
+    summary: Summary, findings: list[Finding], config: Config, stored_selection: Mapping[str, Any]
+) -> None:
+    """Adds the lines about timeouts and waiting consumers, as far as the selection shows them.
+
+    If they need a lost table, the stored lines stay, provided that they were made for the same selection.
+    """
     is_selected = partial(finding_rows.is_selected, selection=config.selection)
-    summary["overview"] = build_overview(config.output, summary, findings, is_selected)
+    try:
+        with stored.refuse_tables(_find_lost(config.output, summary)):
+            summary["overview"] = build_overview(config.output, summary, findings, is_selected)
+    except LostTable as error:
+        is_same_selection = config.selection.model_dump(exclude_none=True) == stored_selection
+        if not is_same_selection or "overview" not in summary:
+            reason = f"the output has lost its table {error.folder}"
+            summary["overview"] = {"waiting": f"It is unknown whether consumers wait: {reason}."}
 
 
 def write_files(result: AuditResult, config: Config) -> None:
@@ -216,12 +248,14 @@ def _render_files(
     result: AuditResult, config: Config, judged: list[Finding]
 ) -> dict[str, Iterable[str]]:
     failing = [finding for finding in judged if is_failing(finding, config.gate)]
+    with stored.refuse_tables(_find_lost(config.output, result.summary)):
+        metrics = open_metrics.format_metrics(config.output, result.summary)
     texts = {
         "junit.xml": render_junit(result.summary, failing, config.max_examples, judged),
         "summary.md": render_markdown(
             result.summary, result.findings, config.max_examples, config.output
         ),
-        open_metrics.FILE_NAME: open_metrics.format_metrics(config.output, result.summary),
+        open_metrics.FILE_NAME: metrics,
         **render_page_files(config.output, result.summary, result.findings, config),
     }
     return {name: [text] for name, text in texts.items()}

@@ -17,7 +17,7 @@ from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.figures import read_figures, store_figures
 from pipeline.ingest import redaction
-from pipeline.model.errors import OutputChanged, UsageError
+from pipeline.model.errors import LostTable, OutputChanged, UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary, parse_summary, read_detector_states
 from pipeline.model.text import sanitise, sanitise_command_line
@@ -31,10 +31,11 @@ from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import commits, store, stored, unfinished
-from pipeline.storage.lost_tables import check_tables
+from pipeline.storage.lost_tables import find_lost_tables
 from schemas import gold
+from schemas.table import Table
 
-_VARYING_KEYS = ("timing", "judged_by", "has_unfinished_audit")
+_VARYING_KEYS = ("timing", "judged_by", "has_unfinished_audit", "lost_tables")
 _UNFINISHED = "the newest audit did not finish: run it again, or name an earlier run with --run-id"
 
 
@@ -45,6 +46,7 @@ class CompletedRun(NamedTuple):
     sequence: int
     summary: Summary
     findings: list[Finding]
+    lost_tables: dict[Table, str]
 
 
 def load(output: str, run_id: str | None) -> CompletedRun:
@@ -55,7 +57,9 @@ def load(output: str, run_id: str | None) -> CompletedRun:
         what = "no completed run" if run_id is None else f"no completed run {run_id}"
         raise UsageError(f"{output} holds {what}: audit something first")
     row = chosen[-1]
-    check_tables(output, row["run_id"])
+    lost = find_lost_tables(output, row["run_id"])
+    if gold.FINDING in lost:
+        raise LostTable(lost[gold.FINDING])
     findings = publish.read_findings(output, row["run_id"])
     if not all(map(_can_be_shown, findings)):
         raise _describe_changed_findings(output, row["run_id"])
@@ -65,8 +69,11 @@ def load(output: str, run_id: str | None) -> CompletedRun:
     summary.pop("has_unfinished_audit", None)
     if unfinished.is_marked(output):
         summary["has_unfinished_audit"] = True
+    summary.pop("lost_tables", None)
+    if lost:
+        summary["lost_tables"] = sorted(set(lost.values()))
     return CompletedRun(
-        row["run_id"], row["sequence"], summary, finding_rows.sort_by_severity(findings)
+        row["run_id"], row["sequence"], summary, finding_rows.sort_by_severity(findings), lost
     )
 
 
@@ -83,7 +90,7 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     if not summary["shown"]:
         config = config.model_copy(update={"selection": judged_selection})
     shown = publish.select_findings(run.findings, config.selection)
-    publish.add_overview(summary, run.findings, config)
+    publish.add_overview(summary, run.findings, config, summary.get("selection", {}))
     result = AuditResult(run.run_id, verdict, summary["exit_code"], summary, shown, directory)
     gate = {key: value for key, value in run.summary["gate"].items() if key in Gate.model_fields}
     judged_with = Gate.model_validate(gate)
@@ -129,7 +136,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     ):
         facts["could_not_judge"].insert(0, _UNFINISHED)
     # The table still holds the statuses of the last judgement, and the same number of rows.
-    result = publish.conclude(facts, config, findings, suppressions)
+    result = publish.conclude(facts, config, findings, suppressions, summary["expectations"])
     result.summary["judged_by"] = {
         "command_line": sanitise_command_line(arguments, is_private=is_private),
         "configuration": config.fingerprint(),
@@ -152,10 +159,13 @@ def _add_missing_figures(output: str, run: CompletedRun, spark_options: Sequence
     """No verdict rests on figures. So after any failure the page goes without them, and `figures.log` says why."""
     if read_figures(output, run.run_id) is not None:
         return
+    # Without bronze, only the count of records by kind is missing, and the page then says that it cannot tell.
+    needed = {table: folder for table, folder in run.lost_tables.items() if table.layer != "bronze"}
     with tempfile.TemporaryDirectory() as folder:
         log = Path(folder, "figures.log")
         try:
-            _compute_figures(output, run, spark_options, log)
+            with stored.refuse_tables(needed):
+                _compute_figures(output, run, spark_options, log)
         except Exception:
             with log.open("a", encoding="utf-8", errors="backslashreplace") as sink:
                 traceback.print_exc(file=sink)
@@ -234,18 +244,19 @@ def _keep_record_rules(config: Config, summary: Summary) -> Config:
 
 def _check_selection(config: Config, run: CompletedRun) -> None:
     """Refuses a selection of something that the run did not read, because it would always pass."""
-    run_id, _, summary, findings = run
+    run_id, summary, findings = run.run_id, run.summary, run.findings
     topics, selection = publish.read_topics(config.output, run_id), config.selection
     read_patterns = summary["input"].get("topics")
     try:
-        check_topics(selection, config.gate, topics)
-        check(selection, config.output, run_id, summary["coverage"], findings)
-        if read_patterns and selection != Selection():
-            check_read_topics(selection, read_patterns, topics)
-            in_read_topics = selection.model_copy(update={"topics": read_patterns})
-            check(in_read_topics, config.output, run_id, summary["coverage"], findings)
+        with stored.refuse_tables(run.lost_tables):
+            check_topics(selection, config.gate, topics)
+            check(selection, config.output, run_id, summary["coverage"], findings)
+            if read_patterns and selection != Selection():
+                check_read_topics(selection, read_patterns, topics)
+                in_read_topics = selection.model_copy(update={"topics": read_patterns})
+                check(in_read_topics, config.output, run_id, summary["coverage"], findings)
     except UsageError as error:
-        if not read_patterns:
+        if not read_patterns or isinstance(error, LostTable):
             raise
         raise UsageError(
             f"{error}; this run was audited with --topics {sanitise(read_patterns)}, other topics need a new audit"

@@ -1,33 +1,58 @@
-"""Refuses a run that has lost a table. Its rows would be read as none, which looks like nothing open or written."""
+"""Finds the tables that a completed run wrote and that the output no longer holds.
+
+Their rows would be read as none, which looks like nothing open or written. So an answer that needs one is refused
+(`stored.refuse_tables`), and all other answers are given.
+"""
 
 from __future__ import annotations
 
-from pipeline.model.errors import UsageError
-from pipeline.model.summary import parse_summary
-from pipeline.model.text import sanitise
-from pipeline.storage import commits, stored
+from pipeline.model.summary import Summary, parse_summary
+from pipeline.storage import commits, store, stored
+from pipeline.storage.parquet import RUN
 from schemas import bronze, gold, silver
+from schemas.table import Table
 
-_ALWAYS = (bronze.ENTRY, bronze.SEGMENT, gold.FINDING, gold.METRIC)
-"""`gold.figure` is not needed: it is computed again."""
-_SILVER_OF_1_0 = (
-    silver.REPLICA,
-    silver.COORDINATOR,
-    silver.PARTITION_HISTORY,
-    silver.COMMITTED_OFFSET,
-)
+_PLACES_IN_1_0 = {
+    silver.REPLICA: silver.REPLICA,
+    silver.COMMITTED_OFFSET: silver.COMMITTED_OFFSET,
+    **stored.MADE_TOGETHER,
+    silver.LSO: silver.PARTITION_HISTORY,
+    silver.PRODUCER_EPOCH: silver.PARTITION_HISTORY,
+}
+"""The Delta table in which version 1.0.0 kept each silver table, or the rows that it is computed from."""
 
 
-def check_tables(output: str, run_id: str | None) -> None:
-    """Raises `UsageError` if a completed run wrote a table that no longer exists."""
+def find_lost_tables(output: str, run_id: str | None) -> dict[Table, str]:
+    """Returns each documented table that a completed run has lost, with its folder, such as `bronze/entry`."""
     for run in stored.read_completed_runs(output):
-        if run["run_id"] != run_id:
-            continue
-        is_old = parse_summary(run["summary"]).get("version") == "1.0.0"
-        for table in (*_ALWAYS, *(_SILVER_OF_1_0 if is_old else silver.TABLES)):
-            if not commits.is_table(stored.locate(table, output)):
-                raise UsageError(
-                    sanitise(
-                        f"{output} has lost its table {table.layer}/{table.name}: restore it, or audit again"
-                    )
-                )
+        if run["run_id"] == run_id:
+            return _compare_with_summary(output, run["run_id"], parse_summary(run["summary"]))
+    return {}
+
+
+def _compare_with_summary(output: str, run_id: str, summary: Summary) -> dict[Table, str]:
+    # `gold.figure` is left out, because it is computed again.
+    places = {
+        table: stored.get_physical_table(table)
+        for table in (*bronze.TABLES, gold.FINDING, gold.METRIC)
+    }
+    is_old = summary.get("version") == "1.0.0"
+    places |= _PLACES_IN_1_0 if is_old else {table: table for table in silver.TABLES}
+    # A later audit creates a removed table again, without the rows of earlier runs.
+    coverage = summary["coverage"]
+    has_rows = {
+        bronze.ENTRY: coverage["records"] > 0,
+        bronze.SEGMENT: coverage["segments"] > 0,
+        silver.REPLICA: coverage["replicas"] > 0,
+    }
+
+    def is_lost(place: Table) -> bool:
+        folder = store.join(output, place.layer, place.name)
+        if has_rows.get(place):
+            return all(file.partition[RUN] != run_id for file in commits.list_files(folder) or ())
+        return not commits.is_table(folder)
+
+    lost = set(filter(is_lost, set(places.values())))
+    return {
+        table: f"{place.layer}/{place.name}" for table, place in places.items() if place in lost
+    }

@@ -1,18 +1,22 @@
 """Reads the rows of a run in pieces and writes small tables. None of this needs Spark.
 
 A table that an output lacks is empty, and a column that a file lacks is null. So earlier outputs stay readable.
+Inside `refuse_tables`, reading a table that a run has lost is an error instead.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.model.errors import LostTable
 from pipeline.storage import commits, parquet, store, workers
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.commits import DataFile
@@ -35,6 +39,17 @@ MADE_TOGETHER = {
     for member in union.members
 }
 """Output formats 1 and 2 store these tables together, in a Delta table with the name of their union."""
+_refused: ContextVar[Mapping[Table, str]] = ContextVar("refused")
+
+
+@contextmanager
+def refuse_tables(lost: Mapping[Table, str]) -> Iterator[None]:
+    """Inside the block, this thread gets `LostTable` if it reads one of the tables of `find_lost_tables`."""
+    token = _refused.set(lost)
+    try:
+        yield
+    finally:
+        _refused.reset(token)
 
 
 def locate(table: Table, output: str) -> str:
@@ -50,6 +65,8 @@ def exists(table: Table, output: str) -> bool:
 
 def list_files(table: Table, output: str, run_id: str | None = None) -> list[DataFile]:
     """Lists the files of a logical or physical table, of one run or of all."""
+    if folder := _refused.get({}).get(table):
+        raise LostTable(folder)
     kind = table.name if table in _PHYSICAL else None
     return _select_files(locate(table, output), run_id, kind) + list_shared_files(
         table, output, run_id

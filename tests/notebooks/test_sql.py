@@ -19,12 +19,16 @@ NOTHING_TO_FIND = {5, 8, 9, 15}
 """Queries that have no rows in the shared output. The tests below run them on other recordings."""
 
 
+def _ask(spark: SparkSession, number: int, run_id: str | None) -> list[Row]:
+    return spark.sql(sql.read_queries()[number].replace(":run_id", f"'{run_id}'")).collect()
+
+
 def test_queries(spark: SparkSession, output: Path) -> None:
     queries = sql.read_queries()
     assert sql.PAGE.read_text(encoding="utf-8").count("```sql") == len(queries)
     assert set(queries) == set(range(1, 18))
     assert catalog.open_tables(spark, str(output)) == NOW
-    rows = {number: spark.sql(text).collect() for number, text in queries.items()}
+    rows = {number: _ask(spark, number, NOW) for number in queries}
     assert {number for number, answer_rows in rows.items() if not answer_rows} <= NOTHING_TO_FIND
     judged = {row["first_offset"]: row["judgement"] for row in rows[3] if row["partition"] == 1}
     assert judged == {6: "not_in_transaction"}
@@ -58,9 +62,8 @@ def test_applications_in_sql(
 
 def _run_queries(spark: SparkSession, name: str, output: Path) -> dict[int, list[Row]]:
     run_audit(spark, recording(name) / "logs", output)
-    catalog.open_tables(spark, str(output))
-    queries = sql.read_queries()
-    return {number: spark.sql(queries[number]).collect() for number in NOTHING_TO_FIND}
+    run_id = catalog.open_tables(spark, str(output))
+    return {number: _ask(spark, number, run_id) for number in NOTHING_TO_FIND}
 
 
 @pytest.mark.full

@@ -1,13 +1,16 @@
-"""An output that lost a table or a file gives one line that names it, and never an answer from the rest."""
+"""A lost table or file is named where the answer needs it, and is never read as empty. Other answers are given."""
 
+import json
 import shutil
 from pathlib import Path
 
 import pytest
 
+import kafka_transaction_audit as kta
 from jobs import cli
 from pipeline import catalog
 from pipeline.model.errors import UsageError
+from pipeline.report.figures.facts import NO_FIGURES
 from tests.recordings import recording
 from tests.spark.audits import run_audit
 from tests.storage.released import RELEASES, refuse_spark, unpack
@@ -34,20 +37,115 @@ def assert_refused(output, capsys, exit_code, *words):
         assert all(word in line for word in words), line
 
 
-@pytest.mark.parametrize("table", ["bronze/entry", "silver/partition_txn", "gold/finding"])
-def test_a_lost_table_is_not_read_as_empty(table, output, spark, capsys):
-    shutil.rmtree(output / table / "_delta_log")
-    assert_refused(output, capsys, 2, f"has lost its table {table}")
-    with pytest.raises(UsageError, match=table):
+def ask(output, capsys, *words):
+    """Returns the exit code, and what was printed without line breaks."""
+    exit_code = cli.run([*words, "--output", str(output)])
+    return exit_code, " ".join(" ".join(capsys.readouterr()).split())
+
+
+def read_newest(output, name):
+    return (Path(output, "runs", kta.list_runs(output)[-1]) / name).read_text()
+
+
+def read_judgement(output):
+    summary = json.loads(read_newest(output, "summary.json"))
+    return {name: summary.get(name) for name in ("verdict", "expectations", "overview")}
+
+
+@pytest.mark.parametrize(
+    ("release", "folder"),
+    [
+        pytest.param(release, folder, marks=() if is_quick else pytest.mark.full)
+        for release in (*RELEASES, "today")
+        for folder in ("bronze", "bronze/entry", "silver", "silver/committed_offset", "gold/metric")
+        for is_quick in [(release, folder) in (("afb2346", "bronze"), ("today", "silver"))]
+    ],
+)
+def test_verdict_and_page_need_only_the_findings(
+    release, folder, request, tmp_path, monkeypatch, capsys
+):
+    is_today = release == "today"
+    output = request.getfixturevalue("output") if is_today else Path(unpack(tmp_path, release))
+    refuse_spark(monkeypatch)
+    assert ask(output, capsys, "gate")[0] == 1
+    judgement = read_judgement(output)
+    shutil.rmtree(output / folder)
+    for job, expected in (("gate", 1), ("report", 0)):
+        exit_code, text = ask(output, capsys, job)
+        assert exit_code == expected
+        assert f"warning: The output has lost these tables of the run: {folder}" in text
+    assert read_judgement(output) == judgement
+    page = read_newest(output, "report.html")
+    assert f"has lost these tables of the run: {folder}" in page
+    assert "h-topic-3" in page
+    assert "blocked_partitions{" not in read_newest(output, "metrics.prom") or "/" in folder
+    finding_id = json.loads(read_newest(output, "findings.jsonl").splitlines()[0])["finding_id"]
+    assert ask(output, capsys, "show", finding_id)[0] == 0
+    if folder != "silver":
+        assert ask(output, capsys, "gate", "--topics", "__transaction_state")[0] == 0
+
+
+def test_an_answer_that_needs_bronze_is_refused(output, capsys):
+    shutil.rmtree(output / "bronze")
+    for words in (("show", "h-topic-0@1"), ("sql", "select count(*) from BRONZE_BATCH")):
+        exit_code, text = ask(output, capsys, *words)
+        assert exit_code == 2
+        assert "has lost its table bronze/" in text
+    exit_code, text = ask(output, capsys, "show", "h-topic-1@6")
+    assert exit_code == 0
+    assert text.startswith("UNKNOWN Only the findings can be shown")
+    assert "The timeline may be incomplete" in text
+    _, text = ask(output, capsys, "report", "--topics", "h-topic")
+    assert "It is unknown whether consumers wait" in text
+
+
+def test_a_lost_table_has_no_view(whole, output, spark):
+    catalog.open_tables(spark, str(whole))
+    shutil.rmtree(output / "silver" / "partition_txn" / "_delta_log")
+    with pytest.warns(UserWarning, match="silver_partition_txn"):
         catalog.open_tables(spark, str(output))
+    assert not spark.catalog.tableExists("silver_partition_txn")
+    run = kta.open_run(output, spark=spark)
+    assert len(run.table("gold.finding")) == len(run.findings)
+    for read in (lambda: run.table("silver.partition_txn"), lambda: run.sql(3)):
+        with pytest.raises(UsageError, match="has lost its table silver/partition_txn"):
+            read()
+
+
+def test_the_verdict_needs_the_findings_and_a_selection_needs_silver(output, capsys):
+    shutil.rmtree(output / "silver")
+    exit_code, text = ask(output, capsys, "gate", "--topics", "misspelt")
+    assert exit_code == 2
+    assert "has lost its table silver/replica" in text
+    shutil.rmtree(output / "gold" / "finding" / "_delta_log")
+    for job in ("gate", "report"):
+        exit_code, text = ask(output, capsys, job)
+        assert exit_code == 2
+        assert "has lost its table gold/finding" in text
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_a_released_output_has_lost_a_shared_table(release, tmp_path, monkeypatch, capsys):
-    refuse_spark(monkeypatch)
+def test_a_released_output_has_lost_a_shared_table(release, tmp_path, capsys):
     output = Path(unpack(tmp_path, release))
     shutil.rmtree(output / "silver" / "partition_history")
-    assert_refused(output, capsys, 2, "has lost its table silver/partition_history")
+    for words in (("show", "h-topic-0"), ("sql", "4")):
+        exit_code, text = ask(output, capsys, *words)
+        assert exit_code == 2
+        assert "has lost its table silver/partition_history" in text
+
+
+@pytest.mark.full
+def test_the_next_audit_does_not_hide_the_loss(spark, tmp_path, capsys):
+    """It creates the tables again, without the rows of the earlier runs."""
+    output = Path(unpack(tmp_path, "afb2346"))
+    shutil.rmtree(output / "bronze")
+    run_audit(spark, recording("07") / "logs", output, run_id="thursday")
+    selection = ("--topics", "__transaction_state")
+    exit_code, text = ask(output, capsys, "gate", "--run-id", "tuesday", *selection)
+    assert exit_code == 0
+    assert "has lost these tables of the run: bronze/entry, bronze/segment" in text
+    assert NO_FIGURES not in (output / "runs" / "tuesday" / "report.html").read_text()
+    assert "has lost" not in ask(output, capsys, "gate")[1]
 
 
 @pytest.mark.parametrize("spoil", [Path.unlink, lambda file: file.write_bytes(b"PAR1" * 9)])
