@@ -5,6 +5,7 @@ import io
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 
 import fastavro
 import pyarrow as pa
@@ -15,13 +16,13 @@ from hypothesis import strategies as st
 from pipeline.gate.own_suites import load_suites
 from pipeline.gate.records import sieve
 from pipeline.gate.records.events import EVENT
-from pipeline.gate.records.formats import AUTH_VARIABLE, decode_json, load_decoder
+from pipeline.gate.records.formats import AUTH_VARIABLE, Decoder, decode_json, load_decoder
 from pipeline.gate.records.identity import Identities
 from pipeline.model.errors import ConfigError
 from pipeline.settings.record_rules import Format
 from pipeline.settings.sections import Suite
 from pipeline.wire.record_arrays import find_header, locate_records
-from tests.builders import Rec, batch
+from tests.builders import Rec, batch, varint
 
 INNER = {"type": "record", "name": "Id", "fields": [{"name": "id", "type": ["null", "string"]}]}
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "order", "type": INNER}]}
@@ -62,10 +63,10 @@ def encode_proto(text, depth=1):
     return data
 
 
-def read_ids(values, by="value.order.id", **entry):
-    """Returns for each value whether its id is 7, or why it has none."""
+def read_ids(values, by="value.order.id", key=b"7", **entry):
+    """Returns for each value whether its id equals the key, or why it has none."""
     decode = load_decoder(Format.model_validate(entry)).decode if entry else decode_json
-    (records,) = locate_records([(0, batch(0, [Rec(b"7", value) for value in values]))])
+    (records,) = locate_records([(0, batch(0, [Rec(key, value) for value in values]))])
     ids = Identities(records, {"value": decode}, b"secret")
     hashes, reasons = ids.hash(by)
     is_equal = (hashes == ids.hash("key").values).all(axis=1).tolist()
@@ -173,6 +174,92 @@ def test_schemas_from_a_registry(monkeypatch):
         server.shutdown()
         monkeypatch.setattr("pipeline.gate.records.formats._TIMEOUT_S", 0.05)
         assert "the registry cannot be read" in read_ids(values, registry=address)[0]
+
+
+def make_proto_case(text, record_hex="000a0161"):
+    schema = {"schemaType": "PROTOBUF", "schema": f'syntax = "proto3"; {text}'}
+    return {"registry": {"schemas/ids/1": schema}, "record_hex": record_hex}
+
+
+def make_avro_case(field, data, *, is_reference=False):
+    fields = [{"name": "id", "type": "string"}, {"name": "x", **field}]
+    answer = {"schema": json.dumps({"type": "record", "name": "C", "fields": fields})}
+    registry = {"schemas/ids/1": answer}
+    if is_reference:
+        references = [{"name": "C", "subject": "c", "version": 1}]
+        by_name = {"schema": '"C"', "references": references}
+        registry = {"schemas/ids/1": by_name, "subjects/c/versions/1": answer}
+    return {"registry": registry, "record_hex": "0261" + data.hex()}
+
+
+NESTED = "message N { int32 n = 1; } message O { string id = 1; }"
+DATE = {"type": "int", "logicalType": "date"}
+CASES = json.loads((Path(__file__).parents[1] / "faults/registry-schemas/cases.json").read_text()) | {
+    "second-after-map": make_proto_case(
+        f"message M {{ map<string, string> tags = 1; {NESTED} }}", "0400020a0161"
+    ),
+    "after-printed-entry": make_proto_case(
+        "message M { repeated TagsEntry tags = 1; message TagsEntry {\n  option map_entry = true;\n"
+        f" string key = 1; string value = 2; }} {NESTED} }}",
+        "0400040a0161",
+    ),
+    "numbered-by-its-class": make_proto_case(
+        "message M { map<string, string> tags = 1; message O { string id = 1; } }", "0400020a0161"
+    ),
+    "options-without-import": make_proto_case(
+        'message M { string id = 1 [(confluent.field_meta) = { params: [{ key: "a", value: "b" }] }]; }'
+    ),
+    "known-types": make_proto_case(
+        'import "confluent/type/decimal.proto"; import "google/type/datetime.proto"; '
+        "message M { string id = 1; confluent.type.Decimal d = 2; google.type.DateTime t = 3; }"
+    ),
+    "name-of-a-reference": make_avro_case({"type": "int"}, b"\0", is_reference=True),
+    "far-date-in-a-list": make_avro_case(
+        {"type": ["null", {"type": "array", "items": DATE}]},
+        b"\2\2" + varint(2**31 - 1) + b"\0",
+        is_reference=True,
+    ),
+    "wrong-default": make_avro_case({"type": "string", "default": None}, b"\0"),
+    "decimal-without-precision": make_avro_case(
+        {"type": {"type": "bytes", "logicalType": "decimal"}}, b"\2\1"
+    ),
+}  # fmt: skip
+
+
+def read_case(case, monkeypatch, by="value.id", **entry):
+    """Returns whether the id of the case's record is "a", or why it has none."""
+    monkeypatch.setattr(Decoder, "_ask_registry", lambda _, path: case["registry"][path])
+    value = frame(1, bytes.fromhex(case["record_hex"]))
+    return read_ids([value], by, key=b"a", **entry or {"registry": "http://registry.invalid"})[0]
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_schemas_as_a_registry_serves_them(name, monkeypatch):
+    assert read_case(CASES[name], monkeypatch) is True
+
+
+@pytest.mark.parametrize("name", ["map-entry", "google-type", "second-after-map"])
+def test_such_a_schema_in_a_folder(name, tmp_path, monkeypatch):
+    (tmp_path / "1.proto").write_text(CASES[name]["registry"]["schemas/ids/1"]["schema"])
+    assert read_case(CASES[name], monkeypatch, schema=str(tmp_path)) is True
+
+
+def test_a_source_file_is_numbered_as_its_class_and_finds_imports_above(tmp_path, monkeypatch):
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop/other.proto").write_text('syntax = "proto3"; message Other {}')
+    text = f'import "shop/other.proto"; message M {{ map<string, Other> tags = 1; {NESTED} message P {{}} }}'
+    (file := tmp_path / "shop/m.proto").write_text(f'syntax = "proto3"; {text}')
+    assert read_case(make_proto_case(text, "0400040a0161"), monkeypatch, schema=str(file)) is True
+
+
+def test_a_rule_on_a_logical_type_gets_the_converted_value_or_none(monkeypatch):
+    assert "not one text or exact" in read_case(CASES["far-timestamp"], monkeypatch, "value.x")
+    case = make_avro_case({"type": DATE}, varint(1))
+    monkeypatch.setattr(Decoder, "_ask_registry", lambda _, path: case["registry"][path])
+    value = frame(1, bytes.fromhex(case["record_hex"]))
+    assert read_ids([value], "value.x", key=b"1970-01-02", registry="http://registry.invalid") == [
+        True
+    ]
 
 
 @pytest.mark.parametrize(

@@ -7,21 +7,16 @@ message in its file follow. Neither JSON nor Protobuf can begin with a zero byte
 from __future__ import annotations
 
 import io
-import json
 import os
-import re
-import subprocess
-import sys
-import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from pydantic_core import from_json
 
+from pipeline.gate.records.proto_files import compile_texts, read_texts
 from pipeline.model.errors import ConfigError
 from pipeline.model.text import sanitise
 from pipeline.settings.record_rules import Format
@@ -64,9 +59,10 @@ class AvroSchema(NamedTuple):
     def build_decoder(self, settings: Format, is_framed: bool) -> Decode:
         import fastavro
 
-        named: dict[str, Any] = {}
+        from pipeline.gate.records import avro_schemas
+
         try:
-            *_, schema = (fastavro.parse_schema(json.loads(text), named) for text in self.texts)
+            schema = avro_schemas.parse_texts(self.texts)
         except Exception as error:
             raise ValueError(f"not an Avro schema: {error}") from None
 
@@ -76,22 +72,28 @@ class AvroSchema(NamedTuple):
                 _read_schema_id(data)
                 stream.seek(_FRAME_BYTES)
             try:
-                decoded = fastavro.schemaless_reader(stream, schema)
+                decoded: Any = fastavro.schemaless_reader(stream, schema)
                 if stream.tell() != len(data):
                     raise ValueError("bytes are left")
             except Exception:  # The library raises whatever the wrong bytes lead to.
                 may_be_framed = not is_framed and data[:1] == b"\0"
                 hint = "; if it begins with a schema id, write framing: confluent"
                 raise Undecodable(f"not Avro of its schema{hint * may_be_framed}") from None
-            return decoded
+            return decoded[avro_schemas.FIELD]
 
         return decode
 
 
 class ProtobufSchema(NamedTuple):
-    """A `FileDescriptorSet` whose last file is the schema."""
+    """A `FileDescriptorSet` whose last file is the schema.
+
+    Attributes:
+        is_registered_text: It was compiled from the text that a registry holds. Message indexes then count only the
+            messages in that text (Confluent: `ProtobufSchema.toMessageName`), and not those that protoc adds for maps.
+    """
 
     descriptors: bytes
+    is_registered_text: bool = False
 
     def build_decoder(self, settings: Format, is_framed: bool) -> Decode:
         from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
@@ -122,7 +124,7 @@ class ProtobufSchema(NamedTuple):
             message_type, candidates = types[0], types
             for _ in range(depth):
                 index, at = read_varint(data, at)
-                message_type = candidates[index]
+                message_type = self._choose_message(candidates, index)
                 candidates = message_type.nested_types
             return message_type, at
 
@@ -134,6 +136,15 @@ class ProtobufSchema(NamedTuple):
                 raise Undecodable("not Protobuf of its schema") from None
 
         return decode
+
+    def _choose_message(self, candidates: Sequence[Any], index: int) -> Any:
+        """Clients that number a generated class count the entries of maps too. No record is such an entry."""
+        declared = [message for message in candidates if not message.GetOptions().map_entry]
+        numberings = (declared, candidates) if self.is_registered_text else (candidates, declared)
+        for messages in numberings:
+            if 0 <= index < len(messages) and messages[index] in declared:
+                return messages[index]
+        raise IndexError(index)
 
 
 Schema = JsonSchema | AvroSchema | ProtobufSchema
@@ -201,7 +212,7 @@ class Decoder:
         except (AttributeError, KeyError, TypeError):
             raise ValueError("the answer of the registry is not a schema") from None
         if kind == "PROTOBUF":
-            return _compile_texts(tuple(texts.items()))
+            return ProtobufSchema(compile_texts(tuple(texts.items())), is_registered_text=True)
         return AvroSchema(list(texts.values())) if kind == "AVRO" else JsonSchema()
 
     def _ask_registry(self, path: str) -> Any:
@@ -243,7 +254,7 @@ def load_decoder(settings: Format) -> Decoder:
         if not files:
             raise ValueError("no file in this folder is named by a schema id, as 1.avsc is")
         for schema_id, file in files.items():
-            schemas[schema_id] = _read_schema(file)
+            schemas[schema_id] = _read_schema(file, has_id=schema_id is not None)
             schemas[schema_id].build_decoder(settings, is_framed=schema_id is not None)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
@@ -251,14 +262,13 @@ def load_decoder(settings: Format) -> Decoder:
     return Decoder(settings, schemas)
 
 
-def _read_schema(file: Path) -> Schema:
+def _read_schema(file: Path, *, has_id: bool) -> Schema:
     content = file.read_bytes()
     match file.suffix:
         case ".avsc":
             return AvroSchema([content.decode("utf-8-sig")])
         case ".proto":
-            # Imports start at the root of a tree of sources, which is any folder above.
-            return _compile(file.name, list(file.absolute().parents))
+            return ProtobufSchema(compile_texts(read_texts(file)), is_registered_text=has_id)
         case ".desc":
             return ProtobufSchema(content)
         case ".json":
@@ -270,27 +280,3 @@ def _read_schema_id(data: bytes) -> int:
     if len(data) < _FRAME_BYTES or data[0]:
         raise Undecodable("it does not begin with a schema id")
     return int.from_bytes(data[1:_FRAME_BYTES])
-
-
-@lru_cache(maxsize=64)
-def _compile_texts(texts: tuple[tuple[str, str], ...]) -> ProtobufSchema:
-    with tempfile.TemporaryDirectory() as folder:
-        for name, text in texts:
-            if Path(name).is_absolute() or ".." in Path(name).parts:
-                raise ValueError("the name of a reference leads out of its folder")
-            Path(folder, name).parent.mkdir(parents=True, exist_ok=True)
-            Path(folder, name).write_text(text, encoding="utf-8")
-        return _compile(texts[-1][0], [Path(folder)])
-
-
-def _compile(name: str, roots: Sequence[Path]) -> ProtobufSchema:
-    with tempfile.NamedTemporaryFile() as output:
-        command = [sys.executable, "-P", "-m", "grpc_tools.protoc", "--include_imports", "-I."]
-        command += [*(f"-I{root}" for root in roots[1:]), f"-o{output.name}", f"./{name}"]
-        done = subprocess.run(command, cwd=roots[0], capture_output=True, text=True, check=False)
-        if done.returncode:
-            mistake = re.search(r"^\S+\.proto:.*", done.stderr, re.MULTILINE)
-            raise ValueError(
-                mistake[0] if mistake else f"protoc ended with exit code {done.returncode}"
-            )
-        return ProtobufSchema(output.read())
