@@ -8,7 +8,8 @@ All transactions of one producer id count as one session, whatever their epochs.
 * `resent`: Two records also have the same CreateTime, but another producer id or epoch. Records without a producer id
   have to be in different batches; that is minor, because nothing was promised. Each batch gives one finding.
 * `repeated`: Three or more consecutive records occur exactly twice, in the same order, written by two sessions at
-  different times. It is info if the earlier session began with them.
+  different times. It is info if the earlier session began with them: they are its first records in the partition.
+  Sequence number 0 alone does not show that, because under transaction version 2 every transaction begins with it.
 
 Normal: Prices, sensor readings, heartbeats and counters repeat their values, so a single repetition at another time
 proves nothing. Neither does the same CreateTime, if several producers write at the same times. Kafka Streams writes
@@ -19,11 +20,13 @@ Refuted by: The application's owners confirming that it meant to write both reco
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.producer_spans import ProducerSpan, read_spans
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -93,31 +96,71 @@ _PAIRS = Query(
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each class and batch."""
-    for replica_id, pairs in group_rows(facts.select(_PAIRS), attrgetter("replica_id")).items():
+    rows = list(facts.select(_PAIRS))
+    earlier_records = ((row.replica_id, row.repeat.earlier) for row in rows)
+    spans = read_spans(
+        facts,
+        (
+            (replica_id, record.producer_id)
+            for replica_id, record in earlier_records
+            if record.is_transactional and record.sequence == 0
+        ),
+    )
+    for replica_id, pairs in group_rows(rows, attrgetter("replica_id")).items():
         log = facts.replica_by_id[replica_id]
+        begins_session = partial(_begins_session, spans, replica_id, log.history_start_offset)
         yield from find_in_partition(
-            log.copy, log.topic, log.partition, (pair.repeat for pair in pairs)
+            log.copy, log.topic, log.partition, (pair.repeat for pair in pairs), begins_session
         )
 
 
+def _begins_session(
+    spans: Mapping[tuple[int, int], ProducerSpan],
+    replica_id: int,
+    history_start_offset: int,
+    record: Written,
+) -> bool:
+    if record.sequence != 0 or not record.is_transactional:
+        return record.sequence == 0
+    span = spans.get((replica_id, record.producer_id))
+    if span is None or span.first_offset < record.batch_offset:
+        return False
+    # Earlier transactions may have been removed. Only without an epoch for each would the sequence number show them.
+    return history_start_offset == 0 or record.producer_epoch == 0 or not span.has_epoch_per_txn
+
+
 def find_in_partition(
-    copy: int, topic: str, partition: int, pairs: Iterable[Repeat]
+    copy: int,
+    topic: str,
+    partition: int,
+    pairs: Iterable[Repeat],
+    begins_session: Callable[[Written], bool],
 ) -> Iterator[Finding]:
-    """Yields one finding for each batch with resent records, and one for each series of repeated records."""
+    """Yields one finding for each batch with resent records, and one for each series of repeated records.
+
+    `begins_session` says whether a record is the first that its session wrote to the partition.
+    """
     batches: dict[tuple[str, int], list[Repeat]] = {}
     for series in select(pairs):
         for pair in series:
             start = series[0] if pair.label == REPEATED else pair
             batches.setdefault((pair.label, start.later.batch_offset), []).append(pair)
-    for (label, batch_offset), repeats in sorted(batches.items()):
-        yield _describe_batch(copy, topic, partition, label, batch_offset, repeats)
+    for (_, batch_offset), repeats in sorted(batches.items()):
+        repeats.sort(key=lambda pair: pair.later.offset)
+        yield _describe_batch(
+            copy,
+            topic,
+            partition,
+            batch_offset,
+            repeats,
+            is_first=begins_session(repeats[0].earlier),
+        )
 
 
 def _describe_batch(
-    copy: int, topic: str, partition: int, label: str, batch_offset: int, pairs: list[Repeat]
+    copy: int, topic: str, partition: int, batch_offset: int, pairs: list[Repeat], *, is_first: bool
 ) -> Finding:
-    pairs = sorted(pairs, key=lambda pair: pair.later.offset)
-    later, earlier = pairs[0].later, pairs[0].earlier
+    label, later, earlier = pairs[0].label, pairs[0].later, pairs[0].earlier
     times = [pair.later.create_ms for pair in pairs if pair.later.create_ms is not None]
     records = format_count(len(pairs), "record")
     verb = plural(len(pairs), "was", "were")
@@ -128,7 +171,7 @@ def _describe_batch(
         when, order = "with equal CreateTime", ""
     else:
         # A session that began with these records may have counted, or read its input, from the beginning.
-        severity, certainty = INFO if earlier.sequence == 0 else MAJOR, SUSPICION
+        severity, certainty = INFO if is_first else MAJOR, SUSPICION
         title = f"{records} from offset {later.offset} of {topic}-{partition} {verb} written before in the same order"
         when = "at another time" if times else "at times that are not known"
         order = " An application that starts again from the beginning writes the same without any error."

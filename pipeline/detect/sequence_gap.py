@@ -6,7 +6,8 @@ Promise: A producer's sequence numbers follow one another in a partition (KIP-98
 Rule: In the complete part of a log, a batch skips sequence numbers of its producer epoch (`lost`), or it restarts them
 without repeating a batch (`reset`). The finding names the probable cause: an epoch bump, a leader change, the first
 request to a new partition, or the expiry of the producer, which a snapshot between the two batches shows. A gap is
-major at a leader change, after an expiry, and if nothing explains it.
+major at a leader change, after an expiry, and if nothing explains it. Under transaction version 2, each transaction
+has a new epoch. If its first batch is not at 0, the numbers before it are `lost` in the same way.
 
 Normal: Sequences wrap at 2147483647, and a new epoch begins at 0. If the cleaner, retention or DeleteRecords removed
 batches, the producer's next batch may have any sequence.
@@ -20,6 +21,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.producer_spans import read_spans
 from pipeline.detect.common.rows import (
     SEQUENCE_EVENTS,
     SequenceEvent,
@@ -33,9 +35,6 @@ from pipeline.model.finding import (
     FindingClass,
 )
 from pipeline.model.query import Query
-from pipeline.model.text import (
-    format_value,
-)
 from pipeline.silver.facts import Facts
 
 CODE = "sequence_gap"
@@ -100,6 +99,7 @@ _EXPIRIES = Query(
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each batch after a gap."""
     events = [event for event in facts.select(SEQUENCE_EVENTS) if event.kind in _KINDS]
+    events = _recognise_gaps(facts, events)
     gaps = (
         (event.replica_id, event.producer_id, event.previous_offset, event.offset)
         for event in events
@@ -108,6 +108,18 @@ def find(facts: Facts) -> Iterator[Finding]:
     expiries = set(facts.select(_EXPIRIES, gaps=gaps))
     for event in events:
         yield _describe(event, _choose_cause(event, (event.replica_id, event.offset) in expiries))
+
+
+def _recognise_gaps(facts: Facts, events: list[SequenceEvent]) -> list[SequenceEvent]:
+    """Turns the step to a new epoch into a gap from 0, if that epoch is only the producer's next transaction."""
+    bumps = [event for event in events if event.kind == "bump_not_zero" and event.is_transactional]
+    spans = read_spans(facts, ((event.replica_id, event.producer_id) for event in bumps))
+    gaps = {
+        (event.replica_id, event.offset): event._replace(kind="gap", previous_sequence=None)
+        for event in bumps
+        if spans[event.replica_id, event.producer_id].has_epoch_per_txn
+    }
+    return [gaps.get((event.replica_id, event.offset), event) for event in events]
 
 
 def _choose_cause(event: SequenceEvent, has_expired: bool) -> str:
@@ -129,10 +141,12 @@ def _describe(event: SequenceEvent, cause: str) -> Finding:
     elif kind == "first":
         title = f"the first batch of {producer} in {event.name} begins at sequence {event.first_sequence}"
     before = "The log has no earlier batch of this producer"
-    if event.previous_offset is not None:
+    if event.previous_offset is not None and event.previous_sequence is None:
+        before = f"Its previous batch, at offset {event.previous_offset}, has another epoch, and each epoch begins at 0"
+    elif event.previous_offset is not None:
         before = (
             f"Its previous batch, at offset {event.previous_offset}, ends with sequence "
-            f"{format_value(event.previous_sequence)}"
+            f"{event.previous_sequence}"
         )
     return event.describe(
         label="lost" if kind in ("gap", "first") else "reset",

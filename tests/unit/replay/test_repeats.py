@@ -16,6 +16,10 @@ Row = tuple[str, tuple[int, int, int], int | None]
 Findings = list[tuple[str, str, int, int | None]]
 
 
+def is_first(record: Written) -> bool:
+    return record.sequence == 0
+
+
 def judge(rows: list[Row], first_sequence: int = 5) -> Findings:
     """Returns label, severity, first and last offset of the findings about records at offsets 0, 1, ..."""
     written = [
@@ -28,7 +32,7 @@ def judge(rows: list[Row], first_sequence: int = 5) -> Findings:
     pairs = [pair for digest, same in by_content.items() for pair in find_repeats(digest, same)]
     return [
         (finding.label, finding.severity, finding.first_offset or 0, finding.last_offset)
-        for finding in find_in_partition(0, "t", 1, pairs)
+        for finding in find_in_partition(0, "t", 1, pairs, is_first)
     ]
 
 
@@ -98,7 +102,9 @@ def test_one_finding_for_each_batch() -> None:
     written = [Written(0, 0, *A, 5), Written(4, 4, *A_BUMPED, 5)]
     more = [Written(0, 1, *A, 6), Written(4, 5, *A_BUMPED, 6)]
     findings = list(
-        find_in_partition(0, "t", 1, [*find_repeats(b"a", written), *find_repeats(b"b", more)])
+        find_in_partition(
+            0, "t", 1, [*find_repeats(b"a", written), *find_repeats(b"b", more)], is_first
+        )
     )
     assert [(finding.label, finding.first_offset, finding.last_offset) for finding in findings] == [
         ("resent", 4, 5)
