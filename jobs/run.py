@@ -41,13 +41,13 @@ _CAUSE = re.compile(r"(?:Caused by: )?(?:[\w$]+\.)*([\w$]*(?:Error|Exception)): 
 """Matches the line of a Java or Python trace that names an exception."""
 
 
-def load_config(overrides: dict[str, Any], conf: str | None) -> Config:
-    """Loads a file of settings, or the bundled one, and applies the overrides of the command line."""
+def load_config(overrides: dict[str, Any], conf: str | None, *, are_options: bool = True) -> Config:
+    """Loads a file of settings, or the bundled one, and applies the overrides of the command line or of a call."""
     from pipeline.detect import pages  # It imports Arrow, which --help should not wait for.
 
     overrides.setdefault("now_ms", time.time_ns() // 1_000_000)
     path = os.path.expanduser(conf) if conf else str(DEFAULTS)
-    config = load(path, overrides, list(pages.PAGES))
+    config = load(path, overrides, list(pages.PAGES), are_options=are_options)
     for entry in config.suppressions:
         if mistake := pages.describe_unknown_class(entry.code, entry.scope.class_):
             print(

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextlib import redirect_stdout
 from functools import cached_property
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 import pyarrow as pa
 
@@ -24,8 +24,10 @@ from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.verdict import Verdict
 from pipeline.report import screen, terminal
+from pipeline.report.assertion_text import describe_rules
 from pipeline.report.timeline.build import Timeline
 from pipeline.settings.config import Config
+from pipeline.settings.sections import Cluster
 from pipeline.storage import store, stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.lost_tables import find_lost_tables
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
 Place = str | os.PathLike[str]
+RunT = TypeVar("RunT", bound="Run")
 MAX_ROWS = 1_000_000
 _TABLES = {
     f"{table.layer}.{table.name}": table for table in (*gold.TABLES, *silver.TABLES, *bronze.TABLES)
@@ -51,8 +54,15 @@ class Run:
 
     _with_views: ClassVar[tuple[Run, SparkSession] | None] = None
 
-    def __init__(self, output: str, run_id: str, spark: SparkSession | None = None) -> None:
-        self.output, self.run_id, self._spark = output, run_id, spark
+    def __init__(
+        self,
+        output: str,
+        run_id: str,
+        spark: SparkSession | None = None,
+        *,
+        cluster: Cluster | None = None,
+    ) -> None:
+        self.output, self.run_id, self._spark, self._cluster = output, run_id, spark, cluster
         self._stored = show_job.StoredRun(output, run_id)
         summary = self._stored.read_summary()
         if summary is None or "verdict" not in summary:
@@ -126,10 +136,16 @@ class Run:
         return Answer(text.getvalue(), timelines)
 
     def assert_passed(self) -> None:
-        """Raises `AssertionError` with the terminal's summary if the verdict is failed or unknown."""
+        """Raises `AssertionError` if the verdict is failed or unknown.
+
+        If rules decided that, the message is about them. Otherwise it is the terminal's summary.
+        """
         __tracebackhide__ = True  # pytest then shows the line of the test.
-        if self.verdict != Verdict.PASSED:
-            raise AssertionError(repr(self).strip())
+        if self.verdict == Verdict.PASSED:
+            return
+        if lines := describe_rules(self.summary, self.output, self._cluster):
+            raise AssertionError("\n".join([*lines, f"Report: {sanitise(self.report)}"]))
+        raise AssertionError(repr(self).strip())
 
     def _check_is_stored(self) -> None:
         """Later audits remove old runs (`keep_runs`). Their tables would then read as empty."""
@@ -179,7 +195,7 @@ def audit(
         conf=conf,
         settings=settings,
     )
-    return run_audit(config, spark)
+    return run_audit(config, spark, Run)
 
 
 def build_config(
@@ -205,12 +221,15 @@ def build_config(
     if "output" not in overrides:
         overrides["output"] = folder = tempfile.mkdtemp(prefix="audit-output-")
         atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    return audit_job.load_config(overrides | {"stage": "audit"}, _resolve(conf) if conf else None)
+    file = _resolve(conf) if conf else None
+    return audit_job.load_config(overrides | {"stage": "audit"}, file, are_options=False)
 
 
-def run_audit(config: Config, spark: SparkSession | None) -> Run:
+def run_audit(config: Config, spark: SparkSession | None, kind: type[RunT]) -> RunT:
+    """Audits, and opens the result as a `Run` or a subclass of it."""
     result = audit_job.execute(config, running=spark)
-    return Run(_resolve(config.output), result.run_id, spark)
+    cluster = None if config.redact else config.cluster
+    return kind(_resolve(config.output), result.run_id, spark, cluster=cluster)
 
 
 def open_run(output: Place, run_id: str | None = None, *, spark: SparkSession | None = None) -> Run:

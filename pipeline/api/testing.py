@@ -6,21 +6,63 @@ import os
 import re
 import tempfile
 import time
+import traceback
+import warnings
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pipeline.api.runs import Place, Run, build_config, run_audit
 from pipeline.cluster.fetch import connect
 from pipeline.cluster.fetch_plan import Planner
 from pipeline.cluster.messages import LATEST
+from pipeline.model.errors import ConfigError
+from pipeline.model.text import sanitise, suggest_nearest
+from pipeline.model.verdict import Verdict
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
+from pipeline.settings.record_rules import RecordRules
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
 _POLL_S = 0.5
+_KEYWORDS = ("topics", "wait_s", "command_config", "conf", "settings", "spark")
+_RESULTS = {"verdict", "exit_code", "summary", "findings", "show", "table", "sql", "spark"}
+"""The attributes of a run from which a test can learn its result. `assert_passed` reads `verdict`."""
+
+
+class UncheckedAuditWarning(UserWarning):
+    """An audit did not pass, and no test looked at its result."""
+
+
+class _WatchedRun(Run):
+    """Notes whether its result was read. Printing it does not count, because that cannot fail a test."""
+
+    was_read = False
+
+    def __init__(self, *arguments: Any, **keywords: Any) -> None:
+        super().__init__(*arguments, **keywords)
+        self.has_passed = self.verdict == Verdict.PASSED
+        self.was_read = False
+
+    def __getattribute__(self, name: str) -> Any:
+        if name in _RESULTS:
+            self.was_read = True
+        return super().__getattribute__(name)
+
+    def __repr__(self) -> str:
+        was_read, text = self.was_read, super().__repr__()
+        self.was_read = was_read
+        return text
+
+
+class _Call(NamedTuple):
+    """An audit that did not pass. `stage` is the test and its phase, such as `test_a.py::test_b (call)`."""
+
+    run: _WatchedRun
+    stage: str
+    caller: traceback.FrameSummary
 
 
 class KafkaAudit:
@@ -28,6 +70,7 @@ class KafkaAudit:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
+        self._calls: list[_Call] = []
 
     def __call__(
         self,
@@ -48,7 +91,13 @@ class KafkaAudit:
             wait_s: How long at most to wait until the topics of the rules stand still and have no open transaction.
             rules: The settings of `gate.records`, such as `unique="invoices"`.
         """
-        test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0].partition("::")[2]
+        __tracebackhide__ = True  # pytest then shows the line of the test.
+        for name in rules:
+            if name not in RecordRules.model_fields:
+                hint = suggest_nearest(name, [*RecordRules.model_fields, *_KEYWORDS])
+                raise ConfigError(sanitise(f"kafka_audit has no keyword {name!r}{hint}"))
+        stage = os.environ.get("PYTEST_CURRENT_TEST", "")
+        test = stage.rpartition(" ")[0].partition("::")[2]
         self._folder.mkdir(parents=True, exist_ok=True)
         output = tempfile.mkdtemp(prefix=re.sub(r"(?a)\W", "_", test)[:60] + "-", dir=self._folder)
         overrides = {**(settings or {}), **{f"gate.records.{name}": rules[name] for name in rules}}
@@ -61,8 +110,29 @@ class KafkaAudit:
             conf=conf,
             settings=overrides,
         )
-        _wait_until_quiet(config, wait_s)
-        return run_audit(config, spark)
+        # The libraries' deprecations are not the test's concern. The block also undoes the redirection of all
+        # warnings to the log, which Great Expectations sets up when it is imported.
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            _wait_until_quiet(config, wait_s)
+            run = run_audit(config, spark, _WatchedRun)
+        if not run.has_passed:
+            self._calls.append(_Call(run, stage, traceback.extract_stack(limit=2)[0]))
+        return run
+
+    def warn_of_unchecked(self, stage: str | None = None) -> None:
+        """Warns once of each audit that did not pass and was not looked at: of one phase of a test, or of all."""
+        due = [call for call in self._calls if stage in (None, call.stage)]
+        self._calls = [call for call in self._calls if stage not in (None, call.stage)]
+        for run, called_in, caller in due:
+            if not run.was_read:
+                message = (
+                    f"The verdict of kafka_audit in {called_in.rpartition(' ')[0]} is {run.verdict.value.upper()}, "
+                    "but no test looked at it. Add .assert_passed() to make the test fail. "
+                    f"Report: {run.report}"
+                )
+                warnings.warn_explicit(
+                    sanitise(message), UncheckedAuditWarning, caller.filename, caller.lineno or 0
+                )
 
 
 def _wait_until_quiet(config: Config, wait_s: float) -> None:

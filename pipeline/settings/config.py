@@ -126,13 +126,20 @@ class Config(Strict):
         return hashlib.sha256(text.encode()).hexdigest()
 
 
-def load(path: str | None, overrides: dict[str, Any], codes: Collection[str] = ()) -> Config:
+def load(
+    path: str | None,
+    overrides: dict[str, Any],
+    codes: Collection[str] = (),
+    *,
+    are_options: bool = True,
+) -> Config:
     """Reads the settings.
 
     Args:
         path: A YAML file, or None for the defaults.
         overrides: Values that replace those of the file, by dotted name such as `gate.severity`.
         codes: The detectors that the gate and suppressions may name. If it is empty, they may name any.
+        are_options: Whether the overrides come from the command line, so that a mistake names their option.
 
     Raises:
         ConfigError: A file cannot be read or holds a mistake. The message is one line and names the place.
@@ -148,7 +155,8 @@ def load(path: str | None, overrides: dict[str, Any], codes: Collection[str] = (
     try:
         config = Config.model_validate(file.values, context=codes)
     except ValidationError as error:
-        raise ConfigError(describe_mistake(error, Config, file, overrides)) from None
+        mistake = describe_mistake(error, Config, file, overrides, are_options=are_options)
+        raise ConfigError(mistake) from None
     if config.redact:
         secret.read(config.redact_key_file)
     if suppression_file is None:

@@ -68,21 +68,30 @@ def list_sections(model: type[BaseModel], name: str = "") -> Iterator[tuple[str,
 
 
 def describe_mistake(
-    error: ValidationError, model: type[BaseModel], file: YamlFile, overrides: Collection[str] = ()
+    error: ValidationError,
+    model: type[BaseModel],
+    file: YamlFile,
+    overrides: Collection[str] = (),
+    *,
+    are_options: bool = True,
 ) -> str:
     """Describes the first mistake in one line, with its line in the file or the option that caused it."""
     mistake = error.errors()[0]
     keys = mistake["loc"]
     name, place = ".".join(map(str, keys)), file.locate(*keys)
-    if file.odd_space and name not in overrides:
+    is_in_override = any(f"{name}.".startswith(f"{key}.") for key in overrides)
+    is_about_section = mistake["type"] in ("value_error", "extra_forbidden")
+    if is_in_override or (
+        is_about_section and any(key.startswith(f"{name}.") for key in overrides)
+    ):
+        place = ""
+    elif file.odd_space:
         return file.odd_space
     if mistake["type"] == "extra_forbidden":
         return sanitise(f"{place}unknown setting {name}{_suggest_setting(model, keys)}")
-    if name in overrides:
+    if are_options and name in overrides:
         option = _OPTIONS.get(name, str(keys[-1]).removesuffix("_ms"))
-        name, place = "--" + option.replace("_", "-"), ""
-    elif mistake["type"] == "value_error" and any(key.startswith(f"{name}.") for key in overrides):
-        place = ""
+        name = "--" + option.replace("_", "-")
     message = _MESSAGES.get(mistake["type"], "{msg}, not {input!r:.80}").format(**mistake)
     if message == EMPTY and _is_required(model, keys):
         message = "it is empty, and it is required: write a value"

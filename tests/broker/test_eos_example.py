@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -55,6 +56,11 @@ def test_the_faulty_application_fails(reader: dict[str, str], tmp_path: Path) ->
         "invoices: 12 keys occur twice; the second ones were written after orders-app restarted"
     )
     assert answer in " ".join(first_lines)
+    assert re.search(
+        r"kafka-console-consumer.sh --bootstrap-server 127\S+ --topic invoices ", process.stdout
+    )
+    assert "Not tried" not in process.stdout
+    assert "Warning" not in process.stdout
 
 
 def test_the_correct_application_passes(reader: dict[str, str], tmp_path: Path) -> None:

@@ -6,12 +6,16 @@ It is installed as `pytest_kafka_audit`, because a project's own `pipeline` woul
 
 from __future__ import annotations
 
+import warnings
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 import pytest
 
 if TYPE_CHECKING:
     from pipeline.api.testing import KafkaAudit
+
+_in_use: list[KafkaAudit] = []
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -22,14 +26,27 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    """Runs after the body of a test that did not fail."""
+    for audit in _in_use:
+        audit.warn_of_unchecked(f"{item.nodeid} (call)")
+
+
 @pytest.fixture(scope="session")
 def kafka_audit(
     pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory
-) -> KafkaAudit:
+) -> Iterator[KafkaAudit]:
     """Judges running brokers: `kafka_audit(bootstrap_servers, unique="invoices").assert_passed()`."""
-    from pipeline.api.testing import KafkaAudit
+    # kafka-python warns twice for each type of message that it loads.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        from pipeline.api.testing import KafkaAudit
 
     folder = pytestconfig.getoption("--kafka-audit-output") or tmp_path_factory.mktemp(
         "kafka-audit"
     )
-    return KafkaAudit(pytestconfig.invocation_params.dir / folder)
+    audit = KafkaAudit(pytestconfig.invocation_params.dir / folder)
+    _in_use.append(audit)
+    yield audit
+    _in_use.remove(audit)
+    audit.warn_of_unchecked()  # Any later test might have looked at the result of another fixture.

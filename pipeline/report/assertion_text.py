@@ -1,0 +1,80 @@
+"""The message of a failed `assert_passed` when rules decided the verdict: the rules, and how to read their records."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from pipeline.model.advice import ANY_CLUSTER, format_option
+from pipeline.model.summary import Check, Summary
+from pipeline.model.text import format_count, plural, sanitise
+from pipeline.report import run_text
+from pipeline.report.rule_text import format_question
+from pipeline.report.words import MAX_NAMED, shorten
+from pipeline.settings.sections import Cluster
+
+Place = Mapping[str, Any]
+
+
+def describe_rules(summary: Summary, output: str, cluster: Cluster | None) -> list[str]:
+    """Returns the lines of the message, or none if no rule has the outcome of the run.
+
+    `cluster` is the running cluster that was audited, if it is known.
+    """
+    if not run_text.select_rules(summary, summary["verdict"]):
+        return []
+    by_evidence: dict[tuple[str, ...], list[Check]] = {}
+    for check in run_text.select_rules(summary, "failed", "unknown"):
+        by_evidence.setdefault((check["outcome"], *check["evidence"]), []).append(check)
+    lines = []
+    for checks in by_evidence.values():
+        check, names = checks[0], ", ".join(check["name"] for check in checks)
+        answer, *examples = check["evidence"] or [check["promise"]]
+        lines += [
+            f"{check['outcome'].upper()}: {answer}",
+            f"  {plural(len(checks), 'Rule')}: {names}",
+        ]
+        lines += [f"  - {example}" for example in examples[:MAX_NAMED]]
+        if examples[MAX_NAMED:]:
+            lines.append(f"  More examples: {format_question(check['name'], output)}")
+        for place in _list_first_places(summary, check):
+            name = f"{place['topic']}-{place['partition']}@{place['offset']}"
+            lines.append(f"  To read {name} while the broker runs:")
+            lines.append(f"    {_format_read_command(place, cluster)}")
+    return list(map(sanitise, [*lines, *_list_other_reasons(summary)]))
+
+
+def _list_first_places(summary: Summary, check: Check) -> Iterator[Place]:
+    """Yields the records of the first example of each kind of offence. A lost record is in the rule's input."""
+    offences = summary.get("records", {}).get("comparisons", {}).get(check["name"], {})
+    kinds = [offence for kind, offence in offences.items() if kind != "undecoded"]
+    places = {
+        (place["topic"], place["partition"], place["offset"]): place
+        for offence in (*kinds, *offences.get("undecoded", {}).values())
+        for example in offence["examples"][:1]
+        for place in filter(None, (example["other"], example["place"]))
+    }
+    yield from places.values()
+
+
+def _format_read_command(place: Place, cluster: Cluster | None) -> str:
+    options = [ANY_CLUSTER]
+    if cluster and cluster.bootstrap_server:
+        options = [format_option("--bootstrap-server", cluster.bootstrap_server)]
+        if cluster.command_config:
+            options.append(format_option("--consumer.config", cluster.command_config))
+    return (
+        f"kafka-console-consumer.sh {' '.join(options)} {format_option('--topic', place['topic'])} "
+        f"--partition {place['partition']} --offset {place['offset']} --max-messages 1 --property print.key=true"
+    )
+
+
+def _list_other_reasons(summary: Summary) -> Iterator[str]:
+    """Yields what would keep the run from passing even if the rules passed."""
+    if count := summary["gate"]["failing"]:
+        yield f"The run also fails because of {format_count(count, 'finding')}; see the report."
+    for check in run_text.list_unmet_expectations(summary):
+        if not run_text.is_rule(check):
+            yield ": ".join([f"{check['name']} {check['outcome']}", *check["evidence"][:1]])
+    for reason in shorten(summary["could_not_judge"], MAX_NAMED, "the report"):
+        yield f"Not checked: {reason}"
