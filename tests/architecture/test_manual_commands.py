@@ -45,7 +45,7 @@ def test_the_commands_are_found() -> None:
     assert {"blocked", "collect", "--input"} <= {command.partition(" ")[0] for command in COMMANDS}
 
 
-@pytest.mark.parametrize("command", ["blokced", "show --input x", "gate --format prose", "sql"])
+@pytest.mark.parametrize("command", ["blokced", "show --input x", "gate --format prose", "sql 1 2"])
 def test_a_wrong_command_is_noticed(command: str) -> None:
     with pytest.raises(click.UsageError):
         _parse(command)
