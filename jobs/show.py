@@ -30,6 +30,8 @@ from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, unfinished
 from pipeline.storage.lost_tables import find_lost_tables
 from pipeline.storage.stored import read_completed_runs, refuse_tables
+from schemas import bronze
+from schemas.table import Table
 
 MIN_ID_LENGTH = 6
 EVENTS, LANES = 200, 50
@@ -110,10 +112,16 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         return 0
     rule_text.print_unmet_rules(target, summary, question, newest.root)
     if question:
-        with refuse_tables(find_lost_tables(newest.root, newest.run_id)):
+        lost = find_lost_tables(newest.root, newest.run_id)
+        with refuse_tables(lost):
             copies = open_copies(newest.root, summary, findings)
+        with refuse_tables(_select_needed(lost, copies, question)):
             is_answered = _show_answer(question, newest, copies, findings)
             if not is_answered and not _show_pasted(question, copies, newest.root):
+                if (
+                    bronze.GROUP_METADATA in lost
+                ):  # It may be a group that has committed no offsets.
+                    raise LostTable(lost[bronze.GROUP_METADATA])
                 return _show_text_alone(
                     question, _explain_no_match(question, summary, copies, findings)
                 )
@@ -127,6 +135,18 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
             target, f"{count} in scope could not be judged: see summary.json", "yellow"
         )
     return 0
+
+
+def _select_needed(
+    lost: dict[Table, str], copies: Sequence[CopyTables], question: str
+) -> dict[Table, str]:
+    """Every name is tried as a group, but only the answer about a group needs its rebalances from bronze."""
+    if bronze.GROUP_METADATA not in lost:
+        return lost
+    words = {question, *re.findall(r"[\w.-]+", question), *find_mentions(question).list_subjects()}
+    if any(words & copy.groups for copy in copies):
+        return lost
+    return {table: folder for table, folder in lost.items() if table is not bronze.GROUP_METADATA}
 
 
 def _show_text_alone(text: str, reason: str) -> int:

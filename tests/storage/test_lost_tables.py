@@ -87,7 +87,11 @@ def test_verdict_and_page_need_only_the_findings(
 
 def test_an_answer_that_needs_bronze_is_refused(output, capsys):
     shutil.rmtree(output / "bronze")
-    for words in (("show", "h-topic-0@1"), ("sql", "select count(*) from BRONZE_BATCH")):
+    for words in (
+        ("show", "h-topic-0@1"),
+        ("show", "a-group"),
+        ("sql", "select count(*) from BRONZE_BATCH"),
+    ):
         exit_code, text = ask(output, capsys, *words)
         assert exit_code == 2
         assert "has lost its table bronze/" in text
@@ -95,6 +99,9 @@ def test_an_answer_that_needs_bronze_is_refused(output, capsys):
     assert exit_code == 0
     assert text.startswith("UNKNOWN Only the findings can be shown")
     assert "The timeline may be incomplete" in text
+    exit_code, text = ask(output, capsys, "show", "h-ok")
+    assert exit_code == 0
+    assert "COMMITTED" in text
     _, text = ask(output, capsys, "report", "--topics", "h-topic")
     assert "It is unknown whether consumers wait" in text
 
