@@ -34,8 +34,8 @@ CLASSES = (FindingClass("manual_abort", (INFO,), PROVEN, "an operator's abort"),
 FIXED_IN = "no defect"
 _NOTHING = "Nothing to do; check that the abort was intended."
 _SEND_AGAIN = (
-    "This abort ended records of a commit whose marker was lost. Unless you have done so, send those records again, or "
-    "in __consumer_offsets, set the group's offsets again."
+    "This abort may have ended committed records whose marker was lost. Unless you have done so, send those records "
+    "again. In __consumer_offsets, set the group's offsets again."
 )
 
 

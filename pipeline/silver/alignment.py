@@ -18,6 +18,7 @@ import pyarrow.compute as pc
 from pipeline.replay.columns import Longs, group_row_numbers
 from pipeline.replay.coordinator.transaction_state import COMPLETE
 from pipeline.replay.coverage import Coverage
+from pipeline.replay.markers.alignment import ABORT
 from pipeline.replay.markers.clock import is_crowded
 from pipeline.replay.markers.evidence import is_late_by_order
 from pipeline.replay.markers.expected_markers import ExpectedMarker
@@ -235,6 +236,13 @@ class _TxnJudge:
         is_late &= ~is_wrong_outcome & ~is_wrong_epoch
         # An earlier marker may have been cut away, unless the history covers the time of the decision.
         is_late &= expected.prepare_ms[rows] - alignment.skew_ms > partition.whole_from_ms
+        # An operator who aborts the records of a lost ABORT writes just the marker that was missing.
+        is_repair = is_late & (marker_type == ABORT)
+        is_repair &= partition.txns.first_offset[partition.txn_of_marker[first_markers]] != NONE
+        late_ms = markers.ms[first_markers] - expected.end_ms[rows]
+        is_by_hand = is_repair & (late_ms > partition.tolerances.patience_ms)
+        self._alignments[first_markers[is_by_hand & ~is_crowded(is_late)]] = "manual_abort"
+        is_late &= ~is_repair
         if not is_late.any():
             return
         # A crowd of late markers is due to the clock of one of the two brokers.
@@ -290,7 +298,9 @@ class _TxnJudge:
         if closing is None:
             # A producer has at most one open partition transaction, so all its transactions can be scanned.
             own = partition.select_by_producer(producer_id)
-            rows = list(own[partition.alignment.first_marker[own] < 0])
+            rows = list(
+                own[(partition.alignment.first_marker[own] < 0) | ~partition.is_surely_marked[own]]
+            )
         else:
             rows = self._find_unmarked_near(txn)
             if partition.alignment.matches[marker] < 0:
@@ -336,7 +346,7 @@ class _TxnJudge:
         )
 
     def _find_unmarked_near(self, txn: int) -> list[int]:
-        """Returns transactions without a marker that may have written an ended partition transaction.
+        """Returns transactions that may lack their marker, and may have written an ended partition transaction.
 
         Of each epoch and outcome, those are the two that ended last before its first batch and first after it.
         """
@@ -352,9 +362,9 @@ class _TxnJudge:
 
     @cached_property
     def _unmarked(self) -> dict[int, dict[int, dict[int, list[int]]]]:
-        """Producer id -> epoch -> outcome -> the transactions without a marker, by the time of their end."""
+        """Producer id -> epoch -> outcome -> the transactions that may lack their marker, by the time of their end."""
         expected = self._partition.expected
-        rows = np.flatnonzero(self._partition.alignment.first_marker < 0)
+        rows = np.flatnonzero(~self._partition.is_surely_marked)
         unmarked: dict[int, dict[int, dict[int, list[int]]]] = defaultdict(dict)
         for row in sorted(rows.tolist(), key=expected.end_ms.item):
             by_outcome = unmarked[expected.producer_id[row]].setdefault(

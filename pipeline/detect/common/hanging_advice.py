@@ -33,7 +33,7 @@ _MOST_MESSAGES = 2**31 - 1
 _WHY_UNKNOWN = {
     Basis.PARTLY_LOST_COMMIT: "A commit lost its marker in {partition}, but some of the {records} may not belong "
     "to that commit.",
-    Basis.SIGNS_OF_LOST_COMMIT: "The cluster shows the signs of a lost COMMIT marker: {owner} committed a transaction "
+    Basis.SIGNS_OF_LOST_COMMIT: "There are signs of a lost COMMIT marker: {owner} committed a transaction "
     "that fits the last batch.",
     Basis.MARKERS_UNKNOWN: "An earlier commit of the producer lists {partition}, and the markers that were read do "
     "not show that it was finished there.",

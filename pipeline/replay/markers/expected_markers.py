@@ -24,7 +24,7 @@ class ExpectedMarker(NamedTuple):
 
     Attributes:
         is_doubtful: An unmatched marker may be its own.
-        is_marked_by_count: It is doubtful, but there are as many such markers as transactions that they may belong to.
+        is_surely_marked: See `Partition.is_surely_marked`.
     """
 
     transactional_id: str
@@ -46,7 +46,7 @@ class ExpectedMarker(NamedTuple):
     complete_offset: int | None = None
     complete_ms: int | None = None
     complete_leader_epoch: int | None = None
-    is_marked_by_count: bool = False
+    is_surely_marked: bool = False
 
     @property
     def listed_ms(self) -> int | None:

@@ -11,11 +11,9 @@ from collections.abc import Collection, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
-from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, get_state_name
 from pipeline.replay.coverage import ALWAYS, NEVER
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
-from pipeline.wire.sidecars.visit_file import OpenTransaction
 
 _BATCH_AGE_MS = 1_000
 """A client stamps a record before it adds the partition, which begins the transaction."""
@@ -41,7 +39,7 @@ class Basis(StrEnum):
     PARTLY_LOST_COMMIT = "partly_lost_commit"
     """A commit lost its marker here, but some of the batches may not belong to it."""
     SIGNS_OF_LOST_COMMIT = "signs_of_lost_commit"
-    """Nothing is proven, but the running cluster shows what a lost commit leaves behind."""
+    """Nothing is proven, but the owner shows what a lost commit leaves behind."""
     MARKERS_UNKNOWN = "markers_unknown"
     """A commit lists the partition, and the partition's log does not show whether it got its marker."""
     HISTORY_CUT = "history_cut"
@@ -68,7 +66,7 @@ class Records(NamedTuple):
         batch_count: None if not all batches were read.
         before_ms: The first batch was not written before this time; `NEVER` if that is not known.
         ended_ms: The time of the marker that ended the batches; `ALWAYS` while they are open.
-        transactions: The producer's transactions that list the partition and have no marker in it.
+        transactions: The producer's transactions that list the partition and may lack their marker in it.
         unended: Those of them that no later marker of the producer can have ended either.
         is_history_whole: The coordinator's log is unbroken from before the first batch until after the last one.
         skew_ms: The largest tolerated difference between two brokers' clocks.
@@ -99,14 +97,14 @@ class Records(NamedTuple):
 
 
 def decide_outcome(
-    records: Records | None, seen: OpenTransaction | None = None, transaction_version: int = 0
+    records: Records | None, *, has_just_committed: bool = False, last_batch_ms: int = NEVER
 ) -> Basis:
     """Says whether the records were committed, and what that rests on.
 
     Args:
         records: None if the log of their coordinator was not read.
-        seen: What the running cluster said about them, if it was asked. That is never proof.
-        transaction_version: The level of the feature `transaction.version` on that cluster.
+        has_just_committed: The last thing that their owner did was a commit that ended the epoch of the last batch.
+        last_batch_ms: The timestamp of that batch, which is usually the client's. Both can only hold an abort back.
     """
     writers = list(filter(records.may_belong_to, records.transactions)) if records else []
     commits = [txn for txn in writers if txn.outcome == COMMIT]
@@ -118,7 +116,12 @@ def decide_outcome(
         return Basis.NO_COMMIT if writers else Basis.NO_TRANSACTION
     else:
         basis = Basis.HISTORY_CUT
-    if seen and not basis.points_to_commit and _shows_signs(seen, transaction_version, commits):
+    is_within_commit = records is not None and any(
+        (txn.start_ms or ALWAYS) - _BATCH_AGE_MS < last_batch_ms < (txn.prepare_ms or NEVER)
+        and txn.may_have_epoch(records.max_epoch, records.max_epoch)
+        for txn in commits
+    )
+    if (has_just_committed or is_within_commit) and not basis.points_to_commit:
         return Basis.SIGNS_OF_LOST_COMMIT
     return basis
 
@@ -137,8 +140,14 @@ def _weigh_commits(
     if not has_other_writers:
         if len(named_epochs) > records.max_epoch - records.min_epoch:
             return Basis.LOST_COMMIT
-        owned_count = sum(not records.begin_after(txn) for txn in lost)
-        if records.is_history_whole and 0 < (records.batch_count or 0) <= owned_count:
+        owners = [txn for txn in lost if not records.begin_after(txn)]
+        epochs = {txn.producer_epoch for txn in owners}
+        is_covered = 0 < (records.batch_count or 0) <= len(owners)
+        if (
+            is_covered
+            and records.is_history_whole
+            and {records.min_epoch, records.max_epoch} <= epochs
+        ):
             return Basis.LOST_COMMIT
     is_first_epoch_named = records.batch_count is not None and records.min_epoch in named_epochs
     if lost or records.max_epoch in named_epochs or is_first_epoch_named:
@@ -155,27 +164,3 @@ def _identify_by_epoch(txn: ExpectedMarker) -> int | None:
     if txn.outcome != COMMIT or txn.transaction_version != 2 or txn.prepare_epoch is None:
         return None
     return txn.prepare_epoch - 1
-
-
-def _shows_signs(
-    seen: OpenTransaction, transaction_version: int, commits: Sequence[ExpectedMarker]
-) -> bool:
-    """Whether the owner's last commit ended the epoch of the last batch, or a commit holds the time of that batch.
-
-    That time is usually the client's, so it can only hold an abort back.
-    """
-    owner = seen.owner
-    if owner is None:
-        return False
-    has_just_committed = (
-        transaction_version == 2
-        and owner.state == get_state_name(COMPLETE_COMMIT)
-        and owner.producer_epoch == seen.producer_epoch + 1
-    )
-    return has_just_committed or any(
-        (txn.start_ms or ALWAYS) - _BATCH_AGE_MS
-        < seen.last_timestamp_ms
-        < (txn.prepare_ms or NEVER)
-        and txn.may_have_epoch(seen.producer_epoch, seen.producer_epoch)
-        for txn in commits
-    )

@@ -178,23 +178,34 @@ class Partition:
         numbers = (to_optional(getattr(self.expected, name).item(row)) for name in _COPIED_FIELDS)
         has_marker, is_doubtful = self.alignment.first_marker[row] >= 0, self._is_doubtful[row]
         head = (self._get_transactional_id(row), has_marker, is_doubtful, self.statuses[row])
-        return ExpectedMarker._make((*head, *numbers, is_doubtful and row in self._marked_by_count))
+        return ExpectedMarker._make((*head, *numbers, self.is_surely_marked[row]))
 
     @cached_property
-    def _marked_by_count(self) -> set[int]:
-        """The transactions that each have a marker, although their times do not show which one.
+    def is_surely_marked(self) -> Mask:
+        """For each transaction, whether it is proven that it got its marker. A match alone is only the best guess.
 
-        Only a marker that ends records counts, because a repeated one ends none.
+        Before version 2, the match has to agree with the clocks, and the marker must not look like a repeat of the one
+        before it. Ambiguous markers are proof too, if as many of them end records as transactions can own them.
         """
-        is_counted = self.alignment.is_ambiguous & self.is_evidence
-        is_counted &= self.txns.first_offset[self.txn_of_marker] != NONE
-        marker_counts = Counter(zip(*self.markers.get_keys(np.flatnonzero(is_counted))))
-        rows = self._unmarked[self._is_doubtful[self._unmarked]]
-        keys = list(zip(*self.expected.get_keys(rows)))
+        expected, markers, txns = self.expected, self.markers, self.txns
+        skew_ms, first_marker = self.tolerances.clock_skew_ms, self.alignment.first_marker
+        txn = self.txn_of_marker
+        may_be_repeat = (txns.first_offset[txn] == NONE) & (txn > 0)
+        for column in (txns.producer_id, txns.marker_epoch, txns.marker_type):
+            may_be_repeat &= column[txn] == column[txn - 1]
+        ms = take_or_none(np.where(may_be_repeat, NONE, markers.ms), first_marker)
+        is_in_time = (expected.prepare_ms - skew_ms <= ms) & (ms <= expected.end_ms + skew_ms)
+        is_marked: Mask = (first_marker >= 0) & (is_in_time | (expected.transaction_version == 2))
+
+        is_counted = (
+            self.alignment.is_ambiguous & self.is_evidence & (txns.first_offset[txn] != NONE)
+        )
+        marker_counts = Counter(zip(*markers.get_keys(np.flatnonzero(is_counted))))
+        doubtful = self._unmarked[self._is_doubtful[self._unmarked]]
+        keys = list(zip(*expected.get_keys(doubtful)))
         txn_counts = Counter(keys)
-        return {
-            row for row, key in zip(rows.tolist(), keys) if marker_counts[key] == txn_counts[key]
-        }
+        is_marked[doubtful] = [marker_counts[key] == txn_counts[key] for key in keys]
+        return is_marked
 
     def get_coordinator_time(self, marker: int) -> tuple[int, int]:
         """Returns the earliest and the latest time of a marker on the coordinator's clock."""

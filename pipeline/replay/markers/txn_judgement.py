@@ -12,6 +12,7 @@ from typing import NamedTuple
 from pipeline.replay.coordinator.activity import compute_waited_ms
 from pipeline.replay.coordinator.transaction_state import (
     COMPLETE,
+    COMPLETE_COMMIT,
     IN_PROGRESS,
     MAX_EPOCH,
     ONGOING,
@@ -67,6 +68,13 @@ class OwnerState(NamedTuple):
             or self.producer_epoch is None
             or self.producer_epoch > producer_epoch
         )
+
+    def has_just_committed(self, producer_epoch: int) -> bool:
+        """Whether its last step completed a commit of version 2 that ended an epoch, in whichever partitions."""
+        is_commit = (
+            self.is_current and self.state == COMPLETE_COMMIT and self.transaction_version == 2
+        )
+        return is_commit and self.producer_epoch == producer_epoch + 1
 
     def has_fenced(self, producer_epoch: int) -> bool:
         """Whether the id is past an epoch by more than the bump that ends a transaction of version 2."""
@@ -139,8 +147,9 @@ class PartitionTransaction(NamedTuple):
         is_stuck = result.judgement == "past_deadline" and self.max_epoch == MAX_EPOCH
         if not (result.judgement in UNLISTED or is_stuck or is_aborted_by_hand):
             return result
+        has_signs = self.owner is not None and self.owner.has_just_committed(self.max_epoch)
         return result._replace(
-            outcome_basis=decide_outcome(self.describe_records()),
+            outcome_basis=decide_outcome(self.describe_records(), has_just_committed=has_signs),
             can_commit=self.owner is not None and self.owner.is_current and not is_stuck,
         )
 
@@ -171,9 +180,7 @@ class PartitionTransaction(NamedTuple):
             return None
         # What is gone may have been written at any earlier time, and with any earlier epoch.
         has_start = self.first_offset >= self.partition.unbroken_offset
-        unmarked = [
-            txn for txn in self.transactions if not (txn.has_marker or txn.is_marked_by_count)
-        ]
+        unmarked = [txn for txn in self.transactions if not txn.is_surely_marked]
         return Records(
             min_epoch=self.min_epoch if has_start else 0,
             max_epoch=self.max_epoch,
@@ -189,7 +196,7 @@ class PartitionTransaction(NamedTuple):
     def _is_unended(self, expected: ExpectedMarker) -> bool:
         """Whether a transaction certainly got no marker here, and no later marker ended its records either."""
         is_log_whole = self.partition.history_start_offset == 0
-        if expected.is_doubtful or expected.complete_offset is None:
+        if expected.has_marker or expected.is_doubtful or expected.complete_offset is None:
             return False
         if not (is_log_whole or expected.status in ("missing", "in_flight")):
             return False

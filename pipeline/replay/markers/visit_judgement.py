@@ -27,21 +27,25 @@ def judge_visited(
     if seen.doubt is not None:
         return Judgement(UNACCOUNTED, seen.doubt)
     if owner is None:
-        result = Judgement("orphan_producer", "every coordinator was asked")
-    elif owner.lists_partition:
+        reason, basis = "every coordinator was asked", decide_outcome(records)
+        return Judgement("orphan_producer", reason, outcome_basis=basis, can_commit=False)
+    if owner.lists_partition:
         if owner.producer_epoch > seen.producer_epoch:
             return Judgement("epoch_mismatch", LISTED_LATER)
         return Judgement("open", "listed by its coordinator")
-    else:
-        state = OwnerState(
-            True, _STATES.get(owner.state), owner.producer_epoch, transaction_version, None
-        )
-        result = Judgement(
-            "epoch_mismatch" if state.has_fenced(seen.producer_epoch) else "not_in_transaction",
-            f"owner in {owner.state}, epoch {owner.producer_epoch}",
-        )
-    basis = decide_outcome(records, seen, transaction_version)
-    return result._replace(outcome_basis=basis, can_commit=owner is not None)
+    state = OwnerState(
+        True, _STATES.get(owner.state), owner.producer_epoch, transaction_version, None
+    )
+    return Judgement(
+        "epoch_mismatch" if state.has_fenced(seen.producer_epoch) else "not_in_transaction",
+        f"owner in {owner.state}, epoch {owner.producer_epoch}",
+        outcome_basis=decide_outcome(
+            records,
+            has_just_committed=state.has_just_committed(seen.producer_epoch),
+            last_batch_ms=seen.last_timestamp_ms,
+        ),
+        can_commit=True,
+    )
 
 
 def judge_with_visit(txn: PartitionTransaction, producer_id: int) -> Judgement:

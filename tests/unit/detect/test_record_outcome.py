@@ -108,6 +108,11 @@ def compacted_lost_commit(logs):
     compact(logs)
 
 
+def surviving_completion(logs):
+    lost_commit_of_version_2(logs)
+    compact(logs)
+
+
 def surviving_decision(logs):
     lost_commit_of_version_2(logs)
     del logs.states[:-2]
@@ -126,7 +131,7 @@ def zombie_after_compaction(logs):
 
 def zombie_whose_owner_lists_the_partition(logs):
     zombie(logs)
-    logs.state(199_000, ONGOING, epoch=1, txn_timeout_ms=900_000)
+    logs.state(199_000, ONGOING, epoch=1, timeout_ms=900_000)
 
 
 @pytest.mark.parametrize(
@@ -145,7 +150,8 @@ def zombie_whose_owner_lists_the_partition(logs):
         (lost_commit_of_a_replaced_producer_id, "lost_commit", ["save", "list", "abort", "abort"], None),
         (lost_commit_then_late_write, "partly_lost_commit", ["save"], None),
         (lost_commit_then_lost_abort, "partly_lost_commit", ["save"], None),
-        (compacted_lost_commit, "history_cut", ["save", "describe", "abort"], None),
+        (surviving_completion, "signs_of_lost_commit", ["save"], None),
+        (compacted_lost_commit, "history_cut", ["save", *CHECK_AND_ABORT], None),
         (compacted_zombie, "history_cut", ["save", *CHECK_AND_ABORT], None),
         (zombie_whose_owner_lists_the_partition, None, [], "zombie_write"),
     ],
@@ -168,6 +174,15 @@ def test_the_advice_follows_from_what_is_proven(history, basis, actions, accusat
     if accusation is not ...:
         accused = [row["code"] for row in audit.findings if row["code"] in ACCUSATIONS]
         assert accused == ([accusation] if accusation else [])
+
+
+def test_a_repeated_marker_is_not_taken_for_the_lost_one(tmp_path):
+    logs = start(1, OTHER, at=-60_000)
+    logs.transaction(-3_000)
+    logs.mark(-2_970)
+    lost_commit(logs)
+    (hang,) = select_hangs(finish(logs, tmp_path).findings)
+    assert hang["record_outcome"] != "not_committed"
 
 
 def test_markers_that_fit_two_commits_prove_nothing_if_one_is_missing(tmp_path):
@@ -217,7 +232,7 @@ def restart(logs):
         (late_write, abort_by_hand, RESOLVED | {("write_outside_transaction", "open")}),
         (late_write, restart_and_abort, RESOLVED | {("write_outside_transaction", "open")}),
         (zombie, abort_by_hand, RESOLVED | {("zombie_write", "open")}),
-        (lost_abort, abort_by_hand, RESOLVED | {("marker_audit", "open")}),
+        (lost_abort, abort_by_hand, RESOLVED | {("marker_audit", "resolved")}),
         (lost_commit_of_version_2, commit_again, RESOLVED | {("marker_audit", "open")}),
         (compacted_lost_commit, commit_again, RESOLVED),
         (compacted_lost_commit, abort_by_hand, RESOLVED),

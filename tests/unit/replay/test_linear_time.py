@@ -27,7 +27,12 @@ KEY = (0, "orders", 0)
 TXN = dict.fromkeys(PartitionTransactions._fields, 0) | {
     f"owner_{name}": 0 for name in OwnerState._fields
 }
-TXN |= {"transactional_id": "app", "is_transactional": True, "marker_type": COMMIT}
+TXN |= {
+    "transactional_id": "app",
+    "is_transactional": True,
+    "batch_count": 1,
+    "marker_type": COMMIT,
+}
 EXPECTED = dict.fromkeys(ExpectedMarkers._fields, 0)
 EXPECTED |= {"transactional_id": "app", "outcome": COMMIT, "state": COMPLETE_COMMIT}
 

@@ -157,7 +157,9 @@ WITH_OWNER = {
         "after its transaction of version 2": ENDED_V2,
         "after its transaction of version 2, undated": ENDED_V2 | UNDATED,
         "after a transaction whose marker was cut": MARKER_CUT | QUIET | {"before_ms": NOW + 1_101},
-        "its transaction has a marker": with_transaction(COMPLETE, has_marker=True),
+        "its transaction has a marker": with_transaction(
+            COMPLETE, has_marker=True, is_surely_marked=True
+        ),
         "an expired id was not fenced": EXPIRED,
     },
     "not_in_transaction outside=after_completion": {"after its marker": {"max_epoch_before": 0}},
@@ -245,13 +247,14 @@ TWO_EPOCHS = with_marker(NEXT_EPOCH) | {"max_epoch": 1}
 MANUAL = with_marker(alignment="manual_abort")
 UNEXPECTED = with_marker(alignment="unexpected")
 AT_COMPLETION = with_marker(COMPLETE, ms=NOW + 100)
-MARKED = COMPLETE._replace(has_marker=True)
+MARKED = COMPLETE._replace(has_marker=True, is_surely_marked=True)
 JUST_DECIDED = MARKED._replace(added_ms=NOW - 20, prepare_ms=NOW - 3)
 BETWEEN = {"transactions": [JUST_DECIDED, MARKED._replace(added_ms=NOW + 3)]}
 CLOSED = {
     "zombie=after_fence": {
         "two epochs": TWO_EPOCHS,
-        "the first epoch has its marker": TWO_EPOCHS | with_transaction(COMPLETE, has_marker=True),
+        "the first epoch has its marker": TWO_EPOCHS
+        | with_transaction(COMPLETE, has_marker=True, is_surely_marked=True),
         "only the second epoch lost a marker": TWO_EPOCHS
         | with_transaction(NEXT_EPOCH, status="missing"),
         "closed by a later epoch": with_marker(NEXT_EPOCH),
