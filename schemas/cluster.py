@@ -1,4 +1,7 @@
-"""Silver: the history of the cluster, replayed from `__cluster_metadata`. A copy without that log has no rows."""
+"""Silver: the history of the cluster, replayed from `__cluster_metadata`.
+
+A fetched copy lacks that log, and has the topics, partitions and settings of the time of the fetch instead.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,11 @@ from schemas.table import Column, Table
 
 _RECORD = (
     Column("copy", "int", "Which copy of the cluster, 0 unless one tree holds several."),
-    Column("offset", "long", "Offset of the record in `__cluster_metadata`."),
+    Column(
+        "offset",
+        "long",
+        "Offset of the record in `__cluster_metadata`; -1 in a fetched copy, whose rows show the time of the fetch.",
+    ),
     Column("timestamp_ms", "long", "When the controller appended it."),
     Column(
         "is_snapshot",

@@ -8,6 +8,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -34,6 +35,10 @@ _THREADS = 4
 _SHARE_BYTES = 256 * MIB
 _RATE_PER_SHARE = 32 * MIB
 """One connection reaches this rate. A limit is divided among so few shares that each can use its part."""
+_MAY_HIDE_TOPICS = (
+    f"a DENY rule could hide a topic: this user cannot list such rules, and {TXN_TOPIC} does not name every topic that "
+    "transactions have used. Grant Describe on the cluster, or list the topics by name in --topics."
+)
 _LOG_COST_BYTES, _GUESSED_RECORD_BYTES = MIB, 500
 
 
@@ -128,6 +133,8 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
         named_topics = {topic for log in logs for topic in log.state.named_topics}
         planner.ask_for_topics(filter(planner.is_wanted, named_topics))
     _share_refusals(logs)
+    if visit.may_miss_denied_topics and not _name_every_topic(logs):
+        visit = replace(visit, doubts=(*visit.doubts, _MAY_HIDE_TOPICS))
     notes = _note_cluster(config, planner, logs)
     # If this machine's clock is ahead, markers that came after the noted ends would look as if they never came.
     started_ms = min([started_ms, *(log.first_new_ms for log in logs if log.first_new_ms)])
@@ -221,6 +228,14 @@ def _share_refusals(logs: Sequence[LogCopy]) -> None:
     for log in logs:
         if refusal := refusals.get(log.task.partition.topic):
             log.failure = refusal.model_copy(update={"partition": log.task.partition.partition})
+
+
+def _name_every_topic(logs: Sequence[LogCopy]) -> bool:
+    """Whether the coordinators' logs still name each topic that a transaction has ever listed."""
+    coordinators = [log for log in logs if log.task.partition.topic == TXN_TOPIC]
+    return bool(coordinators) and not any(
+        log.state.has_holes or log.task.start_offset for log in coordinators
+    )
 
 
 def _note_cluster(config: Config, planner: Planner, logs: Sequence[LogCopy]) -> FetchNotes:

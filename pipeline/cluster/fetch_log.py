@@ -84,6 +84,7 @@ class LogState(BaseModel):
     Attributes:
         end_offset: Where the last fetch meant to end.
         named_topics: The topics that the records of an internal topic name, up to `searched_offset`.
+        has_holes: Offsets were missing between the batches that were fetched.
     """
 
     topic_id: str | None
@@ -93,6 +94,7 @@ class LogState(BaseModel):
     last_batch: Batch | None = None
     named_topics: list[str] = []
     searched_offset: int = 0
+    has_holes: bool = False
 
     def name_file(self, segment: Segment) -> str:
         return f"{segment.base_offset:020d}.log{'' if self.has_payloads else HEADERS_SUFFIX}"
@@ -255,6 +257,7 @@ class _LogWriter:
         for batch in piece.batches:
             if batch.leader_epoch >= 0:
                 self._check_hole(batch.base_offset)
+                log.state.has_holes |= batch.base_offset > self._next_offset
             if log.first_new_ms is None and batch.base_offset >= log.task.noted_offset:
                 log.first_new_ms = batch.timestamp_ms
             self._last_batch, self._next_offset = batch, batch.last_offset + 1

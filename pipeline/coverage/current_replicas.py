@@ -43,6 +43,9 @@ class CurrentReplicas:
             self._copied[replica.topic, replica.partition].append(replica)
             newest_ms = max(self._newest_ms[replica.broker_id], replica.read_until_ms or NEVER)
             self._newest_ms[replica.broker_id] = newest_ms
+        self._stopped = {
+            disk.broker_id for disk in self._log_dirs.values() if disk.is_clean_shutdown
+        }
         self._with_metadata = {log.broker_id for log in replicas if log.topic == METADATA_TOPIC}
 
     def find_until_ms(self, replica: ReplicaFacts, ignored: Container[int | None] = ()) -> int:
@@ -84,7 +87,8 @@ class CurrentReplicas:
             return self._read_history(states, ids, self._history.read_until_ms)
         if self._lacks_brokers or len(brokers) < self._replica_counts[topic]:
             return NEVER
-        if topic == TXN_TOPIC and len(ids) == 1:
+        # A broker that was stopped while others went on may have left its partitions to a broker that is not copied.
+        if len(ids) == 1 and (topic == TXN_TOPIC or ids <= self._stopped):
             return self._find_alive_until(ids.pop(), max(self._newest_ms.values(), default=NEVER))
         return ALWAYS
 

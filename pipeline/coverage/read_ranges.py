@@ -264,6 +264,7 @@ def _cover_coordinator(
         lacks_segment=replica.lacks_segment,
         copied_ms=log.copied_ms,
         is_current=log.is_current,
+        has_unread_records=replica.has_unread_records,
     )
 
 
@@ -290,6 +291,7 @@ def _merge_coordinators(
         lacks_segment=any(log.lacks_segment for log in logs),
         copied_ms=min((log.copied_ms for log in logs), default=NEVER),
         is_current=all(log.is_current for log in logs),
+        has_unread_records=any(log.has_unread_records for log in logs),
     )
 
 

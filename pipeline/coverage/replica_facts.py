@@ -36,6 +36,7 @@ class ReplicaFacts(NamedTuple):
         lacks_segment: A segment before the newest one is damaged, or missing although the cleaner did not remove it.
         unbroken_offset: The files hold every batch from here on, also below the log start.
         skipped_count: How many offsets the service used for transactions and does not serve.
+        has_unread_records: Some of its batches are intact, but hold records that could not be decoded.
     """
 
     replica_id: int
@@ -66,6 +67,7 @@ class ReplicaFacts(NamedTuple):
     lacks_segment: bool = False
     unbroken_offset: int = 0
     skipped_count: int = 0
+    has_unread_records: bool = False
 
 
 def collect_replica_facts(
@@ -245,7 +247,14 @@ def _elect(facts: list[ReplicaFacts]) -> list[ReplicaFacts]:
         if topics <= newest_ms.keys():
             _, topic_id = max(topics, key=lambda topic: (newest_ms[topic], topic))
             candidates = [replica for replica in candidates if replica.topic_id == topic_id]
-        elected.add(max(candidates, key=_rank_completeness))
+        best = max(candidates, key=_rank_completeness)
+        # A log that retention has emptied shows no leader epoch, but it is ahead of one that ends before it begins.
+        emptied = [
+            log
+            for log in candidates
+            if log.max_leader_epoch is None and log.unbroken_offset > best.log_end_offset
+        ]
+        elected.add(max(emptied, key=_rank_completeness, default=best))
     return [replica._replace(is_replayed=replica in elected) for replica in facts]
 
 

@@ -30,11 +30,12 @@ def add_visits(plan: Plan, coverage: Coverage) -> None:
             cut = [txn for txn in txns if txn.first_offset < log.history_start_offset]
             coverage.partitions[key] = log._replace(
                 visit=PartitionVisit(end_offset, tuple(txns), visits[copy].transaction_version),
-                state=ProducerState(end_offset, tuple(map(_build_entry, cut))),
+                state=ProducerState(end_offset, tuple(map(build_snapshot_entry, cut))),
             )
 
 
-def _build_entry(txn: OpenTransaction) -> SnapshotEntry:
+def build_snapshot_entry(txn: OpenTransaction) -> SnapshotEntry:
+    """Returns what a producer snapshot would say about a transaction that a visit saw open."""
     unknown = SnapshotEntry._make([-1] * len(SnapshotEntry._fields))
     return unknown._replace(
         producer_id=txn.producer_id,

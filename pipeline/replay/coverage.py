@@ -56,6 +56,7 @@ class CoordinatorCoverage(NamedTuple):
         lacks_segment: A segment before `frontier_ms` is missing or damaged. The cleaner keeps the last record of each
             id, but such a segment may have held it.
         copied_ms: See `PartitionCoverage`, also for `is_current`.
+        has_unread_records: A record could not be decoded, which leaves no hole in the offsets.
     """
 
     read_until_ms: int
@@ -66,6 +67,7 @@ class CoordinatorCoverage(NamedTuple):
     lacks_segment: bool = False
     copied_ms: int = NEVER
     is_current: bool = True
+    has_unread_records: bool = False
 
 
 class EarlierEnd(NamedTuple):

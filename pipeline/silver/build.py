@@ -37,7 +37,7 @@ from pipeline.silver.views import DERIVED
 from pipeline.storage import stored, tables
 from pipeline.storage.arrow_batches import limit_batch_bytes
 from pipeline.wire.altered import ALTERED
-from pipeline.wire.batch import is_damage, is_read_failure
+from pipeline.wire.batch import NOT_JUDGED, is_damage, is_read_failure
 from schemas import silver
 from schemas.codes import TXN_TOPIC
 from schemas.table import Table
@@ -71,7 +71,13 @@ def prepare_run(
     # What the audit itself lost of a log must not look like something that the broker lacks.
     unusable = {row.replica_id for row in ingested.unreadable if row.reason in (ALTERED, "io")}
     whole = [segment for segment in ingested.segments if segment.replica_id not in unusable]
-    facts = collect_replica_facts(plan, whole, damaged)
+    unread = {
+        row.replica_id for row in ingested.unreadable if row.reason in (*NOT_JUDGED, "bad_record")
+    }
+    facts = [
+        replica._replace(has_unread_records=replica.replica_id in unread)
+        for replica in collect_replica_facts(plan, whole, damaged)
+    ]
     counts = {
         copy: read_ranges.count_partitions(
             plan, copy, TXN_TOPIC, config.transaction_state_partitions

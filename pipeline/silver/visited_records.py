@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from pipeline.cluster.hang_logs import HangLogs, History, LogPart
-from pipeline.coverage.visits import _build_entry
+from pipeline.coverage.visits import build_snapshot_entry
 from pipeline.replay.coordinator.state_machine import IdReplay
 from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR
@@ -88,7 +88,7 @@ class _HangReplay:
     def describe_records(self, part: LogPart) -> Records | None:
         """Returns None if the part shows that the transaction has ended since the visit."""
         seen, start_offset = self._seen, part.unbroken_offset
-        entries = (_build_entry(seen),) if seen.first_offset < start_offset else ()
+        entries = (build_snapshot_entry(seen),) if seen.first_offset < start_offset else ()
         log = PartitionCoverage(
             history_start_offset=start_offset,
             read_until_ms=ALWAYS,

@@ -62,6 +62,7 @@ class Served(dict):
     answer_bytes = 1 << 20
     hidden_topics = frozenset()
     visit_notes = ()
+    may_miss_denied_topics = False
     broker_settings = MappingProxyType({})
     settings_refusal = None
 
@@ -73,7 +74,12 @@ class Served(dict):
 
     def fetch_into(self, root, **settings):
         config = load(None, {name.replace("__", "."): settings[name] for name in settings})
-        visit = Visit(self.cluster_id, tuple(self.read_metadata().brokers), notes=self.visit_notes)
+        visit = Visit(
+            self.cluster_id,
+            tuple(self.read_metadata().brokers),
+            notes=self.visit_notes,
+            may_miss_denied_topics=self.may_miss_denied_topics,
+        )
         with (
             mock.patch.multiple(fetch, connect=lambda _: self, Client=lambda *_: self, QUIET_S=0),
             mock.patch.multiple(fetch_batches, PATIENCE_S=0.05, RETRY_PAUSE_S=0.01),

@@ -176,7 +176,7 @@ class PartitionTransaction(NamedTuple):
 
     def describe_records(self) -> Records | None:
         """Returns what decides whether the records were committed, or None without their coordinator's log."""
-        if not self.coordinator.is_read:
+        if not self.coordinator.is_read or self.coordinator.has_unread_records:
             return None
         # What is gone may have been written at any earlier time, and with any earlier epoch.
         has_start = self.first_offset >= self.partition.unbroken_offset

@@ -113,6 +113,13 @@ def surviving_completion(logs):
     compact(logs)
 
 
+def decision_of_a_newer_broker(logs):
+    lost_commit(logs)
+    for position in (-3, -2):
+        offset, value = logs.state_end + position, b"\x00\x09" + bytes(40)
+        logs.states[position] = builders.txn_entry(offset, "writer-1", value, timestamp_ms=NOW_MS)
+
+
 def surviving_decision(logs):
     lost_commit_of_version_2(logs)
     del logs.states[:-2]
@@ -151,6 +158,7 @@ def zombie_whose_owner_lists_the_partition(logs):
         (lost_commit_then_late_write, "partly_lost_commit", ["save"], None),
         (lost_commit_then_lost_abort, "partly_lost_commit", ["save"], None),
         (surviving_completion, "signs_of_lost_commit", ["save"], None),
+        (decision_of_a_newer_broker, "history_not_read", ["save", *CHECK_AND_ABORT], None),
         (compacted_lost_commit, "history_cut", ["save", *CHECK_AND_ABORT], None),
         (compacted_zombie, "history_cut", ["save", *CHECK_AND_ABORT], None),
         (zombie_whose_owner_lists_the_partition, None, [], "zombie_write"),
@@ -280,6 +288,22 @@ def test_a_hang_whose_records_and_marker_are_deleted(is_aborted, has_snapshot, s
     log.finish()
     statuses = list_statuses(before, harness.read(tmp_path / "after"))
     assert {("hanging_transaction", status), ("lso_pinned", status)} <= statuses
+
+
+def test_a_stale_follower_does_not_revive_a_transaction_that_retention_deleted(tmp_path):
+    logs = begin()
+    lost_abort(logs)
+    stale = log_layout.LogDir(tmp_path, 2)
+    stale.segment(TOPIC, 0, logs.data)
+    stale.finish()
+    logs.mark(25, kind=ABORT)
+    logs.commit_regularly(100_000, 200_000, OTHER)
+    leader = log_layout.LogDir(tmp_path, 1)
+    leader.segment(TOPIC, 0, [], base_offset=len(logs.data))
+    leader.segment(STATE_TOPIC, 0, logs.states)
+    leader.finish(high_watermarks={(TOPIC, 0): len(logs.data)})
+    (replayed,) = harness.read(tmp_path).list_replayed(TOPIC)
+    assert replayed.broker_id == 1
 
 
 def read_fault(name, folder, night="logs"):
