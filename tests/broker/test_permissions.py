@@ -9,7 +9,6 @@ from kafka.protocol.metadata import FindCoordinatorRequest
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.messages import Refusal
-from pipeline.cluster.visit import visit_cluster
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests.broker.conftest import FAULTS
 from tests.lab.blocked import ask_blocked
@@ -84,8 +83,11 @@ def test_a_deny_rule_of_this_user_is_named_or_admitted_to_be_invisible(lab):
     rules = (ALL_TOPICS, IDS, "deny Describe topic payments")
     (doubt,) = ask_blocked(*lab.create_user(*rules, CLUSTER))["could_not_judge"]
     assert "a DENY rule hides the topic or prefix payments" in doubt
-    with _connect(lab.create_user(*rules)) as client:
-        assert visit_cluster(client).may_miss_denied_topics
+    options = lab.create_user(*rules)
+    (doubt,) = ask_blocked(*options)["could_not_judge"]
+    assert "DENY rule" in doubt
+    assert "Describe on the cluster" in doubt
+    assert ask_blocked(*options, "--topics", "payments")["verdict"] == "unknown"
 
 
 def test_groups_are_visible_with_describe_on_the_cluster(lab):

@@ -80,7 +80,7 @@ def test_a_replica_that_may_hold_other_records_is_kept():
         pytest.param({"on_follower": lambda look: [OPEN] * (look < 5), "lag": 1}, id="late marker"),
         pytest.param({"start": 0, "lag": 1}, id="stays behind the marker"),
         pytest.param({"on_follower": lambda look: [OPEN] * (look < 8), "start": 0}, id="truncates late"),
-        pytest.param({"on_follower": lambda look: [OPEN._replace(first_offset=look // 2)], "lag": 1}, id="always another"),
+        pytest.param({"on_follower": lambda look: [OPEN._replace(first_offset=look // 2)], "lag": 1}, id="busy"),
         pytest.param({"owner": ONGOING}, id="a marker will come"),
         pytest.param({"on_leader": [OPEN._replace(first_offset=25)]}, id="the leader holds its rest"),
         pytest.param({"isr": (1,)}, id="out of sync"),
