@@ -22,6 +22,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 VERSIONS = os.environ.get("BROKER_VERSIONS", "4.3.1 3.9.1 3.7.2").split()
 """In 3.7, Alter on the cluster does not yet allow an abort."""
 IDS, CLUSTER = "allow Describe id *", "allow Describe cluster kafka-cluster"
+CONSUMER_TOOLS = "org.apache.kafka.tools.consumer"
 ALL_TOPICS = "allow Read topic *"
 BY_NAME = ("allow Read topic payments", f"allow Read topic {OFFSETS_TOPIC}")
 
@@ -119,6 +120,15 @@ def test_the_check_omits_a_topic_that_the_user_may_not_describe(lab):
     assert "payments-0" not in _run_transactions_tool(lab, lab.create_user(owner), command)
     options = lab.create_user(owner, "allow Describe topic payments")
     assert "payments-0" in _run_transactions_tool(lab, options, command)
+
+
+def test_saving_records_needs_only_read_on_the_topic(lab):
+    _, address, _, config = lab.create_user("allow Read topic payments")
+    arguments = f"--bootstrap-server {address} --consumer.config {config} --topic payments"
+    arguments += " --partition 0 --offset 4 --max-messages 3 --timeout-ms 10000"
+    package = "kafka.tools" if lab.cluster.version.startswith("3.7.") else CONSUMER_TOOLS
+    output = run_tool(lab.cluster.jars, f"{package}.ConsoleConsumer", arguments.split())
+    assert output.splitlines().count("value") == 3
 
 
 @pytest.mark.parametrize(
