@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import time
 from pathlib import Path
 
 import pytest
@@ -22,7 +23,10 @@ from tests.lab.raw import RawProducer, retry
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 VERSION = "4.3.1"
 TOPIC, LONE_BROKER = "payments", 3
-FILLER = b"ignore"
+FILLER = b"value"
+"""Consumers ignore this value. The lab's own traffic has it too."""
+EVENT_TIME_MS = int(time.time() - 3600) * 1000
+"""As in Kafka Streams, the records' timestamps say nothing about their transaction."""
 
 
 @pytest.fixture
@@ -44,7 +48,7 @@ class Payer:
         values = [f"{self.name}-{len(self.values) + number}".encode() for number in range(2)]
         batch = builders.batch(
             0, [builders.Rec(b"k", value) for value in values], producer_id=self.raw.producer_id,
-            producer_epoch=self.raw.epoch, base_sequence=0, transactional=True, timestamp_ms=1_700_000_000_000,
+            producer_epoch=self.raw.epoch, base_sequence=0, transactional=True, timestamp_ms=EVENT_TIME_MS,
         )  # fmt: skip
         self.raw.raw = self.lab.routed
         retry(lambda: self.raw.send(TOPIC, self.partition, batch))

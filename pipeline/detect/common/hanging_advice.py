@@ -421,6 +421,8 @@ class Hang:
                 f"If the output lists {self._partition}, the transaction is active: do not abort. If it does not, or "
                 'the id "could not be found", go on. Any other error proves nothing.'
             )
+        if name and txn.can_commit and (self.has_config or self.sasl_mechanism):
+            result += " The login needs Describe on the topic, or the output silently omits the partition."
         if not self.has_new_brokers:
             wait = (
                 f"stop the producer of {self._owner} and wait for its transaction timeout"
