@@ -29,6 +29,10 @@ pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 LEADER_CHANGES = 8
 
 
+def _list_outcomes(findings):
+    return {place: hang["record_outcome"] for place, hang in select_hangs(findings).items()}
+
+
 @pytest.mark.parametrize("version", VERSIONS)
 def test_one_visit_finds_every_hang(version, tmp_path):
     with run_fleet(version, tmp_path / "fleet") as fleet:
@@ -50,10 +54,14 @@ def test_one_visit_finds_every_hang(version, tmp_path):
         assert list(select_hangs(consumed)) == [fleet.hangs["offsets"].place]
         run_fetch(tmp_path / "copy", *options)
         alarms = [row for row in answer["findings"] if row["severity"] != "info"]
-        screen = run_blocked(*options).out
+        print(run_blocked(*options).out)
+        print(screen := run_blocked(*options, "--read-markers").out)
+        with_markers = ask_blocked(*options, "--read-markers")["findings"]
     assert screen.count(f"{options[1]} abort --topic") == 15
     audited = harness.find(tmp_path / "copy")
     assert select_hangs(audited).keys() == planted
+    assert _list_outcomes(with_markers) == _list_outcomes(audited)
+    assert set(_list_outcomes(audited).values()) == {"not_committed", "unknown"}
     ids = {row["finding_id"] for row in audited}
     # The id of a pin holds the transactional id, and only the log knows one that has expired.
     others = {(row["code"], row["topic"]) for row in alarms if row["finding_id"] not in ids}

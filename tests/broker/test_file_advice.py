@@ -170,9 +170,8 @@ def test_the_abort_ends_a_transaction_that_only_a_snapshot_holds(repair: Repair)
     lab = repair.lab
     assert lab.ask.fetch_open_transactions(SNAPSHOT_ONLY, 0) == {(424_242, 0)}
     assert lab.ask.fetch_ends(SNAPSHOT_ONLY, 0) == (3, 7)
-    _, abort, *_ = find_commands(
-        repair.damaged.find("hanging_transaction", class_=SNAPSHOT_ONLY)["advice"]
-    )
+    advice = repair.damaged.find("hanging_transaction", class_=SNAPSHOT_ONLY)["advice"]
+    abort = next(command for command in find_commands(advice) if " abort " in command)
     lab.ask.run_line(abort)
     assert lab.ask.fetch_open_transactions(SNAPSHOT_ONLY, 0) == set()
     assert lab.ask.fetch_ends(SNAPSHOT_ONLY, 0) == (8, 8)

@@ -103,7 +103,8 @@ def test_the_advice_of_two_plain_copies_frees_every_consumer(
     assert all(end.read_committed < end.read_uncommitted for end in ends.values())
     run_check = cache(fleet.ask.run_line)
     for (topic, partition, _), finding in aborts.items():
-        check, abort = find_commands(finding["advice"])
+        *saves, check, abort = find_commands(finding["advice"])
+        assert len(saves) == (finding["record_outcome"] == "unknown")
         if check.endswith(" list"):
             assert str(finding["producer_id"]) not in list_producer_ids(run_check(check))
             assert str(fleet.legal["legal-busy"].producer.producer_id) in list_producer_ids(

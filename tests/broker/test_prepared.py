@@ -253,7 +253,8 @@ def test_a_partition_without_a_leader(lab: Lab) -> None:
     assert standing.faults == (expected if lab.cluster.bumps else set(lost))
     copied = lab.check(ALONE, expected)
     if hanging:
-        assert copied.find("hanging_transaction")["advice"].startswith("Do not abort")
+        hang = copied.find("hanging_transaction")
+        assert (hang["record_outcome"], " abort --" in hang["advice"]) == ("committed", False)
     _take_over(lab, name)
     assert lab.ask.find_hanging() == set()
     shown = consume_offsets(lab, ALONE, AWAY - 1)

@@ -123,8 +123,11 @@ def test_a_run_of_an_older_epoch_hangs_unseen(lab: Lab) -> None:
     ] == []
     fenced = Fault("zombie_write", "after_fence", topic, 0, zombie)
     copied = lab.check(topic, [*predict_hang(topic, 0, zombie, "epoch_mismatch"), fenced])
-    describe, *_ = find_commands(copied.find("hanging_transaction", topic=topic)["advice"])
-    assert f"{topic}-0" in lab.ask.run_line(describe)  # So the advice forbids the abort.
+    hang = copied.find("hanging_transaction", topic=topic)
+    assert (hang["record_outcome"], find_commands(hang["advice"])) == (
+        None,
+        [],
+    )  # The id lists the partition.
     lab.commit(new)
     assert zombie in consume_offsets(lab, topic, 0)
     lab.check(topic, [fenced])

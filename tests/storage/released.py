@@ -17,7 +17,7 @@ from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.spark import session
 from pipeline.storage import store
 
-RELEASES = ["9a8810f", "afb2346"]
+RELEASES = ["9a8810f", "afb2346", "185c43f2"]
 RUNS = ["monday", "tuesday", "wednesday"]
 
 

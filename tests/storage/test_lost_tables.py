@@ -131,7 +131,7 @@ def test_the_verdict_needs_the_findings_and_a_selection_needs_silver(output, cap
         assert "has lost its table gold/finding" in text
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", RELEASES[:2])
 def test_a_released_output_has_lost_a_shared_table(release, tmp_path, capsys):
     output = Path(unpack(tmp_path, release))
     shutil.rmtree(output / "silver" / "partition_history")

@@ -32,6 +32,8 @@ from tests.storage.released import (
     unpack,
 )
 
+OF_FORMATS_1_AND_2 = pytest.mark.parametrize("output", RELEASES[:2], indirect=True)
+
 
 @pytest.fixture(params=RELEASES)
 def output(tmp_path: Path, request: pytest.FixtureRequest) -> str:
@@ -66,6 +68,7 @@ def test_show_finds_every_finding(output: str, capsys: pytest.CaptureFixture[str
         assert status in capsys.readouterr().out
 
 
+@OF_FORMATS_1_AND_2
 def test_without_spark_report_and_gate_give_the_same_answer(
     output: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -88,6 +91,7 @@ def test_without_spark_report_and_gate_give_the_same_answer(
     assert cli.run(["gate", "--output", output, *selection]) == 0
 
 
+@OF_FORMATS_1_AND_2
 @pytest.mark.spark
 def test_report_computes_the_figures_once(
     spark: SparkSession, output: str, monkeypatch: pytest.MonkeyPatch
@@ -104,6 +108,16 @@ def test_report_computes_the_figures_once(
     monkeypatch.setattr(session, "build", lambda **_: pytest.fail("Spark was started"))
     assert cli.run(["gate", "--output", output, "--run-id", "tuesday"]) == 1
     assert read_sentences() == computed
+
+
+@pytest.mark.parametrize("output", RELEASES[2:], indirect=True)
+def test_report_and_gate_need_no_spark_from_format_3_on(
+    output: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "build", lambda **_: pytest.fail("Spark was started"))
+    assert cli.run(["report", "--output", output, "--run-id", "tuesday"]) == 0
+    assert NO_FIGURES not in Path(output, "runs", "tuesday", "report.html").read_text()
+    assert cli.run(["gate", "--output", output, "--run-id", "tuesday"]) == 1
 
 
 def test_a_lost_table_of_findings_is_not_an_empty_one(
@@ -142,6 +156,7 @@ def test_the_catalog_opens_it_and_the_next_night_goes_on(spark: SparkSession, ou
     assert all(field.metadata["comment"] for field in fields)
 
 
+@OF_FORMATS_1_AND_2
 def test_a_run_that_is_repeated_leaves_the_shared_tables(output: str) -> None:
     stored.replace_rows([], silver.COORDINATOR, output, "monday")
     assert stored.list_runs(silver.OWNER, output) == {"tuesday", "wednesday"}
