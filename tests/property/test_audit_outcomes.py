@@ -1,0 +1,62 @@
+"""The audit never calls committed records "not committed", proves what it can, and lets no short copy pass.
+
+AUDIT_OUTCOMES sets how many clusters the full run generates (800), and AUDIT_OUTCOME_SEED the first seed (0).
+"""
+
+import pytest
+
+from pipeline.gate.policy import is_failing
+from pipeline.gold.coverage_report import list_doubts
+from pipeline.model.finding import Finding
+from pipeline.settings.config import Config
+from tests import harness
+from tests.property.aged_cluster import AgedCluster
+from tests.property.outcome_properties import QUICK_AUDITS, Look, Violation, Way, list_seeds, report
+from tests.property.simulated_client import SimulatedClient
+
+pytestmark = pytest.mark.slow
+KNOWN_FAULTS = {
+    **dict.fromkeys(
+        (233, 248),
+        "without the metadata log and the leader, the time of the copy counts for a stale follower",
+    ),
+    **dict.fromkeys(
+        (167, 769),
+        "without the metadata log, a hang at the end of a quiet log can stay undecided",
+    ),
+}
+
+
+def check_audit(cluster, way, audit):
+    has_failed = any(is_failing(Finding.from_row(row), audit.config.gate) for row in audit.findings)
+    has_passed = not list_doubts(audit) and not has_failed
+    return list(Look(cluster, way, audit.findings, has_passed=has_passed).check())
+
+
+@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS, KNOWN_FAULTS))
+def test_the_audit_of_log_directories_tells_the_truth_about_records(seed, tmp_path):
+    cluster = AgedCluster(seed)
+    config = Config(copy_started_ms=cluster.copy_started_ms)
+    audit = harness.read(cluster.write_directories(tmp_path), config)
+    report(cluster, check_audit(cluster, Way.DIRECTORIES, audit))
+
+
+@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS))
+def test_the_audit_of_a_fetched_copy_tells_the_truth_about_records(seed, tmp_path):
+    cluster = AgedCluster(seed)
+    client = SimulatedClient(cluster)
+    exit_code = client.run_fetch(tmp_path)
+    audit = harness.read(tmp_path)
+    violations = check_audit(cluster, Way.FETCHED, audit)
+
+    hidden = [
+        str(hang) for hang in cluster.life.list_hangs() if hang.name[0] == cluster.hidden_topic
+    ]
+    if missing := [*client.list_short_logs(), *hidden]:
+        if exit_code == 0:
+            violations.append(Violation(Way.FETCHED, "a short copy is complete", str(missing)))
+        if not list_doubts(audit):
+            violations.append(Violation(Way.FETCHED, "a short copy raises no doubt", str(missing)))
+    if exit_code != 0 and not cluster.hardships & {"hidden topic", "lasting empty answers"}:
+        violations.append(Violation(Way.FETCHED, "a readable cluster is not fetched", ""))
+    report(cluster, violations)
