@@ -64,7 +64,7 @@ def print_remedies(
     for hang in hangs:
         sections[_classify(hang)].append(hang)
     for (_, outcome, *_), section in sorted(sections.items(), key=lambda item: item[0]):
-        places = [f"{hang.outlook.txn.name}@{hang.outlook.txn.first_offset}" for hang in section]
+        places = list(map(_name_place, section))
         subject = places[0] if len(places) == 1 else format_count(len(places), "hang")
         target.print()
         print_line(target, f"{outcome.capitalize()}: {subject}", "bold")
@@ -73,6 +73,18 @@ def print_remedies(
         _print_steps(target, section, address)
     if hangs:
         target.print()
+
+
+def _name_place(hang: Hang) -> str:
+    return f"{hang.outlook.txn.name}@{hang.outlook.txn.first_offset}"
+
+
+def _name_scope(places: Sequence[str], all_places: Sequence[str]) -> str:
+    """Returns the words before an instruction that applies to only some hangs of a section."""
+    others = [place for place in all_places if place not in places]
+    if len(others) < len(places):
+        return f"Except for {', '.join(others)}: " if others else ""
+    return f"For {', '.join(places)}: "
 
 
 def _classify(hang: Hang) -> tuple[int, str, bool, bool, bool]:
@@ -98,17 +110,17 @@ def _print_steps(
         txn = hang.outlook.txn
         for instruction in replace(hang, is_one_of_many=len(hangs) > 1).list_instructions():
             words = instruction._replace(command=None)
-            places[words].append(f"{txn.name}@{txn.first_offset}")
+            places[words].append(_name_place(hang))
             if command := instruction.command:
                 command = fill_command(command, *address) if address else command
                 commands[words][command] = are_plain(txn.topic, txn.transactional_id)
     numbers = count(1)
     for words in sorted(places, key=lambda instruction: instruction.stage):
         prefix = f"  {next(numbers)}. " if words.stage.is_step else "  "
-        indent, is_for_all = " " * len(prefix), len(places[words]) == len(hangs)
+        indent = " " * len(prefix)
         # Commands name their hang themselves, unless several hangs share one.
-        is_clear = is_for_all or len(commands[words]) == len(places[words]) > 1
-        scope = "" if is_clear else f"For {', '.join(places[words])}: "
+        is_clear = len(commands[words]) == len(places[words]) > 1
+        scope = "" if is_clear else _name_scope(places[words], list(map(_name_place, hangs)))
         print_line(target, scope + words.text, prefix=prefix)
         for command, is_plain in commands[words].items():
             if is_plain:

@@ -61,7 +61,7 @@ def test_one_visit_finds_every_hang(version, tmp_path):
     audited = harness.find(tmp_path / "copy")
     assert select_hangs(audited).keys() == planted
     assert _list_outcomes(with_markers) == _list_outcomes(audited)
-    assert set(_list_outcomes(audited).values()) == {"not_committed", "unknown"}
+    assert set(_list_outcomes(audited).values()) == {"not_committed"}
     ids = {row["finding_id"] for row in audited}
     # The id of a pin holds the transactional id, and only the log knows one that has expired.
     others = {(row["code"], row["topic"]) for row in alarms if row["finding_id"] not in ids}

@@ -170,13 +170,13 @@ class Hang:
                 Stage.STOP, "Stop the application, and give it another transactional.id."
             )
         if basis.outcome is RecordOutcome.NOT_COMMITTED:
-            yield from self._resolve_uncommitted(basis)
+            yield from self._resolve_uncommitted()
         elif basis.outcome is RecordOutcome.COMMITTED:
             yield from self._resolve_committed()
         else:
             yield from self._resolve_unknown(basis)
 
-    def _resolve_uncommitted(self, basis: Basis) -> Iterator[Instruction]:
+    def _resolve_uncommitted(self) -> Iterator[Instruction]:
         yield Instruction(
             Stage.FACT,
             f"The {self._records} were not committed: the coordinator's history has no commit that they can belong to.",
@@ -186,11 +186,11 @@ class Hang:
             yield Instruction(
                 Stage.STOP, "Stop the fenced instance that wrote them, if it is still running."
             )
-        elif basis is Basis.NO_COMMIT and self._txn.can_commit:
+        if self._txn.can_commit:
             yield Instruction(
-                Stage.STOP,
-                f"Stop the application of {self._owner}, because its next commit in {self._partition} would commit "
-                f"these {self._records} too.",
+                Stage.COST,
+                f"The next commit of {self._owner} in {self._partition} would commit these {self._records} too. If "
+                "you cannot abort before that, stop its application.",
             )
         yield from self._check_and_abort("Only then abort the transaction")
 
