@@ -9,6 +9,9 @@ offset commit, LogAppendTime, or an earlier copy that holds the batches. In a qu
 both logs shows the order too. The owner is the transactional id that holds the producer id. The time of
 the copy counts only for a replica that is shown to have been in sync. Where the first batch is deleted, the newest
 producer snapshot and the batches after it decide, as they do for a broker.
+The advice depends on whether the records were committed, which `record_outcome` states. They are `not_committed` only
+if the coordinator's history is unbroken since before the first batch, and each commit that lists the partition has its
+marker. They are `committed` only if every batch belongs to a commit whose marker was lost. Otherwise that is `unknown`.
 * `orphan_producer`: The producer id has no owner.
 * `not_in_transaction`: The owner's transaction does not list the partition, or it is complete.
 * `epoch_mismatch`: The owner has moved to a later epoch.
@@ -16,9 +19,6 @@ producer snapshot and the batches after it decide, as they do for a broker.
 * `past_deadline`: The coordinator let the deadline pass.
 * `snapshot_only`: No batch is left, no coordinator owns the transaction, and only the producer snapshot holds it open.
   This is info unless all coordinators were read.
-The advice depends on whether the records were committed, which `record_outcome` states. They are `not_committed` only
-if the coordinator's history is unbroken since before the first batch, and each commit that lists the partition has its
-marker. They are `committed` only if every batch belongs to a commit whose marker was lost. Otherwise that is `unknown`.
 
 Normal: A transaction may be open while its owner lists the partition and its deadline has not passed. A two-phase
 commit may be open for any time. Nothing is reported that may have been in flight while running brokers were copied.

@@ -32,7 +32,7 @@ from pipeline.silver.facts import Facts
 CODE = "manual_abort"
 CLASSES = (FindingClass("manual_abort", (INFO,), PROVEN, "an operator's abort"),)
 FIXED_IN = "no defect"
-_NOTHING = "Nothing to do; check that the abort was intended."
+_NOTHING = "If the abort was intended, there is nothing to do."
 _SEND_AGAIN = (
     "This abort may have ended committed records whose marker was lost. Unless you have done so, send those records "
     "again. In __consumer_offsets, set the group's offsets again."

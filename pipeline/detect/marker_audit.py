@@ -212,18 +212,8 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 
 def _describe_missing(marker: TransactionPartition) -> Finding:
-    name, is_commit = f"{marker.topic}-{marker.partition}", marker.outcome == CONTROL_COMMIT
-    decided = "COMMIT" if is_commit else "ABORT"
-    if is_commit:
-        effect = (
-            "a COMMIT shows them, an ABORT hides them for good. Do not stop or restart its application before "
-            f"it has committed a transaction with a record to {name}. "
-        )
-    else:
-        effect = (
-            "a COMMIT shows them although they were aborted. Stop its application before it commits, and end "
-            "them as hanging_transaction says. "
-        )
+    name = f"{marker.topic}-{marker.partition}"
+    decided = "COMMIT" if marker.outcome == CONTROL_COMMIT else "ABORT"
     return Finding(
         copy=marker.copy,
         label="missing",
@@ -232,9 +222,10 @@ def _describe_missing(marker: TransactionPartition) -> Finding:
         f"{format_value(marker.prepare_offset)} of {TXN_TOPIC}-{marker.coordinator_partition} and declared the "
         f"transaction complete; {name} has no marker for it.",
         advice=Advice(
-            "If its records are still open (hanging_transaction, lso_pinned), the next marker of "
-            f"{marker.transactional_id} in {name} decides them too: {effect}A marker is lost if the partition had no "
-            "leader at that time (KAFKA-20734: from 4.3.0 on, open in 4.4.0) or if the cleaner removed it."
+            f"If its records in {name} are still open, follow the advice of their finding hanging_transaction. If a "
+            "later marker has ended them with the same outcome, there is nothing to repair. A marker is lost if the "
+            "partition had no leader at that time (KAFKA-20734: from 4.3.0 on, open in 4.4.0) or if the cleaner "
+            "removed it."
         ),
         refuted_by="the marker, in a segment that is not in the copy",
         places=[marker.cite_decision("decision")],

@@ -11,6 +11,8 @@ from typing import NamedTuple
 ANY_CLUSTER = "--bootstrap-server <host:port>"
 """Commands hold this where the cluster's address is not known."""
 CONSOLE_CONSUMER = "kafka-console-consumer.sh"
+END_OF_PARAGRAPH = ""
+"""In the place of a command, this keeps the words of a step apart from those of the next."""
 _SHELL_WORD = r"""(?:[\w@%+=:,./-]|'[^']*'|"'")+"""
 _COMMAND = re.compile(
     rf"kafka-[a-z-]+\.sh (?:{ANY_CLUSTER}|--bootstrap-server {_SHELL_WORD}(?: --command-config {_SHELL_WORD})?)"

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, NamedTuple, NotRequired, TypedDict
 
-from pipeline.model.advice import Advice, Step, recover_steps
+from pipeline.model.advice import END_OF_PARAGRAPH, Advice, Step, recover_steps
 from schemas import gold
 
 CRITICAL, MAJOR, MINOR, INFO = gold.SEVERITIES
@@ -148,7 +148,10 @@ class Finding:
             "run_id": run_id,
             "class": self.label,
             "advice": str(self.advice),
-            "advice_steps": [step._asdict() for step in self.advice.steps],
+            "advice_steps": [
+                {"instruction": words, "command": command or None}
+                for words, command in self.advice.steps
+            ],
             "evidence": [item._asdict() for item in self.evidence],
         }
         return {name: row[name] for name in gold.FINDING.names}
@@ -170,7 +173,10 @@ class Finding:
 def _read_advice(row: Mapping[str, Any]) -> Advice:
     """Rows of earlier versions have no steps. In their text, a name that is not plain could pass for a command."""
     if (steps := row.get("advice_steps")) is not None:
-        return Advice(*(Step(**step) for step in steps))
+        paragraphs = (
+            Step(step["instruction"], step["command"] or END_OF_PARAGRAPH) for step in steps[:-1]
+        )
+        return Advice(*paragraphs, *(Step(**step) for step in steps[-1:]))
     text = row["advice"] or ""
     if are_plain(row["topic"], row["transactional_id"], row["group_id"]):
         return recover_steps(text)

@@ -52,7 +52,7 @@ def split_advice(finding: Finding) -> list[Piece]:
 
 def _trim(words: str) -> str:
     """Removes the punctuation that separated words from a command. Matching parentheses stay."""
-    words = words.lstrip(" ;.)").rstrip(" ;.(")
+    words = words.lstrip(" ;.)").rstrip(" ;(")
     return words if words.count("(") == words.count(")") else words.strip("()")
 
 

@@ -28,7 +28,7 @@ from pipeline.model.installation import LAUNCHER
 from pipeline.model.text import format_count
 from pipeline.model.verdict import Verdict
 from pipeline.model.version import VERSION
-from pipeline.replay.markers.outcome import RecordOutcome, Records
+from pipeline.replay.markers.outcome import Basis, RecordOutcome, Records
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.report.hang_text import HangRow, print_hang_table, print_remedies
 from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
@@ -148,7 +148,8 @@ class Blocked:
                 "act on records that are not known, run:",
                 f"{self.launcher} blocked {self.own_options} --read-markers",
             )
-        if unknown:
+        # Where a lost commit is proven, only the batches are in doubt, and more history does not help.
+        if any(self._outlooks[txn].txn.basis is not Basis.PARTLY_LOST_COMMIT for txn in unknown):
             return Step(
                 "The audit reads the whole logs, so it may prove whether the records were committed:",
                 audit,

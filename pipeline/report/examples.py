@@ -106,7 +106,7 @@ def list_fields(finding: Finding, pattern: str | None) -> Row:
     names = ["finding_id", "status", "producer_id", "producer_epoch", "transactional_id"]
     fields = {
         name: finding.get_column(name)
-        for name in [*names, "group_id", "first_offset", "last_offset"]
+        for name in [*names, "group_id", "first_offset", "last_offset", "record_outcome"]
     }
     fields["application"] = name_application(finding, pattern) or None
     return {name: value for name, value in fields.items() if value is not None}

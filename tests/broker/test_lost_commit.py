@@ -77,6 +77,28 @@ def start_payers(lab, count, partition_count):
     return payers
 
 
+def start_biller(lab):
+    """It has committed offset 1 of a group, and offset 2 is pending. The group's coordinator has no followers."""
+    group = Consumer(
+        {"bootstrap.servers": lab.cluster.bootstrap, "group.id": "billing", "log_level": 0}
+    )
+    wait_until(lambda: (OFFSETS_TOPIC, COORDINATORS - 1) in read_partitions(lab))
+    metadata = group.consumer_group_metadata()
+    group.close()
+    lab.ask.reassign({(OFFSETS_TOPIC, partition_for("billing", COORDINATORS)): [LONE_BROKER]})
+    lab.wait_for_reassignments()
+
+    def send(producer, offset):
+        producer.begin_transaction()
+        producer.send_offsets_to_transaction([TopicPartition("receipts", 0, offset)], metadata, 60)
+
+    biller = start_producer(lab, "biller", **{"transaction.timeout.ms": 300_000})
+    send(biller, 1)
+    biller.commit_transaction(60)
+    send(biller, 2)
+    return biller, send
+
+
 def read_partitions(lab):
     with Client(load_connection(lab.cluster.bootstrap)) as client:
         return client.read_metadata().partitions
@@ -172,14 +194,20 @@ def test_before_and_after_compaction(lab):
         if value == b"first":
             older.commit_transaction(60)
             lab.settle()
+    biller, send_offset = start_biller(lab)
     commit_without_leader(
-        lab, [*(payer.commit for payer in payers), lambda: older.commit_transaction(60)]
+        lab,
+        [
+            *(payer.commit for payer in payers),
+            lambda: older.commit_transaction(60),
+            lambda: biller.commit_transaction(60),
+        ],
     )
     print(run_blocked("--bootstrap-server", lab.cluster.bootstrap).out)
 
     first_audit, with_markers = audit(lab, "first"), ask(lab, "--read-markers")["findings"]
     plain = ask(lab)["findings"]
-    proven = dict.fromkeys(range(5), "committed")
+    proven = dict.fromkeys([*range(5), OFFSETS_TOPIC], "committed")
     assert (list_outcomes(first_audit), list_outcomes(with_markers)) == (proven, proven)
     assert list_outcomes(plain) == proven | {4: "unknown"}
     for findings in (first_audit, with_markers, plain):
@@ -189,6 +217,10 @@ def test_before_and_after_compaction(lab):
     running.commit()
     for partition in (stopped.partition, 4):
         commit_by_hand(lab, f"payer-{partition}", partition, FILLER)
+    send_offset(successor := start_producer(lab, "biller"), 2)
+    successor.commit_transaction(60)
+    lab.wait_for_state("biller", "CompleteCommit")
+    assert lab.ask.fetch_offsets("billing") == {("receipts", 0): 2}
 
     compact_coordinators(lab, [committing, aborting])
     print(run_blocked("--bootstrap-server", lab.cluster.bootstrap, "--read-markers").out)
@@ -220,22 +252,7 @@ EXPIRY = {
 @pytest.mark.parametrize("lab", [EXPIRY], indirect=True)
 def test_after_the_id_has_expired(lab):
     (payer,) = start_payers(lab, 1, 1)
-    group = Consumer(
-        {"bootstrap.servers": lab.cluster.bootstrap, "group.id": "billing", "log_level": 0}
-    )
-    wait_until(lambda: (OFFSETS_TOPIC, COORDINATORS - 1) in read_partitions(lab))
-    offsets = OFFSETS_TOPIC, partition_for("billing", COORDINATORS)
-    lab.ask.reassign({offsets: [LONE_BROKER]})
-    lab.wait_for_reassignments()
-    biller = start_producer(lab, "biller", **{"transaction.timeout.ms": 300_000})
-    for offset in (1, 2):
-        biller.begin_transaction()
-        biller.send_offsets_to_transaction(
-            [TopicPartition("receipts", 0, offset)], group.consumer_group_metadata(), 60
-        )
-        if offset == 1:
-            biller.commit_transaction(60)
-    group.close()
+    biller, _ = start_biller(lab)
     commit_without_leader(lab, [payer.commit, lambda: biller.commit_transaction(60)])
     wait_until(lambda: not any(txn["owner"] for txn in ask(lab)["open_transactions"]))
     print(run_blocked("--bootstrap-server", lab.cluster.bootstrap).out)

@@ -210,7 +210,7 @@ def test_advice_in_pieces_has_each_word_once() -> None:
     ]  # fmt: skip
     assert split_advice(replace(advised, status="resolved")) == [(False, str(advised.advice))]
     cause = make_finding(advice=f"{first}; known cause: KAFKA-9777 (fixed in 2.6.0).")
-    assert split_advice(cause)[1:] == [(False, "known cause: KAFKA-9777 (fixed in 2.6.0)")]
+    assert split_advice(cause)[1:] == [(False, "known cause: KAFKA-9777 (fixed in 2.6.0).")]
     hostile = replace(advised, topic="a;rm")
     assert split_advice(hostile) == [(False, str(advised.advice))]
 

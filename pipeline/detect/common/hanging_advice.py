@@ -10,13 +10,21 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum, auto
+from itertools import count
 from typing import NamedTuple
 
 from pipeline.cluster.sasl import MSK_IAM
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, Outlook
 from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
-from pipeline.model.advice import CONSOLE_CONSUMER, Advice, Step, format_option, make_command
-from pipeline.model.text import format_count, format_value, sanitise
+from pipeline.model.advice import (
+    CONSOLE_CONSUMER,
+    END_OF_PARAGRAPH,
+    Advice,
+    Step,
+    format_option,
+    make_command,
+)
+from pipeline.model.text import format_value, sanitise
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.replay.markers.txn_judgement import UNLISTED
 from schemas.codes import OFFSETS_TOPIC
@@ -35,8 +43,8 @@ _WHY_UNKNOWN = {
     "to that commit.",
     Basis.SIGNS_OF_LOST_COMMIT: "There are signs of a lost COMMIT marker: {owner} committed a transaction "
     "that fits the last batch.",
-    Basis.MARKERS_UNKNOWN: "An earlier commit of the producer lists {partition}, and the markers that were read do "
-    "not show that it was finished there.",
+    Basis.MARKERS_UNKNOWN: "The producer has committed to {partition} before, and it could not be shown that each of "
+    "those commits got its marker.",
     Basis.HISTORY_CUT: "The history that was read from __transaction_state does not cover the time at which they "
     "were written.",
     Basis.HISTORY_NOT_READ: "The history in __transaction_state could not be read.",
@@ -56,10 +64,11 @@ class Stage(IntEnum):
     ABORT = auto()
     OLD_ABORT = auto()
     REPAIR = auto()
+    PREVENTION = auto()
 
     @property
     def is_step(self) -> bool:
-        return self > Stage.COST
+        return Stage.COST < self < Stage.PREVENTION
 
 
 class Instruction(NamedTuple):
@@ -73,12 +82,14 @@ class Instruction(NamedTuple):
 
 def join_instructions(instructions: Iterable[Instruction]) -> Advice:
     """Makes the advice of one finding."""
-    parts: list[str | Step] = []
-    for _, text, command, result in instructions:
-        separator = ". " if parts and isinstance(parts[-1], Step) else " " if parts else ""
-        parts.append(Step(f"{separator}{text} ", command) if command else separator + text)
-        parts += [f". {result}"] if result else []
-    return Advice(*parts)
+    parts: list[Step] = []
+    numbers = count(1)
+    for stage, text, command, result in instructions:
+        separator = ". " if parts and parts[-1].command else " " if parts else ""
+        opening = f"{separator}{next(numbers)}. {text}" if stage.is_step else separator + text
+        parts.append(Step(f"{opening} ", command) if command else Step(opening, END_OF_PARAGRAPH))
+        parts += [Step(f". {result}", END_OF_PARAGRAPH)] if result else []
+    return Advice(*parts[:-1], parts[-1]._replace(command=parts[-1].command or None))
 
 
 @dataclass(frozen=True)
@@ -198,7 +209,7 @@ class Hang:
         yield Instruction(
             Stage.FACT, f"The {self._records} were committed, and only the COMMIT marker was lost."
         )
-        yield Instruction(Stage.CAUSE, SKIPPED_PARTITION)
+        yield Instruction(Stage.PREVENTION, SKIPPED_PARTITION)
         yield from self._save()
         if self._txn.can_commit:
             yield Instruction(Stage.COST, f"Do not abort. {self._explain_wrong_abort()}")
@@ -215,8 +226,8 @@ class Hang:
             f"Before the group starts again, set its offsets to the saved ones{self._name_commits()}, with "
             "kafka-consumer-groups.sh --reset-offsets. Otherwise it processes committed input again."
             if self.is_offsets
-            else "Send the saved records of this transaction again. Consumers get them after the records that were "
-            "written in between.",
+            else "From the saved file, send the records of this application again. Consumers get them after the "
+            "records that were written in between.",
         )
 
     def _resolve_unknown(self, basis: Basis) -> Iterator[Instruction]:
@@ -245,13 +256,17 @@ class Hang:
         costs = f"{self._explain_wrong_abort()} {wrong_commit}"
         if basis.points_to_commit:
             yield Instruction(Stage.COST, f"Do not abort. {costs}")
-            yield self._finish_commit("Unless you learn that they were not committed, commit them.")
+            yield self._finish_commit(
+                "Commit them, unless you learn that none of them was committed."
+            )
             return
         yield Instruction(
             Stage.COST,
             f"You can commit them or abort them. {costs} The application's own logs may show which is right.",
         )
-        yield self._finish_commit("If you choose to commit, do only this step.")
+        yield self._finish_commit(
+            "If you choose to commit, do this and skip the steps that follow."
+        )
         yield from self._check_and_abort("Only then, if you choose to abort")
 
     def _explain_next_marker(self) -> str:
@@ -280,8 +295,8 @@ class Hang:
             )
         if self.outlook.are_records_deleted:
             return "The records are already deleted, so an abort hides none."
-        count = self._txn.record_count
-        records = f"the {format_count(count, 'record')}" if count else "them"
+        record_count = self._txn.record_count or 0
+        records = f"the {record_count:,} records" if record_count > 1 else "the records"
         return (
             f"An abort hides {records} from read_committed consumers permanently. If you need the data, the "
             "application must send it again."
@@ -327,7 +342,8 @@ class Hang:
             Stage.SAVE,
             f"First save the {self._records}{tools}:",
             command.command,
-            "Look at the file before you go on. It also holds what other producers wrote in between.",
+            "A TimeoutException at the end is normal, but check that the file has the hanging offset. The file can "
+            "also hold records of other producers, committed or not, so do not send it again as it is.",
         )
 
     def _finish_commit(self, opening: str) -> Instruction:
@@ -340,7 +356,7 @@ class Hang:
         return Instruction(
             Stage.COMMIT,
             f"{opening} {self._explain_next_marker()} So keep the application running until it has committed a "
-            f"transaction with {content}. If it is stopped or will not do that, stop it cleanly, start a producer with "
+            f"transaction with {content}. If it will not do that, make sure that it is stopped, start a producer with "
             f"the same transactional.id, and commit {by_hand}. If an ABORT comes first, you need the saved file.",
         )
 
@@ -404,6 +420,7 @@ class Hang:
         producer = "the hanging producer's id" if self.is_one_of_many else txn.producer_id
         command = make_command(_TOOL, "list").command
         if not (name and txn.can_commit):
+            opening = "Before an abort, check that no transactional id has the producer id:"
             result = (
                 f"If a row has {producer} as its ProducerId, the transaction may be active: do not abort. An error, or "
                 "an offline partition of __transaction_state, proves nothing."

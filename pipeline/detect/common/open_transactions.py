@@ -64,8 +64,8 @@ ENDS_WITH_MARKER = Ending(
     is_open_transaction=True,
 )
 SKIPPED_PARTITION = (
-    "One known cause is KAFKA-20734 (from 4.3.0 on, open in 4.4.0): a coordinator skips a partition that has no leader "
-    "at that moment. To prevent it, keep replicas in sync on several brokers."
+    "One known cause of a lost marker is KAFKA-20734 (from 4.3.0 on, open in 4.4.0): a coordinator skips a partition "
+    "that has no leader at that moment. To prevent it, keep replicas in sync on several brokers."
 )
 _ONGOING = ("open", "past_deadline")
 """Judgements of a transaction that its coordinator holds open, so that its producer can still commit it."""

@@ -381,7 +381,7 @@ class PartitionTransaction(NamedTuple):
             return self._judge_not_copied("the coordinator's history was cut since it began")
         if not self._would_show_owner():
             return self._judge_undecided(_NOT_FAR_ENOUGH)
-        return Judgement("orphan_producer", "no transactional id holds the producer id")
+        return Judgement("orphan_producer", "every coordinator partition was read")
 
     def _judge_undecided(self, reason: str) -> Judgement:
         """It may have just begun, unless it is open for longer than allowed."""
