@@ -126,6 +126,7 @@ class BatchReader:
 
     Args:
         patience_s: How long a read may make no progress. The default is `PATIENCE_S`.
+        throttle_s: How long a quota may let nothing through.
     """
 
     def __init__(
@@ -134,9 +135,11 @@ class BatchReader:
         bytes_per_second: float | None = None,
         *,
         patience_s: float | None = None,
+        throttle_s: float = _LONGEST_THROTTLE_S,
     ) -> None:
         self._client, self._rate = client, bytes_per_second
         self._patience_s = PATIENCE_S if patience_s is None else patience_s
+        self._throttle_s = throttle_s
         self._answer_bytes = _ANSWER_BYTES
         if bytes_per_second:
             self._answer_bytes = min(int(bytes_per_second / _ANSWERS_PER_SECOND) + 1, _ANSWER_BYTES)
@@ -287,7 +290,7 @@ class BatchReader:
         self, broker: int, partition: Partition, offset: int, size: int
     ) -> Fetched | Refusal:
         """Over its quota, a client gets an empty answer and a time to wait, which `Client` keeps."""
-        deadline = time.monotonic() + _LONGEST_THROTTLE_S
+        deadline = time.monotonic() + self._throttle_s
         while time.monotonic() < deadline:
             answers = self._client.fetch(
                 broker, {partition: offset}, max_bytes=size, partition_max_bytes=size

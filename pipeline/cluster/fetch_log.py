@@ -146,6 +146,7 @@ def read_log_copy(root: str, task: LogTask) -> LogCopy:
         state.last_batch
         and state.segments
         and state.segments[0].base_offset <= task.start_offset <= state.segments[-1].end_offset
+        and state.segments[-1].end_offset == state.last_batch.last_offset + 1
         and state.has_payloads == task.has_payloads
         and state.list_files().items() <= sizes.items()
     )

@@ -19,7 +19,7 @@ from pipeline.replay.coordinator.transaction_state import (
 )
 from pipeline.replay.coverage import ALWAYS, NEVER
 from pipeline.wire.arrays import Chunk
-from pipeline.wire.batch import PASSED_OVER, Damage
+from pipeline.wire.batch import Damage
 from pipeline.wire.internal_topics import txn_state
 from pipeline.wire.internal_topics.keyed import decode_each, find_data_batches
 from pipeline.wire.limits import MIB
@@ -32,9 +32,11 @@ HISTORY_RECORDS = 100_000
 """The partitions of `__transaction_state` that are needed share this number of their newest records."""
 MOST_BYTES, MOST_SECONDS = 128 * MIB, 10
 """The limits of all reads together."""
+_LIMITS = f"this command stops reading after {MOST_BYTES // MIB} MiB or {MOST_SECONDS} seconds"
 _PATIENCE_S = 1.0
 _PRODUCER_ID = slice(2, 10)
-"""Where a value of `__transaction_state` has its producer id."""
+_VALUE_VERSIONS = (b"\0\0", b"\0\1")
+"""A value of `__transaction_state` that begins with one of these versions has its producer id at that place."""
 
 
 class LogPart(NamedTuple):
@@ -50,12 +52,14 @@ class History(NamedTuple):
 
     Attributes:
         frontier_offset: The log was read without a gap from here to its end.
-        frontier_ms: The time of that record, or `NEVER` if it is the first that was ever written.
+        frontier_ms: The time of that record, or `NEVER` if it has offset 0.
+        begins_ms: The time of the first record that was read.
     """
 
     records: Mapping[str, list[TxnRecord]]
     frontier_offset: int
     frontier_ms: int
+    begins_ms: int
 
 
 class HangLogs:
@@ -67,7 +71,7 @@ class HangLogs:
 
     def __init__(self, client: Client, hangs: Collection[OpenTransaction]) -> None:
         self._client, self._hangs = client, hangs
-        self._reader = BatchReader(client, patience_s=_PATIENCE_S)
+        self._reader = BatchReader(client, patience_s=_PATIENCE_S, throttle_s=MOST_SECONDS)
         self._partitions = client.read_metadata(
             {TXN_TOPIC, *(txn.topic for txn in hangs)}
         ).partitions
@@ -154,10 +158,15 @@ class HangLogs:
             return None
         return LogPart(chunks, _find_unbroken_offset(chunks, start_offset, end_offset), end_offset)
 
+    def has_time(self) -> bool:
+        """Whether the time limit allows more work on the coordinators' logs. If not, that is noted as a failure."""
+        if time.monotonic() > self._deadline:
+            self.failures.setdefault(TXN_TOPIC, _LIMITS)
+        return time.monotonic() <= self._deadline
+
     def _check_limits(self) -> None:
         if self._left_bytes < 0 or time.monotonic() > self._deadline:
-            limits = f"{MOST_BYTES // MIB} MiB, for at most {MOST_SECONDS} seconds"
-            raise NotFetched(f"this command reads at most {limits}")
+            raise NotFetched(_LIMITS)
 
     def _decode(self, part: LogPart) -> History | None:
         """Decodes only the ids that have, or once had, the producer id of a hang."""
@@ -165,7 +174,7 @@ class HangLogs:
         keys: set[bytes | None] = set()
 
         def decode(key: bytes | None, value: bytes | None) -> txn_state.TxnEntry | None:
-            if value and value[_PRODUCER_ID] in producer_ids:
+            if value and (value[_PRODUCER_ID] in producer_ids or value[:2] not in _VALUE_VERSIONS):
                 keys.add(key)
             return txn_state.decode(key, value) if key in keys else None
 
@@ -173,10 +182,8 @@ class HangLogs:
         for chunk in part.chunks:
             batches = chunk.arrays
             decoded, damages = decode_each(chunk, find_data_batches(chunk), decode)
-            if damage := next((row for row in damages if row.reason != PASSED_OVER), None):
-                self.failures[TXN_TOPIC] = (
-                    f"it holds a record that cannot be decoded ({damage.reason})"
-                )
+            if damages or (batches.magic != 2).any():
+                self.failures[TXN_TOPIC] = "it holds a record that cannot be decoded"
                 return None
             if frontier_ms == ALWAYS and batches.base_offset[-1] >= part.unbroken_offset:
                 first = batches.base_offset.searchsorted(part.unbroken_offset)
@@ -184,7 +191,8 @@ class HangLogs:
             for index, offset, entry in decoded:
                 if entry is not None:
                     records[entry.transactional_id].append(_to_record(entry, offset, chunk, index))
-        return History(records, part.unbroken_offset, frontier_ms)
+        begins_ms = int(part.chunks[0].arrays.max_timestamp_ms[0]) if part.chunks else ALWAYS
+        return History(records, part.unbroken_offset, frontier_ms, begins_ms)
 
 
 def _verify_batches(data: bytes) -> list[Chunk]:

@@ -265,6 +265,7 @@ def _cover_coordinator(
         copied_ms=log.copied_ms,
         is_current=log.is_current,
         has_unread_records=replica.has_unread_records,
+        begins_ms=replica.first_broker_ms or ALWAYS,
     )
 
 
@@ -292,6 +293,7 @@ def _merge_coordinators(
         copied_ms=min((log.copied_ms for log in logs), default=NEVER),
         is_current=all(log.is_current for log in logs),
         has_unread_records=any(log.has_unread_records for log in logs),
+        begins_ms=min((log.begins_ms for log in logs), default=ALWAYS),
     )
 
 

@@ -57,6 +57,7 @@ class CoordinatorCoverage(NamedTuple):
             id, but such a segment may have held it.
         copied_ms: See `PartitionCoverage`, also for `is_current`.
         has_unread_records: A record could not be decoded, which leaves no hole in the offsets.
+        begins_ms: The time of its first record.
     """
 
     read_until_ms: int
@@ -68,6 +69,7 @@ class CoordinatorCoverage(NamedTuple):
     copied_ms: int = NEVER
     is_current: bool = True
     has_unread_records: bool = False
+    begins_ms: int = NEVER
 
 
 class EarlierEnd(NamedTuple):

@@ -323,6 +323,7 @@ class _TxnJudge:
             coordinator=partition.get_coordinator(txns.coordinator_partition[txn]),
             tolerances=partition.tolerances,
             previous=self._describe_previous_marker(txn) if rows else None,
+            do_clocks_agree=partition.do_clocks_agree(txns.first_offset[txn]),
             batch_count=self._rows["batch_count"][txn].as_py(),
         )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 import numpy as np
@@ -9,12 +10,11 @@ import pyarrow as pa
 
 from pipeline.cluster.hang_logs import HangLogs, History, LogPart
 from pipeline.coverage.visits import build_snapshot_entry
-from pipeline.replay.coordinator.state_machine import IdReplay
+from pipeline.replay.coordinator.state_machine import IdReplay, Owner
 from pipeline.replay.coordinator.transaction import Transaction
-from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR
+from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
 from pipeline.replay.coverage import (
     ALWAYS,
-    NEVER,
     CoordinatorCoverage,
     CoordinatorLog,
     Coverage,
@@ -24,6 +24,7 @@ from pipeline.replay.coverage import (
 )
 from pipeline.replay.markers.intervals import ExpectedMarkers
 from pipeline.replay.markers.outcome import RecordOutcome, Records, decide_outcome
+from pipeline.replay.markers.txn_judgement import OwnerState
 from pipeline.replay.markers.visit_judgement import describe_visited
 from pipeline.replay.producer.arrays import INPUT
 from pipeline.silver.alignment import describe_open_transaction
@@ -44,8 +45,13 @@ def replay_hangs(
 ) -> dict[OpenTransaction, Records]:
     """Returns what the logs say about each hang whose coordinator's log could be read."""
     results = {}
+    producers: dict[int, _Producer] = {}
     for txn, histories in logs.read_histories().items():
-        replay = _HangReplay(txn, histories, tolerances)
+        if not logs.has_time():
+            break
+        if txn.producer_id not in producers:
+            producers[txn.producer_id] = _Producer(txn.producer_id, histories)
+        replay = _HangReplay(txn, producers[txn.producer_id], tolerances)
         records = replay.describe_records(LogPart([], txn.high_watermark, txn.high_watermark))
         can_read = reads_user_topics or txn.topic == OFFSETS_TOPIC
         for offset_count in WINDOWS if can_read else ():
@@ -58,32 +64,65 @@ def replay_hangs(
     return results
 
 
-class _HangReplay:
-    """One hang as a small copy: a part of its partition, and its producer's transactions as one coordinator log."""
+class _Producer:
+    """The history of one producer id, as if it were one coordinator log.
 
-    def __init__(
-        self, seen: OpenTransaction, histories: Sequence[History], tolerances: Tolerances
+    Attributes:
+        transactions: For each partition, those that list it, each with its transactional id.
+        owner: The transactional id that holds the producer id, or else the last that did.
+    """
+
+    def __init__(self, producer_id: int, histories: Sequence[History]) -> None:
+        self.transactions: dict[str, list[tuple[str, Transaction]]] = defaultdict(list)
+        self.owner: tuple[str, Owner] | None = None
+        self.coverage = CoordinatorCoverage(
+            read_until_ms=ALWAYS,
+            frontier_ms=max(history.frontier_ms for history in histories),
+            alive={},
+            is_read=True,
+            settled_until_ms=ALWAYS,
+            begins_ms=min(history.begins_ms for history in histories),
+        )
+        for history in histories:
+            log = CoordinatorLog(0, 0, None, history.frontier_offset, is_complete=False)
+            for transactional_id, records in history.records.items():
+                if any(record.producer_id == producer_id for record in records):
+                    self._replay(
+                        producer_id, transactional_id, IdReplay(transactional_id, log), records
+                    )
+
+    def _replay(
+        self, producer_id: int, transactional_id: str, replay: IdReplay, records: list[TxnRecord]
     ) -> None:
-        self._seen, self._tolerances = seen, tolerances
-        self._expected = pa.Table.from_pylist(list(self._list_expected(histories)), _EXPECTED)
-        frontier_ms = max(history.frontier_ms for history in histories)
-        self._coordinator = CoordinatorCoverage(ALWAYS, frontier_ms, {}, True, ALWAYS)
+        settled = replay.replay(records)[1]
+        last, owners = replay.finish()
+        for txn in settled + last:
+            for name in txn.partitions if txn.producer_id == producer_id else ():
+                self.transactions[name].append((transactional_id, txn))
+        for owner in owners:
+            if owner.producer_id == producer_id and not (self.owner and self.owner[1].is_current):
+                self.owner = transactional_id, owner
 
-    def _list_expected(self, histories: Sequence[History]) -> Iterator[dict[str, object]]:
+
+class _HangReplay:
+    """One hang as a small copy: a part of its partition, and the history of its producer."""
+
+    def __init__(self, seen: OpenTransaction, producer: _Producer, tolerances: Tolerances) -> None:
+        self._seen, self._producer, self._tolerances = seen, producer, tolerances
+        self._expected = pa.Table.from_pylist(list(self._list_expected()), _EXPECTED)
+
+    def _list_expected(self) -> Iterator[dict[str, object]]:
         name = f"{self._seen.topic}{PARTITION_SEPARATOR}{self._seen.partition}"
-        for transactional_id, txn in _replay_producer(histories, self._seen.producer_id):
-            if name in txn.partitions:
-                leader_epoch = txn.prepare_leader_epoch
-                yield {field: getattr(txn, field, None) for field in _EXPECTED.names} | {
-                    "transactional_id": transactional_id,
-                    "coordinator_partition": 0,
-                    "transaction_offset": txn.first_step_offset,
-                    "partition_count": len(txn.partitions),
-                    "leader_epoch": txn.ongoing_leader_epoch
-                    if leader_epoch is None
-                    else leader_epoch,
-                    "added_ms": txn.partitions[name],
-                }
+        for transactional_id, txn in self._producer.transactions[name]:
+            leader_epoch = txn.prepare_leader_epoch
+            yield {field: getattr(txn, field, None) for field in _EXPECTED.names} | {
+                "transactional_id": transactional_id,
+                "coordinator_partition": 0,
+                "transaction_offset": txn.first_step_offset,
+                "partition_count": len(txn.partitions),
+                "leader_epoch": txn.ongoing_leader_epoch if leader_epoch is None else leader_epoch,
+                "added_ms": txn.partitions[name],
+            }
 
     def describe_records(self, part: LogPart) -> Records | None:
         """Returns None if the part shows that the transaction has ended since the visit."""
@@ -99,30 +138,20 @@ class _HangReplay:
         txns = build_partition_txns(
             _list_batches(part), start_offset, seen.topic == OFFSETS_TOPIC, log
         )
+        transactional_id, owner = self._producer.owner or (None, None)
+        of_owner = {f"owner_{name}": getattr(owner, name, None) for name in OwnerState._fields}
+        of_owner |= {"coordinator_partition": 0, "transactional_id": transactional_id}
         is_other = txns["producer_id"].to_numpy() != seen.producer_id
-        txns["coordinator_partition"] = pa.array(np.zeros(len(is_other), np.int64), mask=is_other)
-        txns["transactional_id"] = pa.nulls(len(is_other), pa.string())
+        own_row = pa.array(np.zeros(len(is_other), np.int64), mask=is_other)
+        txns |= {name: pa.array([value]).take(own_row) for name, value in of_owner.items()}
         key = (0, seen.topic, seen.partition)
-        coverage = Coverage({key: log}, {(0, 0): self._coordinator}, {}, self._tolerances)
+        coverage = Coverage({key: log}, {(0, 0): self._producer.coverage}, {}, self._tolerances)
         txn = describe_open_transaction(
             key, pa.table(txns), self._expected, coverage, seen.producer_id
         )
         if txn is None or txn.first_offset != seen.first_offset:
             return None
         return describe_visited(txn, seen, part.end_offset)
-
-
-def _replay_producer(
-    histories: Sequence[History], producer_id: int
-) -> Iterator[tuple[str, Transaction]]:
-    for history in histories:
-        log = CoordinatorLog(0, 0, None, history.frontier_offset, history.frontier_ms == NEVER)
-        for transactional_id, records in history.records.items():
-            if any(record.producer_id == producer_id for record in records):
-                replay = IdReplay(transactional_id, log)
-                for txn in replay.replay(records)[1] + replay.finish()[0]:
-                    if txn.producer_id == producer_id:
-                        yield transactional_id, txn
 
 
 def _list_batches(part: LogPart) -> Iterator[pa.RecordBatch]:

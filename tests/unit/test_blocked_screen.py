@@ -20,7 +20,9 @@ FAULT = Path(__file__).parents[1] / "faults/blocked-aborts-a-commit/logs.tar.gz"
 with tarfile.open(FAULT) as archive:
     VISIT = read_visit(archive.extractfile("logs/broker-1/visit.json").read())
 (LOST,) = VISIT.open_transactions
-NO_TRANSACTION = Records(0, 1, 1, NEVER, ALWAYS, (), (), is_history_whole=True, skew_ms=1000)
+NO_TRANSACTION = Records(
+    0, 1, 1, NEVER, ALWAYS, (), (), is_history_whole=True, is_log_whole=True, skew_ms=1000
+)
 
 
 def print_screen(answer):

@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
+from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT
 from pipeline.replay.coverage import ALWAYS, NEVER
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
@@ -69,6 +70,7 @@ class Records(NamedTuple):
         transactions: The producer's transactions that list the partition and may lack their marker in it.
         unended: Those of them that no later marker of the producer can have ended either.
         is_history_whole: The coordinator's log is unbroken from before the first batch until after the last one.
+        is_log_whole: The partition was read from offset 0, so no marker can have been cut away.
         skew_ms: The largest tolerated difference between two brokers' clocks.
     """
 
@@ -80,17 +82,32 @@ class Records(NamedTuple):
     transactions: Sequence[ExpectedMarker]
     unended: Collection[ExpectedMarker]
     is_history_whole: bool
+    is_log_whole: bool
     skew_ms: int
 
     def may_belong_to(self, txn: ExpectedMarker) -> bool:
-        """Times exclude a transaction only where neither its epoch nor the order of the markers includes it."""
+        """Times exclude only a transaction whose marker may exist, never a commit that is known to have lost it."""
         if (epoch := _identify_by_epoch(txn)) is not None:
             return self.min_epoch <= epoch <= self.max_epoch
         if not txn.may_have_epoch(self.min_epoch, self.max_epoch):
             return False
         if txn.added_ms is not None and txn.added_ms > self.ended_ms + self.skew_ms:
             return False
-        return not self.begin_after(txn) or (txn.status == "missing" and txn in self.unended)
+        is_lost = not txn.has_marker and (
+            self.is_log_whole or txn.status in ("missing", "in_flight")
+        )
+        return not self.begin_after(txn) or (
+            is_lost and (txn.outcome == COMMIT or txn in self.unended)
+        )
+
+    def may_end_with(self, transactions: Sequence[ExpectedMarker], last_batch_ms: int) -> bool:
+        """Whether a commit among some transactions has the epoch of the last batch, and holds its timestamp."""
+        return any(
+            txn.outcome == COMMIT
+            and txn.may_have_epoch(self.max_epoch, self.max_epoch)
+            and (txn.start_ms or ALWAYS) - _BATCH_AGE_MS < last_batch_ms < (txn.prepare_ms or NEVER)
+            for txn in transactions
+        )
 
     def begin_after(self, txn: ExpectedMarker) -> bool:
         return self.before_ms > (txn.complete_ms or ALWAYS) + self.skew_ms
@@ -107,20 +124,18 @@ def decide_outcome(
         last_batch_ms: The timestamp of that batch, which is usually the client's. Both can only hold an abort back.
     """
     writers = list(filter(records.may_belong_to, records.transactions)) if records else []
-    commits = [txn for txn in writers if txn.outcome == COMMIT]
+    commits = [txn for txn in writers if txn.outcome == COMMIT or txn.state == COMPLETE_COMMIT]
     if records is None:
         basis = Basis.HISTORY_NOT_READ
     elif commits:
         basis = _weigh_commits(records, commits, has_other_writers=len(writers) > len(commits))
-    elif records.is_history_whole:
-        return Basis.NO_COMMIT if writers else Basis.NO_TRANSACTION
-    else:
+    elif not records.is_history_whole:
         basis = Basis.HISTORY_CUT
-    is_within_commit = records is not None and any(
-        (txn.start_ms or ALWAYS) - _BATCH_AGE_MS < last_batch_ms < (txn.prepare_ms or NEVER)
-        and txn.may_have_epoch(records.max_epoch, records.max_epoch)
-        for txn in commits
-    )
+    elif records.may_end_with(records.transactions[-1:], last_batch_ms):
+        return Basis.SIGNS_OF_LOST_COMMIT  # A clock may be wrong, and no later marker shows it.
+    else:
+        return Basis.NO_COMMIT if writers else Basis.NO_TRANSACTION
+    is_within_commit = records is not None and records.may_end_with(commits, last_batch_ms)
     if (has_just_committed or is_within_commit) and not basis.points_to_commit:
         return Basis.SIGNS_OF_LOST_COMMIT
     return basis
@@ -136,7 +151,12 @@ def _weigh_commits(
     further batch of that commit from a late write with the same epoch.
     """
     named_epochs = {_identify_by_epoch(txn) for txn in commits} - {None}
-    lost = [txn for txn in commits if txn in records.unended]
+    # A commit long before the batches, with the status `context`, may have written to an earlier topic of that name.
+    lost = [
+        txn
+        for txn in commits
+        if txn in records.unended and not (txn.status == "context" and records.begin_after(txn))
+    ]
     if not has_other_writers:
         if len(named_epochs) > records.max_epoch - records.min_epoch:
             return Basis.LOST_COMMIT
@@ -163,4 +183,5 @@ def _identify_by_epoch(txn: ExpectedMarker) -> int | None:
     """
     if txn.outcome != COMMIT or txn.transaction_version != 2 or txn.prepare_epoch is None:
         return None
-    return txn.prepare_epoch - 1
+    epoch = txn.prepare_epoch - 1
+    return epoch if txn.added_ms is None or txn.producer_epoch == epoch else None

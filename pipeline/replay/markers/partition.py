@@ -37,6 +37,8 @@ from schemas.codes import OFFSETS_TOPIC
 
 Key = tuple[int, str, int]
 """Copy, topic and partition."""
+_NEAR = 10
+"""So many markers before and after a batch show the clocks of its time."""
 _COPIED_FIELDS = [name for name in ExpectedMarker._fields if name in ExpectedMarkers._fields]
 
 
@@ -185,7 +187,8 @@ class Partition:
         """For each transaction, whether it is proven that it got its marker. A match alone is only the best guess.
 
         Before version 2, the match has to agree with the clocks, and the marker must not look like a repeat of the one
-        before it. Ambiguous markers are proof too, if as many of them end records as transactions can own them.
+        before it, or like that of a transaction which is no longer in the coordinator's log. Ambiguous markers are
+        proof too, if as many of them end records as transactions can own them.
         """
         expected, markers, txns = self.expected, self.markers, self.txns
         skew_ms, first_marker = self.tolerances.clock_skew_ms, self.alignment.first_marker
@@ -193,19 +196,49 @@ class Partition:
         may_be_repeat = (txns.first_offset[txn] == NONE) & (txn > 0)
         for column in (txns.producer_id, txns.marker_epoch, txns.marker_type):
             may_be_repeat &= column[txn] == column[txn - 1]
-        ms = take_or_none(np.where(may_be_repeat, NONE, markers.ms), first_marker)
+        may_be_older = self._find_markers_of_cut_transactions()
+        ms = take_or_none(np.where(may_be_repeat | may_be_older, NONE, markers.ms), first_marker)
         is_in_time = (expected.prepare_ms - skew_ms <= ms) & (ms <= expected.end_ms + skew_ms)
         is_marked: Mask = (first_marker >= 0) & (is_in_time | (expected.transaction_version == 2))
 
         is_counted = (
             self.alignment.is_ambiguous & self.is_evidence & (txns.first_offset[txn] != NONE)
         )
-        marker_counts = Counter(zip(*markers.get_keys(np.flatnonzero(is_counted))))
+        marker_counts = Counter(zip(*markers.get_keys(np.flatnonzero(is_counted & ~may_be_older))))
         doubtful = self._unmarked[self._is_doubtful[self._unmarked]]
         keys = list(zip(*expected.get_keys(doubtful)))
         txn_counts = Counter(keys)
         is_marked[doubtful] = [marker_counts[key] == txn_counts[key] for key in keys]
         return is_marked
+
+    def _find_markers_of_cut_transactions(self) -> Mask:
+        """Flags the markers that may precede their producer's first transaction in a coordinator log that is cut."""
+        markers, (rows, producer_ids) = self.markers, self._by_producer
+        added_ms = self.expected.added_ms[rows]
+        first_ms = take_or_none(added_ms, producer_ids.searchsorted(markers.producer_id))
+        is_early: Mask = markers.ms <= first_ms + self.tolerances.clock_skew_ms
+        for group in group_row_numbers(markers.coordinator_partition):
+            coordinator = self.get_coordinator(markers.coordinator_partition[group[0]])
+            is_early[group] &= coordinator.frontier_ms != NEVER
+        return is_early
+
+    def do_clocks_agree(self, offset: int) -> bool:
+        """Whether no marker near an offset shows that its clock and its coordinator's differ by more than the skew."""
+        position = int(self.markers.offset.searchsorted(offset))
+        return not self._is_off_clock[max(position - _NEAR, 0) : position + _NEAR].any()
+
+    @cached_property
+    def _is_off_clock(self) -> Mask:
+        markers, alignment, skew_ms = self.markers, self.alignment, self.tolerances.clock_skew_ms
+        prepare_ms = take_or_none(self.expected.prepare_ms, alignment.matches)
+        end_ms = np.append(self.expected.end_ms, OPEN_END)[alignment.matches]
+        is_off: Mask = (markers.ms < prepare_ms - skew_ms) | (markers.ms > end_ms + skew_ms)
+        is_off[alignment.find_unexplained(self.is_evidence & (markers.type == COMMIT))] = True
+        # A marker that ends nothing may be a late repeat.
+        ends_records = self.txns.first_offset[self.txn_of_marker] != NONE
+        is_off &= ends_records
+        is_off |= alignment.is_untimed & self.is_evidence
+        return is_off
 
     def get_coordinator_time(self, marker: int) -> tuple[int, int]:
         """Returns the earliest and the latest time of a marker on the coordinator's clock."""

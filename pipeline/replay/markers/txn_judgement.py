@@ -115,6 +115,7 @@ class PartitionTransaction(NamedTuple):
         coordinator: The coverage of the owner's coordinator partition; without an owner, of all together.
         previous: The producer's last marker before the records.
         batch_count: None if the partition may hold more batches of it than were read.
+        do_clocks_agree: No marker nearby contradicts the coordinator's clock.
     """
 
     first_offset: int
@@ -133,6 +134,7 @@ class PartitionTransaction(NamedTuple):
     tolerances: Tolerances
     previous: ClosingMarker | None = None
     batch_count: int | None = None
+    do_clocks_agree: bool = True
 
     def judge(self) -> Judgement:
         """Returns the columns of `silver.partition_txn` that classify it."""
@@ -181,15 +183,19 @@ class PartitionTransaction(NamedTuple):
         # What is gone may have been written at any earlier time, and with any earlier epoch.
         has_start = self.first_offset >= self.partition.unbroken_offset
         unmarked = [txn for txn in self.transactions if not txn.is_surely_marked]
+        timed = self if self.do_clocks_agree else self._replace(before_ms=None)
         return Records(
             min_epoch=self.min_epoch if has_start else 0,
             max_epoch=self.max_epoch,
             batch_count=self.batch_count if has_start else None,
-            before_ms=NEVER if self.before_ms is None else self.before_ms,
+            before_ms=NEVER if timed.before_ms is None else timed.before_ms,
             ended_ms=(self.marker and self.marker.ms) or ALWAYS,
             transactions=unmarked,
             unended=set(filter(self._is_unended, unmarked)),
-            is_history_whole=self._is_history_known() and self._does_history_reach_the_end(),
+            is_history_whole=timed._is_history_known()
+            and self._is_own_history()
+            and self._does_history_reach_the_end(),
+            is_log_whole=self.partition.history_start_offset == 0,
             skew_ms=self.tolerances.clock_skew_ms,
         )
 
@@ -208,6 +214,18 @@ class PartitionTransaction(NamedTuple):
         return (previous.ms or ALWAYS) + self.tolerances.clock_skew_ms < (
             expected.added_ms or NEVER
         )
+
+    def _is_own_history(self) -> bool:
+        """Whether nothing suggests that the producer's history was lost, as when `__transaction_state` is re-created.
+
+        Such a log begins at offset 0 again, so it looks complete.
+        """
+        if owner := self.owner:
+            return not owner.is_current or (owner.producer_epoch or 0) >= self.max_epoch
+        if self.coordinator.frontier_ms != NEVER:
+            return True  # The cleaner removes ids that have expired.
+        latest_ms = (self.after_ms or ALWAYS) + self.tolerances.clock_skew_ms
+        return self.max_epoch_before is None and self.coordinator.begins_ms <= latest_ms
 
     def _does_history_reach_the_end(self) -> bool:
         """Whether the coordinator's log would show every transaction that can have written one of the batches."""

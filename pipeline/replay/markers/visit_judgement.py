@@ -84,6 +84,9 @@ def describe_visited(
         _freeze(txn)
         ._replace(
             max_epoch=max(txn.max_epoch, seen.producer_epoch),
+            # These two can only weaken the proof, so a client's timestamp may count.
+            after_ms=min(txn.after_ms or ALWAYS, seen.last_timestamp_ms),
+            max_epoch_before=0 if seen.coordinator_epoch >= 0 else txn.max_epoch_before,
             batch_count=txn.batch_count if seen.high_watermark <= end_offset else None,
         )
         .describe_records()

@@ -148,7 +148,7 @@ def zombie_whose_owner_lists_the_partition(logs):
         (late_write_after_two_quick_commits, "no_transaction", CHECK_AND_ABORT, ...),
         (zombie, "no_transaction", CHECK_AND_ABORT, "zombie_write"),
         (zombie_after_compaction, "no_transaction", CHECK_AND_ABORT, "zombie_write"),
-        (lost_commit_ended_by_the_next_then_late_write, "no_transaction", CHECK_AND_ABORT, ...),
+        (lost_commit_ended_by_the_next_then_late_write, "markers_unknown", ["save", *CHECK_AND_ABORT], None),
         (lost_abort, "no_commit", CHECK_AND_ABORT, None),
         (lost_commit, "lost_commit", ["save"], None),
         (lost_commit_of_version_2, "lost_commit", ["save"], None),
@@ -184,21 +184,65 @@ def test_the_advice_follows_from_what_is_proven(history, basis, actions, accusat
         assert accused == ([accusation] if accusation else [])
 
 
-def test_a_repeated_marker_is_not_taken_for_the_lost_one(tmp_path):
-    logs = start(1, OTHER, at=-60_000)
+def repeated_marker(logs):
     logs.transaction(-3_000)
     logs.mark(-2_970)
     lost_commit(logs)
-    (hang,) = select_hangs(finish(logs, tmp_path).findings)
-    assert hang["record_outcome"] != "not_committed"
 
 
-def test_markers_that_fit_two_commits_prove_nothing_if_one_is_missing(tmp_path):
-    logs = start(1, OTHER, at=-60_000)
+def marker_that_fits_two_commits(logs):
     logs.transaction(0)
     logs.transaction(300, has_marker=False)
-    (hang,) = select_hangs(finish(logs, tmp_path).findings)
-    assert hang["record_outcome"] != "not_committed"
+
+
+def marker_of_a_cleaned_decision(logs):
+    logs.state(-10_010, ONGOING)
+    logs.write(-10_005)
+    logs.state(-10_000, builders.PREPARE_COMMIT)
+    logs.state(-9_000, EMPTY, OTHER)
+    compact(logs)
+    logs.mark(-20)
+    logs.state(-15, builders.COMPLETE_COMMIT)
+    lost_commit(logs)
+
+
+def marker_from_a_clock_that_is_ahead(logs):
+    logs.transaction(0, has_marker=False)
+    logs.mark(1_515)
+    logs.transaction(100, has_marker=False)
+
+
+def recreated_coordinator(logs):
+    logs.transaction(-5_000)
+    lost_commit(logs)
+    logs.states, logs.state_end = [], 0
+    logs.state(50_000, EMPTY, OTHER)
+
+
+def commit_without_its_decision(logs):
+    logs.state(0, ONGOING)
+    logs.write(2)
+    logs.state(20, builders.COMPLETE_COMMIT)
+
+
+@pytest.mark.parametrize(
+    "history",
+    [
+        repeated_marker,
+        marker_that_fits_two_commits,
+        marker_of_a_cleaned_decision,
+        marker_from_a_clock_that_is_ahead,
+        recreated_coordinator,
+        commit_without_its_decision,
+    ],
+)
+def test_a_lost_commit_in_a_misleading_history_is_not_accused(history, tmp_path):
+    logs = start(1, OTHER, at=-60_000)
+    history(logs)
+    findings = finish(logs, tmp_path).findings
+    (hang,) = select_hangs(findings)
+    assert hang["record_outcome"] in ("committed", "unknown")
+    assert not [row for row in findings if row["code"] in ACCUSATIONS]
 
 
 def list_statuses(before, audit):

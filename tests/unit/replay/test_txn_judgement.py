@@ -156,7 +156,9 @@ WITH_OWNER = {
         "cleaned before it began": with_coordinator(frontier_ms=NOW - 1_600),
         "after its transaction of version 2": ENDED_V2,
         "after its transaction of version 2, undated": ENDED_V2 | UNDATED,
-        "after a transaction whose marker was cut": MARKER_CUT | QUIET | {"before_ms": NOW + 1_101},
+        "after a transaction whose marker was cut": MARKER_CUT
+        | with_partition(history_start_offset=5, read_until_ms=NOW, broker_until_ms=ENOUGH)
+        | {"before_ms": NOW + 1_101},
         "its transaction has a marker": with_transaction(
             COMPLETE, has_marker=True, is_surely_marked=True
         ),
