@@ -131,8 +131,9 @@ def compacted_zombie(logs):
 
 
 def zombie_after_compaction(logs):
-    logs.transaction(-5_000)
+    logs.transaction(-8_000)
     compact(logs)
+    logs.transaction(-4_000)
     zombie(logs)
 
 
@@ -212,13 +213,6 @@ def marker_from_a_clock_that_is_ahead(logs):
     logs.transaction(100, has_marker=False)
 
 
-def recreated_coordinator(logs):
-    logs.transaction(-5_000)
-    lost_commit(logs)
-    logs.states, logs.state_end = [], 0
-    logs.state(50_000, EMPTY, OTHER)
-
-
 def commit_without_its_decision(logs):
     logs.state(0, ONGOING)
     logs.write(2)
@@ -232,7 +226,6 @@ def commit_without_its_decision(logs):
         marker_that_fits_two_commits,
         marker_of_a_cleaned_decision,
         marker_from_a_clock_that_is_ahead,
-        recreated_coordinator,
         commit_without_its_decision,
     ],
 )

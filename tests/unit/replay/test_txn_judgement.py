@@ -338,3 +338,15 @@ LAST_EPOCH = {"min_epoch": 32767, "max_epoch": 32767} | with_transaction(
 )
 def test_the_reasons(facts, reason):
     assert OPEN_TXN._replace(**facts).judge().reason == reason
+
+
+@pytest.mark.parametrize(
+    ("facts", "basis"),
+    [
+        (with_coordinator(begins_ms=NOW), "no_transaction"),
+        (with_coordinator(begins_ms=NOW + 1_001), "history_cut"),
+        ({"max_epoch_before": 0}, "history_cut"),
+    ],
+)
+def test_a_coordinator_log_that_was_created_again_proves_nothing(facts, basis):
+    assert OPEN_TXN._replace(**facts | UNOWNED).judge().outcome_basis == basis
