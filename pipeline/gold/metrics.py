@@ -82,16 +82,16 @@ FROM bucket LATERAL VIEW OUTER posexplode(if(endswith(name, 'latency'), array{QU
 
 def write_metrics(run: Run) -> None:
     """Replaces the run's rows of `gold.metric`."""
-    replicas = run.silver(silver.REPLICA)
+    replicas = run.read(silver.REPLICA)
     rows = compute_metrics(
-        run.silver(silver.TRANSACTION),
-        run.silver(silver.TRANSACTION_PARTITION),
+        run.read(silver.TRANSACTION),
+        run.read(silver.TRANSACTION_PARTITION),
         replicas,
         run.config.health.application_pattern,
     )
     sources = silver.COMMITTED_OFFSET, bronze.GROUP_METADATA
     if any(stored.list_files(table, run.output, run.run_id) for table in sources):
-        commits, group_records = run.silver(sources[0]), run.bronze(sources[1])
+        commits, group_records = run.read(sources[0]), run.read(sources[1])
         rows = rows.unionByName(compute_group_metrics(replicas, commits, group_records))
     tables.replace(rows, gold.METRIC, run.output, run.run_id)
 

@@ -145,7 +145,7 @@ def _write(run: Run, table: Table) -> None:
 
 
 def _write_derived(run: Run, table: Table) -> None:
-    tables.replace(DERIVED[table](run.silver(silver.PARTITION_TXN)), table, run.output, run.run_id)
+    tables.replace(DERIVED[table](run.read(silver.PARTITION_TXN)), table, run.output, run.run_id)
 
 
 def list_replica_rows(run: Run) -> list[tuple[object, ...]]:

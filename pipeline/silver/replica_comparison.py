@@ -95,9 +95,9 @@ def write_comparison(run: Run) -> None:
         return
     is_paired = format_replica_filter({replica_id for pair in pairs for replica_id in pair[:2]})
     rows = derive_replica_comparison(
-        batch=run.bronze(bronze.BATCH).where(is_paired),
-        txn_state=run.bronze(bronze.TXN_STATE).where(is_paired),
-        offset_commit=run.bronze(bronze.OFFSET_COMMIT).where(is_paired),
+        batch=run.read(bronze.BATCH).where(is_paired),
+        txn_state=run.read(bronze.TXN_STATE).where(is_paired),
+        offset_commit=run.read(bronze.OFFSET_COMMIT).where(is_paired),
         pairs=tables.make_local_frame(run.spark, pairs, PAIRS),
     )
     tables.replace(rows, table, run.output, run.run_id)

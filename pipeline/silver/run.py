@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
@@ -16,6 +17,7 @@ from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.storage import tables
+from pipeline.storage.parquet import Function
 from schemas.table import Table
 
 _MANY_BATCHES = 100_000
@@ -38,13 +40,13 @@ class Run(NamedTuple):
     counts: dict[int, int | None]
     select: Select
 
-    def bronze(self, table: Table) -> DataFrame:
-        """Returns a logical bronze table of this run."""
-        return tables.read(self.spark, table, self.output, self.run_id)
+    def read(self, table: Table, columns: Sequence[str] = ()) -> DataFrame:
+        """Returns this run's rows of a table, with all its columns or with some."""
+        return tables.read(self.spark, table, self.output, self.run_id, columns)
 
-    def silver(self, table: Table) -> DataFrame:
-        """Returns a silver table of this run."""
-        return tables.read(self.spark, table, self.output, self.run_id)
+    def write(self, rows: DataFrame, table: Table, function: Function | None = None) -> None:
+        """Replaces this run's rows of a table. See `tables.replace` for the function."""
+        tables.replace(rows, table, self.output, self.run_id, function)
 
     def to_facts(self) -> Facts:
         """Returns the run as code without Spark reads it."""

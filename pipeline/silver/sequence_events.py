@@ -44,9 +44,9 @@ def write_events(run: Run) -> None:
         stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id)
         return
     events = derive_sequence_event(
-        batch=run.bronze(bronze.BATCH).where(format_replica_filter(txn_counts)),
-        partition_txn=run.silver(silver.PARTITION_TXN),
-        replica=run.silver(silver.REPLICA),
+        batch=run.read(bronze.BATCH).where(format_replica_filter(txn_counts)),
+        partition_txn=run.read(silver.PARTITION_TXN),
+        replica=run.read(silver.REPLICA),
         overlaps=tables.make_local_frame(run.spark, *list_overlaps(run)),
         join_hint="broadcast" if sum(txn_counts.values()) <= _MAX_BROADCAST_ROWS else "merge",
     )

@@ -80,7 +80,7 @@ def _build_plan(
     run: Run, extents: Mapping[str, TopicExtent], readings: Sequence[Reading]
 ) -> DataFrame:
     decoders = list(map(load_decoder, run.config.gate.records.formats))
-    transactions = run.silver(silver.PARTITION_TXN).filter(
+    transactions = run.read(silver.PARTITION_TXN).filter(
         F.col("topic").isin(list(extents))
         & F.col("is_transactional")
         & F.col("first_offset").isNotNull()
@@ -90,7 +90,7 @@ def _build_plan(
     task_count = cores * (event_count // (cores * EVENTS_PER_TASK) + 1)
     shares = _send_shares(run, _divide_logs(run, extents, readings), transactions)
     events = sift_events(shares, partial(read_events, decoders, make_hash_key()), task_count)
-    starts = list_transaction_starts(transactions, run.silver(silver.COORDINATOR_STEP))
+    starts = list_transaction_starts(transactions, run.read(silver.COORDINATOR_STEP))
     return find_offences(events, readings, starts, task_count)
 
 
