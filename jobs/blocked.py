@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import replace
 
+from pipeline.answers.blocked import Blocked
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
 from pipeline.cluster.fetch_batches import explain_error
@@ -19,7 +20,6 @@ from pipeline.replay.coverage import Tolerances
 from pipeline.replay.markers.outcome import Records
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.replay.pseudonyms import Pseudonyms
-from pipeline.report.blocked import Blocked
 from pipeline.report.screen import make_console
 from pipeline.settings import secret
 from pipeline.settings.config import Config

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import textwrap
 
+from pipeline.answers import client_errors
+from pipeline.answers.mentions import find_mentions
+from pipeline.answers.pasted import describe_pasted
 from pipeline.detect.pages import CLASSES, PAGES
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise, suggest_nearest
-from pipeline.report import client_errors
-from pipeline.report.answers.mentions import find_mentions
-from pipeline.report.answers.pasted import describe_pasted
 
 WIDTH = 80
 

@@ -11,17 +11,17 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from pipeline.answers import client_errors, questions
+from pipeline.answers.copy_tables import CopyTables, open_copies
+from pipeline.answers.mentions import find_mentions, parse_place
+from pipeline.answers.pasted import describe_pasted
 from pipeline.model.errors import AuditError, LostTable, UsageError
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import PartialSummary, Summary, parse_summary
 from pipeline.model.text import format_count, sanitise
-from pipeline.report import client_errors, finding_text, rule_text, run_text, screen
+from pipeline.report import finding_text, rule_text, run_text, screen
 from pipeline.report.advice import format_show_command
-from pipeline.report.answers import questions
-from pipeline.report.answers.copy_tables import CopyTables, open_copies
-from pipeline.report.answers.mentions import find_mentions, parse_place
-from pipeline.report.answers.pasted import describe_pasted
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import Timeline, build_timelines

@@ -17,8 +17,6 @@ from pipeline.coverage.fetched_copies import list_notes
 from pipeline.detect import DETECTORS
 from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.policy import suppress
-from pipeline.gate.records.formats import load_decoder
-from pipeline.gate.records.measure import measure_records
 from pipeline.gate.result import Validation
 from pipeline.gold import coverage_report as coverage
 from pipeline.gold import findings as finding_rows
@@ -33,9 +31,11 @@ from pipeline.model.summary import Coverage, Policy, RunFacts, Summary, Timing, 
 from pipeline.model.text import sanitise_command_line
 from pipeline.model.verdict import Verdict
 from pipeline.model.version import VERSION
+from pipeline.records.formats import load_decoder
+from pipeline.records.measure import measure_records
 from pipeline.report.advice import fill_address
 from pipeline.report.causes import find_consequences
-from pipeline.report.latest import update_latest
+from pipeline.run.latest import update_latest
 from pipeline.run.open_questions import find_lost_proofs, list_questions
 from pipeline.run.publish import (
     AuditResult,

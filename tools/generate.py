@@ -10,8 +10,8 @@ import re
 from pathlib import Path
 
 from jobs import explain
+from pipeline.answers import client_errors
 from pipeline.detect.pages import CLASSES, PAGES
-from pipeline.report import client_errors
 from schemas import bronze, gold, silver
 from schemas.table import Table
 from tools import settings

@@ -19,10 +19,10 @@ from great_expectations.expectations import Expectation, ExpectColumnMaxToBeBetw
 
 from pipeline.gate.frames import Judged
 from pipeline.gate.profile import Profile, build_profile
-from pipeline.gate.records.suite import NumberExpectation, build_suite, describe_promise
 from pipeline.gate.result import EVIDENCE_SHOWN, Checked, Outcome, Validation
 from pipeline.gate.suites import Expected, build_suites
 from pipeline.model.text import sanitise
+from pipeline.records.suite import NumberExpectation, build_suite, describe_promise
 from pipeline.settings.record_rules import Count, RecordRule
 from pipeline.settings.sections import Gate
 

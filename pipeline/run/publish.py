@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, cast
 
+from pipeline.answers.overview import build_overview
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
-from pipeline.gate.records.suite import find_dropped_rules
 from pipeline.gate.result import combine_outcomes
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.coverage_report import count_findings
@@ -28,14 +28,14 @@ from pipeline.model.summary import (
     read_detector_states,
 )
 from pipeline.model.verdict import Verdict
-from pipeline.report import open_metrics
-from pipeline.report.answers.overview import build_overview
+from pipeline.records.suite import find_dropped_rules
 from pipeline.report.causes import find_consequences, find_effects
 from pipeline.report.examples import format_reference
 from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from pipeline.report.page import render_page_files
+from pipeline.run import open_metrics
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import store, stored

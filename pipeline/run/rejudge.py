@@ -23,8 +23,8 @@ from pipeline.model.summary import Summary, parse_summary, read_detector_states
 from pipeline.model.text import sanitise, sanitise_command_line
 from pipeline.model.verdict import Verdict
 from pipeline.report.causes import find_consequences
-from pipeline.report.latest import read_latest, update_latest
 from pipeline.run import publish
+from pipeline.run.latest import read_latest, update_latest
 from pipeline.run.publish import AuditResult
 from pipeline.run.selection import check, check_read_topics, check_topics
 from pipeline.settings.config import Config

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
+from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.partitions import answer_partition
 from pipeline.gold.coverage_report import list_doubts
-from pipeline.report.answers.copy_tables import open_copies
-from pipeline.report.answers.partitions import answer_partition
 from pipeline.settings.config import Config
 from tests import harness
 from tests.broker.conftest import VERSION_PARAMS

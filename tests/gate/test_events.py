@@ -12,9 +12,9 @@ import pytest
 
 from jobs import cli
 from pipeline import audit
-from pipeline.gate.records import measure
-from pipeline.gate.records.events import read_events
 from pipeline.model.errors import UsageError
+from pipeline.records import measure
+from pipeline.records.events import read_events
 from pipeline.report import terminal
 from pipeline.settings.config import load
 from pipeline.settings.sections import TABLES
@@ -308,7 +308,7 @@ def test_gate_keeps_a_suite_and_does_not_pass_a_changed_one(run, tmp_path, capsy
 def test_the_page_explains_only_words_that_are_printed(checks):
     tables = PAGE.read_text().partition("## What the answers mean")[2]
     printed = json.dumps(checks) + "".join(
-        file.read_text() for file in (PAGE.parents[1] / "pipeline/gate/records").glob("*.py")
+        file.read_text() for file in (PAGE.parents[1] / "pipeline/records").glob("*.py")
     )
     phrases = re.findall("`(.+?)`", " ".join(re.findall(r"^\| (.+?) \|", tables, re.M)))
     assert phrases

@@ -14,11 +14,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pipeline.gate.own_suites import load_suites
-from pipeline.gate.records import sieve
-from pipeline.gate.records.events import EVENT
-from pipeline.gate.records.formats import AUTH_VARIABLE, Decoder, decode_json, load_decoder
-from pipeline.gate.records.identity import Identities
 from pipeline.model.errors import ConfigError
+from pipeline.records import sieve
+from pipeline.records.events import EVENT
+from pipeline.records.formats import AUTH_VARIABLE, Decoder, decode_json, load_decoder
+from pipeline.records.identity import Identities
 from pipeline.settings.record_rules import Format
 from pipeline.settings.sections import Suite
 from pipeline.wire.record_arrays import find_header, locate_records
@@ -172,7 +172,7 @@ def test_schemas_from_a_registry(monkeypatch):
         monkeypatch.setenv(AUTH_VARIABLE, "me:wrong")
         assert read_ids(values, registry=address)[0].endswith(f"401; check {AUTH_VARIABLE}")
         server.shutdown()
-        monkeypatch.setattr("pipeline.gate.records.formats._TIMEOUT_S", 0.05)
+        monkeypatch.setattr("pipeline.records.formats._TIMEOUT_S", 0.05)
         assert "the registry cannot be read" in read_ids(values, registry=address)[0]
 
 

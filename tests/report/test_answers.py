@@ -12,10 +12,10 @@ import pytest
 from pyspark.sql import SparkSession
 
 from jobs import cli
+from pipeline.answers.copy_tables import CopyTables, open_copies
+from pipeline.answers.questions import answer
+from pipeline.answers.timeouts import describe_timeouts
 from pipeline.gold.findings import is_selected
-from pipeline.report.answers.copy_tables import CopyTables, open_copies
-from pipeline.report.answers.questions import answer
-from pipeline.report.answers.timeouts import describe_timeouts
 from pipeline.settings.sections import Selection
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, workers

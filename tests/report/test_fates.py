@@ -8,12 +8,12 @@ import pytest
 from pyspark import cloudpickle
 
 from jobs import cli
+from pipeline.answers import timeouts
+from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.mentions import find_mentions
+from pipeline.answers.overview import build_overview
+from pipeline.answers.questions import answer, list_questions
 from pipeline.replay.application import find_connect_groups, identify_application
-from pipeline.report.answers import timeouts
-from pipeline.report.answers.copy_tables import open_copies
-from pipeline.report.answers.mentions import find_mentions
-from pipeline.report.answers.overview import build_overview
-from pipeline.report.answers.questions import answer, list_questions
 from pipeline.storage import workers
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 from tests import stored_output

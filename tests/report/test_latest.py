@@ -11,7 +11,7 @@ from prometheus_client import parser
 from prometheus_client.openmetrics import parser as strict_parser
 
 from jobs import cli
-from pipeline.report.open_metrics import format_metrics
+from pipeline.run.open_metrics import format_metrics
 from pipeline.storage import store, unfinished
 from tests import s3_server, stored_output
 from tests.stored_output import START_MS, finding, summary

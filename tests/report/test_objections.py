@@ -2,8 +2,8 @@
 
 import pytest
 
-from pipeline.report.answers.copy_tables import open_copies
-from pipeline.report.answers.questions import answer
+from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.questions import answer
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 from tests import stored_output

@@ -3,10 +3,10 @@
 import pytest
 
 from jobs import cli
+from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.mentions import find_mentions
+from pipeline.answers.questions import answer, answer_timeouts, list_questions, read_text
 from pipeline.inputs.text_input import read_sections
-from pipeline.report.answers.copy_tables import open_copies
-from pipeline.report.answers.mentions import find_mentions
-from pipeline.report.answers.questions import answer, answer_timeouts, list_questions, read_text
 from tests import stored_output
 from tests.stored_output import summary
 

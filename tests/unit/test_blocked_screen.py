@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from pipeline.answers.blocked import Blocked
 from pipeline.cluster.sasl import MSK_IAM
 from pipeline.replay.coverage import ALWAYS, NEVER
 from pipeline.replay.markers.outcome import Records
-from pipeline.report.blocked import Blocked
 from pipeline.report.screen import make_console
 from pipeline.settings.config import Config
 from pipeline.wire.sidecars.visit_file import read_visit

@@ -11,14 +11,14 @@ from typing import Any
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.gate.records.events import LogPart, Reading, read_events
-from pipeline.gate.records.extent import TopicExtent, find_extents
-from pipeline.gate.records.formats import load_decoder
-from pipeline.gate.records.plan import EXAMPLES, find_offences, list_transaction_starts
-from pipeline.gate.records.sieve import EVENTS_PER_TASK, sift_events
 from pipeline.ingest.shares import count_cores, divide_tasks, pickle_as_rows, send_to_shares
 from pipeline.ingest.tasks import Task
 from pipeline.model.text import format_count
+from pipeline.records.events import LogPart, Reading, read_events
+from pipeline.records.extent import TopicExtent, find_extents
+from pipeline.records.formats import load_decoder
+from pipeline.records.plan import EXAMPLES, find_offences, list_transaction_starts
+from pipeline.records.sieve import EVENTS_PER_TASK, sift_events
 from pipeline.settings.record_rules import Comparison, Count, Matches, is_pattern, list_sides
 from pipeline.silver.record_reader import list_record_tasks, make_hash_key
 from pipeline.silver.run import Run

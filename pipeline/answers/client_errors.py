@@ -10,8 +10,8 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from pipeline.answers.mentions import clean_text
 from pipeline.model.installation import LAUNCHER
-from pipeline.report.answers.mentions import clean_text
 
 
 class ClientError(NamedTuple):

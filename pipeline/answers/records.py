@@ -6,15 +6,14 @@ from collections.abc import Iterator
 
 import pyarrow.compute as pc
 
-from pipeline.model.text import format_count
-from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.answers.partitions import (
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.partitions import (
     describe_high_watermark,
     find_contradiction,
     find_replicated_end,
     name_marker,
 )
-from pipeline.report.answers.transactions import (
+from pipeline.answers.transactions import (
     OUTCOMES,
     describe_end,
     describe_open,
@@ -23,6 +22,7 @@ from pipeline.report.answers.transactions import (
     name_offsets,
     name_owner,
 )
+from pipeline.model.text import format_count
 from pipeline.report.words import Line, Row, name_partition
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, ControlType

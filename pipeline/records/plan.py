@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
-from pipeline.gate.records.events import Reading
+from pipeline.records.events import Reading
 from pipeline.settings.record_rules import Flow, Ordered, SameOrder
 from pipeline.storage import tables
 from schemas.codes import TransactionState

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from pipeline.answers.copy_tables import CopyTables, open_copies
+from pipeline.answers.transactions import find_open_since
 from pipeline.model.errors import LostTable
 from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
-from pipeline.report.answers.copy_tables import CopyTables, open_copies
-from pipeline.report.answers.transactions import find_open_since
 from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import SEVERITIES
 

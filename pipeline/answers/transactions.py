@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from pipeline.answers.copy_tables import CopyTables
 from pipeline.detect import hanging_transaction
 from pipeline.detect.common.left_behind import LEFT_BEHIND
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_span
 from pipeline.replay.application import FLINK, STREAMS, Application
-from pipeline.report.answers.copy_tables import CopyTables
 from pipeline.report.words import COMMAND, Line, Row, format_utc, name_partition
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType

@@ -15,7 +15,7 @@ from uuid import UUID
 
 import numpy as np
 
-from pipeline.gate.records.formats import Decode, Undecodable
+from pipeline.records.formats import Decode, Undecodable
 from pipeline.wire.arrays import Array
 from pipeline.wire.content import DIGEST_BYTES
 from pipeline.wire.errors import WireError

@@ -13,7 +13,7 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 from pyspark.sql.pandas.types import from_arrow_schema
 
-from pipeline.gate.records.events import BALANCED, EVENT
+from pipeline.records.events import BALANCED, EVENT
 
 Batches = Iterator[pa.RecordBatch]
 

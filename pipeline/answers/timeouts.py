@@ -10,12 +10,12 @@ from itertools import islice, product
 
 import pyarrow as pa
 
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.mentions import Writer
+from pipeline.answers.transactions import describe_timeout_effect, name_offsets
 from pipeline.model.finding import Coordinates
 from pipeline.model.text import format_count
 from pipeline.replay.application import FLINK, Application
-from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.answers.mentions import Writer
-from pipeline.report.answers.transactions import describe_timeout_effect, name_offsets
 from pipeline.report.words import Line, Row, join_some, name_partition
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType

@@ -10,9 +10,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.answers.copy_tables import CopyTables
 from pipeline.model.text import format_count
 from pipeline.replay.columns import Longs, group_row_numbers
-from pipeline.report.answers.copy_tables import CopyTables
 from schemas import bronze, silver
 from schemas.codes import ControlType
 

@@ -8,10 +8,9 @@ from typing import NamedTuple
 
 import pyarrow.compute as pc
 
-from pipeline.model.text import format_count, format_span
-from pipeline.report.answers.contents import Content, count_contents, describe_contents
-from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.answers.partitions import (
+from pipeline.answers.contents import Content, count_contents, describe_contents
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.partitions import (
     MAX_PARTITIONS,
     describe_pending,
     find_stable_range,
@@ -19,7 +18,8 @@ from pipeline.report.answers.partitions import (
     list_objections,
     name_marker,
 )
-from pipeline.report.answers.transactions import describe_open, format_at, list_ways_out
+from pipeline.answers.transactions import describe_open, format_at, list_ways_out
+from pipeline.model.text import format_count, format_span
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC

@@ -5,20 +5,20 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from pipeline.model.finding import Coordinates, Finding
-from pipeline.report.answers.clients import answer_application, answer_epoch, answer_producer
-from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.answers.groups import answer_group
-from pipeline.report.answers.mentions import (
+from pipeline.answers.clients import answer_application, answer_epoch, answer_producer
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.groups import answer_group
+from pipeline.answers.mentions import (
     Mentions,
     Writer,
     find_mentions,
     parse_place,
     parse_writer,
 )
-from pipeline.report.answers.partitions import answer_partition, answer_topic
-from pipeline.report.answers.records import answer_record, find_batch, find_partition_txn
-from pipeline.report.answers.timeouts import total_timeouts
+from pipeline.answers.partitions import answer_partition, answer_topic
+from pipeline.answers.records import answer_record, find_batch, find_partition_txn
+from pipeline.answers.timeouts import total_timeouts
+from pipeline.model.finding import Coordinates, Finding
 from pipeline.report.examples import covers, format_location, sort_findings
 from pipeline.report.words import Line, name_partition
 from schemas import silver

@@ -9,17 +9,17 @@ from itertools import chain
 
 import pyarrow.compute as pc
 
-from pipeline.detect import get_detector, hanging_transaction
-from pipeline.model.text import format_count
-from pipeline.report.answers.contents import Content, count_contents, describe_contents
-from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.answers.transactions import (
+from pipeline.answers.contents import Content, count_contents, describe_contents
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.transactions import (
     describe_end,
     describe_open,
     list_ways_out,
     name_offsets,
     name_owner,
 )
+from pipeline.detect import get_detector, hanging_transaction
+from pipeline.model.text import format_count
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import zip_longest
 from typing import NamedTuple
 
-from pipeline.report.answers.tool_tables import Cells, split_tables
+from pipeline.answers.tool_tables import Cells, split_tables
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 MAX_DIRECTORIES = 10

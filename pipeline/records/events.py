@@ -10,10 +10,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.gate.records.formats import Decode, Decoder, decode_json
-from pipeline.gate.records.identity import Identities
 from pipeline.ingest.shares import unpickle_share
 from pipeline.ingest.tasks import Task
+from pipeline.records.formats import Decode, Decoder, decode_json
+from pipeline.records.identity import Identities
 from pipeline.settings.patterns import fits
 from pipeline.settings.record_rules import Comparison, Flow, Ordered, SameOrder, Unique
 from pipeline.silver.record_reader import read_chunks

@@ -16,9 +16,9 @@ from urllib.parse import quote
 
 from pydantic_core import from_json
 
-from pipeline.gate.records.proto_files import compile_texts, read_texts
 from pipeline.model.errors import ConfigError
 from pipeline.model.text import sanitise
+from pipeline.records.proto_files import compile_texts, read_texts
 from pipeline.settings.record_rules import Format
 from pipeline.wire.cursor import read_varint
 from pipeline.wire.errors import WireError
@@ -59,7 +59,7 @@ class AvroSchema(NamedTuple):
     def build_decoder(self, settings: Format, is_framed: bool) -> Decode:
         import fastavro
 
-        from pipeline.gate.records import avro_schemas
+        from pipeline.records import avro_schemas
 
         try:
             schema = avro_schemas.parse_texts(self.texts)

@@ -10,6 +10,7 @@ from functools import cached_property
 
 from rich.console import Console
 
+from pipeline.answers.hang_text import HangRow, print_hang_table, print_remedies
 from pipeline.cluster.pending_commits import PendingCommits
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.common.hanging_advice import Hang
@@ -30,7 +31,6 @@ from pipeline.model.verdict import Verdict
 from pipeline.model.version import VERSION
 from pipeline.replay.markers.outcome import Basis, RecordOutcome, Records
 from pipeline.replay.markers.txn_judgement import UNACCOUNTED
-from pipeline.report.hang_text import HangRow, print_hang_table, print_remedies
 from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
 from pipeline.report.words import COMMAND, join_some, shorten
 from pipeline.settings.config import Config

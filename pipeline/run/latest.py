@@ -9,7 +9,7 @@ from __future__ import annotations
 from html import escape
 from urllib.parse import quote
 
-from pipeline.report import open_metrics
+from pipeline.run import open_metrics
 from pipeline.storage import store, stored
 
 _FOLDER = "latest"

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pipeline.model.finding import Coordinates, Finding
-from pipeline.model.summary import Summary
-from pipeline.model.text import format_count
-from pipeline.report.answers.copy_tables import CopyTables, open_copies
-from pipeline.report.answers.partitions import describe_blockers, is_partly_read
-from pipeline.report.answers.timeouts import IsSelected, describe_timeouts
-from pipeline.report.answers.transactions import (
+from pipeline.answers.copy_tables import CopyTables, open_copies
+from pipeline.answers.partitions import describe_blockers, is_partly_read
+from pipeline.answers.timeouts import IsSelected, describe_timeouts
+from pipeline.answers.transactions import (
     index_hanging,
     is_flink,
 )
+from pipeline.model.finding import Coordinates, Finding
+from pipeline.model.summary import Summary
+from pipeline.model.text import format_count
 from pipeline.report.words import Row, name_partition
 from schemas.codes import INTERNAL_TOPICS
 

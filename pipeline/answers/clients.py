@@ -7,11 +7,10 @@ from typing import Any
 
 import pyarrow.compute as pc
 
-from pipeline.model.text import format_count
-from pipeline.report.answers.copy_tables import CopyTables
-from pipeline.report.answers.mentions import Writer
-from pipeline.report.answers.timeouts import total_timeouts
-from pipeline.report.answers.transactions import (
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.mentions import Writer
+from pipeline.answers.timeouts import total_timeouts
+from pipeline.answers.transactions import (
     OUTCOMES,
     describe_cause,
     describe_end,
@@ -23,6 +22,7 @@ from pipeline.report.answers.transactions import (
     name_offsets,
     name_owner,
 )
+from pipeline.model.text import format_count
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, ControlType

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pipeline.answers.mentions import Mentions
+from pipeline.answers.tool_tables import describe_rows
 from pipeline.model.installation import get_launcher
-from pipeline.report.answers.mentions import Mentions
-from pipeline.report.answers.tool_tables import describe_rows
 from pipeline.report.words import COMMAND, Line, join_some
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND, describe_transactions
 

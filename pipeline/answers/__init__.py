@@ -1,0 +1,1 @@
+"""What `show`, `explain` and `blocked` answer. None of it needs Spark."""
