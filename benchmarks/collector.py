@@ -10,7 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from jobs import collect
+from pipeline import collect
 from tests import builders
 
 

@@ -199,7 +199,7 @@ def _run_doctor(conf: str | None, **values: Any) -> int:
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
 def _collect(arguments: tuple[str, ...]) -> int:
     """Copy a broker's log directories without user data."""
-    from jobs import collect
+    from pipeline import collect
 
     return collect.main(arguments, f"{PROGRAM} collect")
 

@@ -5,8 +5,8 @@ run = kta.audit("/copies/tonight")
 run.findings
 """
 
-from pipeline.api.display import Answer, Plot, Rows, display, plot
-from pipeline.api.runs import Run, audit, list_runs, open_run
+from kafka_transaction_audit.results import Answer, Plot, Rows, display, plot
+from kafka_transaction_audit.runs import Run, audit, list_runs, open_run
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import SAMPLES
 from pipeline.model.verdict import Verdict

@@ -1,1 +1,1 @@
-"""What Python users call. It is installed as `kafka_transaction_audit`."""
+"""The Python API is the package `kafka_transaction_audit`. Only a released module name remains here."""

@@ -12,7 +12,6 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from jobs.collect import MANIFEST
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import Address, Connection, load_connection
 from pipeline.cluster.fetch_batches import NO_READ, BatchReader
@@ -20,6 +19,7 @@ from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.cluster.fetch_log import LogCopy, LogTask, fetch_log, read_log_copy
 from pipeline.cluster.fetch_plan import Planner
 from pipeline.cluster.messages import LATEST, TopicPartition
+from pipeline.collect import MANIFEST
 from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes
 from pipeline.model.errors import StorageError
 from pipeline.model.text import format_count, format_size, format_span

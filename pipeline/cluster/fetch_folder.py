@@ -6,9 +6,9 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from jobs.collect import MANIFEST, format_manifest
 from pipeline.cluster.fetch_log import LogCopy, LogTask
 from pipeline.cluster.messages import TopicPartition
+from pipeline.collect import MANIFEST, format_manifest
 from pipeline.inputs.fetch_notes import FetchNotes
 from pipeline.inputs.manifest import read_manifest
 from pipeline.inputs.metadata import HIGH_WATERMARKS, LOG_STARTS, META_PROPERTIES

@@ -15,7 +15,6 @@ from typing import NamedTuple
 import google_crc32c
 from pydantic import BaseModel, ValidationError
 
-from jobs.collect import HEADERS_SUFFIX, Stripper, Unreadable
 from pipeline.cluster.fetch_batches import (
     Batch,
     BatchReader,
@@ -25,6 +24,7 @@ from pipeline.cluster.fetch_batches import (
     Piece,
 )
 from pipeline.cluster.messages import Partition
+from pipeline.collect import HEADERS_SUFFIX, Stripper, Unreadable
 from pipeline.inputs.fetch_notes import LOG_STATE, Change, Failure
 from pipeline.inputs.metadata import PARTITION_METADATA
 from pipeline.inputs.named_topics import read_named_topics

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from jobs.collect import HEADERS_SUFFIX
+from pipeline.collect import HEADERS_SUFFIX
 from pipeline.inputs import exports, remote, text_input
 from pipeline.inputs.inventory import EXPORT, LOG, TEXT, ListedFile, Skipped
 from pipeline.inputs.metadata import LOG_DIR_FILES, PARTITION_FILES, read_metadata

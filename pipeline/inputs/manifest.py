@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from jobs.collect import MANIFEST, VERSION
+from pipeline.collect import MANIFEST, VERSION
 from pipeline.inputs.fetch_notes import FetchNotes
 from pipeline.model.text import sanitise
 from pipeline.wire.errors import WireError

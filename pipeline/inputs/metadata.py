@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from jobs.collect import MANIFEST
+from pipeline.collect import MANIFEST
 from pipeline.inputs.fetch_notes import LOG_STATE, read_noted_end
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import ListedFile, Skipped

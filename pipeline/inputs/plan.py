@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from jobs.collect import HEADERS_SUFFIX, MANIFEST
+from pipeline.collect import HEADERS_SUFFIX, MANIFEST
 from pipeline.inputs import backups, copies, disk_moves, input_check, metadata, remote
 from pipeline.inputs.input_scanner import InputScanner, ListedPartition, add_label
 from pipeline.inputs.inventory import (

@@ -1,6 +1,6 @@
 """Reads the `.headers` files of a collected or fetched copy as the segments that they stand for.
 
-`jobs/collect.py` writes them; docs/copy-format.md describes them.
+`pipeline/collect.py` writes them; docs/copy-format.md describes them.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import numpy as np
 from pydantic import TypeAdapter
 
-from jobs.collect import BATCHES, MAGIC, Block, Unreadable, inflate, read_blocks
+from pipeline.collect import BATCHES, MAGIC, Block, Unreadable, inflate, read_blocks
 from pipeline.storage.files import Opened
 from pipeline.wire.altered import ALTERED
 from pipeline.wire.arrays import Array, BatchArrays, Chunk, scatter

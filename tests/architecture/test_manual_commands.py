@@ -9,8 +9,8 @@ from itertools import takewhile
 import click
 import pytest
 
-from jobs import collect
 from jobs.cli import SPARK, cli
+from pipeline import collect
 from tests.architecture.test_docs import PAGES
 
 COMMAND = re.compile(

@@ -12,7 +12,7 @@ from kafka.protocol.admin import AlterClientQuotasRequest
 
 import kafka_transaction_audit as kta
 from jobs import cli
-from pipeline.api.testing import KafkaAudit
+from kafka_transaction_audit.testing import KafkaAudit
 from pipeline.cluster import fetch
 from pipeline.gold.coverage_report import (
     describe_detectors,

@@ -2,7 +2,7 @@
 
 import shutil
 
-from jobs import collect
+from pipeline import collect
 from pipeline.inputs.stripped import scan_file
 from pipeline.storage.files import open_input
 from pipeline.wire.batch import Damage

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from jobs import cli, collect
+from jobs import cli
+from pipeline import collect
 from pipeline.inputs.plan import build_plan
 from tests import builders
 from tests.collect.collecting import (

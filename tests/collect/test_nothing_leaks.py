@@ -7,7 +7,7 @@ import zlib
 import google_crc32c
 import pytest
 
-from jobs import collect
+from pipeline import collect
 from pipeline.wire.internal_topics import group_offsets, metadata_records
 from pipeline.wire.internal_topics.keyed import decode_each, find_data_batches
 from tests import builders

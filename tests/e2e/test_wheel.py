@@ -54,7 +54,7 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
     folders |= {"pipeline/bundled/conf": CONF, "pipeline/bundled/sample/logs": SAMPLE / "logs"}
     folders |= {f"pipeline/bundled/{name}/logs": SAMPLES[name] for name in ("aborted", "groups")}
     folders["pipeline/bundled/notebooks"] = NOTEBOOKS
-    folders["pytest_kafka_audit"] = ROOT / "pipeline" / "api" / "pytest_plugin"
+    folders["pytest_kafka_audit"] = ROOT / "kafka_transaction_audit" / "pytest_plugin"
     expected = {
         f"{name}/{file.relative_to(folder)}"
         for name, folder in folders.items()

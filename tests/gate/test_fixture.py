@@ -18,7 +18,7 @@ import pytest
 
 @pytest.fixture(scope="module")
 def audit(kafka_audit):
-    from pipeline.api import runs, testing
+    from kafka_transaction_audit import runs, testing
 
     def execute(config, running):
         warnings.warn("of a library", DeprecationWarning)
@@ -73,7 +73,14 @@ def printed(tmp_path_factory):
         write_run(root, verdict)
     Path(root, "test_shop.py").write_text(USERS_TESTS)
     variables = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [sys.executable, "-m", "pytest", "-p", "pipeline.api.pytest_plugin", "--tb=short"]
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-p",
+        "kafka_transaction_audit.pytest_plugin",
+        "--tb=short",
+    ]
     done = subprocess.run(
         command, cwd=root, env=os.environ | variables, capture_output=True, text=True, check=False
     )

@@ -8,8 +8,8 @@ import pytest
 
 import kafka_transaction_audit as kta
 from jobs import cli
-from pipeline.api import runs
-from pipeline.api.display import convert_rows
+from kafka_transaction_audit import runs
+from kafka_transaction_audit.results import convert_rows
 from pipeline.model.installation import ROOT
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.timeline.events import Event

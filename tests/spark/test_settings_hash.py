@@ -31,7 +31,7 @@ def test_a_key_for_one_run_does_not_change_it_and_names_cannot_be_tried(monkeypa
 @pytest.mark.full
 def test_the_time_of_a_copy_does_not_change_it(spark, tmp_path, monkeypatch):
     """A fetch notes that time as the collector does."""
-    monkeypatch.setattr("jobs.collect._is_broker_running", lambda _: True)
+    monkeypatch.setattr("pipeline.collect._is_broker_running", lambda _: True)
     copy = collecting.run(kta.SAMPLES["hanging"], tmp_path)
     assert find_copy_started_ms(log_dir.manifest for log_dir in build_plan([str(copy)]).log_dirs)
     assert kta.audit(copy, spark=spark).summary["configuration"] == Config().fingerprint()

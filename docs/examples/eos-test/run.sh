@@ -41,6 +41,6 @@ done
 
 if ! "$python" -c 'import pytest_kafka_audit' 2>/dev/null; then    # not installed: take it from the checkout
     PYTHONPATH="$(cd -- "$audit" && pwd)"
-    export PYTHONPATH PYTEST_PLUGINS=pipeline.api.pytest_plugin
+    export PYTHONPATH PYTEST_PLUGINS=kafka_transaction_audit.pytest_plugin
 fi
 BOOTSTRAP="127.0.0.1:$port" "$python" -m pytest "$here/test_orders.py" --kafka-audit-output="$work/audit"

@@ -11,7 +11,7 @@ fail() { echo "collect-copies.sh: $1" >&2; exit "$2"; }
 quote() { local escaped="'\\''"; printf "'%s'" "${1//\'/"$escaped"}"; }
 (($# >= 3)) || fail "usage: collect-copies.sh TARGET FOLDER_ON_HOSTS [HOST:]LOG_DIR..." 2
 target="${1%/}" kept="$(quote "$2")"
-collector="$(dirname -- "${BASH_SOURCE[0]}")/../../../jobs/collect.py"
+collector="$(dirname -- "${BASH_SOURCE[0]}")/../../../pipeline/collect.py"
 [[ ! -e "$target" ]] || fail "$target exists; a copy needs a new folder" 2
 
 declare -A log_dirs # by host; "." is this one

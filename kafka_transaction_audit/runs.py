@@ -19,7 +19,7 @@ import pyarrow as pa
 from jobs import run as audit_job
 from jobs import show as show_job
 from jobs import sql as sql_job
-from pipeline.api.display import Answer, Rows, convert_rows, render
+from kafka_transaction_audit.results import Answer, Rows, convert_rows, render
 from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.verdict import Verdict

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pipeline.api.runs import Place, Run, build_config, run_audit
+from kafka_transaction_audit.runs import Place, Run, build_config, run_audit
 from pipeline.cluster.fetch import connect
 from pipeline.cluster.fetch_plan import Planner
 from pipeline.cluster.messages import LATEST

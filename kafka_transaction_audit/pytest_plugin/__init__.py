@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from pipeline.api.testing import KafkaAudit
+    from kafka_transaction_audit.testing import KafkaAudit
 
 _in_use: list[KafkaAudit] = []
 
@@ -40,7 +40,7 @@ def kafka_audit(
     """Judges running brokers: `kafka_audit(bootstrap_servers, unique="invoices").assert_passed()`."""
     # kafka-python warns twice for each type of message that it loads.
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-        from pipeline.api.testing import KafkaAudit
+        from kafka_transaction_audit.testing import KafkaAudit
 
     folder = pytestconfig.getoption("--kafka-audit-output") or tmp_path_factory.mktemp(
         "kafka-audit"
