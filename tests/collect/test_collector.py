@@ -220,3 +220,8 @@ def test_a_newer_or_garbled_copy_is_left_alone(old, new, message, tmp_path, caps
     run(logs, tmp_path / "copy", "--only-coordinators", code=2)
     assert message in capsys.readouterr().err
     assert new in manifest.read_text()
+
+
+def test_the_earlier_path_gives_the_same_file() -> None:
+    """Scripts of users send `jobs/collect.py` to their brokers."""
+    assert Path(cli.__file__).with_name("collect.py").read_bytes() == SCRIPT

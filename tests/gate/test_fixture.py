@@ -73,14 +73,8 @@ def printed(tmp_path_factory):
         write_run(root, verdict)
     Path(root, "test_shop.py").write_text(USERS_TESTS)
     variables = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [
-        sys.executable,
-        "-m",
-        "pytest",
-        "-p",
-        "kafka_transaction_audit.pytest_plugin",
-        "--tb=short",
-    ]
+    # This is the name of the plugin in earlier releases, which leads to today's.
+    command = [sys.executable, "-m", "pytest", "-p", "pipeline.api.pytest_plugin", "--tb=short"]
     done = subprocess.run(
         command, cwd=root, env=os.environ | variables, capture_output=True, text=True, check=False
     )

@@ -1,0 +1,1 @@
+../pipeline/collect.py
