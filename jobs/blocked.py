@@ -13,10 +13,10 @@ from pipeline.cluster.hang_logs import HangLogs
 from pipeline.cluster.messages import Unreachable
 from pipeline.cluster.pending_commits import PendingCommits, read_pending_commits
 from pipeline.cluster.visit import visit_cluster
+from pipeline.coverage.log_coverage import Tolerances
 from pipeline.ingest.redaction import redact_visit
 from pipeline.model.errors import UsageError
 from pipeline.model.installation import get_launcher
-from pipeline.replay.coverage import Tolerances
 from pipeline.replay.markers.outcome import Records
 from pipeline.replay.markers.visit_judgement import judge_visited
 from pipeline.replay.pseudonyms import Pseudonyms

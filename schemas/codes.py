@@ -59,6 +59,8 @@ NO_SEQUENCE = -1
 MAX_SEQUENCE = 2147483647
 TWO_PHASE_TIMEOUT_MS = 2147483647
 """Timeout of two-phase-commit transactions (KIP-939): never late."""
+LONG_SCAN_MS = 60_000
+"""By default, coordinators before Kafka 2.5 look this often for transactions that are past their timeout."""
 
 GROUP_RECORDS = (2, 3, 11, 17)
 """Key types of a group's own records: classic, consumer, share, streams (Kafka: `CoordinatorRecordType`)."""

@@ -317,6 +317,14 @@ PARTITION_TXN = Table(
         ),
         Column("reason", "string", "Why it was judged so, or why it could not be judged.", True),
         Column(
+            "reason_code",
+            "string",
+            "The reason as a fixed value, where findings or advice depend on it; else null. For an open transaction: "
+            "lost_commit, lost_abort, last_epoch, listed_later, disputed or broken_log. For one that the marker of "
+            "another transaction ended: late_copy, skipped or aborted_by_hand.",
+            True,
+        ),
+        Column(
             "outcome_basis",
             "string",
             "Whether its records were committed, if it hangs or was aborted by hand. Proven not committed: "

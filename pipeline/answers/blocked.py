@@ -12,11 +12,11 @@ from rich.console import Console
 
 from pipeline.answers.hang_text import HangRow, print_hang_table, print_remedies
 from pipeline.cluster.pending_commits import PendingCommits
+from pipeline.coverage.doubts import MAY_HANG
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.common.hanging_advice import Hang
 from pipeline.detect.common.open_transactions import (
     HANGING,
-    MAY_HANG,
     Outlook,
     rate_open_transaction,
 )

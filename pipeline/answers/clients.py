@@ -23,6 +23,7 @@ from pipeline.answers.transactions import (
     name_owner,
 )
 from pipeline.model.text import format_count
+from pipeline.replay.application import Framework
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, ControlType
@@ -42,7 +43,7 @@ def answer_application(copy: CopyTables, name: str) -> Iterator[Line]:
 def _belongs_to(copy: CopyTables, transactional_id: str, name: str) -> bool:
     """Whether an id is of that application, or of a source task in the Connect cluster of that name."""
     application = copy.find_application(transactional_id)
-    if application.framework != "Connect source":
+    if application.framework is not Framework.CONNECT_SOURCE:
         return application.name == name
     clusters = (group for group in copy.connect_groups if application.name.startswith(f"{group}-"))
     return name in (application.name, max(clusters, key=len))

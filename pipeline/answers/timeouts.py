@@ -15,7 +15,7 @@ from pipeline.answers.mentions import Writer
 from pipeline.answers.transactions import describe_timeout_effect, name_offsets
 from pipeline.model.finding import Coordinates
 from pipeline.model.text import format_count
-from pipeline.replay.application import FLINK, Application
+from pipeline.replay.application import Application, Framework
 from pipeline.report.words import Line, Row, join_some, name_partition
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType
@@ -72,7 +72,13 @@ def describe_timeouts(copy: CopyTables, is_selected: IsSelected) -> str:
     if not counts:
         return ""
     first, *others = sorted(
-        counts, key=lambda app: (not records[app], app.framework != FLINK, -records[app], app)
+        counts,
+        key=lambda app: (
+            not records[app],
+            app.framework is not Framework.FLINK,
+            -records[app],
+            app,
+        ),
     )
     text = f"{format_count(counts[first], 'transaction')} of {first} ended by timeout"
     if records[first]:

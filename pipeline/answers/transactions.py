@@ -9,7 +9,7 @@ from pipeline.detect import hanging_transaction
 from pipeline.detect.common.left_behind import LEFT_BEHIND
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_span
-from pipeline.replay.application import FLINK, STREAMS, Application
+from pipeline.replay.application import Application, Framework
 from pipeline.report.words import COMMAND, Line, Row, format_utc, name_partition
 from schemas import silver
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
@@ -51,14 +51,14 @@ def name_owner(copy: CopyTables, row: Row) -> str:
 
 def is_flink(copy: CopyTables, row: Row) -> bool:
     """Whether the transactional id of a row has the form that Flink's sinks use."""
-    return copy.find_application(row["transactional_id"] or "").framework == FLINK
+    return copy.find_application(row["transactional_id"] or "").framework is Framework.FLINK
 
 
 def describe_timeout_effect(application: Application) -> str:
     """Says what a framework does about records that a timeout aborted; the text begins with a space or is empty."""
-    if application.framework == FLINK:
+    if application.framework is Framework.FLINK:
         return " If this is a Flink job that was restored later from a checkpoint that includes them, they are lost."
-    if application.framework.startswith(STREAMS):
+    if application.framework.is_streams:
         if application.is_guess:
             return " The copy shows no offsets of its group in its transactions, so the records may be lost."
         return " Kafka Streams processes their input again when it continues from its committed offsets."

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from pipeline.coverage.log_coverage import ALWAYS, Coverage
 from pipeline.model.query import Query, Select
-from pipeline.replay.coverage import ALWAYS, Coverage
 from pipeline.wire.batch import CONTROL_COMMIT
 
 

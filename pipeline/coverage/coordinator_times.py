@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.model.query import Query, Select
-from pipeline.replay.coordinator.activity import (
+from pipeline.coverage.coordinator_activity import (
     PULSE_MS,
     PULSES,
     CoordinatorActivity,
     measure_activity,
 )
+from pipeline.model.query import Query, Select
 
 _STARTS = {"starts": "replica_id bigint, start_offset bigint"}
 

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple
 
+from pipeline.coverage.log_coverage import EarlierEnd
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.replay.coverage import EarlierEnd
 from pipeline.storage import stored
 from schemas import silver
 

@@ -10,14 +10,11 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
+from pipeline.coverage.coordinator_activity import CoordinatorActivity
 from pipeline.coverage.current_replicas import MANY_PARTITIONS, CurrentReplicas
 from pipeline.coverage.earlier_copies import CopyEnds, find_earlier_copies, find_outdated_copies
 from pipeline.coverage.fetched_copies import find_partition_counts, list_notes
-from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
-from pipeline.coverage.visits import add_visits
-from pipeline.inputs.inventory import LogDir, Plan
-from pipeline.replay.coordinator.activity import CoordinatorActivity
-from pipeline.replay.coverage import (
+from pipeline.coverage.log_coverage import (
     ALWAYS,
     NEVER,
     CoordinatorCoverage,
@@ -27,9 +24,11 @@ from pipeline.replay.coverage import (
     Tolerances,
     compute_certain_until,
 )
-from pipeline.replay.version_bounds import LONG_SCAN_MS
+from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
+from pipeline.coverage.visits import add_visits
+from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.settings.config import Config
-from schemas.codes import TXN_TOPIC
+from schemas.codes import LONG_SCAN_MS, TXN_TOPIC
 
 
 def count_partitions(plan: Plan, copy: int, topic: str, configured: int | None) -> int | None:

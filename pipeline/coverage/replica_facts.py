@@ -16,10 +16,10 @@ from pipeline.coverage.clean_stops import (
     group_into_logs,
     identify_broker,
 )
+from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
 from pipeline.coverage.segments import Segment
 from pipeline.inputs.inventory import LogDir, Plan, Replica
-from pipeline.replay.coverage import Coverage
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 
 STOPPED_TOGETHER_MS = 10_000

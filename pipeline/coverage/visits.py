@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.coverage.log_coverage import Coverage, PartitionVisit, ProducerState
 from pipeline.inputs.inventory import Plan
-from pipeline.replay.coverage import Coverage, PartitionVisit, ProducerState
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 
@@ -43,3 +44,8 @@ def build_snapshot_entry(txn: OpenTransaction) -> SnapshotEntry:
         coordinator_epoch=txn.coordinator_epoch,
         current_txn_first_offset=txn.first_offset,
     )
+
+
+def list_unanswered(visit: Visit) -> list[Doubt]:
+    """Returns the doubts of a visit that are not about one of its open transactions."""
+    return [Doubt(DoubtKind.NO_ANSWER, text) for text in visit.doubts]

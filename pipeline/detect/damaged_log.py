@@ -31,6 +31,7 @@ from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
 from pipeline.coverage.certainty_limits import find_altered_dirs
+from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.coverage.gaps import find_segment_gaps
 from pipeline.coverage.replica_facts import ReplicaFacts
@@ -388,7 +389,7 @@ def check_leader_epochs(
             return
 
 
-def _count_damage(facts: Facts) -> Iterator[str]:
+def _count_damage(facts: Facts) -> Iterator[Doubt]:
     """Names the partitions of which a part could not be read."""
     damages = Counter(
         (damage.replica.topic, damage.replica.partition, damage.label)
@@ -396,7 +397,8 @@ def _count_damage(facts: Facts) -> Iterator[str]:
         if damage.label != "segment_overlap" and not (damage.label in TAILS and damage.is_active)
     )
     for (topic, partition, label), count in sorted(damages.items()):
-        yield f"{topic}-{partition}: {count} damaged {plural(count, 'place')} ({label})"
+        message = f"{topic}-{partition}: {count} damaged {plural(count, 'place')} ({label})"
+        yield make_doubt(DoubtKind.DAMAGE, message, topic, partition)
 
 
 def _list_exceptions(facts: Facts) -> Iterator[str]:
@@ -417,6 +419,6 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     refuted_by="another copy of the same files in which they fit",
-    doubts={"cases of damage": _count_damage, "leftover segments": describe_leftovers},
+    list_doubts=lambda facts: [*_count_damage(facts), *describe_leftovers(facts)],
     list_exceptions=_list_exceptions,
 )

@@ -35,6 +35,7 @@ from collections.abc import Hashable, Iterator
 from dataclasses import replace
 from operator import attrgetter
 
+from pipeline.coverage.doubts import Doubt, make_hang_doubt
 from pipeline.coverage.visits import find_visits
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.hanging_advice import Hang, join_instructions
@@ -44,7 +45,6 @@ from pipeline.detect.common.open_transactions import (
     UNDECIDED,
     choose_deciding_step,
     list_outlooks,
-    name_possible_hangs,
     rate_open_transaction,
 )
 from pipeline.detect.common.rows import (
@@ -155,8 +155,8 @@ def find(facts: Facts) -> Iterator[Finding]:
         )
 
 
-def _list_undecided(facts: Facts) -> Iterator[str]:
-    """Names the open transactions that may hang, with one sentence for each step that decides some.
+def _list_undecided(facts: Facts) -> Iterator[Doubt]:
+    """Names the open transactions that may hang, with one doubt for each step that decides some.
 
     Of several copies of a partition the newest counts, because it shows what became of the others' transactions.
     """
@@ -175,9 +175,9 @@ def _list_undecided(facts: Facts) -> Iterator[str]:
                     (txn.topic, txn.partition, txn.open_offset)
                 )
     for step, places in sorted(by_step.items()):
-        yield (
-            f"{name_possible_hangs(places)} ({format_count(len(places), 'open transaction')} that no copied "
-            f"coordinator accounts for). To decide, {step}"
+        count = format_count(len(places), "open transaction")
+        yield make_hang_doubt(
+            places, f" ({count} that no copied coordinator accounts for). To decide, {step}"
         )
 
 
@@ -229,10 +229,7 @@ DETECTOR = Detector(
     ending=ENDS_WITH_MARKER,
     not_in_id=("label", "transactional_id"),
     cause_rank=0,
-    doubts={
-        "open transactions that may hang": _list_undecided,
-        "answers that the cluster did not give": list_visit_doubts,
-    },
+    list_doubts=lambda facts: [*_list_undecided(facts), *list_visit_doubts(facts)],
     get_cause_key=_get_cause_key,
     kafka_issues={"prepare_stuck": (6052, 9749, 9777, 16352, 17877)},
 )

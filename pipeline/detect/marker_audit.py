@@ -30,11 +30,11 @@ Refuted by: A record of `__transaction_state`, or a marker, in a file that is no
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Hashable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import Cause, Detector, Ending, Need
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.detect.common.rows import (
@@ -61,8 +61,8 @@ from pipeline.model.text import (
     format_value,
     plural,
 )
-from pipeline.replay.markers.torn import ABORTED_BY_HAND, LATE_COPY, SKIPPED
-from pipeline.silver.facts import Facts
+from pipeline.replay.markers.reasons import Reason
+from pipeline.silver.facts import Facts, group_rows
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 from schemas.codes import (
@@ -241,9 +241,11 @@ def _describe_missing(marker: TransactionPartition) -> Finding:
 
 
 def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
-    is_foreign = txn.reason in (LATE_COPY, SKIPPED, ABORTED_BY_HAND)
+    is_foreign = txn.reason_code in (Reason.LATE_COPY, Reason.SKIPPED, Reason.ABORTED_BY_HAND)
     advice = _choose_foreign_advice(txn, label) if is_foreign else _COMPARE
-    what = _EARLY if (label, txn.reason) == ("unexpected", LATE_COPY) else _TITLES[label]
+    what = (
+        _EARLY if (label, txn.reason_code) == ("unexpected", Reason.LATE_COPY) else _TITLES[label]
+    )
     explanation = (
         f"{'COMMIT' if txn.marker_type == CONTROL_COMMIT else 'ABORT'} marker of producer {txn.producer_id} epoch "
         f"{txn.marker_epoch} at offset {txn.marker_offset} of {txn.name}: {what}"
@@ -283,8 +285,8 @@ def _choose_foreign_advice(txn: PartitionTxn, label: str) -> str:
     if txn.topic == OFFSETS_TOPIC:
         action = effect_on_groups + "check the committed offsets of this application's groups."
     first, last = format_value(txn.first_offset), format_value(txn.last_offset)
-    if txn.reason != SKIPPED:
-        cause = _LATE if txn.reason == LATE_COPY else " " + _COMPARE
+    if txn.reason_code != Reason.SKIPPED:
+        cause = _LATE if txn.reason_code == Reason.LATE_COPY else " " + _COMPARE
         return f"The records at offsets {first}..{last}{fate}{action}{cause}"
     return f"The records of that transaction, from offset {first} on,{fate}{action} {SKIPPED_PARTITION}"
 
@@ -317,16 +319,16 @@ def _describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
     )
 
 
-def _describe_untimed(facts: Facts) -> Iterator[str]:
+def _list_untimed(facts: Facts) -> Iterator[Doubt]:
     """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
-    counts: Counter[str] = Counter()
-    for markers in facts.select(_UNJUDGED_MARKERS):
-        if markers.alignment == "other_clock":
-            counts[markers.topic] += markers.marker_count
-    for topic, count in sorted(counts.items()):
-        yield (
+    untimed = (row for row in facts.select(_UNJUDGED_MARKERS) if row.alignment == "other_clock")
+    for topic, rows in sorted(group_rows(untimed, attrgetter("topic")).items()):
+        count = sum(row.marker_count for row in rows)
+        yield Doubt(
+            DoubtKind.CLOCKS_DIFFER,
             f"{format_count(count, 'marker')} of {topic} not judged: "
-            "the brokers' clocks differ by more than clock_skew_ms"
+            "the brokers' clocks differ by more than clock_skew_ms",
+            frozenset((topic, row.partition) for row in rows),
         )
 
 
@@ -359,7 +361,7 @@ DETECTOR = Detector(
         offset="prepare_offset",
         label="missing",
     ),
-    doubts={"topics with markers that were not judged": _describe_untimed},
+    list_doubts=_list_untimed,
     cause_rank=3,
     caused_by=Cause("hanging_transaction", _lacks_marker),
     offset_elsewhere=("missing",),

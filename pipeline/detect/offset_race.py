@@ -27,6 +27,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from pipeline.coverage.log_coverage import NEVER
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.rows import (
     UNUSUAL_COMMITS,
@@ -50,7 +51,6 @@ from pipeline.model.text import (
     plural,
 )
 from pipeline.replay.columns import NONE
-from pipeline.replay.coverage import NEVER
 from pipeline.replay.known_defects import DEFECTS, find_fixed_leaders, is_fixed
 from pipeline.replay.version_bounds import parse_version
 from pipeline.silver import broker_versions

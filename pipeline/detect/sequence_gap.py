@@ -18,6 +18,7 @@ Refuted by: A batch with the missing numbers in a segment that is not in the cop
 from __future__ import annotations
 
 from collections.abc import Iterator
+from enum import StrEnum
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
@@ -58,17 +59,28 @@ _ADVICE = {
     "transactional.id.expiration.ms).",
     "reset": "Nothing to do, unless the producer's log shows delivery errors at that time.",
 }
+
+
+class GapCause(StrEnum):
+    """The probable cause of a gap. Titles print the value."""
+
+    EPOCH_BUMP = "epoch bump"
+    PRODUCER_EXPIRY = "producer expiry"
+    LEADER_CHANGE = "leader change"
+    FIRST_BATCH = "first batch"
+    UNEXPLAINED = "unexplained"
+
+
 CAUSES = {
-    "epoch bump": "a new producer epoch that does not begin at 0",
-    "producer expiry": "a snapshot in between does not list the producer. The broker forgot it and "
+    GapCause.EPOCH_BUMP: "a new producer epoch that does not begin at 0",
+    GapCause.PRODUCER_EXPIRY: "a snapshot in between does not list the producer. The broker forgot it and "
     "accepted any sequence",
-    "leader change": "the partition's leader changed in between: what was not replicated may be lost",
-    "first batch": "the first batch of the producer in a log that is complete from offset 0: earlier requests "
+    GapCause.LEADER_CHANGE: "the partition's leader changed in between: what was not replicated may be lost",
+    GapCause.FIRST_BATCH: "the first batch of the producer in a log that is complete from offset 0: earlier requests "
     "were refused, the topic was recreated (KAFKA-15591), or a Java client from 2.8.0 on sent a batch meant for "
     "another topic (KAFKA-19012, fixed in 4.0.2, 4.1.2, 4.2.0)",
-    "unexplained": "the log does not show it; a broker accepts this only if it has lost the producer's state",
+    GapCause.UNEXPLAINED: "the log does not show it; a broker accepts this only if it has lost the producer's state",
 }
-"""The short name of each probable cause, and its explanation."""
 
 _KINDS = ("gap", "first", "reset", "bump_not_zero")
 """The kinds of `silver.sequence_event` that are reported here. The others are duplicates and zombie writes."""
@@ -122,17 +134,21 @@ def _recognise_gaps(facts: Facts, events: list[SequenceEvent]) -> list[SequenceE
     return [gaps.get((event.replica_id, event.offset), event) for event in events]
 
 
-def _choose_cause(event: SequenceEvent, has_expired: bool) -> str:
+def _choose_cause(event: SequenceEvent, has_expired: bool) -> GapCause:
     if event.kind == "first":
-        return "first batch"
+        return GapCause.FIRST_BATCH
     if event.kind == "bump_not_zero":
-        return "epoch bump"
+        return GapCause.EPOCH_BUMP
     if has_expired:
-        return "producer expiry"
-    return "leader change" if event.leader_epoch != event.previous_leader_epoch else "unexplained"
+        return GapCause.PRODUCER_EXPIRY
+    return (
+        GapCause.LEADER_CHANGE
+        if event.leader_epoch != event.previous_leader_epoch
+        else GapCause.UNEXPLAINED
+    )
 
 
-def _describe(event: SequenceEvent, cause: str) -> Finding:
+def _describe(event: SequenceEvent, cause: GapCause) -> Finding:
     kind, producer = event.kind, f"producer {event.producer_id}"
     title = f"sequences of {producer} restart in {event.name}: {cause}"
     if kind == "gap":

@@ -23,6 +23,7 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.coverage.coordinator_activity import compute_waited_ms
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.left_behind import select_left_behind
 from pipeline.detect.common.rows import (
@@ -41,9 +42,8 @@ from pipeline.model.text import (
     format_span,
     plural,
 )
-from pipeline.replay.application import FLINK, identify_application
+from pipeline.replay.application import Framework, identify_application
 from pipeline.replay.columns import NONE
-from pipeline.replay.coordinator.activity import compute_waited_ms
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts, group_rows
@@ -301,7 +301,7 @@ def _describe_timed_out(
             f"{format_count(count, 'record')} of {them} {plural(count, 'is', 'are')} "
             f"hidden from read_committed consumers for good: {ranges}."
         )
-        if application.framework == FLINK:
+        if application.framework is Framework.FLINK:
             fault += " If a Flink job was restored later from a checkpoint that includes them, they are lost."
     else:
         fault += "The copy holds none of the records."

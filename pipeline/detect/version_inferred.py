@@ -134,12 +134,12 @@ def _describe_record(record: Evidence, label: str, title: str, reason: str) -> F
         copy=record.copy,
         label=label,
         title=title,
-        explanation=f"{topic}-{partition} holds {record.format} at offset {offset}, {reason}.",
+        explanation=f"{topic}-{partition} holds {record.proves.words} at offset {offset}, {reason}.",
         topic=topic,
         partition=partition,
         first_offset=offset,
         first_timestamp_ms=record.timestamp_ms,
-        places=[Place(topic, partition, offset, f"first record with {record.format}")],
+        places=[Place(topic, partition, offset, f"first record with {record.proves.words}")],
     )
 
 

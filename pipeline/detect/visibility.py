@@ -29,6 +29,7 @@ from dataclasses import replace
 from operator import itemgetter
 from typing import NamedTuple
 
+from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.coverage.missing_pieces import find_cut_txn_indexes
 from pipeline.detect.common.broker_files import (
@@ -301,13 +302,14 @@ def _describe_entry(place: LogPlace, abort: Abort, title: str, contradiction: st
     )
 
 
-def _describe_index_gaps(facts: Facts) -> Iterator[str]:
+def _describe_index_gaps(facts: Facts) -> Iterator[Doubt]:
     for gap in find_index_gaps(facts):
         if gap.is_due:
-            yield (
+            message = (
                 f"{gap.file} aborts a transaction at offset {gap.marker_offset}, but its .txnindex is missing or "
                 "empty: copy it again; if the broker lacks it too, read_committed consumers get aborted records"
             )
+            yield make_doubt(DoubtKind.MISSING_TXN_INDEX, message, gap.topic, gap.partition)
 
 
 def _list_exceptions(facts: Facts) -> Iterator[str]:
@@ -332,7 +334,7 @@ DETECTOR = Detector(
         "needs the brokers' .txnindex files" if is_fetched(facts.plan) else None
     ),
     list_exceptions=_list_exceptions,
-    doubts={"missing transaction indexes": _describe_index_gaps},
+    list_doubts=_describe_index_gaps,
     affects_reads=True,
     kafka_issues={"aborted_exposed": (7866, 13727)},
 )

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from pipeline.coverage import fetched_copies
 from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
+from pipeline.coverage.doubts import list_messages
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece
 from pipeline.coverage.replica_facts import ReplicaFacts
@@ -85,8 +86,7 @@ def list_doubts(facts: Facts) -> list[str]:
         reasons.append("no batch could be read from any file")
     reasons += limit_doubts(_describe_missing(facts, missing), "missing parts of logs")
     for _, detector in sorted(BY_CODE.items()):
-        for kind, describe in detector.doubts.items():
-            reasons += limit_doubts(describe(facts), kind)
+        reasons += list_messages(list(detector.list_doubts(facts)))
     return reasons + limit_doubts(not_read, "problems with input files")
 
 

@@ -13,11 +13,11 @@ from functools import cache
 from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.coverage.log_coverage import PartitionCoverage
 from pipeline.detect import BY_CODE
 from pipeline.detect.common.detector import Ending
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query
-from pipeline.replay.coverage import PartitionCoverage
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.open_at_snapshot import read_producer_states
 

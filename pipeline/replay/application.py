@@ -12,21 +12,37 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-FLINK, STREAMS = "Flink", "Kafka Streams"
+
+class Framework(StrEnum):
+    """What makes transactional ids by rule. The values are the names that reports print."""
+
+    NONE = ""
+    FLINK = "Flink"
+    STREAMS_V1 = "Kafka Streams v1"
+    STREAMS_V2 = "Kafka Streams v2"
+    CONNECT_WORKER = "Connect worker"
+    CONNECT_SOURCE = "Connect source"
+
+    @property
+    def is_streams(self) -> bool:
+        return self in (Framework.STREAMS_V1, Framework.STREAMS_V2)
+
+
 FLINK_SINK_ID = re.compile(r"(?P<application>.+)-\d+-\d+")
 _CONNECT_WORKER = "connect-cluster-"
 _UUID = r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
 _RULES = (
-    ("Kafka Streams v2", re.compile(rf"(?P<application>.+)-{_UUID}-\d+")),
-    ("Kafka Streams v1", re.compile(r"(?P<application>.+?)-(?:\w+__)?\d+_\d+")),
-    ("Connect worker", re.compile(rf"{_CONNECT_WORKER}(?P<application>.+)")),
-    (FLINK, re.compile(r"(?P<application>.+)-[0-9a-f]{32}-\d+")),
-    (FLINK, FLINK_SINK_ID),
-    ("", re.compile(rf"(?P<application>.+?)[-_.]{_UUID}(?:[-_.]\d+)?")),
-    ("", re.compile(r"(?P<application>.+?)[-_.]\d+")),
+    (Framework.STREAMS_V2, re.compile(rf"(?P<application>.+)-{_UUID}-\d+")),
+    (Framework.STREAMS_V1, re.compile(r"(?P<application>.+?)-(?:\w+__)?\d+_\d+")),
+    (Framework.CONNECT_WORKER, re.compile(rf"{_CONNECT_WORKER}(?P<application>.+)")),
+    (Framework.FLINK, re.compile(r"(?P<application>.+)-[0-9a-f]{32}-\d+")),
+    (Framework.FLINK, FLINK_SINK_ID),
+    (Framework.NONE, re.compile(rf"(?P<application>.+?)[-_.]{_UUID}(?:[-_.]\d+)?")),
+    (Framework.NONE, re.compile(r"(?P<application>.+?)[-_.]\d+")),
 )
 
 
@@ -34,7 +50,7 @@ class Application(NamedTuple):
     """An application. If an id follows no rule, the name is the whole id and the framework is empty."""
 
     name: str
-    framework: str = ""
+    framework: Framework = Framework.NONE
     is_guess: bool = True
 
     def __str__(self) -> str:
@@ -56,20 +72,22 @@ def identify_application(
     `offset_senders` are applications whose transactions commit offsets of the group of their name, as Streams does.
     """
     span = _match_rules(transactional_id, pattern)
-    start, end, framework = span or (0, len(transactional_id), "")
+    start, end, framework = span or (0, len(transactional_id), Framework.NONE)
     connector, _, task = transactional_id.rpartition("-")
     is_task = task.isdecimal() and any(
         connector.startswith(f"{group}-") for group in connect_groups
     )
     if is_task and framework is not None:
-        return Application(connector, "Connect source", is_guess=False)
-    name, framework = transactional_id[start:end], framework or ""
+        return Application(connector, Framework.CONNECT_SOURCE, is_guess=False)
+    name, framework = transactional_id[start:end], framework or Framework.NONE
     return Application(
-        name, framework, is_guess=not (framework.startswith(STREAMS) and name in offset_senders)
+        name, framework, is_guess=not (framework.is_streams and name in offset_senders)
     )
 
 
-def _match_rules(transactional_id: str, pattern: str | None) -> tuple[int, int, str | None] | None:
+def _match_rules(
+    transactional_id: str, pattern: str | None
+) -> tuple[int, int, Framework | None] | None:
     """Returns the span of the application in an id, and the framework. That is None for the configured pattern."""
     rules = _RULES if pattern is None else ((None, re.compile(pattern)), *_RULES)
     for framework, rule in rules:

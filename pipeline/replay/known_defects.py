@@ -19,9 +19,9 @@ class Defect(NamedTuple):
     fixed_in: str
     since: Version
     only_with: str = ""
+    needs_old_coordinator: bool = False
 
 
-_OLD_COORDINATOR = "the old group coordinator"
 DEFECTS = {
     6052: Defect("1.0.2, 1.1.1, 2.0.0", (2, 0), "brokers on Windows"),
     7866: Defect("2.2.1, 2.3.0", (2, 3), "a transaction index that could not be written"),
@@ -33,7 +33,9 @@ DEFECTS = {
     13727: Defect("2.8.2, 3.0.2, 3.1.1, 3.2.0", (3, 2)),
     14055: Defect("3.0.2, 3.1.2, 3.2.1, 3.3.0", (3, 3)),
     16352: Defect("3.8.0", (3, 8)),
-    17507: Defect("3.9.1, 4.0.0", (3, 9, 1), _OLD_COORDINATOR),
+    17507: Defect(
+        "3.9.1, 4.0.0", (3, 9, 1), "the old group coordinator", needs_old_coordinator=True
+    ),
     17877: Defect("4.0.0", (4, 0), "the new group coordinator, a preview from 3.7 to 3.9"),
     18723: Defect("3.9.1, 4.0.1, 4.1.0", (4, 0, 1), "a leader that was replaced while it answered"),
     19163: Defect("4.0.1, 4.1.0", (4, 0, 1), "the new group coordinator"),
@@ -49,7 +51,7 @@ def is_fixed(issue: int, version: Version | None) -> bool:
 
 def find_fixed_leaders(formats: Iterable[Evidence], topic: str, issue: int) -> dict[Leader, int]:
     """Returns the leaders of a topic that are proven free of a defect, with the first offset of a proof."""
-    needs_old_coordinator = DEFECTS[issue].only_with == _OLD_COORDINATOR
+    needs_old_coordinator = DEFECTS[issue].needs_old_coordinator
     fixed: dict[Leader, int] = {}
     for record in formats:
         never_had_it = needs_old_coordinator and record.proves.is_newer_coordinator

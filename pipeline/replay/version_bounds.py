@@ -22,30 +22,33 @@ Leader = tuple[int, str, int, int]
 """Copy, topic, partition, leader epoch."""
 ALL_NEW: Version = (4, 0)
 """What a value of version 1 in `__transaction_state` proves of every broker."""
-NAMES_PREVIOUS_ID = "a value with PreviousProducerId"
+NAMES_PREVIOUS_ID = "value_with_previous_id"
+"""The code of the format of a value that has a PreviousProducerId."""
 NEWER_GROUP_TYPES = range(3, 24)
 """Types of group records that only the newer group coordinator writes."""
 
 
 def name_value_format(version: int) -> str:
-    """Names the format of a record whose value has this version."""
-    return f"a value of version {version}"
+    """Returns the code of the format of a record whose value has this version."""
+    return f"value_{version}"
 
 
 def name_record_format(record_type: int) -> str:
-    """Names the format of a group record of this type."""
-    return f"a record of type {record_type}"
+    """Returns the code of the format of a group record of this type."""
+    return f"record_{record_type}"
 
 
 class Format(NamedTuple):
     """What a format proves.
 
     Attributes:
+        words: What findings call a record of this format.
         leader: The first version that writes it.
         every: The version that all brokers must have before any writes it, or None if each decides for itself.
         is_newer_coordinator: Only the group coordinator of KIP-848 writes it.
     """
 
+    words: str
     leader: Version
     every: Version | None = None
     is_newer_coordinator: bool = False
@@ -58,14 +61,18 @@ def _find_first_release(record_type: int) -> Version:
 
 
 FORMATS: Mapping[tuple[str, str], Format] = {
-    (TXN_TOPIC, name_value_format(1)): Format(ALL_NEW, ALL_NEW),
-    (TXN_TOPIC, NAMES_PREVIOUS_ID): Format((4, 3), ALL_NEW),
-    (OFFSETS_TOPIC, name_value_format(2)): Format((2, 1)),
-    (OFFSETS_TOPIC, name_value_format(3)): Format((2, 1)),
-    (OFFSETS_TOPIC, name_value_format(4)): Format((4, 1), is_newer_coordinator=True),
+    (TXN_TOPIC, name_value_format(1)): Format("a value of version 1", ALL_NEW, ALL_NEW),
+    (TXN_TOPIC, NAMES_PREVIOUS_ID): Format("a value with PreviousProducerId", (4, 3), ALL_NEW),
+    (OFFSETS_TOPIC, name_value_format(2)): Format("a value of version 2", (2, 1)),
+    (OFFSETS_TOPIC, name_value_format(3)): Format("a value of version 3", (2, 1)),
+    (OFFSETS_TOPIC, name_value_format(4)): Format(
+        "a value of version 4", (4, 1), is_newer_coordinator=True
+    ),
     **{
         (OFFSETS_TOPIC, name_record_format(record_type)): Format(
-            _find_first_release(record_type), is_newer_coordinator=True
+            f"a record of type {record_type}",
+            _find_first_release(record_type),
+            is_newer_coordinator=True,
         )
         for record_type in NEWER_GROUP_TYPES
     },
@@ -77,7 +84,6 @@ SHORT_SCAN_SINCE: Version = (2, 5)
 Both are defaults (`TransactionStateManager.DefaultAbortTimedOutTransactionsIntervalMs`, changed with KAFKA-9417).
 """
 SHORT_SCAN_MS = 10_000
-LONG_SCAN_MS = 60_000
 
 
 class Evidence(NamedTuple):
@@ -94,7 +100,7 @@ class Evidence(NamedTuple):
     @property
     def proves(self) -> Format:
         """What the format proves. For an old format, the version is empty."""
-        return FORMATS.get((self.topic, self.format), Format(()))
+        return FORMATS.get((self.topic, self.format), Format(self.format, ()))
 
     @property
     def leader(self) -> Leader:

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Literal
 
-from pipeline.detect.common.open_transactions import MAY_HANG
+from pipeline.coverage.doubts import MAY_HANG
 from pipeline.model.detector_state import Extent
 from pipeline.model.summary import Check, PartialSummary, Summary, read_detector_states
 from pipeline.model.text import format_count, plural

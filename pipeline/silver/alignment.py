@@ -15,9 +15,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.coverage.log_coverage import Coverage
 from pipeline.replay.columns import Longs, group_row_numbers
 from pipeline.replay.coordinator.transaction_state import COMPLETE
-from pipeline.replay.coverage import Coverage
 from pipeline.replay.markers.alignment import ABORT
 from pipeline.replay.markers.clock import is_crowded
 from pipeline.replay.markers.evidence import is_late_by_order
@@ -30,7 +30,8 @@ from pipeline.replay.markers.intervals import (
     to_optional,
 )
 from pipeline.replay.markers.partition import Key, Partition, PartitionTransactions
-from pipeline.replay.markers.torn import SKIPPED, find_foreign_markers
+from pipeline.replay.markers.reasons import Reason
+from pipeline.replay.markers.torn import find_foreign_markers
 from pipeline.replay.markers.txn_judgement import (
     ClosingMarker,
     Judgement,
@@ -153,7 +154,7 @@ class _TxnJudge:
         self._foreign_markers = [
             foreign
             for foreign in find_foreign_markers(partition, self._alignments)
-            if not (foreign.reason == SKIPPED and self._was_only_way_out(foreign.marker))
+            if not (foreign.reason is Reason.SKIPPED and self._was_only_way_out(foreign.marker))
         ]
         for foreign in self._foreign_markers:
             self._alignments[foreign.marker] = foreign.alignment
@@ -172,13 +173,20 @@ class _TxnJudge:
         is_unusual |= (txns.min_epoch != txns.max_epoch) | (transaction_epoch > txns.max_epoch)
         if not partition.is_offsets:
             is_unusual |= txns.first_append_ms != NONE
-        judgements = np.full((len(Judgement._fields), len(self._rows)), None)
+        judgements: dict[int, Judgement] = {}
         for txn in np.flatnonzero(is_unusual & (txns.is_transactional > 0)).tolist():
             described = self.describe_txn(txn, marker_of[txn])
-            judgements[:, txn] = judge_with_visit(described, txns.producer_id[txn])
-        columns: dict[str, Any] = dict(zip(Judgement._fields, judgements, strict=True))
+            judgements[txn] = judge_with_visit(described, txns.producer_id[txn])
         for foreign in self._foreign_markers:
-            columns["reason"][partition.txn_of_marker[foreign.marker]] = foreign.reason
+            txn = int(partition.txn_of_marker[foreign.marker])
+            judgements[txn] = judgements.get(txn, Judgement()).with_reason(foreign.reason)
+        columns: dict[str, Any] = {}
+        if judgements:
+            positions = np.full(len(self._rows), NONE)
+            positions[list(judgements)] = np.arange(len(judgements))
+            indices = _to_nullable(positions)
+            for name, values in zip(Judgement._fields, zip(*judgements.values()), strict=True):
+                columns[name] = pa.array(values, _SCHEMA.field(name).type).take(indices)
         matched_ids = transactional_ids.take(pa.array(matches, mask=matches < 0))
         return columns | {
             "transactional_id": pc.coalesce(self._rows["transactional_id"], matched_ids),

@@ -19,11 +19,11 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
+from pipeline.coverage.log_coverage import CoordinatorLog
 from pipeline.coverage.read_ranges import list_coordinator_logs
 from pipeline.replay.coordinator.state_machine import IdReplay, Owner, Step
 from pipeline.replay.coordinator.transaction import Transaction
 from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
-from pipeline.replay.coverage import CoordinatorLog
 from pipeline.silver.run import Run
 from pipeline.silver.sorted_replay import Input, SortedReplay, drop_overlaps, list_overlaps
 from pipeline.storage.arrow import build_arrow_schema

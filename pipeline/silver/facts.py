@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeVar
 
+from pipeline.coverage.coordinator_activity import CoordinatorActivity
+from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import Plan
 from pipeline.model.query import Select
-from pipeline.replay.coordinator.activity import CoordinatorActivity
-from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 
 Item = TypeVar("Item")

@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from pipeline.coverage.log_coverage import ProducerState
 from pipeline.model.query import Query
 from pipeline.replay.columns import Longs
-from pipeline.replay.coverage import ProducerState
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import LOW
 from pipeline.silver.facts import Facts

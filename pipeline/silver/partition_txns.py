@@ -7,7 +7,7 @@ from collections.abc import Iterable
 import numpy as np
 import pyarrow as pa
 
-from pipeline.replay.coverage import NOT_COPIED, PartitionCoverage
+from pipeline.coverage.log_coverage import NOT_COPIED, PartitionCoverage
 from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
 from pipeline.silver.open_at_snapshot import restore_open
 from pipeline.storage.arrow_arrays import to_longs

@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.replay.coverage import Coverage
+from pipeline.coverage.log_coverage import Coverage
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import INPUT, LOW
 from pipeline.silver.alignment import judge_partition

@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from pyspark.sql import DataFrame
 
+from pipeline.coverage.log_coverage import ALWAYS
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.model.query import Query, Select
-from pipeline.replay.coverage import ALWAYS
 from pipeline.silver.run import Run
 from pipeline.storage import stored, tables
 from pipeline.storage.queries import format_replica_filter

@@ -7,13 +7,13 @@ from typing import NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
 
+from pipeline.coverage.coordinator_activity import CoordinatorActivity
+from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import Plan
 from pipeline.model.query import Select
-from pipeline.replay.coordinator.activity import CoordinatorActivity
-from pipeline.replay.coverage import Coverage
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from pipeline.storage import tables

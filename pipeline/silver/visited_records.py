@@ -9,11 +9,7 @@ import numpy as np
 import pyarrow as pa
 
 from pipeline.cluster.hang_logs import HangLogs, History, LogPart
-from pipeline.coverage.visits import build_snapshot_entry
-from pipeline.replay.coordinator.state_machine import IdReplay, Owner
-from pipeline.replay.coordinator.transaction import Transaction
-from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
-from pipeline.replay.coverage import (
+from pipeline.coverage.log_coverage import (
     ALWAYS,
     CoordinatorCoverage,
     CoordinatorLog,
@@ -22,6 +18,10 @@ from pipeline.replay.coverage import (
     ProducerState,
     Tolerances,
 )
+from pipeline.coverage.visits import build_snapshot_entry
+from pipeline.replay.coordinator.state_machine import IdReplay, Owner
+from pipeline.replay.coordinator.transaction import Transaction
+from pipeline.replay.coordinator.transaction_state import PARTITION_SEPARATOR, TxnRecord
 from pipeline.replay.markers.intervals import ExpectedMarkers
 from pipeline.replay.markers.outcome import RecordOutcome, Records, decide_outcome
 from pipeline.replay.markers.txn_judgement import OwnerState

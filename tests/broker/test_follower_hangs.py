@@ -80,8 +80,8 @@ def test_the_hang_is_named_and_a_rebuilt_replica_loses_no_record(lab, tmp_path):
     assert "rebuild the replica" in doubt
     assert "--start-offset" not in json.dumps(answer)
     assert doubt in run_fetch(tmp_path / "copy", *options, exit_code=3)["missing"]
-    audit, listers = harness.read(tmp_path / "copy"), hanging_transaction.DETECTOR.doubts.values()
-    assert doubt in [text for list_doubts in listers for text in list_doubts(audit)]
+    audit = harness.read(tmp_path / "copy")
+    assert doubt in map(str, hanging_transaction.DETECTOR.list_doubts(audit))
     with pytest.raises(AssertionError, match="Could not find any open transactions"):
         lab.ask.abort(topic, 0, 0)
 

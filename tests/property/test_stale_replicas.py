@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from pipeline.detect.common.open_transactions import MAY_HANG
+from pipeline.coverage.doubts import MAY_HANG
 from pipeline.gold.coverage_report import list_doubts
 from pipeline.settings.config import Config
 from tests import harness

@@ -10,7 +10,7 @@ import pytest
 
 from pipeline.answers.blocked import Blocked
 from pipeline.cluster.sasl import MSK_IAM
-from pipeline.replay.coverage import ALWAYS, NEVER
+from pipeline.coverage.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.outcome import Records
 from pipeline.report.screen import make_console
 from pipeline.settings.config import Config

@@ -5,7 +5,7 @@ from dataclasses import asdict
 import pyarrow as pa
 import pytest
 
-from pipeline.replay.coverage import CoordinatorLog
+from pipeline.coverage.log_coverage import CoordinatorLog
 from pipeline.silver import coordinator_rows
 from tests.unit.replay.histories import (
     BEGIN,

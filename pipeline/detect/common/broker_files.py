@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.certainty_limits import find_altered_dirs
 from pipeline.coverage.clean_stops import identify_broker
+from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.coverage.gaps import find_cleaned_topics
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED
 from pipeline.model.advice import Advice, format_option, make_command
@@ -143,17 +144,20 @@ def describe_distrusted(facts: Facts) -> Iterator[str]:
         )
 
 
-def describe_leftovers(facts: Facts) -> Iterator[str]:
+def describe_leftovers(facts: Facts) -> Iterator[Doubt]:
     """Names one leftover segment of each log directory, if the broker's sidecars are distrusted because of it."""
     leftovers = [segment for segment in facts.segments if segment.is_superseded]
     places = find_log_places(facts) if leftovers else {}
-    files: dict[str, str] = {}
+    firsts: dict[str, tuple[str, LogPlace]] = {}
     for segment in sorted(leftovers, key=attrgetter("file")):
         place = places.get(segment.replica_id)
         if place is not None and place.is_distrusted and not place.is_cleaned:
-            files.setdefault(facts.replica_by_id[segment.replica_id].log_dir, segment.file)
-    for file in files.values():
-        yield (
+            firsts.setdefault(
+                facts.replica_by_id[segment.replica_id].log_dir, (segment.file, place)
+            )
+    for file, place in firsts.values():
+        message = (
             f"{file} may be left over from an earlier copy, so the indexes and snapshots of its broker were not "
             "judged; copy the broker into an empty folder"
         )
+        yield make_doubt(DoubtKind.LEFTOVER_SEGMENT, message, place.topic, place.partition)

@@ -7,6 +7,7 @@ from enum import Enum
 from types import MappingProxyType
 from typing import NamedTuple
 
+from pipeline.coverage.doubts import Doubt
 from pipeline.model.advice import Advice
 from pipeline.model.finding import (
     Finding,
@@ -90,7 +91,7 @@ class Detector(NamedTuple):
         explain_skip: Says why it need not run although its needs are met.
         explain_unjudged: Says which part of the input it could not judge. Then it does not satisfy `gate.require`.
         list_exceptions: Names what this kind of copy does not let it judge. It still satisfies `gate.require`.
-        doubts: A kind of doubt, in the plural -> a function that lists them. A run with a doubt cannot pass.
+        list_doubts: Lists what it could not check. A run with a doubt cannot pass.
         compares_brokers: A finding can only be checked again if all brokers of its evidence are in the copy.
     """
 
@@ -117,5 +118,5 @@ class Detector(NamedTuple):
     explain_skip: Callable[[Facts], str | None] = lambda facts: None
     explain_unjudged: Callable[[Facts], str | None] = lambda facts: None
     list_exceptions: Callable[[Facts], Iterable[str]] = lambda facts: ()
-    doubts: Mapping[str, Callable[[Facts], Iterable[str]]] = MappingProxyType({})
+    list_doubts: Callable[[Facts], Iterable[Doubt]] = lambda facts: ()
     compares_brokers: bool = False

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from pipeline.coverage.log_coverage import NO_COORDINATOR, NOT_COPIED
 from pipeline.detect.common.detector import Cause, Ending
 from pipeline.detect.common.rows import (
     ONGOING_TRANSACTIONS,
@@ -24,15 +25,9 @@ from pipeline.model.finding import (
 from pipeline.model.text import (
     format_span,
 )
-from pipeline.replay.application import FLINK, identify_application
-from pipeline.replay.coverage import NO_COORDINATOR, NOT_COPIED
-from pipeline.replay.markers.txn_judgement import (
-    BROKEN_LOG,
-    DISPUTED,
-    LAST_EPOCH,
-    LISTED_LATER,
-    UNACCOUNTED,
-)
+from pipeline.replay.application import Framework, identify_application
+from pipeline.replay.markers.reasons import Reason
+from pipeline.replay.markers.txn_judgement import UNACCOUNTED
 from pipeline.silver.facts import Facts
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas import silver
@@ -53,8 +48,6 @@ LATE = "owner_not_copied_late"
 """Judgement of a transaction whose owner is not in the copy, and that is older than any timeout allows."""
 UNDECIDED = (UNACCOUNTED, "owner_not_copied", LATE)
 """Judgements of a transaction that may hang. No run passes with one."""
-MAY_HANG = "may hang"
-"""Each doubt about an open transaction begins with these words."""
 ENDS_WITH_MARKER = Ending(
     silver.PARTITION_TXN,
     "marker_offset IS NOT NULL",
@@ -69,7 +62,6 @@ SKIPPED_PARTITION = (
 )
 _ONGOING = ("open", "past_deadline")
 """Judgements of a transaction that its coordinator holds open, so that its producer can still commit it."""
-_PLACES_NAMED = 20
 FETCH_AGAIN = "fetch again when this is resolved"
 _SECOND_COPY = "take a second copy at least a minute later and audit it into the same --output"
 _ASK_CLUSTER = "ask the running cluster with the command `blocked`"
@@ -192,16 +184,11 @@ def advise_rescue(txn: PartitionTxn, application_pattern: str | None) -> str:
     """Returns `Outlook.rescue`."""
     owner = identify_application(txn.transactional_id or "", application_pattern)
     can_commit = (
-        txn.judgement in _ONGOING and txn.reason != LAST_EPOCH and txn.topic != OFFSETS_TOPIC
+        txn.judgement in _ONGOING
+        and txn.reason_code != Reason.LAST_EPOCH
+        and txn.topic != OFFSETS_TOPIC
     )
-    return _RESTORE if can_commit and owner.framework == FLINK else ""
-
-
-def name_possible_hangs(places: set[tuple[str, int, int]]) -> str:
-    """Returns the beginning of a doubt about the open transactions at these topics, partitions and offsets."""
-    names = ", ".join("{}-{}@{}".format(*place) for place in sorted(places)[:_PLACES_NAMED])
-    more = f" and {len(places) - _PLACES_NAMED:,} more" if len(places) > _PLACES_NAMED else ""
-    return f"{MAY_HANG}: {names}{more}"
+    return _RESTORE if can_commit and owner.framework is Framework.FLINK else ""
 
 
 def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
@@ -213,7 +200,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
         coordinator = coverage.coordinators.get((copy, txn.coordinator_partition), coordinator)
     if (seen := _find_visited(facts, txn)) and seen.doubt:
         return f"{FETCH_AGAIN}: {seen.doubt}"
-    if txn.reason == BROKEN_LOG:
+    if txn.reason_code == Reason.BROKEN_LOG:
         return "copy the whole folder of the partition and audit again"
     if not coordinator.is_read or coordinator.lacks_segment:
         return "copy every partition of __transaction_state, from all brokers, and audit again"
@@ -225,7 +212,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
         and txn.open_offset < earlier.offset
         and was_read_beyond(earlier.copied_ms, min(coordinator.copied_ms, log.copied_ms))
     )
-    if was_seen_twice or txn.reason == DISPUTED:
+    if was_seen_twice or txn.reason_code == Reason.DISPUTED:
         return _ASK_CLUSTER
     if facts.config.copy_started_ms is not None:
         return _SECOND_COPY
@@ -235,7 +222,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
 
 
 def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
-    if txn.reason == LISTED_LATER:
+    if txn.reason_code == Reason.LISTED_LATER:
         return "The marker of that later transaction will end it."
     if txn.judgement in HANGING and txn.judgement not in _ONGOING:
         return "It has no deadline: no timeout will end it."

@@ -52,6 +52,7 @@ class PartitionTxn(NamedTuple):
     before_ms: int | None = None
     after_ms: int | None = None
     reason: str | None = None
+    reason_code: str | None = None
     outcome_basis: str | None = None
     can_commit: bool | None = None
 

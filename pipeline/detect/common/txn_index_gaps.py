@@ -28,6 +28,8 @@ class IndexGap(NamedTuple):
     file: str
     marker_offset: int
     is_due: bool
+    topic: str
+    partition: int
 
 
 class _LastAbort(NamedTuple):
@@ -75,5 +77,7 @@ def find_index_gaps(facts: Facts) -> list[IndexGap]:
                     (replica_id, kind, base) in sizes for kind in ("index", "txnindex")
                 )
                 is_due = has_indexes and place.is_settled(abort.marker_offset)
-                gaps[segment.file] = IndexGap(segment.file, abort.marker_offset, is_due)
+                gaps[segment.file] = IndexGap(
+                    segment.file, abort.marker_offset, is_due, place.topic, place.partition
+                )
     return sorted(gaps.values())

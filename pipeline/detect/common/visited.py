@@ -6,7 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 from operator import attrgetter
 
-from pipeline.coverage.visits import find_visits
+from pipeline.coverage.doubts import Doubt, make_hang_doubt
+from pipeline.coverage.visits import find_visits, list_unanswered
 from pipeline.detect.common.open_transactions import (
     FETCH_AGAIN,
     Outlook,
@@ -14,7 +15,6 @@ from pipeline.detect.common.open_transactions import (
     explain_deadline,
     get_timing,
     is_deleted,
-    name_possible_hangs,
 )
 from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
@@ -56,6 +56,7 @@ def build_outlook(
         transactional_id=seen.owner.transactional_id if seen.owner else None,
         judgement=result.judgement,
         reason=result.reason,
+        reason_code=result.reason_code,
         outcome_basis=result.outcome_basis,
         can_commit=result.can_commit,
     )
@@ -77,13 +78,13 @@ def list_unreplayed(facts: Facts) -> Iterator[Outlook]:
                 yield outlook
 
 
-def list_visit_doubts(facts: Facts) -> Iterator[str]:
+def list_visit_doubts(facts: Facts) -> Iterator[Doubt]:
     """Says what the cluster did not answer while it was fetched, and what the logs do not make up for."""
     for visit in find_visits(facts.plan).values():
-        yield from visit.doubts
+        yield from list_unanswered(visit)
     by_reason = defaultdict(set)
     for txn, *_ in list_unreplayed(facts):
         if txn.judgement == UNACCOUNTED:
             by_reason[txn.reason].add((txn.topic, txn.partition, txn.open_offset))
     for reason, places in by_reason.items():
-        yield f"{name_possible_hangs(places)}. To decide, {FETCH_AGAIN}: {reason}"
+        yield make_hang_doubt(places, f". To decide, {FETCH_AGAIN}: {reason}")

@@ -12,8 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pipeline.replay.columns import Longs, Mask, group_row_numbers
-from pipeline.replay.coverage import (
+from pipeline.coverage.log_coverage import (
     NEVER,
     NO_COORDINATOR,
     NOT_COPIED,
@@ -21,6 +20,7 @@ from pipeline.replay.coverage import (
     Coverage,
     compute_certain_until,
 )
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.markers import evidence
 from pipeline.replay.markers.alignment import COMMIT, Alignment
 from pipeline.replay.markers.expected_markers import Decision, ExpectedMarker, MarkerJudge

@@ -25,12 +25,8 @@ from pipeline.replay.markers.alignment import ABORT, COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 from pipeline.replay.markers.intervals import NONE, OPEN_END
 from pipeline.replay.markers.partition import Partition
+from pipeline.replay.markers.reasons import Reason
 
-LATE_COPY = "the marker before it was sent again and came late"
-SKIPPED = "its own marker never came, and the next one of its producer ended its records"
-ABORTED_BY_HAND = (
-    "the coordinator did not send this ABORT, and committed the transaction afterwards"
-)
 _SURPLUS = ("resent", "unexpected", "torn")
 """Alignments of markers that no transaction of the coordinator needs."""
 _UNNEEDED = (*_SURPLUS, "manual_abort", "in_flight", "wrong_outcome")
@@ -47,7 +43,7 @@ class ForeignMarker(NamedTuple):
     marker: int
     transaction: int
     alignment: str
-    reason: str
+    reason: Reason
 
 
 def find_foreign_markers(
@@ -112,7 +108,7 @@ def _find_aborted_by_hand(
         # A client commits only when its records are acknowledged. If the COMMIT ends none, the ABORT did.
         is_empty = txns.first_offset[txn] == NONE and not partition.is_offsets
         if expected.added_ms[row] <= (latest_ms if is_empty else earliest_ms):
-            yield ForeignMarker(marker, row, "torn", ABORTED_BY_HAND)
+            yield ForeignMarker(marker, row, "torn", Reason.ABORTED_BY_HAND)
 
 
 def _find_late_copies(partition: Partition, rows: Longs, surplus: Longs) -> Iterator[ForeignMarker]:
@@ -130,10 +126,10 @@ def _find_late_copies(partition: Partition, rows: Longs, surplus: Longs) -> Iter
         if not is_copy or not _came_within(partition, marker, following):
             continue
         if following.outcome == marker_type:
-            yield ForeignMarker(marker, rows[position], "resent", LATE_COPY)
+            yield ForeignMarker(marker, rows[position], "resent", Reason.LATE_COPY)
         else:
             alignment = "unexpected" if following.outcome is None else "torn"
-            yield ForeignMarker(marker, rows[position + 1], alignment, LATE_COPY)
+            yield ForeignMarker(marker, rows[position + 1], alignment, Reason.LATE_COPY)
 
 
 def _came_within(partition: Partition, marker: int, following: ExpectedMarker) -> bool:
@@ -173,7 +169,7 @@ def _find_skipped(
             is_later = match >= 0 and offsets[match] > offsets[lost]
         transactions = map(partition.get_expected_marker, rows[position : position + 2])
         if is_later and _is_torn(partition, marker, *transactions):
-            yield ForeignMarker(marker, lost, "torn", SKIPPED)
+            yield ForeignMarker(marker, lost, "torn", Reason.SKIPPED)
 
 
 def _is_torn(

@@ -9,7 +9,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pipeline.replay.coordinator.activity import compute_waited_ms
+from pipeline.coverage.coordinator_activity import compute_waited_ms
+from pipeline.coverage.log_coverage import (
+    ALWAYS,
+    NEVER,
+    CoordinatorCoverage,
+    PartitionCoverage,
+    Tolerances,
+)
 from pipeline.replay.coordinator.transaction_state import (
     COMPLETE,
     COMPLETE_COMMIT,
@@ -18,33 +25,16 @@ from pipeline.replay.coordinator.transaction_state import (
     ONGOING,
     PREPARE,
 )
-from pipeline.replay.coverage import (
-    ALWAYS,
-    NEVER,
-    CoordinatorCoverage,
-    PartitionCoverage,
-    Tolerances,
-)
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
 from pipeline.replay.markers.outcome import Basis, Records, decide_outcome
+from pipeline.replay.markers.reasons import SENTENCES, Reason
 from schemas.codes import STATE_NAMES, TWO_PHASE_TIMEOUT_MS
 
-LOST_COMMIT = "a commit that lists the partition got no marker in it"
-LOST_ABORT = "an abort that lists the partition got no marker in it"
-LAST_EPOCH = f"it was begun at the last producer epoch, {MAX_EPOCH}"
-"""Only brokers 4.0.0 to 4.2.2 give a client that epoch. They then can neither end the transaction nor abort it.
-
-Their coordinator has no epoch left to fence it with (Kafka: `TransactionMetadata.prepareFenceProducerEpoch`,
-KAFKA-20090).
-"""
-LISTED_LATER = "a later transaction of its owner lists the partition"
 UNLISTED = ("orphan_producer", "not_in_transaction", "epoch_mismatch")
 """Judgements of a hanging transaction that its coordinator does not list, and so will never end."""
 UNACCOUNTED = "unaccounted"
 """No transaction of the coordinator explains why the records are open, but the copy does not prove that they hang."""
-DISPUTED = "only some replicas of the partition still hold it open"
-BROKEN_LOG = "a later part of the partition, which may hold its marker, is missing"
 _NOT_FAR_ENOUGH = (
     "no transaction lists it, but it may have begun after the copied coordinator log ends"
 )
@@ -91,6 +81,11 @@ class Judgement(NamedTuple):
     zombie: str | None = None
     outcome_basis: Basis | None = None
     can_commit: bool | None = None
+    reason_code: Reason | None = None
+
+    def with_reason(self, code: Reason) -> Judgement:
+        """Sets the code of the reason, and its sentence."""
+        return self._replace(reason=SENTENCES[code], reason_code=code)
 
 
 class ClosingMarker(NamedTuple):
@@ -144,7 +139,7 @@ class PartitionTransaction(NamedTuple):
             result = self._judge_closed(self.marker) if self.marker else self._judge_open()
             result = self._keep_proven_accusations(result)
         if result.judgement in UNLISTED and self._is_listed_later():
-            return result._replace(reason=LISTED_LATER)
+            return result.with_reason(Reason.LISTED_LATER)
         is_aborted_by_hand = self.marker is not None and self.marker.alignment == "manual_abort"
         is_stuck = result.judgement == "past_deadline" and self.max_epoch == MAX_EPOCH
         if not (result.judgement in UNLISTED or is_stuck or is_aborted_by_hand):
@@ -245,14 +240,15 @@ class PartitionTransaction(NamedTuple):
             if not state.holds_open(self.first_offset):
                 return Judgement("context", _CUT)
         elif self.first_offset < self.partition.unbroken_offset:
-            return Judgement(UNACCOUNTED, BROKEN_LOG)
-        label, reason, *_ = self._judge_open()
+            return Judgement(UNACCOUNTED).with_reason(Reason.BROKEN_LOG)
+        result = self._judge_open()
+        label, reason = result.judgement, result.reason
         if label == "in_flight" or (label == "open" and not self.coordinator.is_current):
             # Without the markers before it, nothing shows that the listed transaction is its own.
             return Judgement(UNACCOUNTED, f"its first batch is deleted; {reason}")
         if label != "open" and state is not None and self.first_offset in state.disputed:
-            return Judgement(UNACCOUNTED, DISPUTED)
-        return Judgement(label, reason)
+            return Judgement(UNACCOUNTED).with_reason(Reason.DISPUTED)
+        return Judgement(label, reason, reason_code=result.reason_code)
 
     def _has_later_epoch(self) -> bool:
         """Whether it has two epochs, or the marker of a later epoch closed it."""
@@ -346,8 +342,10 @@ class PartitionTransaction(NamedTuple):
         if expected.status != "missing" or not is_certain:
             return Judgement("in_flight", f"its transaction is complete, marker {expected.status}")
         is_fenced = self.owner and self.owner.has_fenced(self.max_epoch)
-        reason = LOST_COMMIT if expected.outcome == COMMIT else LOST_ABORT
-        return Judgement("epoch_mismatch" if is_fenced else "not_in_transaction", reason)
+        reason = Reason.LOST_COMMIT if expected.outcome == COMMIT else Reason.LOST_ABORT
+        return Judgement("epoch_mismatch" if is_fenced else "not_in_transaction").with_reason(
+            reason
+        )
 
     def _judge_ongoing(self, expected: ExpectedMarker) -> Judgement:
         """It is legally open, unless a coordinator that was provably alive let the deadline pass."""
@@ -369,7 +367,7 @@ class PartitionTransaction(NamedTuple):
         if overdue_ms <= self.tolerances.abort_scan_ms + self.tolerances.patience_ms:
             return Judgement("open", "listed by its coordinator, deadline not reached")
         if expected.producer_epoch == MAX_EPOCH:
-            return Judgement("past_deadline", LAST_EPOCH)
+            return Judgement("past_deadline").with_reason(Reason.LAST_EPOCH)
         return Judgement("past_deadline", f"coordinator lived {overdue_ms} ms beyond its deadline")
 
     def _judge_unlisted(self, owner: OwnerState) -> Judgement:

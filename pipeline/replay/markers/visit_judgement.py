@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from pipeline.coverage.log_coverage import ALWAYS
 from pipeline.replay.coordinator.transaction_state import PREPARE
-from pipeline.replay.coverage import ALWAYS
 from pipeline.replay.markers.outcome import Records, decide_outcome
+from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import (
-    LISTED_LATER,
     UNACCOUNTED,
     UNLISTED,
     Judgement,
@@ -31,7 +31,7 @@ def judge_visited(
         return Judgement("orphan_producer", reason, outcome_basis=basis, can_commit=False)
     if owner.lists_partition:
         if owner.producer_epoch > seen.producer_epoch:
-            return Judgement("epoch_mismatch", LISTED_LATER)
+            return Judgement("epoch_mismatch").with_reason(Reason.LISTED_LATER)
         return Judgement("open", "listed by its coordinator")
     state = OwnerState(
         True, _STATES.get(owner.state), owner.producer_epoch, transaction_version, None
@@ -67,7 +67,7 @@ def judge_with_visit(txn: PartitionTransaction, producer_id: int) -> Judgement:
         return live if logged.judgement == "in_flight" and is_prepared else logged
     logged = _freeze(txn).judge()
     if live.outcome_basis is None or logged.judgement == "open":
-        return Judgement(live.judgement, LISTED_LATER, zombie=logged.zombie)
+        return Judgement(live.judgement, zombie=logged.zombie).with_reason(Reason.LISTED_LATER)
     if logged.judgement not in UNLISTED:
         return live
     return logged._replace(outcome_basis=live.outcome_basis, can_commit=live.can_commit)

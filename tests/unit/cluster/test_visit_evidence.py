@@ -31,8 +31,7 @@ def _audit(root, *seen, end=11, has_batch=True, doubts=()):
 
 
 def _join_doubts(audit):
-    listers = hanging_transaction.DETECTOR.doubts.values()
-    return " ".join(text for list_doubts in listers for text in list_doubts(audit))
+    return " ".join(map(str, hanging_transaction.DETECTOR.list_doubts(audit)))
 
 
 @pytest.mark.parametrize(

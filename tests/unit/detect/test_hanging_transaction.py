@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
-from pipeline.replay.markers.txn_judgement import LAST_EPOCH
+from pipeline.replay.markers.reasons import Reason
 from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.builders import EMPTY, NOW_MS, ONGOING
@@ -58,7 +58,7 @@ def test_the_last_epoch_is_named_as_the_reason(epoch, tmp_path):
     """KAFKA-20090: restarting the coordinator does not help."""
     transaction = judge_overdue(tmp_path, Config(), 200_000, version=1, epoch=epoch)
     assert transaction["judgement"] == "past_deadline"
-    assert (transaction["reason"] == LAST_EPOCH) == (epoch == MAX_EPOCH)
+    assert (transaction["reason_code"] == Reason.LAST_EPOCH) == (epoch == MAX_EPOCH)
 
 
 @pytest.mark.parametrize("unacknowledged", [0, 2])

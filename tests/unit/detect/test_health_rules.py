@@ -5,9 +5,9 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from pipeline.coverage.coordinator_activity import measure_activity
 from pipeline.detect import fencing_storm, id_hygiene, slow_transaction
 from pipeline.replay.application import identify_application
-from pipeline.replay.coordinator.activity import measure_activity
 from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, EMPTY, ONGOING
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Health

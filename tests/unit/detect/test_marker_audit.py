@@ -2,8 +2,7 @@
 
 import pytest
 
-from pipeline.replay.markers.torn import LATE_COPY, SKIPPED
-from pipeline.replay.markers.txn_judgement import LOST_COMMIT
+from pipeline.replay.markers.reasons import Reason
 from tests import harness
 from tests.builders import ABORT, COMMIT, COMPLETE_COMMIT, EMPTY, ONGOING, PREPARE_COMMIT
 from tests.unit.detect.small import (
@@ -91,7 +90,9 @@ def test_data_without_its_marker_is_no_zombie_write(has_marker, goes_on, tmp_pat
     else:
         assert alarms == {MISSING, "hanging_transaction/not_in_transaction", "lso_pinned/pinned"}
         transactions = harness.read(tmp_path).runs
-        assert [row["reason"] for row in transactions if row["is_open"]] == [LOST_COMMIT]
+        assert [row["reason_code"] for row in transactions if row["is_open"]] == [
+            Reason.LOST_COMMIT
+        ]
 
 
 def test_data_after_its_marker_is_a_zombie_write(tmp_path):
@@ -188,7 +189,7 @@ class History(Small):
         self.commit_regularly(60_000, 120_000, OTHER).write_to(root)
         replayed = harness.read(root)
         runs = [run for run in replayed.runs if run["alignment"] in ("torn", "unexpected")]
-        return [(run["alignment"], run["reason"]) for run in runs]
+        return [(run["alignment"], run["reason_code"]) for run in runs]
 
 
 @pytest.mark.parametrize("version", [0, 2])
@@ -203,7 +204,7 @@ def test_a_resent_marker_in_the_next_transaction(late, kind, has_rest, begins, v
     history.end(0, late)
     history.end(NEXT[begins], kind, late=late, has_rest=has_rest)
     history.end(30_000, COMMIT)
-    assert history.list_torn(tmp_path) == ([("torn", LATE_COPY)] if late != kind else [])
+    assert history.list_torn(tmp_path) == ([("torn", Reason.LATE_COPY)] if late != kind else [])
 
 
 @pytest.mark.parametrize("version", [0, 2])
@@ -223,7 +224,7 @@ def test_a_resent_marker_in_a_transaction_that_is_still_open(kind, tmp_path):
     history.end(0, kind)
     history.begin(3_000)
     history.mark(3_200, kind=kind, epoch=history.epoch)
-    assert history.list_torn(tmp_path) == [("unexpected", LATE_COPY)]
+    assert history.list_torn(tmp_path) == [("unexpected", Reason.LATE_COPY)]
 
 
 @pytest.mark.parametrize("version", [0, 2])
@@ -240,7 +241,7 @@ def test_the_next_marker_ends_a_transaction_whose_marker_was_skipped(
     history.end(0, own, has_marker=False)
     history.transaction(5_000, OTHER)
     history.end(20_000, kind)
-    assert history.list_torn(tmp_path) == ([("torn", SKIPPED)] if own != kind else [])
+    assert history.list_torn(tmp_path) == ([("torn", Reason.SKIPPED)] if own != kind else [])
 
 
 def test_an_aborted_transaction_may_have_written_nothing(tmp_path):

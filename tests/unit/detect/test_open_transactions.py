@@ -14,7 +14,7 @@ from pipeline.gold.findings import run_detector
 from pipeline.model.finding import Finding
 from pipeline.model.query import build_row
 from pipeline.replay.markers.outcome import Basis
-from pipeline.replay.markers.txn_judgement import LAST_EPOCH
+from pipeline.replay.markers.reasons import Reason
 from pipeline.report.advice import extract_commands
 from pipeline.settings.config import Config
 from schemas import silver
@@ -65,11 +65,11 @@ def test_a_two_phase_commit_has_no_deadline(tmp_path):
     [
         ("not_in_transaction", None, "It has no deadline"),
         ("owner_not_copied", None, "No deadline is known"),
-        ("past_deadline", LAST_EPOCH, "No deadline is known"),
+        ("past_deadline", Reason.LAST_EPOCH, "No deadline is known"),
     ],
 )
 def test_no_restore_is_advised_where_it_cannot_commit(judgement, reason, deadline):
-    row = make_transaction(transactional_id="sink-0-1", judgement=judgement, reason=reason)
+    row = make_transaction(transactional_id="sink-0-1", judgement=judgement, reason_code=reason)
     (outlook,) = list_outlooks(make_facts(), [build_row(PartitionTxn, row)])
     assert outlook.deadline.startswith(deadline)
     assert not outlook.rescue

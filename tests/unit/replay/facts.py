@@ -2,8 +2,8 @@
 
 import pytest
 
-from pipeline.replay.coordinator.activity import CoordinatorActivity
-from pipeline.replay.coverage import (
+from pipeline.coverage.coordinator_activity import CoordinatorActivity
+from pipeline.coverage.log_coverage import (
     ALWAYS,
     NEVER,
     CoordinatorCoverage,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from pipeline.replay.coordinator.activity import (
+from pipeline.coverage.coordinator_activity import (
     PULSE_MS,
     PULSES,
     compute_known_until_ms,

@@ -12,8 +12,8 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from pipeline.replay.coordinator.activity import measure_activity
-from pipeline.replay.coverage import ALWAYS, NEVER, CoordinatorCoverage, Coverage, Tolerances
+from pipeline.coverage.coordinator_activity import measure_activity
+from pipeline.coverage.log_coverage import ALWAYS, NEVER, CoordinatorCoverage, Coverage, Tolerances
 from pipeline.replay.markers import clock, marker_time
 from pipeline.replay.markers.intervals import ExpectedMarkers
 from pipeline.replay.markers.partition import Partition, PartitionTransactions

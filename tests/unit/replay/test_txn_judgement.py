@@ -2,8 +2,14 @@
 
 import pytest
 
-from pipeline.replay.coverage import ALWAYS, NO_COORDINATOR, EarlierEnd, ProducerState, Tolerances
-from pipeline.replay.markers import txn_judgement
+from pipeline.coverage.log_coverage import (
+    ALWAYS,
+    NO_COORDINATOR,
+    EarlierEnd,
+    ProducerState,
+    Tolerances,
+)
+from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import ClosingMarker, OwnerState, PartitionTransaction
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
@@ -327,17 +333,17 @@ LAST_EPOCH = {"min_epoch": 32767, "max_epoch": 32767} | with_transaction(
 @pytest.mark.parametrize(
     ("facts", "reason"),
     [
-        (MISSING, txn_judgement.LOST_COMMIT),
-        (MISSING | UNOWNED, txn_judgement.LOST_COMMIT),
+        (MISSING, Reason.LOST_COMMIT),
+        (MISSING | UNOWNED, Reason.LOST_COMMIT),
         (
             with_transaction(COMPLETE, status="missing", outcome=builders.ABORT),
-            txn_judgement.LOST_ABORT,
+            Reason.LOST_ABORT,
         ),
-        (LAST_EPOCH, txn_judgement.LAST_EPOCH),
+        (LAST_EPOCH, Reason.LAST_EPOCH),
     ],
 )
 def test_the_reasons(facts, reason):
-    assert OPEN_TXN._replace(**facts).judge().reason == reason
+    assert OPEN_TXN._replace(**facts).judge().reason_code is reason
 
 
 @pytest.mark.parametrize(

@@ -18,8 +18,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
-
-from pipeline.replay.columns import Longs
+from numpy.typing import NDArray
 
 PULSE_MS = 1_000
 """One record is kept for each span of this length, so a wait may look shorter by this much."""
@@ -45,14 +44,14 @@ class CoordinatorActivity(NamedTuple):
     is_put_back: bool = False
 
 
-def measure_activity(times: Longs) -> CoordinatorActivity:
+def measure_activity(times: NDArray[np.int64]) -> CoordinatorActivity:
     """Summarises the record times of one leader epoch, which has at least one record."""
     kept = times[_find_lasting_records(times)]
     is_put_back = bool(times.max() - times[-1] > PULSE_MS)
     return CoordinatorActivity(int(times[-1]), tuple(kept.tolist()), is_put_back)
 
 
-def _find_lasting_records(times: Longs) -> Longs:
+def _find_lasting_records(times: NDArray[np.int64]) -> NDArray[np.int64]:
     """Returns the last records that no earlier time follows, one for each `PULSE_MS`."""
     lasting = np.flatnonzero(times == np.minimum.accumulate(times[::-1])[::-1])
     seconds = times[lasting] // PULSE_MS
@@ -60,7 +59,7 @@ def _find_lasting_records(times: Longs) -> Longs:
     return np.asarray(lasting[is_newest][-PULSES:])
 
 
-def compute_known_until_ms(times: Longs, margin_ms: int) -> int | None:
+def compute_known_until_ms(times: NDArray[np.int64], margin_ms: int) -> int | None:
     """Returns the time that a file certainly reaches, for rules that wait `margin_ms` after an event, or None."""
     settled = compute_settled_ms(measure_activity(times), margin_ms) if len(times) else None
     return None if settled is None else settled + margin_ms

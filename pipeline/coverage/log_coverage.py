@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
-from pipeline.replay.columns import Longs
-from pipeline.replay.coordinator.activity import CoordinatorActivity, compute_known_until_ms
-from pipeline.replay.version_bounds import LONG_SCAN_MS
+from pipeline.coverage.coordinator_activity import CoordinatorActivity, compute_known_until_ms
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from pipeline.wire.sidecars.visit_file import OpenTransaction
+from schemas.codes import LONG_SCAN_MS
 
 NEVER = -(2**62)
 """A time before every event: history is complete."""
@@ -183,7 +183,7 @@ class CoordinatorLog(NamedTuple):
 
 
 def compute_certain_until(
-    until_ms: int, times: Longs, stamps: tuple[int, ...], margin_ms: int
+    until_ms: int, times: NDArray[np.int64], stamps: tuple[int, ...], margin_ms: int
 ) -> int:
     """Returns the time that a file certainly reaches, allowing for one jump of its broker's clock.
 

@@ -1,0 +1,39 @@
+"""The reasons of a partition transaction on which findings and advice depend."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
+
+
+class Reason(StrEnum):
+    """A value of `silver.partition_txn.reason_code`. The column `reason` holds its sentence."""
+
+    LOST_COMMIT = "lost_commit"
+    LOST_ABORT = "lost_abort"
+    LAST_EPOCH = "last_epoch"
+    """Only brokers 4.0.0 to 4.2.2 give a client that epoch. They then can neither end the transaction nor abort it.
+
+    Their coordinator has no epoch left to fence it with (Kafka: `TransactionMetadata.prepareFenceProducerEpoch`,
+    KAFKA-20090).
+    """
+    LISTED_LATER = "listed_later"
+    DISPUTED = "disputed"
+    BROKEN_LOG = "broken_log"
+    LATE_COPY = "late_copy"
+    SKIPPED = "skipped"
+    ABORTED_BY_HAND = "aborted_by_hand"
+
+
+SENTENCES = {
+    Reason.LOST_COMMIT: "a commit that lists the partition got no marker in it",
+    Reason.LOST_ABORT: "an abort that lists the partition got no marker in it",
+    Reason.LAST_EPOCH: f"it was begun at the last producer epoch, {MAX_EPOCH}",
+    Reason.LISTED_LATER: "a later transaction of its owner lists the partition",
+    Reason.DISPUTED: "only some replicas of the partition still hold it open",
+    Reason.BROKEN_LOG: "a later part of the partition, which may hold its marker, is missing",
+    Reason.LATE_COPY: "the marker before it was sent again and came late",
+    Reason.SKIPPED: "its own marker never came, and the next one of its producer ended its records",
+    Reason.ABORTED_BY_HAND: "the coordinator did not send this ABORT, and committed the transaction afterwards",
+}
