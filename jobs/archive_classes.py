@@ -12,6 +12,7 @@ from pyspark.sql import SparkSession, Window
 from pyspark.sql import functions as F
 
 from pipeline.spark import session
+from pipeline.spark_compat import collect_arrow
 
 
 def main(archive: Path) -> None:
@@ -44,7 +45,7 @@ def _work(spark: SparkSession, folder: str) -> None:
     read = spark.read.parquet(path)
     counts = read.groupBy("kind").agg(F.count("*").alias("n"), F.collect_list("sum").alias("sums"))
     read.join(counts, "kind", how="left").orderBy("id").collect()
-    read.join(F.broadcast(counts), "kind", how="left_anti").toArrow()
+    collect_arrow(read.join(F.broadcast(counts), "kind", how="left_anti"))
 
 
 if __name__ == "__main__":

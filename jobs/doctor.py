@@ -14,6 +14,7 @@ from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import DISTRIBUTION, IS_WHEEL, get_launcher
 from pipeline.model.text import format_count, redact, sanitise
 from pipeline.spark import java, options
+from pipeline.spark_compat import check_pyspark
 from pipeline.storage import store
 
 LEAST_FREE_BYTES = 1 << 30
@@ -80,7 +81,7 @@ def _check_spark() -> str:
 
     from pipeline.spark import versions
 
-    versions.check_pyspark()
+    check_pyspark()
     versions.check_spark_home()
     return f"Spark {pyspark.__version__} ({home}), master {redact(options.find_master(()))}"
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
+from pipeline.spark_compat import silence_query_log
 from pipeline.storage import store, stored, unfinished
 from pipeline.storage.lost_tables import find_lost_tables
 
@@ -116,20 +117,16 @@ def start_spark(options: Sequence[str] = (), *, with_delta: bool = False) -> Spa
 def explain_errors() -> Iterator[None]:
     """Turns a mistake in a query into one line, without the plan and the trace that Spark would also log."""
     from pyspark import errors
-    from pyspark.logger import PySparkLogger
 
-    logger = PySparkLogger.getLogger("SQLQueryContextLogger")
-    was_disabled, logger.disabled = logger.disabled, True
     try:
-        yield
+        with silence_query_log():
+            yield
     except errors.PySparkException as error:
         # The classes of SQLSTATE for bad values and bad syntax.
         is_mistake = (error.getSqlState() or "").startswith(("21", "22", "42"))
         if not is_mistake and not isinstance(error, errors.AnalysisException):
             raise
         raise UsageError(sanitise(str(error).strip().partition("\n")[0])) from None
-    finally:
-        logger.disabled = was_disabled
 
 
 @contextmanager

@@ -28,6 +28,7 @@ from pipeline.report.assertion_text import describe_rules
 from pipeline.report.timeline.build import Timeline
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster
+from pipeline.spark_compat import collect_arrow
 from pipeline.storage import store, stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.lost_tables import find_lost_tables
@@ -259,7 +260,7 @@ def _to_plain(value: Any) -> Any:
 
 
 def _collect(rows: DataFrame) -> Rows:
-    table = rows.limit(MAX_ROWS + 1).toArrow()
+    table = collect_arrow(rows.limit(MAX_ROWS + 1))
     if len(table) > MAX_ROWS:
         raise UsageError(
             f"more than {MAX_ROWS:,} rows: select fewer, or use run.spark.sql(...) for a Spark DataFrame"

@@ -13,6 +13,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.ingest.tasks import PART_BYTES, Task, balance_tasks, sum_costs
+from pipeline.spark_compat import create_frame, repartition_by_id
 
 _SHARES_PER_CORE = 3
 """Some bytes take longer to decode than others. With several shares for each core, the cores still finish together."""
@@ -29,10 +30,7 @@ def count_cores(spark: SparkSession) -> int:
 
 def send_to_shares(rows: DataFrame, share_count: int) -> DataFrame:
     """Moves each row to the partition that its column `share` numbers."""
-    if hasattr(DataFrame, "repartitionById"):
-        return rows.repartitionById(share_count, "share")
-    # Spark 4.0 can only hash. Each share stays whole, but a task may get several or none.
-    return rows.repartition(share_count, "share")
+    return repartition_by_id(rows, share_count, "share")
 
 
 def divide_tasks(spark: SparkSession, tasks: Sequence[Task]) -> list[list[Task]]:
@@ -60,7 +58,7 @@ def pickle_as_rows(spark: SparkSession, shares: Sequence[object]) -> DataFrame:
     """Makes one row for each share, with its number in `share` and its content in `packed`."""
     numbers = pa.array(range(len(shares)), pa.int32())
     packed = list(map(pickle_share, shares))
-    return spark.createDataFrame(pa.table({"share": numbers, "packed": packed}))
+    return create_frame(spark, pa.table({"share": numbers, "packed": packed}))
 
 
 def pickle_share(share: object) -> bytes:

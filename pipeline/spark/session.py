@@ -31,6 +31,7 @@ from pipeline.model.text import sanitise
 from pipeline.spark import java, versions
 from pipeline.spark.allocator import ALLOCATOR_SETTINGS
 from pipeline.spark.options import find_conf_folder, find_master, find_setting, is_submitted
+from pipeline.spark_compat import check_pyspark
 from pipeline.storage import arrow_batches
 
 JARS_VARIABLE = "AUDIT_JARS"
@@ -167,7 +168,7 @@ def find_running() -> SparkSession | None:
     Raises:
         UnsupportedEnvironment: Spark is too old.
     """
-    versions.check_pyspark()
+    check_pyspark()
     try:
         return SparkSession.active()
     except PySparkRuntimeError:

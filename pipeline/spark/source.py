@@ -1,5 +1,7 @@
 """`spark.read.format("kafka_segments").option("view", ...).load(root)`: Kafka's files as tables.
 
+It needs Spark 4.0 or newer.
+
 For notebooks: nothing is written, and every action reads the files again. The audit itself uses the
 same readers in one pass (`pipeline.ingest.bronze`).
 
@@ -20,7 +22,6 @@ from typing import Any, NamedTuple
 
 import pyarrow as pa
 from pyspark.sql import SparkSession
-from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 from pyspark.sql.types import StructType
 
 from pipeline.ingest.entry import get_row_kind, parse_details, to_logical_schema
@@ -32,10 +33,14 @@ from pipeline.inputs.inventory import Plan
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise, suggest_nearest
+from pipeline.spark_compat import check_data_sources
 from pipeline.storage.arrow import build_arrow_schema
 from schemas import bronze
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.table import Table
+
+check_data_sources()
+from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition  # noqa: E402
 
 FORMAT = "kafka_segments"
 

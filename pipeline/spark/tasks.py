@@ -12,6 +12,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.ingest.shares import count_cores, pack_shares, unpack_shares
 from pipeline.model.errors import AuditError
+from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import Function
 from pipeline.storage.workers import Result, Share
 
@@ -63,4 +64,4 @@ def _unpickle_rows(batches: Iterable[pa.RecordBatch]) -> Iterator[tuple[int, Any
 
 
 def _collect(rows: DataFrame) -> Iterator[Any]:
-    return map(itemgetter(1), _unpickle_rows(rows.toArrow().sort_by("share").to_batches()))
+    return map(itemgetter(1), _unpickle_rows(collect_arrow(rows).sort_by("share").to_batches()))

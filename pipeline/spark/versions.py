@@ -1,24 +1,12 @@
-"""Checks that the Spark at hand is one that the audit runs on."""
+"""Checks that the Spark in SPARK_HOME fits the installed PySpark."""
 
 from __future__ import annotations
-
-import re
 
 import pyspark
 
 from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.spark.options import find_spark_home
-
-OLDEST = (4, 0)
-"""Python data sources and `DataFrame.toArrow` came with Spark 4.0."""
-
-
-def check_pyspark() -> None:
-    """Raises `UnsupportedEnvironment` if PySpark is older than `OLDEST`."""
-    if _parse_release(pyspark.__version__) < OLDEST:
-        raise UnsupportedEnvironment(
-            f"Spark {OLDEST[0]}.{OLDEST[1]} or newer is needed, and this is Spark {pyspark.__version__}"
-        )
+from pipeline.spark_compat import OLDEST, parse_release
 
 
 def check_spark_home() -> None:
@@ -34,14 +22,9 @@ def check_spark_home() -> None:
         )
     for jar in home.glob("jars/spark-core_*-*.jar"):
         version = jar.stem.split("-", 2)[2]
-        if _parse_release(version) != _parse_release(pyspark.__version__):
-            can_submit = _parse_release(version) >= OLDEST
+        if parse_release(version) != parse_release(pyspark.__version__):
+            can_submit = parse_release(version) >= OLDEST
             raise UnsupportedEnvironment(
                 f"SPARK_HOME ({home}) is Spark {version}, but PySpark is {pyspark.__version__}; unset SPARK_HOME"
                 + (", or start jobs/main.py with that Spark's spark-submit" if can_submit else "")
             )
-
-
-def _parse_release(version: str) -> tuple[int, ...]:
-    """Major and minor version, also of a vendor's version such as `4.0.1-amzn-0`."""
-    return tuple(map(int, re.findall(r"\d+", version)[:2]))

@@ -15,6 +15,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import ArrayType, StructType
 
 from pipeline.model.query import Argument, Query, RowT, build_row, format_list
+from pipeline.spark_compat import collect_arrow, make_nullable
 from pipeline.storage import store, stored, tables
 from pipeline.storage.arrow import parse_ddl
 from schemas import bronze, gold, silver
@@ -121,11 +122,12 @@ def fetch_rows(
         rows = spark.sql(f"SELECT {columns} FROM ({sql.format(**views, **inputs)}\n)")
         if any(isinstance(field.dataType, (StructType, ArrayType)) for field in rows.schema):
             # Arrow refuses a null struct whose fields are declared not null.
-            nullable = rows.schema.toNullable()
-            rows = rows.select(*(rows[field.name].cast(field.dataType) for field in nullable))
+            rows = rows.select(
+                *(rows[field.name].cast(make_nullable(field.dataType)) for field in rows.schema)
+            )
         if query.keep is not None:
             rows = rows.mapInArrow(partial(_filter_batches, query), rows.schema)
-        return rows.toArrow()
+        return collect_arrow(rows)
 
 
 def _format_argument(query: Query[Any], name: str, arguments: Arguments) -> str:

@@ -14,6 +14,7 @@ from typing import Any
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 
+from pipeline.spark_compat import collect_arrow, create_frame
 from pipeline.storage import commits, parquet, store, stored
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.parquet import KIND, File, Function
@@ -46,7 +47,7 @@ def replace(
         rows = rows.select(*(name for name in table.names if name != RUN))
     folder = stored.locate(table, output)
     write = parquet.make_writer(table, folder, f"{RUN}={run_id}", function)
-    written = rows.mapInArrow(write, parquet.WRITTEN).toArrow().to_pylist()
+    written = collect_arrow(rows.mapInArrow(write, parquet.WRITTEN)).to_pylist()
     files = [File(**row) for row in written]
     stored.commit_files(files, table, output, run_id)
     return files
@@ -85,7 +86,7 @@ def read_runs(
             columns=tuple(column for column in declared.columns if column.name in columns)
         )
     if not files:
-        return spark.createDataFrame(build_arrow_schema(declared).empty_table(), declared.ddl())
+        return create_frame(spark, build_arrow_schema(declared).empty_table(), declared.ddl())
     is_shared = stored.list_shared_files(table, output, run_id)
     folder = stored.locate(stored.MADE_TOGETHER[table] if is_shared else table, output)
     if not store.is_remote(folder) and all(_is_plain(file, folder) for file in files):
@@ -157,4 +158,4 @@ def _escape_glob(path: str) -> str:
 
 def make_local_frame(spark: SparkSession, rows: Sequence[Sequence[Any]], ddl: str) -> DataFrame:
     """Makes a local relation, on which Spark evaluates simple steps while it plans, without a job."""
-    return spark.createDataFrame(to_arrow(rows, parse_ddl(ddl)), ddl)
+    return create_frame(spark, to_arrow(rows, parse_ddl(ddl)), ddl)

@@ -101,3 +101,9 @@ def test_no_two_tests_have_one_name() -> None:
 def test_the_gate_does_not_end_a_program_without_a_file() -> None:
     command = [sys.executable, "-c", "import pipeline.gate.checkpoint; raise SystemExit(7)"]
     assert subprocess.run(command, cwd=ROOT, check=False).returncode == 7
+
+
+def test_only_one_module_calls_what_an_older_spark_lacks() -> None:
+    newer = re.compile(r"\.(toArrow|toNullable|repartitionById|createDataFrame|applyInArrow)\(")
+    files = _modules(*PACKAGES, "kafka_transaction_audit")
+    assert [file.name for file in files if newer.search(file.read_text())] == ["spark_compat.py"]

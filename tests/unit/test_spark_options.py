@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from pipeline import spark_compat
 from pipeline.model.errors import UsageError
 from pipeline.spark import options, versions
 
@@ -93,7 +94,7 @@ def test_the_sources_of_a_setting_have_sparks_order(
 
 
 @pytest.mark.parametrize(
-    ("version", "advice"), [("3.5.6", "unset SPARK_HOME$"), ("4.9.1-amzn-0", "spark-submit$")]
+    ("version", "advice"), [("3.4.4", "unset SPARK_HOME$"), ("4.9.1-amzn-0", "spark-submit$")]
 )
 def test_refuses_a_spark_home_of_another_release(
     spark_home: Path, version: str, advice: str
@@ -110,6 +111,6 @@ def test_refuses_a_spark_home_without_spark(spark_home: Path) -> None:
 
 
 def test_refuses_an_old_spark(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyspark.__version__", "3.5.6")
-    with pytest.raises(UsageError, match=r"4\.0 or newer is needed, and this is Spark 3\.5\.6"):
-        versions.check_pyspark()
+    monkeypatch.setattr("pyspark.__version__", "3.4.4")
+    with pytest.raises(UsageError, match=r"3\.5 or newer is needed, and this is Spark 3\.4\.4"):
+        spark_compat.check_pyspark()

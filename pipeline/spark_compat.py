@@ -1,0 +1,149 @@
+"""Everything that differs between the supported releases of Spark, 3.5 to 4.2.
+
+Other code calls these functions instead of the methods that Spark 3.5 lacks. The set-up imports this module before
+anything is installed, so PySpark is imported only inside the functions.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any
+
+from pipeline.model.errors import UnsupportedEnvironment
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+    from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql.types import DataType
+
+Release = tuple[int, ...]
+"""The major and the minor version."""
+
+OLDEST, NEWEST = (3, 5), (4, 2)
+
+
+def parse_release(version: str) -> Release:
+    """Returns the release of a version, also of a vendor's version such as `4.0.1-amzn-0`."""
+    return tuple(map(int, re.findall(r"\d+", version)[:2]))
+
+
+def read_release() -> Release:
+    """Returns the release of the PySpark that this process uses."""
+    import pyspark
+
+    return parse_release(pyspark.__version__)
+
+
+def check_pyspark() -> None:
+    """Raises `UnsupportedEnvironment` if the audit cannot run on this PySpark."""
+    import pyspark
+
+    if read_release() < OLDEST:
+        raise UnsupportedEnvironment(
+            f"Spark {OLDEST[0]}.{OLDEST[1]} or newer is needed, and this is Spark {pyspark.__version__}"
+        )
+    if read_release() < (4, 0) and find_spec("distutils") is None:
+        raise UnsupportedEnvironment(
+            f"Spark {pyspark.__version__} needs the module distutils, which Python 3.12 removed: "
+            "use Python 3.11, or install setuptools"
+        )
+
+
+def get_java_versions(release: Release) -> range:
+    """Returns the major versions of Java with which the audit can start a release of Spark."""
+    if release < (4, 0):
+        return range(11, 18)  # Its Arrow library cannot allocate memory on Java 21.
+    return range(17, 22) if release < (4, 2) else range(17, 26)
+
+
+def choose_delta_jar(release: Release, installed: str | None) -> tuple[str, str]:
+    """Returns the name and version of Delta's JAR in Maven, given the version of `delta-spark` if it is installed."""
+    if release < (4, 0):
+        return "delta-spark_2.12", installed or "3.3.3"
+    version = installed or "4.4.0"
+    if parse_release(version) < (4, 1):
+        return "delta-spark_2.13", version
+    return f"delta-spark_{release[0]}.{release[1]}_2.13", version
+
+
+def check_data_sources() -> None:
+    """Raises `UnsupportedEnvironment` if this Spark cannot load a data source that is written in Python."""
+    if read_release() < (4, 0):
+        raise UnsupportedEnvironment(
+            "the data source kafka_segments needs Spark 4.0 or newer, because Spark 3.5 has no Python data sources: "
+            "run an audit and read its bronze tables instead"
+        )
+
+
+@contextmanager
+def silence_query_log() -> Iterator[None]:
+    """Inside the block, PySpark does not log the error of a query beside raising it, as it does since 4.0."""
+    if read_release() < (4, 0):
+        yield
+        return
+    from pyspark.logger import PySparkLogger
+
+    logger = PySparkLogger.getLogger("SQLQueryContextLogger")
+    was_disabled, logger.disabled = logger.disabled, True
+    try:
+        yield
+    finally:
+        logger.disabled = was_disabled
+
+
+def create_frame(spark: SparkSession, rows: pa.Table, ddl: str | None = None) -> DataFrame:
+    """Does what `spark.createDataFrame` does with an Arrow table."""
+    if read_release() >= (4, 0):
+        return spark.createDataFrame(rows, ddl)
+    import pandas as pd
+    from pyspark.sql.pandas.types import from_arrow_schema
+
+    schema = ddl or from_arrow_schema(rows.schema)
+    if not rows.num_rows:
+        # The limit tells Spark that there are no rows, so it starts no tasks for them.
+        return spark.createDataFrame([], schema).limit(0)
+    # With its own types, pandas would turn a column of integers that has a null into floats.
+    columns = {name: pd.Series(rows[name].to_pylist(), dtype=object) for name in rows.column_names}
+    return spark.createDataFrame(pd.DataFrame(columns), schema)
+
+
+def collect_arrow(rows: DataFrame) -> pa.Table:
+    """Does what `DataFrame.toArrow` does."""
+    if read_release() >= (4, 0):
+        return rows.toArrow()
+    import pyarrow as pa
+    from pyspark.sql import DataFrame
+    from pyspark.sql.pandas.types import to_arrow_schema
+
+    # These are the private calls behind `toPandas` of Spark 3.5.
+    frame: Any = rows
+    if not isinstance(rows, DataFrame):  # It belongs to a session of Spark Connect.
+        client = frame.sparkSession.client
+        return client.to_table(frame._plan.to_proto(client))[0]
+    batches = frame._collect_as_arrow()
+    return pa.Table.from_batches(batches, None if batches else to_arrow_schema(rows.schema))
+
+
+def make_nullable(kind: DataType) -> DataType:
+    """Returns a type in which every field and element may be null, as `StructType.toNullable` does."""
+    from pyspark.sql.types import ArrayType, StructField, StructType
+
+    if isinstance(kind, StructType):
+        return StructType(
+            [StructField(field.name, make_nullable(field.dataType)) for field in kind]
+        )
+    return ArrayType(make_nullable(kind.elementType)) if isinstance(kind, ArrayType) else kind
+
+
+def repartition_by_id(rows: DataFrame, count: int, column: str) -> DataFrame:
+    """Moves each row to the partition that a column of type `int` numbers.
+
+    Before Spark 4.1 the number is hashed. Rows with one number still stay together, but a task may get several
+    numbers or none.
+    """
+    if read_release() >= (4, 1):
+        return rows.repartitionById(count, column)
+    return rows.repartition(count, column)
