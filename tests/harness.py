@@ -14,10 +14,8 @@ from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
-from pipeline.silver import (
-    build,
-)
 from pipeline.silver.facts import Facts
+from pipeline.stages.coverage import measure_coverage
 from schemas import bronze, silver
 from tests.harness_tables import Tables
 from tests.together import get_spark
@@ -54,13 +52,13 @@ def decode(root):
 
 
 def prepare(planned, ingested, tables, config=None):
-    tables.run = build.prepare_run(
+    tables.run = measure_coverage(
         get_spark(),
         planned,
         ingested,
         config or Config(),
-        "",
-        tables.select,
+        run_id="",
+        select=tables.select,
     )
     return Audit(**vars(tables.run.to_facts()), tables=tables)
 

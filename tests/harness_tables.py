@@ -7,19 +7,29 @@ import pyarrow.compute as pc
 
 from pipeline.ingest.plan_rows import WHOLE_LOG_DIR
 from pipeline.silver import (
-    build,
     cluster_tables,
     content_repeats,
+    coordinator_rows,
+    offset_rows,
+    partitions,
     replica_comparison,
     sequence_events,
 )
 from pipeline.silver.sorted_replay import list_overlaps
+from pipeline.stages.coverage import list_replica_rows
 from pipeline.storage import queries, stored
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.derived_columns import derive_columns
 from pipeline.storage.tables import make_local_frame
 from schemas import cluster, silver
 from tests.together import Asker, get_spark
+
+PLANNERS = {
+    silver.COORDINATOR: coordinator_rows.plan_replay,
+    silver.PARTITION_HISTORY: partitions.plan_replay,
+    silver.COMMITTED_OFFSET: offset_rows.plan_replay,
+}
+"""The tables that a stateful function makes from sorted rows."""
 
 
 class Tables(Asker):
@@ -49,7 +59,7 @@ class Tables(Asker):
                 overlaps=list_overlaps(run),
             )
         elif table is silver.REPLICA_COMPARISON:
-            pairs = replica_comparison.find_unequal(run.facts, self.select)
+            pairs = replica_comparison.find_unequal(run.replicas, self.select)
             derive, names = (
                 replica_comparison.derive_replica_comparison,
                 ("batch", "txn_state", "offset_commit"),
@@ -58,16 +68,14 @@ class Tables(Asker):
         elif table is silver.REPLICA or table in cluster.TABLES:
             is_replica = table is silver.REPLICA
             rows = (
-                build.list_replica_rows(run)
-                if is_replica
-                else cluster_tables.list_rows(run.plan, table)
+                list_replica_rows(run) if is_replica else cluster_tables.list_rows(run.plan, table)
             )
             self.rows[table.name] = to_arrow(rows, build_arrow_schema(table))
         elif table is silver.CONTENT_REPEAT:
             self.put(table, _compare_contents(run, self))
         else:
             table = stored.MADE_TOGETHER.get(table, table)
-            self.put(table, self.replay(build.PLANNERS[table](run)))
+            self.put(table, self.replay(PLANNERS[table](run)))
 
     def _derive(self, table, has_rows, derive, names, **inputs):
         rows = self._run(derive, names, inputs, table.names).to_pylist() if has_rows else ()

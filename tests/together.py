@@ -34,7 +34,7 @@ _COPIES = 1_000
 _IDS = ("replica_id", "replayed_id", "other_id", "segment_id")
 _AT_ONCE = 400
 _serials = itertools.count()
-_STAGES = ["pipeline.silver.build", "pipeline.gold.findings"]
+_STAGES = ["pipeline.stages.coverage", "pipeline.gold.findings"]
 _STAGES += [f"pipeline.detect.{detector.code}" for detector in DETECTORS]
 
 

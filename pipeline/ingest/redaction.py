@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -186,9 +186,9 @@ def claim(output: str, is_redacted: bool) -> None:
         raise UsageError(f"the output root holds runs with names {noted}: use another --output")
 
 
-def find_comparable_runs(history: Sequence[Row], redaction: Redaction | None) -> list[Row]:
-    """Returns the earlier runs, except those whose pseudonyms were made with another key."""
-    key_name = None if redaction is None else redaction.names.key_name()
+def find_comparable_runs(history: Sequence[Row], redaction: Mapping[str, Any] | None) -> list[Row]:
+    """Returns the earlier runs, except those with pseudonyms of another key than in this entry of a summary."""
+    key_name = None if redaction is None else redaction[KEY_NAME]
     runs = []
     for row in history:
         stored_redaction = json.loads(row["summary"]).get("redaction")

@@ -126,7 +126,7 @@ def _split_task(part_bytes: int, task: Task) -> list[Task]:
     """Splits a segment at positions from its `.index`.
 
     An index can be wrong, so an entry is used only if a batch header lies at its position. A header inside a record's
-    value would pass too. Then the parts do not meet, and `bronze.ingest` reads the file again in one piece.
+    value would pass too. Then the parts do not meet, and `read_segments` reads the file again in one piece.
     """
     starts = [0]
     try:

@@ -68,12 +68,14 @@ def find_extents(run: Run) -> dict[str, TopicExtent]:
         for pattern in run.config.gate.records.topics
         for topic in fnmatch.filter(user_topics, pattern) or [pattern]
     }
-    if len({replica.copy for replica in run.facts if replica.topic in topics}) > 1:
+    if len({replica.copy for replica in run.replicas if replica.topic in topics}) > 1:
         reason = "the input holds several copies of the cluster; audit one copy at a time"
         return {topic: TopicExtent([reason]) for topic in topics}
     extents = {topic: copy.find_extent(topic) for topic in topics}
     if list_notes(run.plan):
-        is_quiet = all(has_stood_still(run.plan, log) for log in run.facts if log.topic in topics)
+        is_quiet = all(
+            has_stood_still(run.plan, log) for log in run.replicas if log.topic in topics
+        )
         for extent in extents.values():
             extent.is_final = is_quiet
     return extents
@@ -105,7 +107,7 @@ class _Copy:
         }
 
     def find_extent(self, topic: str) -> TopicExtent:
-        replicas = [fact for fact in self.run.facts if fact.topic == topic and fact.is_replayed]
+        replicas = [fact for fact in self.run.replicas if fact.topic == topic and fact.is_replayed]
         if obstacle := self._find_obstacle(topic, replicas):
             return TopicExtent([obstacle])
         extent = TopicExtent(list(self._find_absent_partitions(topic, replicas)))
@@ -135,7 +137,7 @@ class _Copy:
             return f"{topic} was given as a dump text; comparing records needs its .log files"
         if not all(self.planned[replica.replica_id].has_payloads for replica in replicas):
             return f"{topic} was copied without payloads; comparing records needs its .log files, or fetch --payloads"
-        topic_ids = {fact.topic_id for fact in self.run.facts if fact.topic == topic} - {None}
+        topic_ids = {fact.topic_id for fact in self.run.replicas if fact.topic == topic} - {None}
         if len(topic_ids) > 1:
             return (
                 f"the copy mixes partitions of {topic} with those of a deleted topic of that name"

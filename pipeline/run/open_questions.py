@@ -94,7 +94,7 @@ def find_lost_proofs(run: Run, findings: Iterable[Finding]) -> dict[str, str]:
     """
     brokers = {log_dir.broker_id for log_dir in run.plan.log_dirs if log_dir.broker_id is not None}
     start_offsets: dict[tuple[str | None, int | None], int] = {}
-    for replica in run.facts:
+    for replica in run.replicas:
         key, start = (replica.topic, replica.partition), replica.history_start_offset
         start_offsets[key] = min(start, start_offsets.get(key, start))
     reasons = {}

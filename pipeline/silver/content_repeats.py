@@ -72,7 +72,7 @@ def write_repeats(run: Run) -> None:
 def plan_hashing(run: Run) -> SortedReplay:
     """Divides the files among tasks, which hash their committed records."""
     tasks, starts = list_record_tasks(
-        run.plan, run.facts, run.ingested.keep_from, run.ingested.whole
+        run.plan, run.replicas, run.ingested.keep_from, run.ingested.whole
     )
     files = []
     for share, group in enumerate(balance_tasks(tasks, count_tasks(run))):

@@ -52,7 +52,7 @@ Replays = dict[tuple[int, str], IdReplay]
 
 def plan_replay(run: Run) -> SortedReplay:
     """Plans the tables."""
-    logs = list_coordinator_logs(run.facts, run.counts)
+    logs = list_coordinator_logs(run.replicas, run.counts)
     replicas = Input([(replica_id,) for replica_id in logs], "replica_id bigint")
     return SortedReplay(
         {TXN_STATE: ("segment_id", *_COLUMNS.values())},

@@ -48,7 +48,7 @@ def plan_replay(run: Run) -> SortedReplay:
     """Plans the table."""
     replicas = {
         replica.replica_id: replica
-        for replica in run.facts
+        for replica in run.replicas
         if replica.is_replayed and replica.topic == OFFSETS_TOPIC
     }
     return SortedReplay(

@@ -78,7 +78,7 @@ def plan_replay(run: Run) -> SortedReplay:
     }
     replayed = [
         ((replica.copy, replica.topic, replica.partition), replica.replica_id)
-        for replica in run.facts
+        for replica in run.replicas
         if replica.is_replayed
     ]
     replicas = [(place, *key, replica_id) for place, (key, replica_id) in enumerate(replayed)]

@@ -90,7 +90,7 @@ SELECT * FROM (
 def write_comparison(run: Run) -> None:
     """Writes the table."""
     table = silver.REPLICA_COMPARISON
-    if not (pairs := find_unequal(run.facts, run.select)):
+    if not (pairs := find_unequal(run.replicas, run.select)):
         stored.replace_rows([], table, run.output, run.run_id)
         return
     is_paired = format_replica_filter({replica_id for pair in pairs for replica_id in pair[:2]})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
 
@@ -26,7 +26,12 @@ _BATCHES_PER_TASK = 2_000_000
 
 
 class Run(NamedTuple):
-    """One execution of the audit, after its input was read."""
+    """One execution of the audit, after its input was read. `Facts` describes the attributes that both have.
+
+    Attributes:
+        counts: The number of partitions of `__transaction_state` in each copy, where it is known.
+        earlier_runs: The rows of `gold.run` of the other runs that write names as this one does, oldest first.
+    """
 
     spark: SparkSession
     plan: Plan
@@ -34,11 +39,12 @@ class Run(NamedTuple):
     output: str
     run_id: str
     config: Config
-    facts: list[ReplicaFacts]
+    replicas: list[ReplicaFacts]
     coverage: Coverage
     newest: dict[int, dict[int, CoordinatorActivity]]
     counts: dict[int, int | None]
     select: Select
+    earlier_runs: Sequence[dict[str, Any]] = ()
 
     def read(self, table: Table, columns: Sequence[str] = ()) -> DataFrame:
         """Returns this run's rows of a table, with all its columns or with some."""
@@ -53,7 +59,7 @@ class Run(NamedTuple):
         return Facts(
             plan=self.plan,
             config=self.config,
-            replicas=self.facts,
+            replicas=self.replicas,
             segments=self.ingested.segments,
             unreadable=self.ingested.unreadable,
             keep_from=self.ingested.keep_from,

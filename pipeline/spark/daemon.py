@@ -15,7 +15,10 @@ from importlib.util import find_spec
 from pathlib import PurePath
 
 ARCHIVES = ("pyspark.zip", "py4j-*-src.zip")
-PRELOADED = ("pyspark.worker", "pipeline.ingest.bronze", "pipeline.silver.build")
+PRELOADED = (
+    "pyspark.worker",
+    *(f"pipeline.stages.{name}" for name in ("ingest", "coordinators", "offsets", "producers")),
+)
 
 
 def drop_archives(path: list[str]) -> list[str]:

@@ -3,7 +3,7 @@
 It needs Spark 4.0 or newer.
 
 For notebooks: nothing is written, and every action reads the files again. The audit itself uses the
-same readers in one pass (`pipeline.ingest.bronze`).
+same readers in one pass (`pipeline.stages.ingest`).
 
 Options:
     view: One of `VIEWS`; `batches` by default.

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from pipeline import catalog
-from pipeline.ingest import bronze as ingesting
+from pipeline.stages.ingest import ingest_logs
 from pipeline.storage import tables
 from schemas import bronze
 from tests import builders
@@ -18,9 +18,7 @@ pytestmark = pytest.mark.spark
 
 
 def ingest(spark, root, output, run_id):
-    ingested = ingesting.ingest(spark, plan_inputs(root), str(output), run_id)
-    ingesting.write_segments(ingested, str(output), run_id)
-    return ingested
+    return ingest_logs(spark, plan_inputs(root), str(output), run_id)
 
 
 def read_rows(spark, table, output, run_id):

@@ -7,14 +7,15 @@ import pyarrow as pa
 import pytest
 from pyspark import cloudpickle
 
-from pipeline.ingest import bronze, shares
+from pipeline.ingest import shares
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs import file_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.run.run_name import run_name
 from pipeline.settings.config import Config
 from pipeline.spark.tasks import SparkTasks
-from pipeline.storage import files, tables, workers
+from pipeline.stages import ingest
+from pipeline.storage import files, workers
 from tests import builders
 from tests.log_layout import LogDir, meta_properties, offset_index
 
@@ -81,9 +82,9 @@ def test_the_closures_that_read_logs_do_not_grow_with_the_input(tmp_path):
     def measure_closures(count):
         plan = build_plan(write_broker(tmp_path / str(count), count))
         spark = mock.Mock(conf={"spark.default.parallelism": "2"})
-        with mock.patch.object(tables, "replace") as replace:
-            bronze.ingest(spark, plan, str(tmp_path / "output"), "run")
-        return len(cloudpickle.dumps(replace.call_args.kwargs["function"]))
+        with mock.patch.object(ingest, "pack_shares") as pack_shares:
+            ingest.ingest_logs(spark, plan, str(tmp_path / "output"), "run")
+        return len(cloudpickle.dumps(pack_shares.return_value.mapInArrow.call_args.args[0]))
 
     assert measure_closures(2) == measure_closures(40)
 

@@ -5,13 +5,14 @@ import pytest
 from pyspark.sql import DataFrame
 
 from pipeline.settings.config import Config
-from pipeline.silver import build, content_repeats
+from pipeline.silver import content_repeats
 from pipeline.silver.sorted_replay import drop_overlaps, group_sorted
 from pipeline.storage.arrow_batches import limit_batch_bytes
 from pipeline.storage.tables import make_local_frame
 from pipeline.storage.workers import balance
 from schemas import silver
 from tests import harness
+from tests.harness_tables import PLANNERS
 from tests.recordings import recording
 
 pytestmark = pytest.mark.alone
@@ -37,7 +38,7 @@ def tables():
 
 @pytest.mark.parametrize("table", [silver.COORDINATOR, silver.PARTITION_HISTORY])
 def test_many_tasks_give_the_rows_of_one(spark, tables, table):
-    plan = build.PLANNERS[table](tables.run)
+    plan = PLANNERS[table](tables.run)
     tasks = sort_in_tasks(spark, tables, plan, 5)
     assert len(tasks) > 1
     rows = (batch for task in tasks for batch in plan.replay(iter(task)))

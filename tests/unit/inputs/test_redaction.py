@@ -95,7 +95,7 @@ def test_runs_with_another_key_are_not_comparable():
     plain = {"summary": "{}"}
     same = {"summary": json.dumps({"redaction": hidden.summarise()})}
     other = {"summary": '{"redaction": {"key_name": "another"}}'}
-    assert redaction.find_comparable_runs([same, other], hidden) == [same]
+    assert redaction.find_comparable_runs([same, other], hidden.summarise()) == [same]
     assert redaction.find_comparable_runs([plain], None) == [plain]
     assert redaction.find_comparable_runs([same, plain], None) == [plain]
 

@@ -1,0 +1,61 @@
+"""Ends a step: publishes the result of its run, and removes the runs that have expired."""
+
+from __future__ import annotations
+
+from typing import cast
+
+from pipeline.detect import DETECTORS
+from pipeline.gold.coverage_report import count_findings
+from pipeline.model.summary import Policy, Summary
+from pipeline.model.verdict import Verdict
+from pipeline.run.describe import describe_run
+from pipeline.run.latest import update_latest
+from pipeline.run.publish import AuditResult, write_files, write_result, write_summary
+from pipeline.run.start import open_segment_cache
+from pipeline.run.step import Origin, Step
+from pipeline.silver.run import Run
+from pipeline.storage import expiry, store, unfinished
+
+
+def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
+    """Writes the reports and the row of `gold.run`, which makes the run complete."""
+    step.begin_stage("writing the report")
+    other_runs = [row for row in step.history if row["run_id"] != run.run_id]
+    result.summary["timing"] = {
+        **step.summarise_timing(),
+        "kept_bytes": sum(segment.kept_bytes for segment in run.ingested.segments),
+        "is_repeated": len(other_runs) < len(step.history),
+    }
+    write_files(result, run.config)
+    write_result(result, run.output, sequence=other_runs[-1]["sequence"] + 1 if other_runs else 1)
+    update_latest(run.output, run.run_id)
+    unfinished.clear(run.output)
+    if "latest" in expiry.expire_runs(run.output, run.config.keep_runs):
+        update_latest(run.output, run.run_id)  # A run of that name shared the folder.
+    if (cache := open_segment_cache(run.config, step.history)) is not None:
+        cache.forget()
+    return result
+
+
+def stop_early(run: Run, origin: Origin, step: Step) -> AuditResult:
+    """Ends a step that stops before the detectors. Its summary says that it judged nothing."""
+    reason = f"only {run.config.stage} was asked for: no detector ran"
+    unmet_needs: dict[str, str | None] = {
+        detector.code: f"not attempted: {reason}" for detector in DETECTORS
+    }
+    described = describe_run(run._replace(earlier_runs=()), origin, unmet_needs)
+    summary: Summary = {
+        **described,
+        "verdict": Verdict.UNKNOWN.value,
+        "exit_code": 0,
+        "gate": {**cast(Policy, run.config.gate.model_dump(mode="json")), "failing": 0},
+        "counts": count_findings([]),
+        "could_not_judge": [reason, *described["could_not_judge"]],
+        "expectations": [],
+        "suppressions": [],
+        "timing": step.summarise_timing(),
+    }
+    directory = store.join(run.output, "runs", run.run_id)
+    result = AuditResult(run.run_id, Verdict.UNKNOWN, 0, summary, [], directory)
+    write_summary(result)
+    return result

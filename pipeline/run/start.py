@@ -1,0 +1,118 @@
+"""Starts a run: finds its input, replaces names with pseudonyms, and gives the run its name."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from pipeline.coverage.fetched_copies import list_notes
+from pipeline.ingest import redaction, segment_cache
+from pipeline.ingest.shares import count_cores
+from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
+from pipeline.model.errors import UsageError
+from pipeline.replay.pseudonyms import Pseudonyms
+from pipeline.run.run_name import run_name
+from pipeline.run.selection import check_topics
+from pipeline.run.step import Origin, Step
+from pipeline.settings.config import Config
+from pipeline.settings.patterns import fits
+from pipeline.storage import unfinished
+from schemas.codes import INTERNAL_TOPICS
+
+
+class StartedRun(NamedTuple):
+    """What the ingest needs. With `redact`, the settings and the plan already hold the pseudonyms of `names`."""
+
+    origin: Origin
+    config: Config
+    plan: Plan
+    names: Pseudonyms | None
+    cache: segment_cache.SegmentCache | None
+
+
+def start_run(step: Step) -> StartedRun:
+    """Does everything that comes before the first table is written.
+
+    Raises:
+        UsageError: The input cannot be used, or the output belongs to another cluster.
+    """
+    config = step.config
+    plan = _filter_plan_by_topics(_find_input(step), config)
+    redacting = redaction.prepare_redaction(config, plan)
+    settings_hash = redaction.hash_settings(config, redacting, plan)
+    if redacting is not None:
+        config = redaction.redact_settings(config, redacting.names, plan)
+        plan = redaction.redact_plan(plan, redacting.names)
+    if plan.replicas:
+        _check_same_cluster(step.history, plan.cluster_id)
+    redaction.claim(config.output, config.redact)
+    origin = Origin(
+        run_id=config.run_id or run_name(plan, config),
+        input_fingerprint=plan.fingerprint(),
+        settings_hash=settings_hash,
+        redaction=redacting and redacting.summarise(),
+    )
+    size = sum(file.size for file in plan.files)
+    step.begin_stage(f"reading {len(plan.files)} files, {size >> 20} MiB", size)
+    if config.stage in ("detect", "audit"):
+        unfinished.mark(config.output, origin.run_id)
+    cache = open_segment_cache(config, step.history)
+    return StartedRun(origin, config, plan, redacting and redacting.names, cache)
+
+
+def _find_input(step: Step) -> Plan:
+    """Lists the files of a copy. A running cluster is fetched first."""
+    config = step.config
+    if config.cluster.bootstrap_server is None:
+        step.begin_stage("finding files")
+        return build_plan(config.inputs, cluster_id=config.cluster_id)
+
+    from pipeline.cluster import fetch_input  # Kafka's protocol is slow to import.
+
+    _check_same_cluster(step.history, fetch_input.check_cluster(config))
+    redaction.claim(config.output, config.redact)
+    fetching = fetch_input.fetch_input(config, count_cores(step.spark), step.begin_stage)
+    return step.cleanup.enter_context(fetching)
+
+
+def _filter_plan_by_topics(plan: Plan, config: Config) -> Plan:
+    """`--topics` leaves out user partitions; the internal topics are always needed.
+
+    Raises:
+        UsageError: See `pipeline.run.selection.check_topics`.
+    """
+    patterns = config.selection.topics
+    refused = {failure.topic for notes in list_notes(plan) for failure in notes.failures}
+    check_topics(
+        config.selection, config.gate, {replica.topic for replica in plan.replicas} | refused
+    )
+    if patterns is None:
+        return plan
+    files = tuple(
+        file for file in plan.files if file.topic in INTERNAL_TOPICS or fits(file.topic, patterns)
+    )
+    return replace(plan, files=files)
+
+
+def open_segment_cache(
+    config: Config, history: list[dict[str, Any]]
+) -> segment_cache.SegmentCache | None:
+    """Opens the cache of segments that earlier runs read. File names in it are not redacted."""
+    if config.read_all or config.redact or config.now_ms is None:
+        return None
+    turn = history[-1]["sequence"] + 1 if history else 1
+    return segment_cache.open_cache(config.output, turn, config.now_ms)
+
+
+def _check_same_cluster(history: list[dict[str, Any]], cluster_id: str) -> None:
+    """Refuses an input of another cluster. Runs without a cluster id, such as pasted texts, bind no output.
+
+    Raises:
+        UsageError: The output is of another cluster.
+    """
+    cluster_ids = {row["cluster_id"] for row in history} - {UNKNOWN_CLUSTER}
+    if cluster_ids and cluster_id not in cluster_ids:
+        raise UsageError(
+            f"the output root belongs to cluster {sorted(cluster_ids)[0]}, the input to {cluster_id}: "
+            "use another --output"
+        )

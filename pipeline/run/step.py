@@ -1,0 +1,110 @@
+"""One call of `ingest`, `replay`, `detect` or `audit`: its session, its clock, and the runs before it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
+from typing import Any, NamedTuple, Protocol
+
+from pyspark.sql import SparkSession
+
+from pipeline.ingest.redaction import find_comparable_runs
+from pipeline.model.errors import InputReadError
+from pipeline.model.query import Select
+from pipeline.model.summary import Timing
+from pipeline.records.formats import load_decoder
+from pipeline.settings.config import Config
+from pipeline.spark.tasks import SparkTasks
+from pipeline.storage import commits, stored, workers
+from pipeline.storage.queries import RunQueries
+
+
+class Progress(Protocol):
+    """Is called when a stage begins, with its name and the number of bytes that it will read."""
+
+    def __call__(self, stage: str, size_bytes: int = 0, /) -> None:
+        """Begin a stage."""
+
+
+def ignore_progress(stage: str, size_bytes: int = 0, /) -> None:
+    """Reports no progress."""
+
+
+class Origin(NamedTuple):
+    """What a run was made from, as its summary states it.
+
+    Attributes:
+        redaction: The summary's entry about pseudonyms, or None if names are written as they are.
+    """
+
+    run_id: str
+    input_fingerprint: str
+    settings_hash: str
+    redaction: Mapping[str, Any] | None
+
+
+class Step:
+    """What the stages of one call share.
+
+    Attributes:
+        history: The rows of `gold.run` of the runs that were complete when the step began, oldest first.
+        cleanup: Takes what has to be closed when the step ends.
+    """
+
+    def __init__(
+        self, spark: SparkSession, config: Config, progress: Progress, cleanup: ExitStack
+    ) -> None:
+        self.spark, self.config, self.cleanup = spark, config, cleanup
+        self._progress = progress
+        self._started = time.monotonic()
+        self._stage_starts_s: dict[str, float] = {}
+        self.history = stored.read_completed_runs(config.output)
+
+    def begin_stage(self, name: str, size_bytes: int = 0) -> None:
+        """Notes the time, and reports the progress."""
+        self._stage_starts_s[name] = self._measure_elapsed_s()
+        self._progress(name, size_bytes)
+
+    def open_queries(self, run_id: str) -> Select:
+        """Returns the function that answers queries over the tables of a run until the step ends."""
+        queries = RunQueries(self.spark, self.config.output, run_id)
+        return self.cleanup.enter_context(closing(queries)).select
+
+    def list_earlier_runs(self, origin: Origin) -> list[dict[str, Any]]:
+        """Returns the other completed runs that write names as this run does, oldest first."""
+        comparable = find_comparable_runs(self.history, origin.redaction)
+        return [row for row in comparable if row["run_id"] != origin.run_id]
+
+    def summarise_timing(self) -> Timing:
+        """Returns `timing` for the summary."""
+        return {
+            "elapsed_s": self._measure_elapsed_s(),
+            "stages": self._stage_starts_s,
+            "now_ms": self.config.now_ms,
+        }
+
+    def _measure_elapsed_s(self) -> float:
+        return round(time.monotonic() - self._started, 1)
+
+
+@contextmanager
+def open_step(spark: SparkSession, config: Config, progress: Progress) -> Iterator[Step]:
+    """Yields a step. Inside the block, Spark's tasks also do the work of `workers.run_tasks`."""
+    _check_gate_files(config)
+    with commits.remember_listings(), workers.use_engine(SparkTasks(spark)):
+        try:
+            with ExitStack() as cleanup:
+                yield Step(spark, config, progress, cleanup)
+        except InputReadError as error:
+            raise (error if config.redact else error.name_file(error.path)) from None
+
+
+def _check_gate_files(config: Config) -> None:
+    """Refuses a schema or suite that cannot be used, before anything is read."""
+    for entry in config.gate.records.formats:
+        load_decoder(entry)
+    if config.gate.suites:
+        from pipeline.gate import own_suites  # This import takes seconds.
+
+        own_suites.load_suites(config.gate.suites, is_redacted=config.redact)

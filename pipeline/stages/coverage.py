@@ -1,0 +1,131 @@
+"""Works out how far each replica was read, and which replica of each partition is replayed.
+
+It reads the segments of the ingest, the times in `bronze.txn_state`, and `silver.replica` of earlier runs. It writes
+`silver.replica`. The result has only one row for each replica, so the driver keeps it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from pyspark.sql import SparkSession
+
+from pipeline.coverage import read_ranges
+from pipeline.coverage.absent_coordinators import mark_absent_coordinators
+from pipeline.coverage.clean_stops import verify_clean_stops
+from pipeline.coverage.coordinator_times import read_coordinator_times
+from pipeline.coverage.earlier_copies import read_stored_ends
+from pipeline.coverage.replica_facts import ReplicaFacts, collect_replica_facts, set_current, set_frontiers
+from pipeline.ingest import bronze
+from pipeline.ingest.bronze import Ingested
+from pipeline.inputs.manifest import find_copy_started_ms
+from pipeline.inputs.plan import Plan
+from pipeline.model.query import Select
+from pipeline.model.text import sanitise
+from pipeline.settings.config import Config
+from pipeline.silver.broker_versions import set_abort_scan
+from pipeline.silver.cluster_tables import write_cluster_tables
+from pipeline.silver.content_repeats import write_repeats
+from pipeline.silver.run import Run
+from pipeline.silver.sequence_events import write_events
+from pipeline.silver.sorted_replay import write_replay
+from pipeline.silver.views import DERIVED
+from pipeline.storage import stored, tables
+from pipeline.storage.arrow_batches import limit_batch_bytes
+from pipeline.wire.altered import ALTERED
+from pipeline.wire.batch import NOT_JUDGED, is_damage, is_read_failure
+from schemas import silver
+from schemas.codes import TXN_TOPIC
+from schemas.table import Table
+
+
+def measure_coverage(
+    spark: SparkSession,
+    plan: Plan,
+    ingested: Ingested,
+    config: Config,
+    *,
+    run_id: str,
+    select: Select,
+    earlier_runs: Sequence[dict[str, Any]] = (),
+) -> Run:
+    """Returns the run as all later stages need it."""
+    if config.copy_started_ms is None:
+        started_ms = find_copy_started_ms(log_dir.manifest for log_dir in plan.log_dirs)
+        config = config.model_copy(update={"copy_started_ms": started_ms})
+    plan = verify_clean_stops(plan, ingested.segments)
+    replicas = _describe_replicas(plan, ingested)
+    counts = {
+        copy: read_ranges.count_partitions(
+            plan, copy, TXN_TOPIC, config.transaction_state_partitions
+        )
+        for copy in {replica.copy for replica in replicas}
+    }
+    starts = {
+        replica.replica_id: replica.history_start_offset
+        for replica in replicas
+        if replica.is_replayed and replica.topic == TXN_TOPIC
+    }
+    newest, first, longest_ms = read_coordinator_times(select, starts)
+    replicas = set_frontiers(replicas, first)
+    before = read_stored_ends(config.output, earlier_runs, replicas)
+    coverage = read_ranges.compute_coverage(
+        plan, replicas, newest, counts, config, longest_ms, before
+    )
+    logged = {copy for copy, log in plan.histories.items() if log.count_partitions(TXN_TOPIC)}
+    unproven = {
+        replica.replica_id: replica.copy
+        for replica in replicas
+        if read_ranges.is_unproven(counts.get(replica.copy), config)
+        and replica.copy not in logged
+        and coverage.everything[replica.copy].is_read
+    }
+    coverage = mark_absent_coordinators(coverage, select, unproven)
+    run = Run(
+        spark=spark,
+        plan=plan,
+        ingested=ingested,
+        output=config.output,
+        run_id=run_id,
+        config=config,
+        replicas=set_current(replicas, coverage),
+        coverage=coverage,
+        newest=newest,
+        counts=counts,
+        select=select,
+        earlier_runs=earlier_runs,
+    )
+    return run._replace(coverage=set_abort_scan(run.to_facts()))
+
+
+def write_replicas(run: Run) -> None:
+    """Writes `silver.replica`, which the replays read."""
+    stored.replace_rows(list_replica_rows(run), silver.REPLICA, run.output, run.run_id)
+
+
+def list_replica_rows(run: Run) -> list[tuple[object, ...]]:
+    """Returns `silver.replica`. Folder names are sanitised only here, because the facts use them as keys."""
+    count = len(silver.REPLICA.columns)
+    return [replica._replace(log_dir=sanitise(replica.log_dir))[:count] for replica in run.replicas]
+
+
+def _describe_replicas(plan: Plan, ingested: Ingested) -> list[ReplicaFacts]:
+    damaged = {
+        row.replica_id
+        for row in ingested.unreadable
+        if not row.is_tail
+        and not row.reason.startswith("sidecar")
+        and (is_damage(row.reason) or is_read_failure(row.reason))
+    }
+    # What the audit itself lost of a log must not look like something that the broker lacks.
+    unusable = {row.replica_id for row in ingested.unreadable if row.reason in (ALTERED, "io")}
+    whole = [segment for segment in ingested.segments if segment.replica_id not in unusable]
+    unread = {
+        row.replica_id for row in ingested.unreadable if row.reason in (*NOT_JUDGED, "bad_record")
+    }
+    return [
+        replica._replace(has_unread_records=replica.replica_id in unread)
+        for replica in collect_replica_facts(plan, whole, damaged)
+    ]

@@ -1,0 +1,63 @@
+"""Checks the tables and the findings of a run against the gate.
+
+Spark counts duplicate keys, measures the record rules and runs the user's own suites. The results go into the summary,
+so that `gate` can judge the run again without Spark.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from pyspark.sql import DataFrame
+
+from pipeline.gate.keys import count_duplicate_keys
+from pipeline.gate.result import Validation
+from pipeline.records.measure import measure_records
+from pipeline.run.describe import describe_run
+from pipeline.run.open_questions import find_lost_proofs, list_questions
+from pipeline.run.publish import AuditResult, build_run_row, conclude
+from pipeline.run.step import Origin
+from pipeline.settings.config import Config
+from pipeline.silver import views
+from pipeline.silver.run import Run
+from pipeline.stages.findings import Detected
+from pipeline.storage import expiry, stored, tables
+from schemas import gold
+from schemas.table import Table
+
+
+def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
+    """Returns the verdict with its summary. Every table except `gold.run` has to be written."""
+    config, findings = run.config, detected.findings
+    summary = describe_run(run, origin, detected.unmet_needs)
+    summary["duplicate_keys"] = count_duplicate_keys(run.select)
+    if config.gate.records.rules:
+        summary["records"] = measure_records(run)
+    retained_ids = expiry.list_retained_runs(run.output, run.run_id, config.keep_runs)
+    retained_runs = [row for row in run.earlier_runs if row["run_id"] in retained_ids]
+    as_of_ms = summary["coverage"]["last_broker_ms"]
+    summary["could_not_judge"] += list_questions(run, retained_runs, as_of_ms)
+    summary["lost_proofs"] = find_lost_proofs(run, findings)
+    judge = partial(conclude, summary, findings=findings, suppressions=detected.suppressions)
+    if config.gate.suites:
+        summary["suites"] = _run_own_suites(run, judge)
+    return judge(config)
+
+
+def _run_own_suites(run: Run, judge: Callable[[Config], AuditResult]) -> list[Validation]:
+    """The row of `gold.run` is not yet written, so a suite gets it with the verdict of all other checks."""
+    from pipeline.gate import own_suites
+
+    spark, config, run_id = run.spark, run.config, run.run_id
+
+    def read_table(table: Table) -> DataFrame:
+        if table is not gold.RUN:
+            return views.view(spark, table, config.output, run_id)
+        gate = config.gate.model_copy(update={"suites": (), "data_docs": False})
+        runs = stored.read_completed_runs(config.output)
+        last = max((row["sequence"] for row in runs if row["run_id"] != run_id), default=0)
+        row = build_run_row(judge(config.model_copy(update={"gate": gate})), last + 1)
+        return tables.make_local_frame(spark, [row], table.ddl())
+
+    return own_suites.run_suites(own_suites.load_suites(config.gate.suites), read_table)
