@@ -1,4 +1,4 @@
-"""An audit in stages, so that many share one Spark run (`tests.together`). It holds no rule.
+"""An audit in stages, so that many share one Spark run (`tests.shared_spark`). It holds no rule.
 
 The functions that Spark's tasks call, which decode and replay, are called directly. Every query, join, sort and
 window function runs in Spark. `tests/spark/test_audit_recordings.py` checks that this gives what a whole audit stores.
@@ -6,7 +6,6 @@ window function runs in Spark. `tests/spark/test_audit_recordings.py` checks tha
 
 import json
 from dataclasses import dataclass
-from functools import cached_property
 
 from pipeline.gold import coverage_report, findings
 from pipeline.ingest import bronze as ingest
@@ -18,7 +17,7 @@ from pipeline.silver.facts import Facts
 from pipeline.stages.coverage import measure_coverage
 from schemas import bronze, silver
 from tests.harness_tables import Tables
-from tests.together import get_spark
+from tests.shared_spark import cached_answer, get_spark
 
 
 def find(root, config=None):
@@ -40,7 +39,7 @@ def read(root, config=None):
 
 
 def decode(root):
-    """The part of `read` that opens files. It never waits for Spark, so a test may patch something around it."""
+    """The part of `read` that opens files. It needs no Spark, so a test may patch something around it."""
     planned, tables = build_plan([str(root)]), Tables()
 
     def read_files(whole):
@@ -81,7 +80,7 @@ class Audit(Facts):
     expected_markers = _rows_of(silver.TRANSACTION_PARTITION)
     offsets = _rows_of(silver.COMMITTED_OFFSET)
 
-    @cached_property
+    @cached_answer
     def findings(self):
         detected = findings.detect(self, coverage_report.find_unmet_needs(self))
         return [finding.to_row() for finding in findings.assign_statuses(detected, [], None)]

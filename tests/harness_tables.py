@@ -22,7 +22,7 @@ from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.derived_columns import derive_columns
 from pipeline.storage.tables import make_local_frame
 from schemas import cluster, silver
-from tests.together import Asker, get_spark
+from tests.shared_spark import Asker, get_spark
 
 PLANNERS = {
     silver.COORDINATOR: coordinator_rows.plan_replay,

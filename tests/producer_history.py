@@ -13,7 +13,7 @@ from pipeline.storage.tables import make_local_frame
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze
 from tests.builders import ABORT
-from tests.together import Asker, get_spark
+from tests.shared_spark import Asker, cached_answer, get_spark
 
 PartitionTransaction = namedtuple("PartitionTransaction", partitions.NO_PARTITION_TXNS)
 _SCHEMA = pa.schema([build_arrow_schema(bronze.BATCH).field(name) for name in INPUT])
@@ -64,7 +64,7 @@ class History:
         rows = partition_txns.build_partition_txns([to_record_batch(self.batches)], **self.replica)
         return [PartitionTransaction(**row) for row in pa.table(rows).to_pylist()]
 
-    @cached_property
+    @cached_answer
     def events(self):
         get_row = itemgetter(*parse_ddl(_BATCHES).names)
         rows = [

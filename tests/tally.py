@@ -10,7 +10,7 @@ from tests.score import Finding, is_alarm, matches
 
 @dataclass
 class Tally:
-    """Counts by detector; a test adds each planted history, the last test of its module prints them.
+    """Counts by detector, to which each planted history is added.
 
     Attributes:
         planted: Faults planted.
@@ -30,8 +30,8 @@ class Tally:
         wanted: list[dict[str, object]],
         findings: list[Finding],
         allowed: list[dict[str, object]],
-    ) -> bool:
-        """Counts one history, and returns whether a finding matches `wanted`. Alarms outside `allowed` are false."""
+    ) -> None:
+        """Counts one history. A finding that matches `wanted` detects it. Alarms outside `allowed` are false."""
         is_found = any(matches(finding, wanted) for finding in findings)
         self.planted[code] += 1
         self.detected[code] += is_found
@@ -39,7 +39,6 @@ class Tally:
             if is_alarm(finding):
                 is_true = any(matches(finding, other) for other in allowed)
                 (self.true if is_true else self.false)[finding["code"]] += 1
-        return is_found
 
     def lines(self) -> list[str]:
         """Returns a line with recall and precision for each detector."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
 from tests import builders
 from tests.builders import ABORT
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.small import Small
+
+pytestmark = pytest.mark.spark
 
 WORKER, REPLACEMENT, OTHER = 0, 1, 2
 HEALTH = {"slow_transaction/long_running", "slow_transaction/near_timeout"}
@@ -17,12 +18,8 @@ LATE_MS = 200_000
 """Beyond transaction.timeout.ms (60 s), the abort scan and the patience."""
 
 
-@pytest.mark.parametrize("is_late", [False, True])
-def test_a_replacement_under_another_id(is_late: bool, tmp_path: Path) -> None:
-    """Worker 1 keeps its transaction open, worker 2 under another id commits the same key 238 ms later.
-
-    Two ids that write in turn are normal, but the coordinator must end the open one in time.
-    """
+@shared_fixture
+def alarms_with_replacement(root, is_late):
     logs = Small()
     for producer in (WORKER, REPLACEMENT, OTHER):
         logs.state(-5_000, builders.EMPTY, producer)
@@ -33,24 +30,21 @@ def test_a_replacement_under_another_id(is_late: bool, tmp_path: Path) -> None:
         for at in range(20_000, LATE_MS + 1, 20_000):
             logs.transaction(at, OTHER)
     expected = {"hanging_transaction/past_deadline", "lso_pinned/pinned"} if is_late else set()
-    assert logs.audit(tmp_path) - HEALTH == expected
+    return expected, logs.audit(root)
 
 
-@pytest.mark.parametrize(
-    ("abort_epoch", "is_written_on", "expected"),
-    [
-        (0, True, {"hanging_transaction/not_in_transaction", "lso_pinned/pinned",
-                   "write_outside_transaction/after_completion"}),
-        (0, False, set()),
-        (1, True, {"hanging_transaction/epoch_mismatch", "lso_pinned/pinned",
-                   "zombie_write/epoch_regressed"}),
-        (1, False, set()),
-    ],
-)  # fmt: skip
-def test_a_timeout_that_kept_the_epoch(
-    abort_epoch: int, is_written_on: bool, expected: set[str], tmp_path: Path
-) -> None:
-    """KAFKA-6119: before 1.0.1 the producer that had timed out wrote on with its epoch, and nobody ended that."""
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_replacement_under_another_id(alarms_with_replacement):
+    """Worker 1 keeps its transaction open, worker 2 under another id commits the same key 238 ms later.
+
+    Two ids that write in turn are normal, but the coordinator must end the open one in time.
+    """
+    expected, alarms = alarms_with_replacement
+    assert alarms - HEALTH == expected
+
+
+@shared_fixture
+def alarms_after_timeout(root, abort_epoch, is_written_on):
     logs = Small()
     logs.state(-5_000, builders.EMPTY)
     logs.state(-4_000, builders.EMPTY, OTHER)
@@ -64,4 +58,20 @@ def test_a_timeout_that_kept_the_epoch(
         logs.write(72_000)
     logs.transaction(73_000, OTHER)
     logs.transaction(LATE_MS, OTHER)
-    assert logs.audit(tmp_path) - HEALTH == expected
+    return logs.audit(root)
+
+
+@pytest.mark.parametrize(
+    ("abort_epoch", "is_written_on", "expected"),
+    [
+        (0, True, {"hanging_transaction/not_in_transaction", "lso_pinned/pinned",
+                   "write_outside_transaction/after_completion"}),
+        (0, False, set()),
+        (1, True, {"hanging_transaction/epoch_mismatch", "lso_pinned/pinned",
+                   "zombie_write/epoch_regressed"}),
+        (1, False, set()),
+    ],
+)  # fmt: skip
+def test_a_timeout_that_kept_the_epoch(alarms_after_timeout, expected):
+    """KAFKA-6119: before 1.0.1 the producer that had timed out wrote on with its epoch, and nobody ended that."""
+    assert alarms_after_timeout - HEALTH == expected

@@ -6,12 +6,16 @@ CreateTime of user data or on an absence, the rules of this audit decide what ca
 
 from __future__ import annotations
 
+import pytest
+
 from pipeline.replay.coordinator.transaction_state import COMPLETE_ABORT, PREPARE_ABORT
 from tests import builders
 from tests.builders import ABORT, COMMIT
 from tests.producer_history import History
 from tests.segments import read_segment
 from tests.unit.replay.histories import BEGIN, INIT, replay, row
+
+pytestmark = pytest.mark.spark
 
 
 def _data(offset: int, producer: int, epoch: int, sequence: int, count: int = 1) -> bytes:

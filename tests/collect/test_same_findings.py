@@ -15,40 +15,65 @@ from tests import harness
 from tests.collect.collecting import LOG, copy_recording, run
 from tests.plant import PLANTS, plant
 from tests.recordings import all_recordings, recording
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 QUICK = ("06", "10a", "11b", "14a", "16a", "30", "52a", "torn_tail", "index_mismatch")
 NEED_PAYLOADS = ("crc", "resent", "resent_without_id", "repeated")
+
+
+def read_with_results(root):
+    audit = harness.read(root)
+    return audit, audit.findings, coverage_report.list_doubts(audit)
+
+
+def summarise(root):
+    columns = ("code", "class", "severity", "certainty", "finding_id")
+    return [[finding[column] for column in columns] for finding in harness.find(root)]
 
 
 def mark_full(names):
     return [pytest.param(name, marks=() if name in QUICK else pytest.mark.full) for name in names]
 
 
-@pytest.mark.parametrize("name", mark_full(path.name.split("-")[0] for path in all_recordings()))
-def test_a_recording(name, tmp_path):
+@shared_fixture
+def whole_and_collected(root, name):
     logs = recording(name) / "logs"
-    whole, collected = harness.read(logs), harness.read(run(logs, tmp_path))
-    assert collected.findings == whole.findings
+    return map_together(read_with_results, (logs, run(logs, root)))
+
+
+@pytest.mark.parametrize("name", mark_full(path.name.split("-")[0] for path in all_recordings()))
+def test_a_recording(whole_and_collected):
+    (whole, whole_findings, whole_doubts), (collected, findings, doubts) = whole_and_collected
+    assert findings == whole_findings
     assert collected.plan.histories == whole.plan.histories
     assert (collected.states, collected.commits) == (whole.states, whole.commits)
-    assert coverage_report.list_doubts(collected) == coverage_report.list_doubts(whole)
+    assert doubts == whole_doubts
+
+
+@shared_fixture
+def collected_and_whole_summary(root, name):
+    plant(name, recording(PLANTS[name].recording) / "logs", root / "logs")
+    collected = summarise(run(root / "logs", root / "copy"))
+    return collected, summarise(root / "logs")
 
 
 @pytest.mark.parametrize("name", mark_full(sorted(PLANTS.keys() - NEED_PAYLOADS)))
-def test_a_planted_fault(name, tmp_path):
-    def summarise(root):
-        columns = ("code", "class", "severity", "certainty", "finding_id")
-        return [[finding[column] for column in columns] for finding in harness.find(root)]
-
-    plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
-    assert summarise(run(tmp_path / "logs", tmp_path / "copy")) == summarise(tmp_path / "logs")
+def test_a_planted_fault(collected_and_whole_summary):
+    collected, whole = collected_and_whole_summary
+    assert collected == whole
 
 
-def test_a_stored_copy_of_version_1():
+@shared_fixture
+def stored_copy():
     stored = harness.read(Path(__file__).with_name("copy-version-1.tar.gz"))
-    expected = harness.find(recording("06") / "logs")
-    assert [row["finding_id"] for row in stored.findings] == [row["finding_id"] for row in expected]
+    return stored, harness.find(recording("06") / "logs"), stored.findings
+
+
+def test_a_stored_copy_of_version_1(stored_copy):
+    stored, expected, findings = stored_copy
+    assert [row["finding_id"] for row in findings] == [row["finding_id"] for row in expected]
     assert not stored.plan.unread
 
 
@@ -56,23 +81,46 @@ def describe_detectors(audit):
     return coverage_report.describe_detectors(audit, coverage_report.find_unmet_needs(audit))
 
 
-def test_beside_whole_copies(tmp_path):
+@shared_fixture
+def mixed_copy(root):
     logs = recording("14a") / "logs"
     for name in ("broker-1", "broker-2"):
-        run(logs / name, tmp_path)
-    shutil.copytree(logs / "broker-3", tmp_path / "broker-3")
-    assert harness.find(tmp_path) == harness.find(logs)
-    assert find_gaps(str(tmp_path)) == []
-    states = describe_detectors(harness.read(tmp_path, Config(deep=True)))
-    assert states["content_duplicate"].text.endswith("copied without payloads")
+        run(logs / name, root)
+    shutil.copytree(logs / "broker-3", root / "broker-3")
+    mixed = harness.find(root)
+    whole = harness.find(logs)
+    gaps = find_gaps(str(root))
+    states_of_mixed = describe_detectors(harness.read(root, Config(deep=True)))
+    return mixed, whole, gaps, states_of_mixed
 
 
-def test_what_needs_payloads_says_so(tmp_path):
-    audit = harness.read(run(recording("02") / "logs", tmp_path), Config(deep=True))
-    states = describe_detectors(audit)
+def test_beside_whole_copies(mixed_copy):
+    mixed, whole, gaps, states_of_mixed = mixed_copy
+    assert mixed == whole
+    assert gaps == []
+    assert states_of_mixed["content_duplicate"].text.endswith("copied without payloads")
+
+
+@shared_fixture
+def states_without_payloads(root):
+    audit = harness.read(run(recording("02") / "logs", root), Config(deep=True))
+    return describe_detectors(audit)
+
+
+def test_what_needs_payloads_says_so(states_without_payloads):
+    states = states_without_payloads
     assert states["content_duplicate"].text.startswith("not attempted")
     assert "payloads" in states["content_duplicate"].text
     assert states["damaged_log"].text.startswith("judged except for the checksums")
+
+
+@shared_fixture
+def damaged_copy(root, change):
+    run(recording("02") / "logs", root)
+    file = max(root.glob(f"*/[a-z]*/{LOG}.headers"), key=lambda path: path.stat().st_size)
+    file.write_bytes(change(file.read_bytes()))
+    audit = harness.read(root)
+    return coverage_report.list_doubts(audit), audit.findings
 
 
 @pytest.mark.parametrize(
@@ -86,13 +134,17 @@ def test_what_needs_payloads_says_so(tmp_path):
         (lambda data: data[:4] + b"\2" + data[5:], "copy format 2; upgrade the audit"),
     ],
 )
-def test_a_damaged_copy_is_not_blamed_on_the_broker(change, doubt, tmp_path):
-    run(recording("02") / "logs", tmp_path)
-    file = max(tmp_path.glob(f"*/[a-z]*/{LOG}.headers"), key=lambda path: path.stat().st_size)
-    file.write_bytes(change(file.read_bytes()))
-    audit = harness.read(tmp_path)
-    assert doubt in "\n".join(coverage_report.list_doubts(audit))
-    assert [row["title"] for row in audit.findings if row["severity"] != "info"] == []
+def test_a_damaged_copy_is_not_blamed_on_the_broker(damaged_copy, doubt):
+    doubts, findings = damaged_copy
+    assert doubt in "\n".join(doubts)
+    assert [row["title"] for row in findings if row["severity"] != "info"] == []
+
+
+@shared_fixture
+def doubts_of_manifest(root, fields):
+    file = run(recording("02") / "logs", root) / "broker-1/copy.json"
+    file.write_text(json.dumps(json.loads(file.read_text()) | fields))
+    return coverage_report.list_doubts(harness.read(root))
 
 
 @pytest.mark.parametrize(
@@ -103,10 +155,8 @@ def test_a_damaged_copy_is_not_blamed_on_the_broker(change, doubt, tmp_path):
         ({"started_ms": "then"}, "not what collect or fetch wrote"),
     ],
 )
-def test_a_manifest_that_leaves_doubt(fields, doubt, tmp_path):
-    file = run(recording("02") / "logs", tmp_path) / "broker-1/copy.json"
-    file.write_text(json.dumps(json.loads(file.read_text()) | fields))
-    assert doubt in "\n".join(coverage_report.list_doubts(harness.read(tmp_path)))
+def test_a_manifest_that_leaves_doubt(doubts_of_manifest, doubt):
+    assert doubt in "\n".join(doubts_of_manifest)
 
 
 def test_its_own_time_counts_only_while_the_broker_runs(tmp_path):

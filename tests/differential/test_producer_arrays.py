@@ -1,7 +1,6 @@
 """The producer history is the same in steps of any size, and arrays and window functions agree."""
 
 import random
-from functools import cache
 from operator import attrgetter
 
 import pyarrow as pa
@@ -15,8 +14,10 @@ from schemas import bronze, silver
 from tests import builders, harness
 from tests.log_layout import LogDir
 from tests.producer_history import History, to_record_batch
-from tests.together import map_together
+from tests.shared_spark import map_together
 from tests.unit.replay.rows import ABORT, COMMIT, data, marker
+
+pytestmark = pytest.mark.spark
 
 KINDS = {"first", "exact", "overlap", "reset", "gap", "bump_not_zero", "epoch_regressed"}
 
@@ -54,17 +55,16 @@ def test_the_size_of_steps_changes_nothing(size):
         assert pa.table(rows).to_pylist() == [run._asdict() for run in log.runs]
 
 
-@cache
-def generate_with_events():
+@pytest.fixture(scope="module")
+def logs_with_events():
     logs = generate(300)
     map_together(attrgetter("events"), logs)
     return logs
 
 
-@pytest.mark.alone
-def test_every_irregular_step_is_counted():
+def test_every_irregular_step_is_counted(logs_with_events):
     """In a later life of an epoch, the count may be higher than the number of steps."""
-    logs = generate_with_events()
+    logs = logs_with_events
     for log in logs:
         for producer in {batch.producer_id for batch in log.batches}:
             count = sum(run.irregular_count for run in log.runs if run.producer_id == producer)
@@ -75,8 +75,7 @@ def test_every_irregular_step_is_counted():
     assert {row["unknown_below"] is None for row in events} == {True, False}
 
 
-@pytest.mark.alone
-def test_batches_after_the_last_irregular_one_change_no_step():
+def test_batches_after_the_last_irregular_one_change_no_step(logs_with_events):
     def find_in_needed(log):
         last_offsets = {
             txn.producer_id: txn.last_irregular_offset for txn in log.runs if txn.irregular_count
@@ -88,7 +87,7 @@ def test_batches_after_the_last_irregular_one_change_no_step():
         ]
         return History(needed, **log.replica).events
 
-    logs = generate_with_events()[:100]
+    logs = logs_with_events[:100]
     assert map_together(find_in_needed, logs) == [log.events for log in logs]
 
 
@@ -106,7 +105,6 @@ def test_after_retention_the_first_batch_of_each_producer_is_a_step(tmp_path):
     assert sorted(steps) == [("first", 30), ("first", 31), ("first", 32)]
 
 
-@pytest.mark.spark
 def test_the_lso_view_gives_the_last_stable_offset_at_every_offset(spark):
     logs = generate(20)
     rows = [

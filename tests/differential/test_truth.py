@@ -10,6 +10,8 @@ from tests import harness
 from tests.differential.replicas import find_best_replicas, read_committed_offsets
 from tests.recordings import all_recordings, recording
 
+pytestmark = pytest.mark.spark
+
 FOLDERS = pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
 
 

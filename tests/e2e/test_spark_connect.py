@@ -12,6 +12,8 @@ from tests import harness
 from tests.recordings import recording
 from tests.score import read_findings
 
+pytestmark = pytest.mark.spark
+
 PROGRAM = """
 import sys
 from pyspark.sql import SparkSession
@@ -30,7 +32,6 @@ assert spark.sql("SELECT * FROM silver_lso WHERE pinned_to_offset IS NULL").coun
 """
 
 
-@pytest.mark.spark
 @pytest.mark.full
 def test_an_audit_through_spark_connect(tmp_path):
     logs = recording("06") / "logs"

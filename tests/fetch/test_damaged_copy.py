@@ -7,6 +7,8 @@ from pipeline.model.errors import UsageError
 from tests import builders, harness
 from tests.fetch.served import Log, Served
 
+pytestmark = pytest.mark.spark
+
 
 @pytest.fixture
 def served(tmp_path):

@@ -1,6 +1,7 @@
 """The batches of a recording, fetched, give the findings of its disks. A cut adds none and loses no hang."""
 
 from operator import itemgetter
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,8 +11,10 @@ from schemas.codes import INTERNAL_TOPICS
 from tests import harness
 from tests.fetch.served import serve_disks
 from tests.recordings import all_recordings
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 QUICK = ("06", "10a", "16a", "19")
 PLACE = ("code", "topic", "partition", "first_offset")
 ONLY_ON_DISKS = ("replica_divergence", "visibility")
@@ -25,6 +28,37 @@ def _list_alarms(audit):
     }
 
 
+def _summarise(audit):
+    return SimpleNamespace(
+        alarms=_list_alarms(audit),
+        doubts=list_doubts(audit),
+        remote_partitions=summarise_coverage(audit)["remote_partitions"],
+    )
+
+
+@shared_fixture
+def fetched(root, recording):
+    """The summaries of the disks, of a whole fetch and of three cut ones, and the results of the later fetches."""
+    disks = harness.read(recording / "logs")
+    if any(disk.copy or not disk.is_clean_shutdown for disk in disks.plan.log_dirs):
+        pytest.skip("its files are from different moments, which no cluster would serve together")
+    served = serve_disks(disks)
+    coverage = summarise_coverage(disks)
+    first_ms, last_ms = coverage["first_broker_ms"], coverage["last_broker_ms"]
+    starts = ((first_ms + last_ms) // 2, (first_ms + 4 * last_ms) // 5, last_ms + 1)
+    folders = [root / str(since_ms) for since_ms in starts]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("time.time_ns", lambda: last_ms * 1_000_000)
+        served.fetch_into(root / "whole")
+        whole = harness.decode(root / "whole")
+        results = [served.fetch_into(root / "whole")]
+        patch.setattr(fetch_plan, "CONTEXT_OFFSETS", 0)
+        for folder, since_ms in zip(folders, starts):
+            results.append(served.fetch_into(folder, selection__since_ms=since_ms))
+    audits = [disks, harness.prepare(*whole), *map_together(harness.read, folders)]
+    return map_together(_summarise, audits), results
+
+
 @pytest.mark.parametrize(
     "recording",
     [
@@ -34,29 +68,18 @@ def _list_alarms(audit):
         for folder in all_recordings()
     ],
 )
-def test_fetched_findings_equal_those_of_the_disks(recording, tmp_path, monkeypatch):
-    disks = harness.read(recording / "logs")
-    if any(disk.copy or not disk.is_clean_shutdown for disk in disks.plan.log_dirs):
-        pytest.skip("its files are from different moments, which no cluster would serve together")
-    served = serve_disks(disks)
-    coverage = summarise_coverage(disks)
-    first_ms, last_ms = coverage["first_broker_ms"], coverage["last_broker_ms"]
-    monkeypatch.setattr("time.time_ns", lambda: last_ms * 1_000_000)
-    served.fetch_into(tmp_path / "whole")
-    whole = harness.read(tmp_path / "whole")
-    assert _list_alarms(whole) == _list_alarms(disks)
-    assert served.fetch_into(tmp_path / "whole").fetched_bytes == 0
+def test_fetched_findings_equal_those_of_the_disks(fetched):
+    (disks, whole, *cuts), (again, *cut_results) = fetched
+    assert whole.alarms == disks.alarms
+    assert again.fetched_bytes == 0
 
-    monkeypatch.setattr(fetch_plan, "CONTEXT_OFFSETS", 0)
-    hangs = {row[-1] for row in _list_alarms(whole) if row[0] == "hanging_transaction"}
-    for since_ms in ((first_ms + last_ms) // 2, (first_ms + 4 * last_ms) // 5, last_ms + 1):
-        result = served.fetch_into(tmp_path / str(since_ms), selection__since_ms=since_ms)
+    hangs = {row[-1] for row in whole.alarms if row[0] == "hanging_transaction"}
+    for cut, result in zip(cuts, cut_results, strict=True):
         for log in result.logs:
             if log.task.partition.topic in INTERNAL_TOPICS:
                 assert log.task.start_offset == log.task.readable_offset
-        cut = harness.read(tmp_path / str(since_ms))
         # Without the batches before it, a fault may get another class.
-        assert {row[:4] for row in _list_alarms(cut)} <= {row[:4] for row in _list_alarms(whole)}
-        assert hangs <= {row[-1] for row in _list_alarms(cut)}
-        assert list_doubts(cut) == list_doubts(whole)
-        assert summarise_coverage(cut)["remote_partitions"] <= coverage["remote_partitions"]
+        assert {row[:4] for row in cut.alarms} <= {row[:4] for row in whole.alarms}
+        assert hangs <= {row[-1] for row in cut.alarms}
+        assert cut.doubts == whole.doubts
+        assert cut.remote_partitions <= disks.remote_partitions

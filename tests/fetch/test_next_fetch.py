@@ -17,6 +17,8 @@ from schemas.codes import TXN_TOPIC
 from tests import builders, harness
 from tests.fetch.served import Log, Served
 
+pytestmark = pytest.mark.spark
+
 ORDERS = ("orders", 0)
 BATCH_BYTES = len(builders.batch(0, 2))
 

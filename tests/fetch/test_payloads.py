@@ -1,10 +1,14 @@
 """`deep` reads the records of a running cluster again, although its copy has none."""
 
+import pytest
+
 from pipeline.cluster import fetch_input
 from pipeline.inputs.plan import build_plan
 from pipeline.settings.config import Config
 from tests import builders, harness
 from tests.fetch.served import Log, Served
+
+pytestmark = pytest.mark.spark
 
 
 def test_contents_are_compared_without_being_stored(tmp_path, monkeypatch):

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pipeline.gold.coverage_report import NAMED, describe_skipped, list_doubts
 from pipeline.inputs.inventory import Skipped
 from tests import builders, harness, log_layout
+
+pytestmark = pytest.mark.spark
 
 
 def test_each_reason_names_its_files() -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
@@ -12,6 +11,9 @@ from pipeline.gate.frames import tabulate_bytes
 from pipeline.gate.profile import Profile
 from tests import harness
 from tests.recordings import recording
+from tests.shared_fixtures import shared_fixture
+
+pytestmark = pytest.mark.spark
 
 Damage = Callable[[bytes], bytes]
 SEGMENT = "orders-0/00000000000000000000.log"
@@ -30,12 +32,18 @@ DAMAGES: dict[str, Damage] = {
 }
 
 
-@pytest.mark.parametrize("name", DAMAGES)
-def test_every_byte_is_accounted_for(name: str, tmp_path: Path) -> None:
-    root = shutil.copytree(recording("02") / "logs", tmp_path / "in")
-    file = next(root.glob(f"*/{SEGMENT}"))
+@shared_fixture
+def damaged_audit(root, name):
+    tree = shutil.copytree(recording("02") / "logs", root / "in")
+    file = next(tree.glob(f"*/{SEGMENT}"))
     file.write_bytes(DAMAGES[name](file.read_bytes()))
-    audit, file_name = harness.read(root), str(file.relative_to(root))
+    file_name, size_bytes = str(file.relative_to(tree)), file.stat().st_size
+    return file_name, size_bytes, harness.read(tree)
+
+
+@pytest.mark.parametrize("name", DAMAGES)
+def test_every_byte_is_accounted_for(damaged_audit, name):
+    file_name, size_bytes, audit = damaged_audit
     segments = [segment._asdict() for segment in audit.segments]
 
     def list_unaccounted(damage):
@@ -43,6 +51,6 @@ def test_every_byte_is_accounted_for(name: str, tmp_path: Path) -> None:
         return [row["what"] for row in rows if row["found"] != row["expected"]]
 
     sizes = {segment["file"]: segment["size_bytes"] for segment in segments}
-    assert sizes[file_name] == file.stat().st_size
+    assert sizes[file_name] == size_bytes
     assert list_unaccounted(audit.unreadable) == []
     assert list_unaccounted([]) == ([] if name == "empty" else [file_name])

@@ -26,7 +26,7 @@ from tests.lab.questions import Questions
 from tests.lab.raw import Raw, RawProducer
 from tests.lab.routed import Routed
 from tests.score import is_alarm
-from tests.together import run_together
+from tests.shared_spark import run_together
 
 # On one machine with one clock a second is enough; the defaults are for clusters.
 GRACE_MS = 1_000

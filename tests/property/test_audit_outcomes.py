@@ -13,8 +13,9 @@ from tests import harness
 from tests.property.aged_cluster import AgedCluster
 from tests.property.outcome_properties import QUICK_AUDITS, Look, Violation, Way, list_seeds, report
 from tests.property.simulated_client import SimulatedClient
+from tests.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 KNOWN_FAULTS = {
     **dict.fromkeys(
         (233, 248),
@@ -33,20 +34,25 @@ def check_audit(cluster, way, audit):
     return list(Look(cluster, way, audit.findings, has_passed=has_passed).check())
 
 
-@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS, KNOWN_FAULTS))
-def test_the_audit_of_log_directories_tells_the_truth_about_records(seed, tmp_path):
+@shared_fixture
+def audited_directories(root, seed):
     cluster = AgedCluster(seed)
     config = Config(copy_started_ms=cluster.copy_started_ms)
-    audit = harness.read(cluster.write_directories(tmp_path), config)
-    report(cluster, check_audit(cluster, Way.DIRECTORIES, audit))
+    audit = harness.read(cluster.write_directories(root), config)
+    return cluster, check_audit(cluster, Way.DIRECTORIES, audit)
 
 
-@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS))
-def test_the_audit_of_a_fetched_copy_tells_the_truth_about_records(seed, tmp_path):
+@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS, KNOWN_FAULTS))
+def test_the_audit_of_log_directories_tells_the_truth_about_records(audited_directories):
+    report(*audited_directories)
+
+
+@shared_fixture
+def audited_fetch(root, seed):
     cluster = AgedCluster(seed)
     client = SimulatedClient(cluster)
-    exit_code = client.run_fetch(tmp_path)
-    audit = harness.read(tmp_path)
+    exit_code = client.run_fetch(root)
+    audit = harness.read(root)
     violations = check_audit(cluster, Way.FETCHED, audit)
 
     hidden = [
@@ -59,4 +65,9 @@ def test_the_audit_of_a_fetched_copy_tells_the_truth_about_records(seed, tmp_pat
             violations.append(Violation(Way.FETCHED, "a short copy raises no doubt", str(missing)))
     if exit_code != 0 and not cluster.hardships & {"hidden topic", "lasting empty answers"}:
         violations.append(Violation(Way.FETCHED, "a readable cluster is not fetched", ""))
-    report(cluster, violations)
+    return cluster, violations
+
+
+@pytest.mark.parametrize("seed", list_seeds(QUICK_AUDITS))
+def test_the_audit_of_a_fetched_copy_tells_the_truth_about_records(audited_fetch):
+    report(*audited_fetch)

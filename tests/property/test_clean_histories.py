@@ -18,9 +18,9 @@ from tests.property import model_output
 from tests.property.model_clients import life
 from tests.property.model_hardships import hard_life
 from tests.score import format_finding, is_alarm, matches
-from tests.together import map_together
+from tests.shared_spark import map_together
 
-pytestmark = [pytest.mark.slow, pytest.mark.alone]
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 HISTORIES = int(os.environ.get("AUDIT_HISTORIES", "50"))
 FULL, FULL_MOVING = 10_000, 100
 AFTER_LOSS = [

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import random
-from itertools import islice
+from functools import cache
+from itertools import islice, product
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -12,43 +14,64 @@ from tests import harness
 from tests.property import model_output
 from tests.property.model_faults import FAULTS, plant
 from tests.score import format_finding, is_alarm, matches
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.tally import Tally
-from tests.together import map_together
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 LIVES = 4
-TALLY = Tally()
 DOUBTFUL = ("manual_abort", "unexpected_commit")
 """A lone marker that may belong to another transaction is not judged, so one history of four may miss it."""
 
 
+def audit_life(life):
+    seed, model, allowed = life
+    with TemporaryDirectory() as root:
+        model_output.write(model, model_output.at_once(model), Path(root), rng=random.Random(seed))
+        return harness.find(root), allowed
+
+
+@cache
+def audit_lives(name, moving):
+    """Returns the findings of each life, and what its alarms must match. The first of those is the fault."""
+    return map_together(audit_life, islice(plant(name, moving=moving), LIVES))
+
+
+@shared_fixture
+def audited_lives(name, moving):
+    return audit_lives(name, moving)
+
+
 @pytest.mark.parametrize("moving", [False, True], ids=["still", "moving"])
 @pytest.mark.parametrize("name", sorted(FAULTS))
-def test_a_planted_fault_is_found_and_nothing_else(name: str, moving: bool, tmp_path: Path) -> None:
+def test_a_planted_fault_is_found_and_nothing_else(audited_lives, name, moving):
     """On clocks that stand apart, and on clocks that drift and are stepped."""
-
-    def audit(life):
-        seed, model, allowed = life
-        root = tmp_path / str(seed)
-        model_output.write(model, model_output.at_once(model), root, rng=random.Random(seed))
-        findings = harness.find(root)
+    detections = []
+    for findings, allowed in audited_lives:
         assert [
             format_finding(finding)
             for finding in findings
             if is_alarm(finding) and not matches(finding, allowed)
         ] == []
-        return TALLY.add(allowed[0]["code"], allowed[:1], findings, allowed)
-
-    detections = map_together(audit, islice(plant(name, moving=moving), LIVES))
+        detections.append(any(matches(finding, allowed[:1]) for finding in findings))
     print(name, "moving" if moving else "still", sum(detections), "of", len(detections))
     assert len(detections) == LIVES
     assert sum(detections) >= LIVES - (name in DOUBTFUL)
 
 
-@pytest.mark.alone
-def test_recall_and_precision_of_each_detector() -> None:
-    """Sums up the histories of the test above."""
-    print("\n".join(["", *TALLY.lines()]))
-    assert not TALLY.false
+@pytest.fixture(scope="module")
+def tally():
+    """The counts for all lives with all faults, on both kinds of clocks."""
+    counts = Tally()
+    for lives in map_together(lambda case: audit_lives(*case), product(FAULTS, (False, True))):
+        for findings, allowed in lives:
+            counts.add(allowed[0]["code"], allowed[:1], findings, allowed)
+    return counts
+
+
+def test_recall_and_precision_of_each_detector(tally):
+    print("\n".join(["", *tally.lines()]))
+    assert tally.planted.total() == 2 * len(FAULTS) * LIVES
+    assert not tally.false
     doubtful = 2 * sum(name in DOUBTFUL for name in FAULTS)
-    assert TALLY.planted.total() - TALLY.detected.total() <= doubtful
+    assert tally.planted.total() - tally.detected.total() <= doubtful

@@ -15,6 +15,8 @@ from tests.recordings import recording
 from tests.reliability.broken import BREAKS
 from tests.score import find_mismatches, read_expectation
 
+pytestmark = pytest.mark.spark
+
 PLANTED = "tests/unit/detect/test_plants.py::test_a_planted_fault"
 AUDITED = "tests/unit/detect/test_recordings.py::test_a_recording_holds_what_it_is_expected_to_hold"
 GUARDS = {
@@ -26,7 +28,6 @@ GUARDS = {
 
 
 @pytest.mark.full
-@pytest.mark.alone
 @pytest.mark.parametrize("broken", BREAKS)
 def test_a_broken_rule_turns_the_suite_red(broken: str) -> None:
     command = ("pytest", "-p", "tests.reliability.broken", GUARDS[broken])

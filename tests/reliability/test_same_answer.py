@@ -24,7 +24,10 @@ from tests.e2e.processes import run_module
 from tests.recordings import recording
 from tests.reliability.stored import RUN, read_tables
 from tests.segments import read_segment
+from tests.shared_fixtures import shared_fixture
 from tests.spark.audits import run_audit
+
+pytestmark = pytest.mark.spark
 
 TEN_YEARS_MS = 10 * 365 * 86_400_000
 PLACES = (
@@ -37,7 +40,7 @@ import hashlib, sys
 from pipeline.settings.config import Config
 from pipeline.inputs.plan import build_plan
 from tests import harness
-from tests.together import map_together
+from tests.shared_spark import map_together
 for answer in map_together(lambda folder: (build_plan([folder]), harness.find(folder, Config())), sys.argv[1:]):
     print(hashlib.sha256(repr(answer).encode()).hexdigest())
 """
@@ -100,15 +103,19 @@ def copy_with_odd_times(source: Path, target: Path, rng: random.Random) -> None:
     assert changed > 0
 
 
+@shared_fixture
+def findings_with_odd_times(root, seed):
+    copy_with_odd_times(recording("06") / "logs", root / "logs", random.Random(seed))
+    return harness.find(root / "logs", Config())
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
-def test_odd_times_are_read(seed: int, tmp_path: Path) -> None:
+def test_odd_times_are_read(findings_with_odd_times):
     """With such times the audit can decide less, but it must not crash."""
-    copy_with_odd_times(recording("06") / "logs", tmp_path / "logs", random.Random(seed))
-    harness.find(tmp_path / "logs", Config())
+    assert isinstance(findings_with_odd_times, list)
 
 
-@pytest.mark.spark
 @pytest.mark.slow
 @pytest.mark.full
 def test_tables_of_another_process_and_place(spark: SparkSession, tmp_path: Path) -> None:
@@ -121,7 +128,6 @@ def test_tables_of_another_process_and_place(spark: SparkSession, tmp_path: Path
     assert read_tables(tmp_path / "there") == read_tables(tmp_path / "here")
 
 
-@pytest.mark.spark
 @pytest.mark.slow
 @pytest.mark.full
 def test_tables_of_other_clocks(
@@ -141,7 +147,6 @@ def test_tables_of_other_clocks(
     assert contents[0] == contents[1] == contents[2]
 
 
-@pytest.mark.spark
 def test_an_audit_of_odd_times(spark: SparkSession, tmp_path: Path) -> None:
     copy_with_odd_times(recording("06") / "logs", tmp_path / "logs", random.Random(1))
     result = run_audit(spark, tmp_path / "logs", tmp_path / "out")

@@ -21,8 +21,8 @@ from pipeline.storage.queries import RunQueries
 from pipeline.storage.store import write_files
 from tests import stored_output
 from tests.report.hostile import corpus
+from tests.shared_spark import get_spark
 from tests.stored_output import RUN_ID, finding, summary
-from tests.together import get_spark
 
 webdriver = pytest.importorskip("selenium.webdriver")
 pytestmark = pytest.mark.slow

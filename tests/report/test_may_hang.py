@@ -14,6 +14,8 @@ from tests import harness, stored_output
 from tests.recordings import recording
 from tests.report.rendered import change_summary, render_page, render_screen
 
+pytestmark = pytest.mark.spark
+
 LINES = """\
 May hang  h-topic-1@6 (1 open transaction that no copied coordinator accounts
           for). To decide, copy every partition of __transaction_state, from all

@@ -22,7 +22,7 @@ from tests.recordings import all_recordings, recording
 from tests.score import find_mismatches, read_expectation
 from tests.spark.audits import copy_side_by_side, list_findings, run_audit
 
-pytestmark = [pytest.mark.spark, pytest.mark.alone]
+pytestmark = pytest.mark.spark
 GROUPS = {
     "version 0": (
         "08a", "09a", "10a", "13a", "15a", "16a", "19", "20a", "23", "26a", "37a", "51a"

@@ -15,7 +15,7 @@ from tests import harness
 from tests.harness_tables import PLANNERS
 from tests.recordings import recording
 
-pytestmark = pytest.mark.alone
+pytestmark = pytest.mark.spark
 
 
 def sort_in_tasks(spark, tables, plan, task_count):

@@ -7,13 +7,15 @@ from pipeline.coverage.coordinator_activity import measure_activity
 from pipeline.coverage.coordinator_times import read_coordinator_times
 from schemas import bronze
 from tests import harness
+from tests.shared_fixtures import shared_fixture
+
+pytestmark = pytest.mark.spark
 
 STEPS_MS = {-400_000: 0.001, -5: 0.099, 0: 0.1, 300: 0.3, 2_000: 0.3, 40_000: 0.2}
 
 
-@pytest.mark.parametrize("count", [1, 2, 300, 4_000])
-@pytest.mark.parametrize("seed", range(3))
-def test_the_selected_times_stand_for_the_whole_log(seed, count):
+@shared_fixture
+def selected_times(seed, count):
     steps = np.random.default_rng(seed).choice(list(STEPS_MS), count, p=list(STEPS_MS.values()))
     times = np.cumsum(steps) - 50_000
     records = [
@@ -25,6 +27,12 @@ def test_the_selected_times_stand_for_the_whole_log(seed, count):
     follower = records[0] | {"replica_id": 2, "txn_timeout_ms": 9}
     tables = harness.Tables()
     tables.put_rows(bronze.TXN_STATE, [without_time, follower, *records[::-1]])
-    activities, first_ms, longest_ms = read_coordinator_times(tables.select, {1: count // 2})
+    return times, read_coordinator_times(tables.select, {1: count // 2})
+
+
+@pytest.mark.parametrize("count", [1, 2, 300, 4_000])
+@pytest.mark.parametrize("seed", range(3))
+def test_the_selected_times_stand_for_the_whole_log(selected_times, count):
+    times, (activities, first_ms, longest_ms) = selected_times
     assert activities == {1: {3: measure_activity(times)}}
     assert (first_ms, longest_ms) == ({1: times[count // 2], 2: None}, 9)

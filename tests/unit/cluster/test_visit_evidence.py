@@ -10,6 +10,9 @@ from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.wire.sidecars.visit_file import VISIT_FILE, OpenTransaction, Owner, Visit
 from tests import builders, harness
 from tests.lab.blocked import select_hangs
+from tests.shared_fixtures import shared_fixture
+
+pytestmark = pytest.mark.spark
 
 START_MS = 1_800_000_000_000
 ORPHAN = OpenTransaction("orders", 0, 10, 7, 0, 1, START_MS, -1, 10, 11)
@@ -34,6 +37,12 @@ def _join_doubts(audit):
     return " ".join(map(str, hanging_transaction.DETECTOR.list_doubts(audit)))
 
 
+@shared_fixture
+def audit_of_hang(root, seen, has_batch):
+    audit = _audit(root, seen, has_batch=has_batch)
+    return audit.findings, _join_doubts(audit)
+
+
 @pytest.mark.parametrize(
     ("seen", "label", "has_batch"),
     [
@@ -45,18 +54,24 @@ def _join_doubts(audit):
         (replace(UNLISTED, first_offset=12), "not_in_transaction", True),
     ],
 )
-def test_a_hang_of_the_visit_is_proven(tmp_path, seen, label, has_batch):
-    audit = _audit(tmp_path, seen, has_batch=has_batch)
-    (hang,) = select_hangs(audit.findings).values()
-    assert (hang["class"], hang["certainty"], _join_doubts(audit)) == (label, "proven", "")
+def test_a_hang_of_the_visit_is_proven(audit_of_hang, seen, label):
+    findings, doubts = audit_of_hang
+    (hang,) = select_hangs(findings).values()
+    assert (hang["class"], hang["certainty"], doubts) == (label, "proven", "")
     assert hang["transactional_id"] == (seen.owner and "payments")
     assert hang["advice"].endswith(f"--start-offset {seen.first_offset}")
 
 
-def test_a_legal_transaction_has_its_owner_and_deadline(tmp_path):
-    audit = _audit(tmp_path, replace(ORPHAN, owner=OWNER))
-    (pin,) = (row for row in audit.findings if row["first_offset"] == 10)
-    assert (pin["severity"], pin["transactional_id"], _join_doubts(audit)) == (
+@shared_fixture
+def audit_of_legal_transaction(root):
+    audit = _audit(root, replace(ORPHAN, owner=OWNER))
+    return audit.findings, _join_doubts(audit)
+
+
+def test_a_legal_transaction_has_its_owner_and_deadline(audit_of_legal_transaction):
+    findings, doubts = audit_of_legal_transaction
+    (pin,) = (row for row in findings if row["first_offset"] == 10)
+    assert (pin["severity"], pin["transactional_id"], doubts) == (
         "info",
         "payments",
         "",
@@ -64,19 +79,31 @@ def test_a_legal_transaction_has_its_owner_and_deadline(tmp_path):
     assert "2027-01-15 08:01:00Z" in pin["explanation"]
 
 
-def test_only_what_was_written_before_the_visit_has_ended(tmp_path):
-    assert _join_doubts(_audit(tmp_path)) == ""
-    assert "may hang" in _join_doubts(_audit(tmp_path, end=10))
+@shared_fixture
+def doubts_by_end(root):
+    return _join_doubts(_audit(root)), _join_doubts(_audit(root, end=10))
+
+
+def test_only_what_was_written_before_the_visit_has_ended(doubts_by_end):
+    after, before = doubts_by_end
+    assert after == ""
+    assert "may hang" in before
+
+
+@shared_fixture
+def audit_with_doubts(root, has_batch):
+    seen = replace(ORPHAN, doubt="a right is missing")
+    audit = _audit(root, seen, has_batch=has_batch, doubts=("a topic is hidden",))
+    return audit.findings, _join_doubts(audit)
 
 
 @pytest.mark.parametrize("has_batch", [True, False])
-def test_a_doubt_stays_a_doubt(tmp_path, has_batch):
-    seen = replace(ORPHAN, doubt="a right is missing")
-    audit = _audit(tmp_path, seen, has_batch=has_batch, doubts=("a topic is hidden",))
-    assert select_hangs(audit.findings) == {}
-    assert "may hang: orders-0@10" in _join_doubts(audit)
-    assert "fetch again when this is resolved: a right is missing" in _join_doubts(audit)
-    assert "a topic is hidden" in _join_doubts(audit)
+def test_a_doubt_stays_a_doubt(audit_with_doubts):
+    findings, doubts = audit_with_doubts
+    assert select_hangs(findings) == {}
+    assert "may hang: orders-0@10" in doubts
+    assert "fetch again when this is resolved: a right is missing" in doubts
+    assert "a topic is hidden" in doubts
 
 
 def test_redaction_covers_the_visit(tmp_path):
@@ -84,10 +111,16 @@ def test_redaction_covers_the_visit(tmp_path):
     assert "payments" not in repr(redact_plan(plan, Pseudonyms(b"k" * 16, None, [])))
 
 
+@shared_fixture
+def audit_of_unreadable_visit(root, text):
+    _audit(root)
+    (root / VISIT_FILE).write_text(text)
+    audit = harness.read(root)
+    return audit, _join_doubts(audit)
+
+
 @pytest.mark.parametrize("text", ['{"cluster', "[]", '{"cluster_id": "id", "version": 2}'])
-def test_an_unreadable_visit_proves_nothing(tmp_path, text):
-    _audit(tmp_path)
-    (tmp_path / VISIT_FILE).write_text(text)
-    audit = harness.read(tmp_path)
+def test_an_unreadable_visit_proves_nothing(audit_of_unreadable_visit):
+    audit, doubts = audit_of_unreadable_visit
     assert [file.name for file in audit.plan.unread] == [VISIT_FILE]
-    assert "may hang" in _join_doubts(audit)
+    assert "may hang" in doubts

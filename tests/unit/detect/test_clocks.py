@@ -7,79 +7,127 @@ import pytest
 
 from tests import builders, harness
 from tests.builders import ABORT, EMPTY, NOW_MS, ONGOING
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.small import COMPLETE, PREPARE, TAGS, Small, find_alarms, list_faults, start
 from tests.unit.detect.two_clocks import CLOCKS, write_history
+
+pytestmark = pytest.mark.spark
+
+
+@shared_fixture
+def faults_with_wrong_clock(root, clock, latency_ms, version):
+    write_history(root, CLOCKS[clock], version=version, latency_ms=latency_ms)
+    return list_faults(root)
 
 
 @pytest.mark.parametrize("version", [0, 2])
 @pytest.mark.parametrize("latency_ms", [(0.2, 1), (1, 5)], ids=["fast", "slow"])
 @pytest.mark.parametrize("clock", CLOCKS)
-def test_a_wrong_clock_causes_no_alarm(clock, latency_ms, version, tmp_path):
-    write_history(tmp_path, CLOCKS[clock], version=version, latency_ms=latency_ms)
-    assert list_faults(tmp_path) == []
+def test_a_wrong_clock_causes_no_alarm(faults_with_wrong_clock):
+    assert faults_with_wrong_clock == []
+
+
+@shared_fixture
+def faults_with_moving_clock(root, clock):
+    write_history(root, CLOCKS[clock], stray_at=40)
+    return list_faults(root)
 
 
 @pytest.mark.parametrize("clock", ["half-a-millisecond", "drift", "ntp-step"])
-def test_a_stray_marker_is_found_although_clocks_move(clock, tmp_path):
-    write_history(tmp_path, CLOCKS[clock], stray_at=40)
-    assert list_faults(tmp_path) == ["marker_audit/unexpected"]
+def test_a_stray_marker_is_found_although_clocks_move(faults_with_moving_clock):
+    assert faults_with_moving_clock == ["marker_audit/unexpected"]
 
 
-def test_dense_transactions_on_clocks_half_a_millisecond_apart(tmp_path):
-    write_history(tmp_path, lambda now: 0.5, gap_ms=(1, 60), latency_ms=(0.2, 1), count=400)
-    assert list_faults(tmp_path) == []
+@shared_fixture
+def faults_of_dense_transactions(root):
+    write_history(root, lambda now: 0.5, gap_ms=(1, 60), latency_ms=(0.2, 1), count=400)
+    return list_faults(root)
+
+
+def test_dense_transactions_on_clocks_half_a_millisecond_apart(faults_of_dense_transactions):
+    assert faults_of_dense_transactions == []
+
+
+@shared_fixture
+def faults_after_step(root, left, gap_ms, step_ms):
+    at_ms = (60 - left) * (sum(gap_ms) / 2 + 40)
+    pace = {"gap_ms": gap_ms, "latency_ms": (5, 40), "count": 60}
+    write_history(root, lambda now: step_ms if now > at_ms else 0, **pace)
+    return list_faults(root)
 
 
 @pytest.mark.parametrize("step_ms", [-420, 90])
 @pytest.mark.parametrize("gap_ms", [(100, 400), (1_000, 1_000), (5_000, 20_000)], ids=str)
 @pytest.mark.parametrize("left", [2, 3, 58])
-def test_a_step_at_an_end_of_the_log(left, gap_ms, step_ms, tmp_path):
+def test_a_step_at_an_end_of_the_log(faults_after_step):
     """The markers before or after the step are too few to show what the clock was."""
-    at_ms = (60 - left) * (sum(gap_ms) / 2 + 40)
-    pace = {"gap_ms": gap_ms, "latency_ms": (5, 40), "count": 60}
-    write_history(tmp_path, lambda now: step_ms if now > at_ms else 0, **pace)
-    assert list_faults(tmp_path) == []
+    assert faults_after_step == []
+
+
+@shared_fixture
+def faults_of_regular_commits(root, gap_ms, ahead_ms):
+    write_history(root, lambda now: ahead_ms, gap_ms=gap_ms, count=60)
+    return list_faults(root)
 
 
 @pytest.mark.parametrize("ahead_ms", [-3_010, 1_015, 3_010])
 @pytest.mark.parametrize("gap_ms", [(100, 100), (1_000, 1_000), (2_990, 3_010)], ids=str)
-def test_regular_commits_hide_no_clock_that_is_seconds_off(gap_ms, ahead_ms, tmp_path):
-    write_history(tmp_path, lambda now: ahead_ms, gap_ms=gap_ms, count=60)
-    assert list_faults(tmp_path) == []
+def test_regular_commits_hide_no_clock_that_is_seconds_off(faults_of_regular_commits):
+    assert faults_of_regular_commits == []
+
+
+@shared_fixture
+def faults_of_clockwork(root, periods, gap_ms):
+    write_history(root, lambda now: periods * gap_ms, gap_ms=(gap_ms, gap_ms), count=60)
+    return list_faults(root)
 
 
 @pytest.mark.parametrize("gap_ms", [61_000, 300_000, 3_600_000])
 @pytest.mark.parametrize("periods", [-2, -1, 1, 2])
-def test_clockwork_commits_hide_no_clock_that_is_periods_off(periods, gap_ms, tmp_path):
+def test_clockwork_commits_hide_no_clock_that_is_periods_off(faults_of_clockwork):
     """A cron job, and a broker in another time zone."""
-    write_history(tmp_path, lambda now: periods * gap_ms, gap_ms=(gap_ms, gap_ms), count=60)
-    assert list_faults(tmp_path) == []
+    assert faults_of_clockwork == []
+
+
+@shared_fixture
+def faults_with_stray_in_clockwork(root, gap_ms):
+    write_history(root, lambda now: 0, gap_ms=(gap_ms, gap_ms), count=60, stray_at=40)
+    return list_faults(root)
 
 
 @pytest.mark.parametrize("gap_ms", [61_000, 300_000, 3_600_000])
-def test_a_stray_marker_is_found_among_clockwork_commits(gap_ms, tmp_path):
-    write_history(tmp_path, lambda now: 0, gap_ms=(gap_ms, gap_ms), count=60, stray_at=40)
-    assert list_faults(tmp_path) == ["marker_audit/unexpected"]
+def test_a_stray_marker_is_found_among_clockwork_commits(faults_with_stray_in_clockwork):
+    assert faults_with_stray_in_clockwork == ["marker_audit/unexpected"]
+
+
+@shared_fixture
+def faults_among_a_thousand(root, stray_at):
+    write_history(root, lambda now: 0, gap_ms=(5_000, 5_000), count=1_000, stray_at=stray_at)
+    return list_faults(root)
 
 
 @pytest.mark.parametrize("stray_at", [300, 500, 710])
-def test_a_stray_marker_is_found_among_a_thousand(stray_at, tmp_path):
+def test_a_stray_marker_is_found_among_a_thousand(faults_among_a_thousand):
     """Only a sample of the markers is used to estimate the clock. The stray one may be outside it."""
-    write_history(tmp_path, lambda now: 0, gap_ms=(5_000, 5_000), count=1_000, stray_at=stray_at)
-    assert list_faults(tmp_path) == ["marker_audit/unexpected"]
+    assert faults_among_a_thousand == ["marker_audit/unexpected"]
 
 
-def test_clocks_beyond_tolerance_are_reported_as_not_judged(tmp_path):
+@shared_fixture
+def rows_beyond_tolerance(root):
+    write_history(root, CLOCKS["ahead-beyond-tolerance"])
+    replayed = harness.read(root)
+    return replayed.runs, replayed.expected_markers
+
+
+def test_clocks_beyond_tolerance_are_reported_as_not_judged(rows_beyond_tolerance):
     """They must not look clean either: `marker_audit`/`other_clock` counts these markers."""
-    write_history(tmp_path, CLOCKS["ahead-beyond-tolerance"])
-    replayed = harness.read(tmp_path)
-    assert {run["alignment"] for run in replayed.runs} == {"other_clock"}
-    assert {marker["status"] for marker in replayed.expected_markers} == {"ambiguous"}
+    runs, expected_markers = rows_beyond_tolerance
+    assert {run["alignment"] for run in runs} == {"other_clock"}
+    assert {marker["status"] for marker in expected_markers} == {"ambiguous"}
 
 
-@pytest.mark.parametrize("jump_ms", [0, 3_600_000])
-def test_a_clock_that_was_put_back_does_not_make_a_copy_look_newer(jump_ms, tmp_path):
-    """The coordinator was copied before a producer came; for seconds all clocks had been an hour ahead."""
+@shared_fixture
+def alarms_after_clock_put_back(root, jump_ms):
     logs = start(1)
     for at in range(0, 90_000, 5_000):
         if at == 30_000:
@@ -90,7 +138,13 @@ def test_a_clock_that_was_put_back_does_not_make_a_copy_look_newer(jump_ms, tmp_
             logs.write(at, 7)
         else:
             logs.transaction(at)
-    assert logs.audit(tmp_path, states=copied, is_clean=False) == set()
+    return logs.audit(root, states=copied, is_clean=False)
+
+
+@pytest.mark.parametrize("jump_ms", [0, 3_600_000])
+def test_a_clock_that_was_put_back_does_not_make_a_copy_look_newer(alarms_after_clock_put_back):
+    """The coordinator was copied before a producer came; for seconds all clocks had been an hour ahead."""
+    assert alarms_after_clock_put_back == set()
 
 
 SYMPTOMS = ("lso_pinned", "slow_transaction")
@@ -101,10 +155,8 @@ FAULT_BY_STATE = {
 }
 
 
-@pytest.mark.parametrize("jumps", [False, True], ids=["waited", "jumped"])
-@pytest.mark.parametrize("left", FAULT_BY_STATE)
-def test_a_clock_that_jumped_is_no_time_that_passed(left, jumps, tmp_path):
-    """Three minutes of a coordinator that lived, or five seconds and a clock that was put three minutes ahead."""
+@shared_fixture
+def alarms_after_wait_or_jump(root, left, jumps):
     logs, passed = start(1, 7, at=-70_000).commit_regularly(-60_000, 0), 180_000
     logs.state(0, builders.ONGOING, 7)
     logs.write(2, 7)
@@ -114,8 +166,14 @@ def test_a_clock_that_jumped_is_no_time_that_passed(left, jumps, tmp_path):
         logs.mark(12, 7)
     for at in range(1_000, 6_000 if jumps else passed, 1_000):
         logs.transaction(at + (passed if jumps and at > 3_000 else 0))
-    alarms = logs.audit(tmp_path, is_clean=False)
-    reported = {label for label in alarms if not label.startswith(SYMPTOMS)}
+    return logs.audit(root, is_clean=False)
+
+
+@pytest.mark.parametrize("jumps", [False, True], ids=["waited", "jumped"])
+@pytest.mark.parametrize("left", FAULT_BY_STATE)
+def test_a_clock_that_jumped_is_no_time_that_passed(alarms_after_wait_or_jump, left, jumps):
+    """Three minutes of a coordinator that lived, or five seconds and a clock that was put three minutes ahead."""
+    reported = {label for label in alarms_after_wait_or_jump if not label.startswith(SYMPTOMS)}
     assert reported == (set() if jumps else {FAULT_BY_STATE[left]})
 
 
@@ -171,14 +229,36 @@ def audit_history(seed, root, *, lacks_marker=False):
     return find_alarms(root, transaction_state_partitions=1)
 
 
+@shared_fixture
+def alarms_of_jumping_clocks(root, seed):
+    return audit_history(seed, root)
+
+
 @pytest.mark.parametrize("seed", [*range(36), 56])
-def test_a_clock_that_jumps_before_the_copy_causes_no_alarm(seed, tmp_path):
-    assert audit_history(seed, tmp_path) == set()
+def test_a_clock_that_jumps_before_the_copy_causes_no_alarm(alarms_of_jumping_clocks):
+    assert alarms_of_jumping_clocks == set()
+
+
+@shared_fixture
+def alarms_without_marker(root, seed):
+    return audit_history(seed, root, lacks_marker=True)
 
 
 @pytest.mark.parametrize("seed", [0, 1, 4, 7, 9])
-def test_a_missing_marker_is_found_by_order(seed, tmp_path):
-    assert "marker_audit/missing" in audit_history(seed, tmp_path, lacks_marker=True)
+def test_a_missing_marker_is_found_by_order(alarms_without_marker):
+    assert "marker_audit/missing" in alarms_without_marker
+
+
+@shared_fixture
+def alarms_of_late_marker(root, is_clean, is_overtaken):
+    logs = start(1, 2, 9).commit_regularly(0, 60_000)
+    logs.transaction(60_000, has_marker=False)
+    if is_overtaken:
+        logs.transaction(63_000, 2)
+    logs.mark(65_020)
+    for at in range(70_000, 130_000, 5_000):
+        logs.decide(at, 9)
+    return logs.audit(root, is_clean=is_clean)
 
 
 @pytest.mark.parametrize(
@@ -190,22 +270,13 @@ def test_a_missing_marker_is_found_by_order(seed, tmp_path):
     ],
     ids=["brokers stopped", "order tells", "only clocks tell"],
 )
-def test_a_marker_after_complete(is_clean, is_overtaken, wanted, tmp_path):
+def test_a_marker_after_complete(alarms_of_late_marker, wanted):
     """The last marker of a partition is five seconds late. A jump of the leader's clock would look the same."""
-    logs = start(1, 2, 9).commit_regularly(0, 60_000)
-    logs.transaction(60_000, has_marker=False)
-    if is_overtaken:
-        logs.transaction(63_000, 2)
-    logs.mark(65_020)
-    for at in range(70_000, 130_000, 5_000):
-        logs.decide(at, 9)
-    assert logs.audit(tmp_path, is_clean=is_clean) == wanted
+    assert alarms_of_late_marker == wanted
 
 
-@pytest.mark.parametrize("started_ms", [NOW_MS + 121_000, None])
-@pytest.mark.parametrize("has_other_markers", [True, False])
-def test_clocks_alone_show_a_manual_abort(has_other_markers, started_ms, tmp_path):
-    """To show that its data was outside any transaction takes other markers, or a copy that began long after."""
+@shared_fixture
+def faults_of_manual_abort(root, has_other_markers, started_ms):
     logs = start(1, 2)
     if has_other_markers:
         logs.commit_regularly(0, 20_000, 2)
@@ -215,8 +286,15 @@ def test_clocks_alone_show_a_manual_abort(has_other_markers, started_ms, tmp_pat
     logs.mark(45_000, kind=ABORT)
     if has_other_markers:
         logs.commit_regularly(50_000, 70_000, 2)
-    logs.write_to(tmp_path, is_clean=False)
+    logs.write_to(root, is_clean=False)
+    return list_faults(root, copy_started_ms=started_ms)
+
+
+@pytest.mark.parametrize("started_ms", [NOW_MS + 121_000, None])
+@pytest.mark.parametrize("has_other_markers", [True, False])
+def test_clocks_alone_show_a_manual_abort(faults_of_manual_abort, has_other_markers, started_ms):
+    """To show that its data was outside any transaction takes other markers, or a copy that began long after."""
     expected = {"manual_abort/manual_abort"}
     if has_other_markers or started_ms:
         expected.add("write_outside_transaction/partition_not_added")
-    assert set(list_faults(tmp_path, copy_started_ms=started_ms)) == expected
+    assert set(faults_of_manual_abort) == expected

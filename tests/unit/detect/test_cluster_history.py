@@ -15,6 +15,9 @@ from tests import builders, harness
 from tests import metadata_records as records
 from tests.planting.copied import CopiedLogs
 from tests.recordings import recording
+from tests.shared_fixtures import shared_fixture
+
+pytestmark = pytest.mark.spark
 
 ELECTED = "broker 3 was elected at 2026-11-28 00:18:22Z while outside the ISR"
 
@@ -23,45 +26,80 @@ def find(root, code):
     return [row for row in harness.find(root) if row["code"] == code and row["severity"] != "info"]
 
 
+def copy_election(root):
+    return CopiedLogs(recording("23") / "logs", root / "logs")
+
+
 @pytest.fixture
 def logs(tmp_path):
-    return CopiedLogs(recording("23") / "logs", tmp_path / "logs")
+    return copy_election(tmp_path)
 
 
-def test_a_divergence_names_its_election(logs):
-    (finding,) = find(logs.path, "replica_divergence")
+@shared_fixture
+def divergences(root):
+    logs = copy_election(root)
+    return find(logs.path, "replica_divergence")
+
+
+def test_a_divergence_names_its_election(divergences):
+    (finding,) = divergences
     assert finding["severity"] == "critical"
     assert ELECTED in finding["explanation"]
     assert "__cluster_metadata-0" in finding["evidence"][-1]["file"]
 
 
-@pytest.mark.parametrize("is_alone", [False, True])
-def test_the_election_is_named_without_a_divergence(is_alone, logs):
+@shared_fixture
+def divergences_of_equal_replicas(root, is_alone):
+    logs = copy_election(root)
     shutil.rmtree(logs.folder("u-topic", 0, 1))
     shutil.copytree(logs.folder("u-topic", 0, 2), logs.folder("u-topic", 0, 1))
-    (finding,) = find(logs.brokers[2] if is_alone else logs.path, "replica_divergence")
+    return find(logs.brokers[2] if is_alone else logs.path, "replica_divergence")
+
+
+@pytest.mark.parametrize("is_alone", [False, True])
+def test_the_election_is_named_without_a_divergence(divergences_of_equal_replicas):
+    (finding,) = divergences_of_equal_replicas
     assert (finding["class"], finding["first_offset"]) == ("unclean_election", 7)
     assert ELECTED in finding["title"]
+
+
+@shared_fixture
+def gaps_near_election(root, after_ms):
+    changes = [records.change(isr=[1]), records.change(leader=2, isr=[2], is_recovering=True)]
+    file = records.write_segment(root, [records.topic("orders"), records.partition(), *changes])
+    log = file.parents[1] / "orders-0" / file.name
+    log.parent.mkdir()
+    producer = {"producer_id": 7, "producer_epoch": 0, "timestamp_ms": builders.NOW_MS + after_ms}
+    log.write_bytes(b"".join(builders.batch(at, base_sequence=5 * at, **producer) for at in (0, 1)))
+    return find(root, "sequence_gap")
 
 
 @pytest.mark.parametrize(
     ("after_ms", "is_named"), [(1, False), (3, True), (50_000, True), (70_000, False)]
 )
-def test_a_loss_at_the_time_of_an_election_names_it(after_ms, is_named, tmp_path):
-    changes = [records.change(isr=[1]), records.change(leader=2, isr=[2], is_recovering=True)]
-    file = records.write_segment(tmp_path, [records.topic("orders"), records.partition(), *changes])
-    log = file.parents[1] / "orders-0" / file.name
-    log.parent.mkdir()
-    producer = {"producer_id": 7, "producer_epoch": 0, "timestamp_ms": builders.NOW_MS + after_ms}
-    log.write_bytes(b"".join(builders.batch(at, base_sequence=5 * at, **producer) for at in (0, 1)))
-    (gap,) = find(tmp_path, "sequence_gap")
+def test_a_loss_at_the_time_of_an_election_names_it(gaps_near_election, is_named):
+    (gap,) = gaps_near_election
     assert gap["advice"].startswith("Probable cause: broker 2 was elected") == is_named
 
 
-def test_an_election_of_an_earlier_topic_of_that_name_is_no_finding(logs):
+@shared_fixture
+def divergences_of_other_topic(root):
+    logs = copy_election(root)
     file = logs.folder("u-topic", 0, 2) / "partition.metadata"
     file.write_text(f"version: 0\ntopic_id: {records.OTHER_ID}")
-    assert find(logs.brokers[2], "replica_divergence") == []
+    return find(logs.brokers[2], "replica_divergence")
+
+
+def test_an_election_of_an_earlier_topic_of_that_name_is_no_finding(divergences_of_other_topic):
+    assert divergences_of_other_topic == []
+
+
+@shared_fixture
+def overlapping_blocks(root, next_ids):
+    records.write_snapshot(root, [records.fence(1), records.producer_ids(3000, -1, -1)], 9)
+    migration = records.producer_ids(3000, 1, -1)
+    records.write_segment(root, [migration, *map(records.producer_ids, next_ids)], 9)
+    return find(root, "producer_id_block")
 
 
 @pytest.mark.parametrize(
@@ -69,11 +107,8 @@ def test_an_election_of_an_earlier_topic_of_that_name_is_no_finding(logs):
     [([4000, 5000, 9000], []), ([4000, 4000], ["3000..3999"]), ([4000, 4999], ["3999..3999"]),
      ([9000, 5000], []), ([2000], ["1000..1999"])],
 )  # fmt: skip
-def test_overlapping_producer_id_blocks(next_ids, shared, tmp_path):
-    records.write_snapshot(tmp_path, [records.fence(1), records.producer_ids(3000, -1, -1)], 9)
-    migration = records.producer_ids(3000, 1, -1)
-    records.write_segment(tmp_path, [migration, *map(records.producer_ids, next_ids)], 9)
-    assert [row["title"].split()[6] for row in find(tmp_path, "producer_id_block")] == shared
+def test_overlapping_producer_id_blocks(overlapping_blocks, shared):
+    assert [row["title"].split()[6] for row in overlapping_blocks] == shared
 
 
 def test_a_missing_broker_is_a_gap_only_if_no_other_has_its_partitions(logs):

@@ -4,7 +4,10 @@ import pytest
 
 from pipeline.detect import committed_offset, offset_race
 from schemas.codes import GROUP_RECORDS
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.handmade import make_facts
+
+pytestmark = pytest.mark.spark
 
 COMMIT = {
     "copy": 0, "offsets_partition": 3, "group_id": "g", "topic": "t", "partition": 0, "leader_epoch": 0,
@@ -20,7 +23,8 @@ OFFSETS_LOG = {"topic": "__consumer_offsets", "partition": 3}
 BY_TOOL = {"is_transactional": False, "producer_id": None, "producer_epoch": None}
 
 
-def test_an_offset_that_a_tool_set_back_is_no_race():
+@shared_fixture
+def races_after_reset():
     lower = [LOWER | {"record_offset": 12}, LOWER | {"record_offset": 13} | BY_TOOL]
     generation = {
         "group_id": "g",
@@ -28,16 +32,36 @@ def test_an_offset_that_a_tool_set_back_is_no_race():
         "generation_or_epoch": 2,
         "base_offset": 11,
     }
-    findings = offset_race.find(
-        make_facts(committed_offset=[HIGHER, *lower], group_metadata=[generation])
+    return list(
+        offset_race.find(make_facts(committed_offset=[HIGHER, *lower], group_metadata=[generation]))
     )
-    assert [finding.first_offset for finding in findings if finding.label == "regression"] == [12]
 
 
-def test_a_window_is_summed_up_across_pieces():
+def test_an_offset_that_a_tool_set_back_is_no_race(races_after_reset):
+    assert [
+        finding.first_offset for finding in races_after_reset if finding.label == "regression"
+    ] == [12]
+
+
+@shared_fixture
+def windows():
     commits = [HIGHER | {"record_offset": ms, "race_ms": ms} for ms in (40, 3, 20, 9, 60_000)]
-    (window,) = offset_race.find(make_facts(committed_offset=commits))
+    return list(offset_race.find(make_facts(committed_offset=commits)))
+
+
+def test_a_window_is_summed_up_across_pieces(windows):
+    (window,) = windows
     assert "shortest 3 ms, median 9 ms, longest 40 ms, 2 within 10 ms" in window.explanation
+
+
+@shared_fixture
+def findings_of_pending_offset(judgement):
+    own = COMMIT | OFFSETS_LOG | {"is_open": True, "judgement": judgement}
+    other = own | {"producer_id": 8, "judgement": "orphan_producer"}
+    pending = HIGHER | {"outcome": "pending"}
+    return list(
+        committed_offset.find(make_facts(committed_offset=[pending], partition_txn=[own, other]))
+    )
 
 
 @pytest.mark.parametrize(
@@ -49,28 +73,27 @@ def test_a_window_is_summed_up_across_pieces():
         ("in_flight", ("info", "proven")),
     ],
 )
-def test_a_blocked_offset_is_as_severe_as_its_transaction(judgement, rating):
-    own = COMMIT | OFFSETS_LOG | {"is_open": True, "judgement": judgement}
-    other = own | {"producer_id": 8, "judgement": "orphan_producer"}
-    pending = HIGHER | {"outcome": "pending"}
-    (row,) = committed_offset.find(
-        make_facts(committed_offset=[pending], partition_txn=[own, other])
-    )
+def test_a_blocked_offset_is_as_severe_as_its_transaction(findings_of_pending_offset, rating):
+    (row,) = findings_of_pending_offset
     assert (row.label, row.severity, row.certainty) == ("blocked", *rating)
     assert "_late" not in row.explanation
 
 
-def test_turns_and_last_commits_are_found_across_pieces():
+@shared_fixture
+def findings_of_turns():
     commit = COMMIT | OFFSETS_LOG | {"previous_is_transactional": False}
     history = [("corrected", 9, 1), ("corrected", 2, 50), ("beyond", 4, 1), ("beyond", 7, 50)]
     rows = [
         commit | {"group_id": group_id, "record_offset": at, "committed_offset": offset}
         for group_id, at, offset in history
     ]
-    findings = list(committed_offset.find(make_facts(committed_offset=rows)))
-    assert sorted((row.label, row.group_id, row.first_offset) for row in findings) == [
+    return list(committed_offset.find(make_facts(committed_offset=rows)))
+
+
+def test_turns_and_last_commits_are_found_across_pieces(findings_of_turns):
+    assert sorted((row.label, row.group_id, row.first_offset) for row in findings_of_turns) == [
         ("beyond_end", "beyond", 7),
         ("mixed", "beyond", 4),
         ("mixed", "corrected", 2),
     ]
-    assert "2 times" in findings[0].explanation
+    assert "2 times" in findings_of_turns[0].explanation

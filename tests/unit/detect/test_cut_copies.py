@@ -17,9 +17,10 @@ from tests import cuts, harness
 from tests.planting.copied import CopiedLogs, split
 from tests.recordings import recording
 from tests.score import find_mismatches, format_finding, is_alarm, read_expectation
-from tests.together import map_together
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 CUTS = int(os.environ.get("AUDIT_CUTS", "25"))
 CLEAN = (
     "01", "02", "04a", "05a", "10a", "10c", "11a", "11b", "12a", "13a", "14a", "25a", "26a", "30",
@@ -57,16 +58,21 @@ def choose_cut(source, rng):
     )
 
 
-@pytest.mark.parametrize("seed", range(CUTS))
-def test_a_cut_copy_causes_no_alarm(seed, tmp_path):
+@shared_fixture
+def findings_of_cut_copy(root, seed):
     rng = random.Random(seed)
     number = rng.choice(CLEAN)
     source = recording(number) / "logs"
     how = choose_cut(source, rng)
-    print(number, how)
-    cuts.cut(source, tmp_path / "cut", seed, how)
-    findings = harness.find(tmp_path / "cut", make_config(number))
-    assert [format_finding(finding) for finding in findings if is_alarm(finding)] == []
+    cuts.cut(source, root / "cut", seed, how)
+    findings = harness.find(root / "cut", make_config(number))
+    return findings, f"recording {number}, {how}"
+
+
+@pytest.mark.parametrize("seed", range(CUTS))
+def test_a_cut_copy_causes_no_alarm(findings_of_cut_copy):
+    findings, description = findings_of_cut_copy
+    assert [format_finding(finding) for finding in findings if is_alarm(finding)] == [], description
 
 
 LATE = {
@@ -81,15 +87,21 @@ LATE = {
 LATE_CUTS = [(number, seed) for number, seeds in LATE.items() for seed in seeds]
 
 
-@pytest.mark.parametrize(("number", "seed"), LATE_CUTS)
-def test_a_late_cut_keeps_what_it_must_show(number, seed, tmp_path):
+@shared_fixture
+def late_cut(root, number, seed):
     folder = recording(number)
     first, last = cuts.find_time_range(folder / "logs")
     spread = 0.01 * seed
-    cuts.cut(folder / "logs", tmp_path / "cut", seed, cuts.Options(latest=0, spread=spread))
+    cuts.cut(folder / "logs", root / "cut", seed, cuts.Options(latest=0, spread=spread))
     begun_ms = int(last - spread / 2 * (last - first))
     scaled = Config(marker_grace_ms=50, clock_skew_ms=5, copy_started_ms=begun_ms)
-    result = harness.read(tmp_path / "cut", scaled)
+    result = harness.read(root / "cut", scaled)
+    return folder, result, result.findings
+
+
+@pytest.mark.parametrize(("number", "seed"), LATE_CUTS)
+def test_a_late_cut_keeps_what_it_must_show(late_cut):
+    folder, result, findings = late_cut
     ends = {(place.topic, place.partition): place.log_end_offset for place in result.replicas}
     expect = read_expectation(folder)
     must = [
@@ -98,20 +110,24 @@ def test_a_late_cut_keeps_what_it_must_show(number, seed, tmp_path):
         if wanted["first_offset"] < ends[wanted["topic"], wanted["partition"]]
     ]
     assert must
-    assert find_mismatches(result.findings, {**expect, "must": must}) == []
+    assert find_mismatches(findings, {**expect, "must": must}) == []
+
+
+@shared_fixture
+def findings_without_broker(root, number):
+    brokers = {path.name: path for path in sorted((recording(number) / "logs").glob("broker-*"))}
+    for name in brokers:
+        (root / name).mkdir()
+        for other in brokers.keys() - {name}:
+            (root / name / other).symlink_to(brokers[other])
+    return dict(zip(brokers, map_together(harness.find, map(root.joinpath, brokers))))
 
 
 @pytest.mark.parametrize("number", ["14a", "23", "26a"])
-def test_a_broker_that_was_not_copied_causes_no_alarm(number, tmp_path):
+def test_a_broker_that_was_not_copied_causes_no_alarm(findings_without_broker, number):
     """All others were stopped cleanly, at instants of their own."""
-    folder = recording(number)
-    for name in sorted(broker_dir.name for broker_dir in (folder / "logs").glob("broker-*")):
-        rest = tmp_path / f"without-{name}"
-        rest.mkdir()
-        for broker in (folder / "logs").glob("broker-*"):
-            if broker.name != name:
-                (rest / broker.name).symlink_to(broker)
-        loud = [format_finding(finding) for finding in harness.find(rest) if is_alarm(finding)]
+    for name, findings in findings_without_broker.items():
+        loud = [format_finding(finding) for finding in findings if is_alarm(finding)]
         allowed = number == "23" and all("replica_divergence" in finding for finding in loud)
         assert allowed or loud == [], name
 
@@ -137,6 +153,16 @@ def _find_alarms_without(segment, source, target):
     return [f"{segment.parent.name} {segment.stem}: {finding}" for finding in findings]
 
 
+@shared_fixture
+def alarms_without_segment(root, number, last):
+    source = recording(number) / "logs"
+    segments = _list_segments(source, last=last)
+    chosen = random.Random(0).sample(segments, min(10, len(segments)))
+    return map_together(
+        lambda file: _find_alarms_without(file, source, root / str(chosen.index(file))), chosen
+    )
+
+
 @pytest.mark.parametrize(
     ("number", "last"),
     [
@@ -146,21 +172,14 @@ def _find_alarms_without(segment, source, target):
         *(pytest.param(number, True, marks=pytest.mark.full) for number in ("01", "10c", "40b")),
     ],
 )
-def test_a_segment_that_was_not_copied_causes_no_alarm(number, last, tmp_path):
+def test_a_segment_that_was_not_copied_causes_no_alarm(alarms_without_segment):
     """All brokers were stopped cleanly; checkpoints say where each log ends. That it is missing may be reported."""
-    source = recording(number) / "logs"
-    segments = _list_segments(source, last=last)
-    chosen = random.Random(0).sample(segments, min(10, len(segments)))
-    alarms = map_together(
-        lambda file: _find_alarms_without(file, source, tmp_path / str(chosen.index(file))), chosen
-    )
-    assert list(chain.from_iterable(alarms)) == []
+    assert list(chain.from_iterable(alarms_without_segment)) == []
 
 
-@pytest.mark.parametrize("number", ["20a", "20b"])
-def test_a_partition_copied_before_its_marker_is_not_stuck(number, tmp_path):
-    """A transaction waits for one dead partition; its other one had the marker at once, but was copied before."""
-    logs = CopiedLogs(recording(number) / "logs", tmp_path / "copy")
+@shared_fixture
+def findings_before_marker(root, number):
+    logs = CopiedLogs(recording(number) / "logs", root / "copy")
     for stopped in logs.path.glob("broker-*/.kafka_cleanshutdown"):
         stopped.unlink()
     file = next(logs.folder("s-topic", 0).glob("*.log"))
@@ -170,10 +189,15 @@ def test_a_partition_copied_before_its_marker_is_not_stuck(number, tmp_path):
     }
     first = next(i for i, row in enumerate(rows) if row.is_marker and row.producer_id not in owners)
     file.write_bytes(b"".join(row.data for row in rows[:first]))
-    findings = harness.find(logs.path)
+    return harness.find(logs.path)
+
+
+@pytest.mark.parametrize("number", ["20a", "20b"])
+def test_a_partition_copied_before_its_marker_is_not_stuck(findings_before_marker):
+    """A transaction waits for one dead partition; its other one had the marker at once, but was copied before."""
     alive = [
         finding
-        for finding in findings
+        for finding in findings_before_marker
         if (finding["topic"], finding["partition"]) != ("s-topic", 1)
     ]
     assert [format_finding(finding) for finding in alive if is_alarm(finding)] == []

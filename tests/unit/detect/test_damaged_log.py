@@ -12,6 +12,9 @@ from pipeline.replay.index_check import IndexProblem
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from tests import builders, harness, log_layout
 from tests.builders import ABORT, COMMIT, NOW_MS
+from tests.shared_fixtures import shared_fixture
+
+pytestmark = pytest.mark.spark
 
 PLACE = LogPlace(0, "t", 0, 1, 0, 0, 100, True, None, False)
 RUNNING = PLACE._replace(is_stopped=False)
@@ -52,27 +55,43 @@ WRONG = [
 ]
 
 
-@pytest.mark.parametrize(
-    ("kept", "judged"),
-    [(BATCHES, (4, 7, 12)), (BATCHES[1:], (7, 12)), (BATCHES[:3], (4, 7)), ([], ())],
-    ids=["whole log", "start removed", "end not copied", "emptied by retention"],
-)
-def test_a_snapshot_is_compared_with_the_batches_that_are_left(kept, judged, tmp_path):
-    log = log_layout.LogDir(tmp_path)
+@shared_fixture
+def snapshot_audit(root, kept):
+    log = log_layout.LogDir(root)
     for partition, (changed, fields) in enumerate(WRONG + ALLOWED):
         log.segment("t", partition, kept, base_offset=None if kept else 12)
         for end, entry in SNAPSHOTS.items():
             entries = [entry._replace(**fields) if end == changed else entry]
             log.sidecar("t", partition, end, "snapshot", log_layout.snapshot(entries))
     log.finish(clean=False)
-    audit = harness.read(tmp_path)
-    assert {(row.partition, row.first_offset) for row in damaged_log.find(audit)} == {
+    audit = harness.read(root)
+    return audit, list(damaged_log.find(audit))
+
+
+@pytest.mark.parametrize(
+    ("kept", "judged"),
+    [(BATCHES, (4, 7, 12)), (BATCHES[1:], (7, 12)), (BATCHES[:3], (4, 7)), ([], ())],
+    ids=["whole log", "start removed", "end not copied", "emptied by retention"],
+)
+def test_a_snapshot_is_compared_with_the_batches_that_are_left(snapshot_audit, kept, judged):
+    audit, findings = snapshot_audit
+    assert {(row.partition, row.first_offset) for row in findings} == {
         (partition, end) for partition, (end, _) in enumerate(WRONG) if end in judged
     }
     if not kept:
         replica = audit.replicas[0]
         assert replica.history_start_offset == replica.log_end_offset == 12
         assert not replica.is_complete
+
+
+@shared_fixture
+def index_findings(root, outcome, entries, cleaner_offset):
+    log = log_layout.LogDir(root)
+    log.segment("t", 0, make_transaction(0, 0, outcome) + make_transaction(4, 3, ABORT))
+    log.sidecar("t", 0, 0, "txnindex", log_layout.txn_index([*entries, (1, 4, 7, 8)]))
+    log.cleaner_offsets["t", 0] = cleaner_offset
+    log.finish()
+    return list(visibility.find(harness.read(root)))
 
 
 @pytest.mark.parametrize(
@@ -85,17 +104,9 @@ def test_a_snapshot_is_compared_with_the_batches_that_are_left(kept, judged, tmp
         (COMMIT, [(1, 0, 2, 3)], 0, [("committed_hidden", 0)]),
     ],
 )
-def test_a_txn_index_is_compared_with_the_markers(
-    outcome, entries, cleaner_offset, expected, tmp_path
-):
+def test_a_txn_index_is_compared_with_the_markers(index_findings, expected):
     """KAFKA-13727: the cleaner lost an entry whose records remained, or the ABORT marker before a COMMIT."""
-    log = log_layout.LogDir(tmp_path)
-    log.segment("t", 0, make_transaction(0, 0, outcome) + make_transaction(4, 3, ABORT))
-    log.sidecar("t", 0, 0, "txnindex", log_layout.txn_index([*entries, (1, 4, 7, 8)]))
-    log.cleaner_offsets["t", 0] = cleaner_offset
-    log.finish()
-    findings = visibility.find(harness.read(tmp_path))
-    assert [(finding.label, finding.first_offset) for finding in findings] == expected
+    assert [(finding.label, finding.first_offset) for finding in index_findings] == expected
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,10 @@ import pytest
 from tests import builders, harness
 from tests.builders import ABORT, COMMIT
 from tests.log_layout import LogDir
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.small import Small, find_alarms, list_findings
+
+pytestmark = pytest.mark.spark
 
 PRODUCER = {"producer_id": 1, "producer_epoch": 0}
 LOGS = {
@@ -20,8 +23,9 @@ LOGS = {
 """First sequence and records of each batch of a producer; `cut` ones begin at offset 100."""
 
 
-def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(tmp_path):
-    log = LogDir(tmp_path / "in", 1)
+@shared_fixture
+def findings_of_overlaps(root):
+    log = LogDir(root / "in", 1)
     for topic, batches in LOGS.items():
         start = offset = 100 if topic.startswith("cut") else 0
         rows = []
@@ -30,8 +34,15 @@ def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(tmp_path):
             offset += records
         log.segment(topic, 0, rows, base_offset=start)
     log.finish()
-    findings = harness.find(tmp_path / "in")
-    by_topic = {finding["topic"]: finding for finding in findings if finding["class"] == "overlap"}
+    return harness.find(root / "in")
+
+
+def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(findings_of_overlaps):
+    by_topic = {
+        finding["topic"]: finding
+        for finding in findings_of_overlaps
+        if finding["class"] == "overlap"
+    }
     assert {topic: finding["title"] for topic, finding in by_topic.items()} == {
         "known": "offsets 10..11 of known-0 are duplicates, offset 12 is new",
         "all-of-it": "offsets 3..4 of all-of-it-0 are duplicates",
@@ -62,7 +73,8 @@ def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(tmp_path):
     )
 
 
-def test_records_that_were_aborted_once_are_read_once(tmp_path):
+@shared_fixture
+def duplicates_after_abort(root):
     histories = {
         "both": ((0, 3, COMMIT), (1, 3, COMMIT)),
         "both-whole": ((0, 3, COMMIT), (0, 3, COMMIT)),
@@ -70,7 +82,7 @@ def test_records_that_were_aborted_once_are_read_once(tmp_path):
         "first-aborted-whole": ((1, 3, ABORT), (1, 3, COMMIT)),
         "second-aborted": ((0, 3, COMMIT), (1, 3, ABORT)),
     }
-    log = LogDir(tmp_path / "in", 1)
+    log = LogDir(root / "in", 1)
     for topic, batches in histories.items():
         rows, offset = [], 0
         for sequence, records, kind in batches:
@@ -83,13 +95,16 @@ def test_records_that_were_aborted_once_are_read_once(tmp_path):
             offset += records + 1
         log.segment(topic, 0, rows)
     log.finish()
-    by_topic = dict(list_findings(tmp_path, "duplicate_batch", "topic", "class"))
+    return list_findings(root, "duplicate_batch", "topic", "class")
+
+
+def test_records_that_were_aborted_once_are_read_once(duplicates_after_abort):
+    by_topic = dict(duplicates_after_abort)
     assert by_topic == {"both": "overlap", "both-whole": "exact"}
 
 
-@pytest.mark.parametrize("is_repeated", [False, True])
-def test_a_restart_from_sequence_0_is_no_duplicate(is_repeated, tmp_path):
-    """KAFKA-7190: an old broker forgets a producer after DeleteRecords, although the file still holds its batches."""
+@shared_fixture
+def alarms_after_restart(root, is_repeated):
     logs = Small()
     for restart in range(4):
         for sequence in range(3 + restart):
@@ -97,5 +112,11 @@ def test_a_restart_from_sequence_0_is_no_duplicate(is_repeated, tmp_path):
         logs.mark(10_000 * restart + 100)
     if is_repeated:
         logs.write(30_005, base_sequence=5)
-    logs.write_one_broker(tmp_path)
-    assert find_alarms(tmp_path) == ({"duplicate_batch/exact"} if is_repeated else set())
+    logs.write_one_broker(root)
+    return find_alarms(root)
+
+
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_a_restart_from_sequence_0_is_no_duplicate(alarms_after_restart, is_repeated):
+    """KAFKA-7190: an old broker forgets a producer after DeleteRecords, although the file still holds its batches."""
+    assert alarms_after_restart == ({"duplicate_batch/exact"} if is_repeated else set())

@@ -12,7 +12,10 @@ from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, EMPTY
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Health
 from schemas.codes import TXN_TOPIC
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.handmade import make_facts
+
+pytestmark = pytest.mark.spark
 
 NOW = 1_795_000_000_000
 TRANSACTION = {
@@ -54,6 +57,11 @@ def _find_slow(*repeats, **fields):
     return _find_classes(slow_transaction, [fields], steps)
 
 
+@shared_fixture
+def slow_labels(fields):
+    return _find_slow(**fields)
+
+
 @pytest.mark.parametrize(
     ("fields", "labels"),
     [
@@ -71,8 +79,14 @@ def _find_slow(*repeats, **fields):
         ({"txn_timeout_ms": 2147483647, "prepare_ms": NOW + 99_000, "complete_ms": NOW + 99_001}, []),
     ],
 )  # fmt: skip
-def test_slow_transactions(fields, labels):
-    assert _find_slow(**fields) == labels
+def test_slow_transactions(slow_labels, labels):
+    assert slow_labels == labels
+
+
+@shared_fixture
+def labels_after_repeated_append(repeat):
+    late = {"prepare_ms": NOW + 61_000, "complete_ms": NOW + 61_010}
+    return _find_slow(repeat, prepare_offset=8, complete_offset=9, **late)
 
 
 @pytest.mark.parametrize(
@@ -87,14 +101,27 @@ def test_slow_transactions(fields, labels):
         ({"offset": 6, "transactional_id": "pay-1"}, ["long_running", "near_timeout"]),
     ],
 )
-def test_a_client_is_not_slow_where_the_coordinator_had_to_append_again(repeat, labels):
-    late = {"prepare_ms": NOW + 61_000, "complete_ms": NOW + 61_010}
-    assert _find_slow(repeat, prepare_offset=8, complete_offset=9, **late) == labels
+def test_a_client_is_not_slow_where_the_coordinator_had_to_append_again(
+    labels_after_repeated_append, labels
+):
+    assert labels_after_repeated_append == labels
+
+
+@shared_fixture
+def labels_after_repeated_marker(offset):
+    return _find_slow({"offset": offset}, complete_offset=8, complete_ms=NOW + 6_000)
 
 
 @pytest.mark.parametrize(("offset", "labels"), [(7, []), (8, []), (9, ["slow_markers"])])
-def test_markers_are_not_slow_where_the_coordinator_had_to_append_again(offset, labels):
-    assert _find_slow({"offset": offset}, complete_offset=8, complete_ms=NOW + 6_000) == labels
+def test_markers_are_not_slow_where_the_coordinator_had_to_append_again(
+    labels_after_repeated_marker, labels
+):
+    assert labels_after_repeated_marker == labels
+
+
+@shared_fixture
+def slow_findings(fields):
+    return _find(slow_transaction, [fields])
 
 
 @pytest.mark.parametrize(
@@ -107,8 +134,8 @@ def test_markers_are_not_slow_where_the_coordinator_had_to_append_again(offset, 
         ({"complete_ms": NOW + 6_100}, "markers of transactions of pay-0 take up to 6 s", "Complete*; it took 6 s."),
     ],
 )  # fmt: skip
-def test_slow_transactions_are_reported_with_their_times(fields, title, times):
-    (finding,) = _find(slow_transaction, [fields])
+def test_slow_transactions_are_reported_with_their_times(slow_findings, title, times):
+    (finding,) = slow_findings
     assert finding.title == title
     assert finding.explanation.endswith(times)
 
@@ -125,35 +152,61 @@ def _find_timed_out(transactions, *aborted):
     return [finding.title for finding in findings]
 
 
-def test_what_a_timeout_hides_is_counted():
+@shared_fixture
+def timeout_titles():
     late = {"cause": "timeout"}
     own = {"cause": "client_abort", "first_step_offset": 9}
+    none = _find_timed_out([own], {})
+    one = _find_timed_out([late, own], {}, {"transaction_offset": 9, "partition": 3})
+    two = _find_timed_out([late, own], {}, {"partition": 3, "record_count": 4})
+    offsets = _find_timed_out([late, own], {"topic": "__consumer_offsets"})
+    labels = _find_slow(cause="timeout", prepare_ms=NOW + 61_000, complete_ms=None)
+    return none, one, two, offsets, labels
+
+
+def test_what_a_timeout_hides_is_counted(timeout_titles):
+    none, one, two, offsets, labels = timeout_titles
     first = "1 of 2 transactions of pay-0 was aborted at its timeout"
-    assert _find_timed_out([own], {}) == []
-    assert _find_timed_out([late, own], {}, {"transaction_offset": 9, "partition": 3}) == [
-        f"{first}; 3 records hidden for good (orders-2, offsets 10 to 12)"
-    ]
-    assert _find_timed_out([late, own], {}, {"partition": 3, "record_count": 4}) == [
-        f"{first}; 7 records hidden for good (2 partitions)"
-    ]
-    assert _find_timed_out([late, own], {"topic": "__consumer_offsets"}) == [first]
-    assert _find_slow(cause="timeout", prepare_ms=NOW + 61_000, complete_ms=None) == ["timed_out"]
+    assert none == []
+    assert one == [f"{first}; 3 records hidden for good (orders-2, offsets 10 to 12)"]
+    assert two == [f"{first}; 7 records hidden for good (2 partitions)"]
+    assert offsets == [first]
+    assert labels == ["timed_out"]
 
 
-def test_hidden_records_are_added_up_across_blocks_of_offsets():
+@shared_fixture
+def titles_across_blocks():
     late = [{"cause": "timeout", "first_step_offset": offset} for offset in (5, 10**6)]
     later = {"transaction_offset": 10**6, "first_offset": 20, "last_offset": 22}
-    (title,) = _find_timed_out(late, {}, later, {"transaction_offset": None})
+    return _find_timed_out(late, {}, later, {"transaction_offset": None})
+
+
+def test_hidden_records_are_added_up_across_blocks_of_offsets(titles_across_blocks):
+    (title,) = titles_across_blocks
     assert title.endswith("6 records hidden for good (orders-2, offsets 10 to 22)")
 
 
+@shared_fixture
+def findings_of_endless_transaction(minutes):
+    return _find(slow_transaction, [OPEN], lived_ms=minutes * 60_000)
+
+
 @pytest.mark.parametrize(("minutes", "is_named"), [(3, False), (5, True)])
-def test_a_transaction_that_its_coordinator_never_ends(minutes, is_named):
-    (finding,) = _find(slow_transaction, [OPEN], lived_ms=minutes * 60_000)
+def test_a_transaction_that_its_coordinator_never_ends(findings_of_endless_transaction, is_named):
+    (finding,) = findings_of_endless_transaction
     assert ("KAFKA-8803" in finding.explanation) == is_named
 
 
 FENCE = {"cause": "fence", "previous_state": ONGOING}
+
+
+@shared_fixture
+def fence_labels(count, gap_ms, fields):
+    steps = []
+    for epoch in range(count):
+        epochs = {"previous_producer_epoch": epoch, "producer_epoch": epoch + 1}
+        steps.append({"offset": epoch, "append_ms": NOW + epoch * gap_ms} | epochs | fields)
+    return _find_classes(fencing_storm, steps=steps)
 
 
 @pytest.mark.parametrize(
@@ -172,15 +225,17 @@ FENCE = {"cause": "fence", "previous_state": ONGOING}
         (120, 86_400_000, {}, []),
     ],
 )
-def test_fences_and_unused_epochs(count, gap_ms, fields, labels):
-    steps = []
-    for epoch in range(count):
-        epochs = {"previous_producer_epoch": epoch, "producer_epoch": epoch + 1}
-        steps.append({"offset": epoch, "append_ms": NOW + epoch * gap_ms} | epochs | fields)
-    assert _find_classes(fencing_storm, steps=steps) == labels
+def test_fences_and_unused_epochs(fence_labels, labels):
+    assert fence_labels == labels
 
 
 NEW_IDS = [{"transactional_id": f"order-{number}"} for number in range(3)]
+
+
+@shared_fixture
+def id_labels(transactions, causes):
+    steps = [{"cause": cause, "offset": offset} for offset, cause in enumerate(causes)]
+    return _find_classes(id_hygiene, transactions, steps)
 
 
 @pytest.mark.parametrize(
@@ -195,13 +250,12 @@ NEW_IDS = [{"transactional_id": f"order-{number}"} for number in range(3)]
         ([], ["init", "expiry"], []),
     ],
 )
-def test_careless_ids(transactions, causes, labels):
-    steps = [{"cause": cause, "offset": offset} for offset, cause in enumerate(causes)]
-    assert _find_classes(id_hygiene, transactions, steps) == labels
+def test_careless_ids(id_labels, labels):
+    assert id_labels == labels
 
 
-@pytest.mark.parametrize(("replica_ids", "example"), [((1, 2), "d"), ((2, 1), "b")])
-def test_the_example_of_a_long_timeout_is_the_one_in_stored_finding_ids(replica_ids, example):
+@shared_fixture
+def long_timeouts(replica_ids):
     columns = ("transactional_id", "coordinator_partition", "txn_timeout_ms")
     ids = [("a", 1, 10**6), ("c", 1, 10**7), ("b", 1, 10**7), ("d", 0, 10**7)]
     facts = make_facts(transaction=[TRANSACTION | dict(zip(columns, row)) for row in ids])
@@ -209,19 +263,29 @@ def test_the_example_of_a_long_timeout_is_the_one_in_stored_finding_ids(replica_
         facts.replicas[0]._replace(topic=TXN_TOPIC, partition=partition, replica_id=replica_id)
         for partition, replica_id in enumerate(replica_ids)
     ]
-    (finding,) = id_hygiene.find(replace(facts, replicas=logs))
+    return list(id_hygiene.find(replace(facts, replicas=logs)))
+
+
+@pytest.mark.parametrize(("replica_ids", "example"), [((1, 2), "d"), ((2, 1), "b")])
+def test_the_example_of_a_long_timeout_is_the_one_in_stored_finding_ids(long_timeouts, example):
+    (finding,) = long_timeouts
     assert finding.transactional_id == example
+
+
+@shared_fixture
+def labels_of_two_producers(changed):
+    older = STEP | HIDDEN | {"is_current": False, "first_offset": 10, "last_offset": 40}
+    newer = older | {"producer_id": 6, "is_current": True, "first_offset": 30, "last_offset": 60}
+    rows = [newer, older | changed]
+    return _find_classes(id_hygiene, owner=rows, partition_txn=rows)
 
 
 @pytest.mark.parametrize(
     ("changed", "labels"),
     [({}, ["interleaved_producers"]), ({"last_offset": 29}, []), ({"partition": 1}, [])],
 )
-def test_two_producer_ids_in_turn(changed, labels):
-    older = STEP | HIDDEN | {"is_current": False, "first_offset": 10, "last_offset": 40}
-    newer = older | {"producer_id": 6, "is_current": True, "first_offset": 30, "last_offset": 60}
-    rows = [newer, older | changed]
-    assert _find_classes(id_hygiene, owner=rows, partition_txn=rows) == labels
+def test_two_producer_ids_in_turn(labels_of_two_producers, labels):
+    assert labels_of_two_producers == labels
 
 
 @pytest.mark.parametrize(

@@ -5,18 +5,28 @@ import pytest
 from pipeline.model.finding import Finding
 from pipeline.report.advice import extract_commands
 from tests import builders, harness
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.small import HOUR_MS, OTHER, Small
 
+pytestmark = pytest.mark.spark
 
-@pytest.mark.parametrize("prefix", ["sink-0", "writer"])
-def test_an_overtaken_flink_transaction_is_checked_and_then_fenced(prefix, tmp_path):
+
+@shared_fixture
+def findings_of_overtaken_job(root, prefix):
     logs = Small(prefix)
     for producer_id in (1, OTHER):
         logs.state(-10, builders.EMPTY, producer_id, timeout_ms=HOUR_MS)
     logs.state(0, builders.ONGOING, timeout_ms=HOUR_MS)
     logs.write(2)
-    logs.commit_regularly(10_000, HOUR_MS // 2, OTHER, every_ms=60_000).write_to(tmp_path)
-    findings = {finding["class"]: finding for finding in harness.find(tmp_path)}
+    logs.commit_regularly(10_000, HOUR_MS // 2, OTHER, every_ms=60_000).write_to(root)
+    return harness.find(root)
+
+
+@pytest.mark.parametrize("prefix", ["sink-0", "writer"])
+def test_an_overtaken_flink_transaction_is_checked_and_then_fenced(
+    findings_of_overtaken_job, prefix
+):
+    findings = {finding["class"]: finding for finding in findings_of_overtaken_job}
     for label in ("pinned", "long_running"):
         actions = [
             command.split()[3:] for command in extract_commands(Finding.from_row(findings[label]))

@@ -7,6 +7,8 @@ from pipeline.gold.findings import assign_statuses
 from pipeline.model.finding import Finding
 from tests.unit.detect.handmade import make_facts
 
+pytestmark = pytest.mark.spark
+
 JUDGED = {"hanging_transaction": None, "duplicate_batch": None}
 
 

@@ -5,6 +5,7 @@ import pytest
 from pipeline.replay.markers.reasons import Reason
 from tests import harness
 from tests.builders import ABORT, COMMIT, COMPLETE_COMMIT, EMPTY, ONGOING, PREPARE_COMMIT
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.small import (
     COMPLETE,
     HERE,
@@ -18,8 +19,19 @@ from tests.unit.detect.small import (
     start,
 )
 
+pytestmark = pytest.mark.spark
+
 MISSING, UNEXPECTED = "marker_audit/missing", "marker_audit/unexpected"
 MANUAL, LATE_DATA = "manual_abort/manual_abort", "write_outside_transaction/after_completion"
+
+
+@shared_fixture
+def alarms_of_second_commit(root, after_ms, has_data):
+    logs = start(1).commit_regularly(0, 35_000)
+    if has_data:
+        logs.write(30_100)
+    logs.mark(30_020 + after_ms)
+    return logs.commit_regularly(35_000, 60_000).audit(root)
 
 
 @pytest.mark.parametrize(
@@ -31,12 +43,8 @@ MANUAL, LATE_DATA = "manual_abort/manual_abort", "write_outside_transaction/afte
         (200, True, {UNEXPECTED, LATE_DATA}),
     ],
 )
-def test_a_commit_right_after_an_equal_one_is_a_retry(after_ms, has_data, expected, tmp_path):
-    logs = start(1).commit_regularly(0, 35_000)
-    if has_data:
-        logs.write(30_100)
-    logs.mark(30_020 + after_ms)
-    assert logs.commit_regularly(35_000, 60_000).audit(tmp_path) == expected
+def test_a_commit_right_after_an_equal_one_is_a_retry(alarms_of_second_commit, expected):
+    assert alarms_of_second_commit == expected
 
 
 def make_slow_marker(*, has_late_data=False):
@@ -59,16 +67,28 @@ def make_slow_marker(*, has_late_data=False):
     return logs
 
 
-def test_a_cleaned_prepare_explains_only_the_first_marker(tmp_path):
+@shared_fixture
+def alarms_of_slow_markers(root):
     logs = make_slow_marker()
-    assert logs.audit(tmp_path / "first") == set()
+    first = logs.audit(root / "first")
     logs.mark(61_500)
     logs.transaction(70_000, OTHER)
-    assert logs.audit(tmp_path / "later") == {UNEXPECTED}
+    return first, logs.audit(root / "later")
 
 
-def test_a_cleaned_prepare_does_not_explain_later_data(tmp_path):
-    assert UNEXPECTED in make_slow_marker(has_late_data=True).audit(tmp_path)
+def test_a_cleaned_prepare_explains_only_the_first_marker(alarms_of_slow_markers):
+    first, later = alarms_of_slow_markers
+    assert first == set()
+    assert later == {UNEXPECTED}
+
+
+@shared_fixture
+def alarms_of_late_data(root):
+    return make_slow_marker(has_late_data=True).audit(root)
+
+
+def test_a_cleaned_prepare_does_not_explain_later_data(alarms_of_late_data):
+    assert UNEXPECTED in alarms_of_late_data
 
 
 def continue_and_audit(logs, root):
@@ -76,48 +96,62 @@ def continue_and_audit(logs, root):
     return find_alarms(root)
 
 
-@pytest.mark.parametrize("has_marker", [True, False])
-@pytest.mark.parametrize("goes_on", [True, False])
-def test_data_without_its_marker_is_no_zombie_write(has_marker, goes_on, tmp_path):
-    """The marker of the next transaction ends the data of both."""
+@shared_fixture
+def audit_without_marker(root, has_marker, goes_on):
     logs = start(1, OTHER, at=-6_000).commit_regularly(-5_000, 0, OTHER)
     logs.transaction(0, version=2, has_marker=has_marker)
     if goes_on:
         logs.transaction(30_000, version=2, epoch=1)
-    alarms = continue_and_audit(logs, tmp_path)
+    return continue_and_audit(logs, root), harness.read(root).runs
+
+
+@pytest.mark.parametrize("has_marker", [True, False])
+@pytest.mark.parametrize("goes_on", [True, False])
+def test_data_without_its_marker_is_no_zombie_write(audit_without_marker, has_marker, goes_on):
+    """The marker of the next transaction ends the data of both."""
+    alarms, transactions = audit_without_marker
     if has_marker or goes_on:
         assert alarms == (set() if has_marker else {MISSING})
     else:
         assert alarms == {MISSING, "hanging_transaction/not_in_transaction", "lso_pinned/pinned"}
-        transactions = harness.read(tmp_path).runs
         assert [row["reason_code"] for row in transactions if row["is_open"]] == [
             Reason.LOST_COMMIT
         ]
 
 
-def test_data_after_its_marker_is_a_zombie_write(tmp_path):
+@shared_fixture
+def alarms_of_data_after_marker(root):
     logs = start(1, OTHER, at=-6_000).commit_regularly(-5_000, 0, OTHER)
     logs.transaction(0, version=2)
     logs.write(25_000)
     logs.transaction(30_000, version=2, epoch=1)
-    alarms = continue_and_audit(logs, tmp_path)
-    assert "zombie_write/epoch_regressed" in alarms
-    assert MISSING not in alarms
+    return continue_and_audit(logs, root)
+
+
+def test_data_after_its_marker_is_a_zombie_write(alarms_of_data_after_marker):
+    assert "zombie_write/epoch_regressed" in alarms_of_data_after_marker
+    assert MISSING not in alarms_of_data_after_marker
+
+
+@shared_fixture
+def first_transaction(root, kind):
+    logs = start(1)
+    logs.transaction(0, kind=kind, has_marker=False)
+    alarms = continue_and_audit(logs, root)
+    outcomes = list_findings(root, "hanging_transaction", "record_outcome")
+    return alarms, outcomes
 
 
 @pytest.mark.parametrize(("kind", "outcome"), [(COMMIT, "committed"), (ABORT, "not_committed")])
-def test_the_first_transaction_of_a_partition_has_an_outcome(kind, outcome, tmp_path):
+def test_the_first_transaction_of_a_partition_has_an_outcome(first_transaction, outcome):
     """Nothing proves that the partition existed when its marker was due, so that is not reported."""
-    logs = start(1)
-    logs.transaction(0, kind=kind, has_marker=False)
-    assert MISSING not in continue_and_audit(logs, tmp_path)
-    assert list_findings(tmp_path, "hanging_transaction", "record_outcome") == [(outcome,)]
+    alarms, outcomes = first_transaction
+    assert MISSING not in alarms
+    assert outcomes == [(outcome,)]
 
 
-@pytest.mark.parametrize("after_ms", [100, 800, 5_000])
-@pytest.mark.parametrize("has_marker", [True, False])
-def test_a_manual_abort_is_not_taken_for_the_marker_of_a_commit(after_ms, has_marker, tmp_path):
-    """It is the only marker of its coordinator epoch, so nothing shows the clock of its broker."""
+@shared_fixture
+def faults_of_manual_abort(root, after_ms, has_marker):
     logs = start(1, OTHER, at=-90_000)
     logs.transaction(-60_000)
     logs.decide(0, lists=HERE)
@@ -125,8 +159,30 @@ def test_a_manual_abort_is_not_taken_for_the_marker_of_a_commit(after_ms, has_ma
         logs.mark(15)
     logs.mark(20 + after_ms, kind=ABORT, coordinator_epoch=1)
     logs.transaction(90_000, OTHER)
-    logs.write_to(tmp_path)
-    assert list_faults(tmp_path) == ([MANUAL] if has_marker else [MISSING, MANUAL])
+    logs.write_to(root)
+    return list_faults(root)
+
+
+@pytest.mark.parametrize("after_ms", [100, 800, 5_000])
+@pytest.mark.parametrize("has_marker", [True, False])
+def test_a_manual_abort_is_not_taken_for_the_marker_of_a_commit(faults_of_manual_abort, has_marker):
+    """It is the only marker of its coordinator epoch, so nothing shows the clock of its broker."""
+    assert faults_of_manual_abort == ([MANUAL] if has_marker else [MISSING, MANUAL])
+
+
+@shared_fixture
+def second_marker(root, kind, at, has_data):
+    logs = start(1, version=1)
+    logs.transaction(0, version=2)
+    if has_data:
+        logs.write(2_000, epoch=1)
+    logs.mark(at, kind=kind, epoch=1)
+    for epoch in range(1, 4):
+        logs.transaction(20_000 * epoch, version=2, epoch=epoch)
+    logs.write_to(root)
+    faults = list_faults(root)
+    resent = list_findings(root, "marker_audit", "class", "first_offset")
+    return faults, resent
 
 
 @pytest.mark.parametrize(
@@ -137,17 +193,9 @@ def test_a_manual_abort_is_not_taken_for_the_marker_of_a_commit(after_ms, has_ma
         (COMMIT, 500, False, []),
     ],
 )
-def test_a_second_marker_of_one_epoch_under_version_2(kind, at, has_data, expected, tmp_path):
-    logs = start(1, version=1)
-    logs.transaction(0, version=2)
-    if has_data:
-        logs.write(2_000, epoch=1)
-    logs.mark(at, kind=kind, epoch=1)
-    for epoch in range(1, 4):
-        logs.transaction(20_000 * epoch, version=2, epoch=epoch)
-    logs.write_to(tmp_path)
-    assert list_faults(tmp_path) == expected
-    resent = list_findings(tmp_path, "marker_audit", "class", "first_offset")
+def test_a_second_marker_of_one_epoch_under_version_2(second_marker, kind, expected):
+    faults, resent = second_marker
+    assert faults == expected
     assert resent == ([("duplicate", 2)] if kind == COMMIT else [])
 
 
@@ -192,39 +240,65 @@ class History(Small):
         return [(run["alignment"], run["reason_code"]) for run in runs]
 
 
+@shared_fixture
+def torn_by_resent_marker(root, late, kind, has_rest, begins, version):
+    history = History(version)
+    history.end(0, late)
+    history.end(NEXT[begins], kind, late=late, has_rest=has_rest)
+    history.end(30_000, COMMIT)
+    return history.list_torn(root)
+
+
 @pytest.mark.parametrize("version", [0, 2])
 @pytest.mark.parametrize("begins", NEXT)
 @pytest.mark.parametrize("has_rest", [True, False])
 @pytest.mark.parametrize(
     ("late", "kind"), [(COMMIT, ABORT), (ABORT, COMMIT), (COMMIT, COMMIT), (ABORT, ABORT)]
 )
-def test_a_resent_marker_in_the_next_transaction(late, kind, has_rest, begins, version, tmp_path):
+def test_a_resent_marker_in_the_next_transaction(torn_by_resent_marker, late, kind):
     """KAFKA-19446: what it ends stays committed, or hidden, whatever the transaction's own marker says."""
-    history = History(version)
-    history.end(0, late)
-    history.end(NEXT[begins], kind, late=late, has_rest=has_rest)
-    history.end(30_000, COMMIT)
-    assert history.list_torn(tmp_path) == ([("torn", Reason.LATE_COPY)] if late != kind else [])
+    assert torn_by_resent_marker == ([("torn", Reason.LATE_COPY)] if late != kind else [])
 
 
-@pytest.mark.parametrize("version", [0, 2])
-@pytest.mark.parametrize("kind", [COMMIT, ABORT])
-def test_a_marker_of_a_new_coordinator_where_nothing_is_open(kind, version, tmp_path):
-    """After a failover markers are sent again: the next transaction waits for them, and is ended by none."""
+@shared_fixture
+def torn_after_failover(root, kind, version):
     history = History(version)
     history.end(0, kind)
     history.mark(900, kind=kind, epoch=history.epoch, coordinator_epoch=1)
     history.end(3_000, 1 - kind)
-    assert history.list_torn(tmp_path) == []
+    return history.list_torn(root)
 
 
+@pytest.mark.parametrize("version", [0, 2])
 @pytest.mark.parametrize("kind", [COMMIT, ABORT])
-def test_a_resent_marker_in_a_transaction_that_is_still_open(kind, tmp_path):
+def test_a_marker_of_a_new_coordinator_where_nothing_is_open(torn_after_failover):
+    """After a failover markers are sent again: the next transaction waits for them, and is ended by none."""
+    assert torn_after_failover == []
+
+
+@shared_fixture
+def torn_while_open(root, kind):
     history = History(2)
     history.end(0, kind)
     history.begin(3_000)
     history.mark(3_200, kind=kind, epoch=history.epoch)
-    assert history.list_torn(tmp_path) == [("unexpected", Reason.LATE_COPY)]
+    return history.list_torn(root)
+
+
+@pytest.mark.parametrize("kind", [COMMIT, ABORT])
+def test_a_resent_marker_in_a_transaction_that_is_still_open(torn_while_open):
+    assert torn_while_open == [("unexpected", Reason.LATE_COPY)]
+
+
+@shared_fixture
+def torn_by_next_marker(root, own, kind, version, is_first):
+    history = History(version)
+    if is_first and version == 2:
+        history.data.clear()
+    history.end(0, own, has_marker=False)
+    history.transaction(5_000, OTHER)
+    history.end(20_000, kind)
+    return history.list_torn(root)
 
 
 @pytest.mark.parametrize("version", [0, 2])
@@ -232,29 +306,27 @@ def test_a_resent_marker_in_a_transaction_that_is_still_open(kind, tmp_path):
 @pytest.mark.parametrize("own", [COMMIT, ABORT])
 @pytest.mark.parametrize("is_first", [True, False], ids=["first in the partition", "later"])
 def test_the_next_marker_ends_a_transaction_whose_marker_was_skipped(
-    own, kind, version, is_first, tmp_path
+    torn_by_next_marker, own, kind
 ):
     """KAFKA-20734: the coordinator skipped the marker, and another transaction of the producer ended meanwhile."""
-    history = History(version)
-    if is_first and version == 2:
-        history.data.clear()
-    history.end(0, own, has_marker=False)
-    history.transaction(5_000, OTHER)
-    history.end(20_000, kind)
-    assert history.list_torn(tmp_path) == ([("torn", Reason.SKIPPED)] if own != kind else [])
+    assert torn_by_next_marker == ([("torn", Reason.SKIPPED)] if own != kind else [])
 
 
-def test_an_aborted_transaction_may_have_written_nothing(tmp_path):
-    """Before version 2 only the time shows to which transaction a record belongs."""
+@shared_fixture
+def torn_after_empty_abort(root):
     history = History(0)
     history.end(0, ABORT, has_marker=False)
     history.end(20_000, COMMIT)
-    assert history.list_torn(tmp_path) == []
+    return history.list_torn(root)
 
 
-@pytest.mark.parametrize("is_lost", [False, True])
-def test_transactions_keep_their_epoch_after_a_downgrade(is_lost, tmp_path):
-    """Version 2 ends a transaction with the epoch that the next one has; without it nothing is bumped."""
+def test_an_aborted_transaction_may_have_written_nothing(torn_after_empty_abort):
+    """Before version 2 only the time shows to which transaction a record belongs."""
+    assert torn_after_empty_abort == []
+
+
+@shared_fixture
+def alarms_after_downgrade(root, is_lost):
     logs = start(1)
     for number in range(10):
         epoch, version = min(number, 5), 2 if number < 5 else 0
@@ -262,14 +334,21 @@ def test_transactions_keep_their_epoch_after_a_downgrade(is_lost, tmp_path):
         logs.transaction(5_000 * number, epoch=epoch, version=version, has_marker=has_marker)
     if is_lost:
         logs.transaction(100_000, 2)
-    reported = logs.audit(tmp_path)
-    assert ("marker_audit/missing" in reported) if is_lost else reported == set()
+    return logs.audit(root)
 
 
-@pytest.mark.parametrize("outcome", [COMMIT, ABORT])
-@pytest.mark.parametrize("is_torn", [False, True])
-def test_a_client_goes_on_as_under_version_2(outcome, is_torn, tmp_path):
-    """The version is lowered to 0 during the fourth transaction. A client only notices when it reconnects."""
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_transactions_keep_their_epoch_after_a_downgrade(alarms_after_downgrade, is_lost):
+    """Version 2 ends a transaction with the epoch that the next one has; without it nothing is bumped."""
+    assert (
+        ("marker_audit/missing" in alarms_after_downgrade)
+        if is_lost
+        else alarms_after_downgrade == set()
+    )
+
+
+@shared_fixture
+def alarms_of_unaware_client(root, outcome, is_torn):
     logs = start(1)
     for number in range(10):
         at, end = 5_000 * number, number + 1
@@ -279,4 +358,11 @@ def test_a_client_goes_on_as_under_version_2(outcome, is_torn, tmp_path):
         kind = outcome ^ (is_torn and number == 7)
         logs.mark(at + 15, kind=kind, epoch=end)
         logs.state(at + 20, COMPLETE[outcome], epoch=end, **(TAGS[2] if number < 3 else {}))
-    assert logs.audit(tmp_path) == ({"marker_audit/wrong_outcome"} if is_torn else set())
+    return logs.audit(root)
+
+
+@pytest.mark.parametrize("outcome", [COMMIT, ABORT])
+@pytest.mark.parametrize("is_torn", [False, True])
+def test_a_client_goes_on_as_under_version_2(alarms_of_unaware_client, is_torn):
+    """The version is lowered to 0 during the fourth transaction. A client only notices when it reconnects."""
+    assert alarms_of_unaware_client == ({"marker_audit/wrong_outcome"} if is_torn else set())

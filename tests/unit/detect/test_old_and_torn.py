@@ -8,6 +8,8 @@ from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.builders import ABORT, COMMIT, NOW_MS, ONGOING
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.unit.detect.small import (
     COMPLETE,
     OTHER,
@@ -19,6 +21,8 @@ from tests.unit.detect.small import (
     list_findings,
     start,
 )
+
+pytestmark = pytest.mark.spark
 
 STARTED = Config(copy_started_ms=NOW_MS + 100_000)
 
@@ -47,28 +51,57 @@ def select_hangs(audit):
     return [row for row in audit.findings if row["code"] == "hanging_transaction"]
 
 
+@shared_fixture
+def hang_without_first_offset(root, has_batch):
+    (hang,) = select_hangs(write_cut(root / "open", has_second_batch=has_batch))
+
+    def audit_later(is_aborted):
+        later = write_cut(root / str(is_aborted), has_second_batch=has_batch, is_aborted=is_aborted)
+        hangs = select_hangs(later)
+        return hangs, find_resolved(later, {hang["code"]: None}, [Finding.from_row(hang)])
+
+    later_audits = map_together(audit_later, (False, True))
+    return hang, later_audits
+
+
 @pytest.mark.parametrize(
     ("has_batch", "label"), [(False, "snapshot_only"), (True, "not_in_transaction")]
 )
-def test_a_hang_keeps_its_deleted_first_offset_until_it_is_resolved(has_batch, label, tmp_path):
-    (hang,) = select_hangs(write_cut(tmp_path / "open", has_second_batch=has_batch))
+def test_a_hang_keeps_its_deleted_first_offset_until_it_is_resolved(
+    hang_without_first_offset, label
+):
+    hang, later_audits = hang_without_first_offset
     assert (hang["class"], hang["severity"], hang["first_offset"]) == (label, "critical", 2)
     assert "--start-offset 2" in hang["advice"]
-    for is_aborted in (False, True):
-        later = write_cut(
-            tmp_path / str(is_aborted), has_second_batch=has_batch, is_aborted=is_aborted
-        )
-        assert bool(select_hangs(later)) != is_aborted
-        assert (
-            bool(find_resolved(later, {hang["code"]: None}, [Finding.from_row(hang)])) == is_aborted
-        )
+    for is_aborted, (hangs, resolved) in zip((False, True), later_audits):
+        assert bool(hangs) != is_aborted
+        assert bool(resolved) == is_aborted
+
+
+@shared_fixture
+def hangs_of_ignored_snapshot(root, snapshots):
+    return select_hangs(write_cut(root, snapshots=snapshots))
 
 
 @pytest.mark.parametrize(
     "snapshots", [[(4, 2), (6, -1)], [(3, 2)]], ids=["superseded", "before a hole"]
 )
-def test_a_snapshot_that_a_broker_would_not_load_proves_nothing(snapshots, tmp_path):
-    assert select_hangs(write_cut(tmp_path, snapshots=snapshots)) == []
+def test_a_snapshot_that_a_broker_would_not_load_proves_nothing(hangs_of_ignored_snapshot):
+    assert hangs_of_ignored_snapshot == []
+
+
+@shared_fixture
+def undecided_transaction(root, has_markers, config, partition):
+    logs = start(1)
+    logs.write(0)
+    for at in range(1_000, 100_000, 5_000) if has_markers else ():
+        logs.mark(at, OTHER, ABORT)
+    log = log_layout.LogDir(root)
+    log.segment(TOPIC, 0, logs.data)
+    log.segment(STATE_TOPIC, partition, logs.states)
+    log.finish(clean=False, high_watermarks={(TOPIC, 0): 0})
+    audit = harness.read(root, config)
+    return list_doubts(audit), audit.findings
 
 
 @pytest.mark.parametrize(
@@ -80,31 +113,16 @@ def test_a_snapshot_that_a_broker_would_not_load_proves_nothing(snapshots, tmp_p
         (True, STARTED, 3, "they use ZooKeeper, ask the running cluster"),
     ],
 )
-def test_an_undecided_transaction_is_named_with_the_deciding_step(
-    has_markers, config, partition, step, tmp_path
-):
-    logs = start(1)
-    logs.write(0)
-    for at in range(1_000, 100_000, 5_000) if has_markers else ():
-        logs.mark(at, OTHER, ABORT)
-    log = log_layout.LogDir(tmp_path)
-    log.segment(TOPIC, 0, logs.data)
-    log.segment(STATE_TOPIC, partition, logs.states)
-    log.finish(clean=False, high_watermarks={(TOPIC, 0): 0})
-    audit = harness.read(tmp_path, config)
-    (doubt,) = (text for text in list_doubts(audit) if "orders-0@0" in text)
-    (pin,) = (row for row in audit.findings if row["code"] == "lso_pinned")
+def test_an_undecided_transaction_is_named_with_the_deciding_step(undecided_transaction, step):
+    doubts, findings = undecided_transaction
+    (doubt,) = (text for text in doubts if "orders-0@0" in text)
+    (pin,) = (row for row in findings if row["code"] == "lso_pinned")
     assert step in doubt
     assert step in pin["advice"]
 
 
-@pytest.mark.parametrize("version", [0, 2])
-@pytest.mark.parametrize("has_history", [False, True])
-@pytest.mark.parametrize("aborted_ms", [10_300, 30_000, 49_550, 49_998])
-@pytest.mark.parametrize("outcome", [COMMIT, ABORT])
-def test_an_abort_by_hand_tears_a_commit_of_an_idle_coordinator(
-    outcome, aborted_ms, has_history, version, tmp_path
-):
+@shared_fixture
+def alarms_after_abort_by_hand(root, outcome, aborted_ms, has_history, version):
     logs, tags, bump = start(1), TAGS[version], int(version == 2)
     if has_history:
         logs.transaction(0, version=version)
@@ -115,28 +133,40 @@ def test_an_abort_by_hand_tears_a_commit_of_an_idle_coordinator(
     logs.state(50_000, PREPARE[outcome], epoch=epoch + bump, **tags)
     logs.mark(50_005, kind=outcome, epoch=epoch + bump)
     logs.state(50_010, COMPLETE[outcome], epoch=epoch + bump, **tags)
-    logs.write_one_broker(tmp_path).finish(clean=False)
-    for started_ms in (None, STARTED.copy_started_ms):
-        alarms = find_alarms(tmp_path, copy_started_ms=started_ms)
+    logs.write_one_broker(root).finish(clean=False)
+    return map_together(
+        lambda started_ms: find_alarms(root, copy_started_ms=started_ms),
+        (None, STARTED.copy_started_ms),
+    )
+
+
+@pytest.mark.parametrize("version", [0, 2])
+@pytest.mark.parametrize("has_history", [False, True])
+@pytest.mark.parametrize("aborted_ms", [10_300, 30_000, 49_550, 49_998])
+@pytest.mark.parametrize("outcome", [COMMIT, ABORT])
+def test_an_abort_by_hand_tears_a_commit_of_an_idle_coordinator(
+    alarms_after_abort_by_hand, outcome
+):
+    for alarms in alarms_after_abort_by_hand:
         assert alarms == ({"marker_audit/torn"} if outcome == COMMIT else set())
 
 
-def test_the_abort_of_a_hang_does_not_tear_the_next_transaction(tmp_path):
+@shared_fixture
+def alarms_after_abort_of_hang(root):
     logs = start(1)
     logs.write(0)
     logs.mark(49_900, kind=ABORT)
     logs.transaction(50_000)
-    logs.write_one_broker(tmp_path).finish(clean=False)
-    assert "marker_audit/torn" not in find_alarms(tmp_path)
+    logs.write_one_broker(root).finish(clean=False)
+    return find_alarms(root)
 
 
-@pytest.mark.parametrize("is_complete", [False, True])
-@pytest.mark.parametrize("is_cut", [False, True])
-@pytest.mark.parametrize("later_ms", [1_060, 1_098, 60_000])
-def test_markers_after_the_copied_coordinator_log_are_not_those_of_its_last_transaction(
-    later_ms, is_cut, is_complete, tmp_path
-):
-    """The last marker within that log fits two transactions, or retention took it. An ABORT and two COMMITs follow."""
+def test_the_abort_of_a_hang_does_not_tear_the_next_transaction(alarms_after_abort_of_hang):
+    assert "marker_audit/torn" not in alarms_after_abort_of_hang
+
+
+@shared_fixture
+def classes_of_later_markers(root, later_ms, is_cut, is_complete):
     logs = start(1)
     logs.transaction(0)
     logs.transaction(100)
@@ -146,5 +176,15 @@ def test_markers_after_the_copied_coordinator_log_are_not_those_of_its_last_tran
         logs.write(later_ms + 10 * at)
         logs.mark(later_ms + 10 * at + 5, kind=kind)
     del logs.data[: 4 * is_cut]
-    logs.write_one_broker(tmp_path).finish(clean=False)
-    assert set(list_findings(tmp_path, "marker_audit", "class")) <= {("ambiguous",)}
+    logs.write_one_broker(root).finish(clean=False)
+    return list_findings(root, "marker_audit", "class")
+
+
+@pytest.mark.parametrize("is_complete", [False, True])
+@pytest.mark.parametrize("is_cut", [False, True])
+@pytest.mark.parametrize("later_ms", [1_060, 1_098, 60_000])
+def test_markers_after_the_copied_coordinator_log_are_not_those_of_its_last_transaction(
+    classes_of_later_markers,
+):
+    """The last marker within that log fits two transactions, or retention took it. An ABORT and two COMMITs follow."""
+    assert set(classes_of_later_markers) <= {("ambiguous",)}

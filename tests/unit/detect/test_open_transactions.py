@@ -20,8 +20,11 @@ from pipeline.settings.config import Config
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 from tests import builders, harness, stored_output
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.handmade import make_facts
 from tests.unit.detect.small import HOUR_MS, Small
+
+pytestmark = pytest.mark.spark
 
 RESTORE = "restore the job from its checkpoint; an abort loses these records"
 
@@ -39,25 +42,46 @@ def _audit(logs, root):
     return {finding["class"]: finding for finding in harness.find(root)}
 
 
+@shared_fixture
+def findings_of_open_transaction(root, prefix):
+    return _audit(_begin(prefix), root)
+
+
 @pytest.mark.parametrize(("prefix", "is_flink"), [("sink-0", True), ("writer", False)])
-def test_an_open_transaction_has_a_deadline(prefix, is_flink, tmp_path):
-    finding = _audit(_begin(prefix), tmp_path)["pinned"]
+def test_an_open_transaction_has_a_deadline(findings_of_open_transaction, is_flink):
+    finding = findings_of_open_transaction["pinned"]
     assert "Its deadline is 2026-11-18 12:06:40Z, 60 min after it began." in finding["explanation"]
     assert (RESTORE in finding["advice"]) == is_flink
 
 
-def test_a_job_is_restored_before_its_coordinator_is_restarted(tmp_path):
+@shared_fixture
+def findings_past_deadline(root):
     logs = _begin("sink-0", timeout_ms=60_000)
     logs.state(5, builders.EMPTY, 7)
     logs.commit_regularly(10_000, HOUR_MS, 7, every_ms=20_000)
-    finding = _audit(logs, tmp_path)["past_deadline"]
+    return _audit(logs, root)
+
+
+def test_a_job_is_restored_before_its_coordinator_is_restarted(findings_past_deadline):
+    finding = findings_past_deadline["past_deadline"]
     assert "Its deadline was 2026-11-18 11:07:40Z" in finding["explanation"]
     assert finding["advice"].index(RESTORE) < finding["advice"].index("Restart")
 
 
-def test_a_two_phase_commit_has_no_deadline(tmp_path):
-    finding = _audit(_begin("writer", TWO_PHASE_TIMEOUT_MS), tmp_path)["pinned"]
+@shared_fixture
+def findings_of_two_phase_commit(root):
+    return _audit(_begin("writer", TWO_PHASE_TIMEOUT_MS), root)
+
+
+def test_a_two_phase_commit_has_no_deadline(findings_of_two_phase_commit):
+    finding = findings_of_two_phase_commit["pinned"]
     assert "two-phase commit and has no deadline" in finding["explanation"]
+
+
+@shared_fixture
+def outlooks_without_commit(judgement, reason):
+    row = make_transaction(transactional_id="sink-0-1", judgement=judgement, reason_code=reason)
+    return list_outlooks(make_facts(), [build_row(PartitionTxn, row)])
 
 
 @pytest.mark.parametrize(
@@ -68,20 +92,24 @@ def test_a_two_phase_commit_has_no_deadline(tmp_path):
         ("past_deadline", Reason.LAST_EPOCH, "No deadline is known"),
     ],
 )
-def test_no_restore_is_advised_where_it_cannot_commit(judgement, reason, deadline):
-    row = make_transaction(transactional_id="sink-0-1", judgement=judgement, reason_code=reason)
-    (outlook,) = list_outlooks(make_facts(), [build_row(PartitionTxn, row)])
+def test_no_restore_is_advised_where_it_cannot_commit(outlooks_without_commit, deadline):
+    (outlook,) = outlooks_without_commit
     assert outlook.deadline.startswith(deadline)
     assert not outlook.rescue
 
 
-def test_a_timeout_names_application_records_and_place(tmp_path):
+@shared_fixture
+def findings_after_timeout(root):
     logs = _begin("sink-0", timeout_ms=60_000)
     aborted = {"epoch": 1, "timeout_ms": 60_000, "start_ms": builders.NOW_MS}
     logs.state(65_000, builders.PREPARE_ABORT, **aborted)
     logs.mark(65_005, kind=builders.ABORT, epoch=1)
     logs.state(65_010, builders.COMPLETE_ABORT, **aborted)
-    finding = _audit(logs, tmp_path)["timed_out"]
+    return _audit(logs, root)
+
+
+def test_a_timeout_names_application_records_and_place(findings_after_timeout):
+    finding = findings_after_timeout["timed_out"]
     assert "application sink (looks like Flink, a guess)" in finding["title"]
     assert "1 record hidden for good (orders-0, offsets 0 to 0)" in finding["title"]
     assert finding["explanation"].endswith("they are lost.")
@@ -100,16 +128,31 @@ def _find_pin(transaction=(), config=None, **log):
     return finding
 
 
-@pytest.mark.parametrize(("log_start", "lso"), [(0, 10), (10, 10), (25, 25)])
-def test_delete_records_moves_the_last_stable_offset_but_not_the_finding(log_start, lso):
+@shared_fixture
+def pins_after_delete_records(log_start):
     finding = _find_pin(log_start_offset=log_start, cleaner_offset=4)
+    offsets_pin = _find_pin({"topic": OFFSETS_TOPIC}, log_start_offset=log_start)
+    return finding, offsets_pin
+
+
+@pytest.mark.parametrize(("log_start", "lso"), [(0, 10), (10, 10), (25, 25)])
+def test_delete_records_moves_the_last_stable_offset_but_not_the_finding(
+    pins_after_delete_records, lso
+):
+    finding, offsets_pin = pins_after_delete_records
     assert finding.title == f"read_committed consumers of t-0 wait at offset {lso}"
     assert f"holds the last stable offset at {lso}, the log ends at 30" in finding.explanation
     assert f"cannot pass {lso}." in finding.explanation
     assert ("began at 10, the log starts at 25" in finding.explanation) == (lso == 25)
     assert finding.first_offset == 10
-    title = _find_pin({"topic": OFFSETS_TOPIC}, log_start_offset=log_start).title
+    title = offsets_pin.title
     assert title.endswith(f"holds the last stable offset of {OFFSETS_TOPIC}-0 at {lso}")
+
+
+@shared_fixture
+def pin_with_times(read_until_ms, copy_started_ms):
+    config = Config(copy_started_ms=copy_started_ms)
+    return _find_pin({"after_ms": 100_000}, config, read_until_ms=read_until_ms)
 
 
 @pytest.mark.parametrize(
@@ -121,39 +164,43 @@ def test_delete_records_moves_the_last_stable_offset_but_not_the_finding(log_sta
         (None, None, False),
     ],
 )
-def test_the_age_reaches_to_the_newest_record_or_the_start_of_the_copy(
-    read_until_ms, copy_started_ms, has_age
-):
-    config = Config(copy_started_ms=copy_started_ms)
-    text = _find_pin({"after_ms": 100_000}, config, read_until_ms=read_until_ms).explanation
+def test_the_age_reaches_to_the_newest_record_or_the_start_of_the_copy(pin_with_times, has_age):
+    text = pin_with_times.explanation
     assert ("open for at least" in text) == ("open for at least 60 min." in text) == has_age
 
 
-def test_tiered_storage_waits_too():
-    text = _find_pin(local_log_start_offset=5).explanation
+@shared_fixture
+def pins_with_and_without_tiers():
+    return _find_pin(local_log_start_offset=5), _find_pin()
+
+
+def test_tiered_storage_waits_too(pins_with_and_without_tiers):
+    tiered, local = pins_with_and_without_tiers
+    text = tiered.explanation
     assert "Tiered storage copies no segment that reaches offset 10:" in text
-    assert "Tiered" not in _find_pin().explanation
+    assert "Tiered" not in local.explanation
 
 
-def test_a_hanging_offset_commit_blocks_compaction():
-    """The case that strimzi-debugging published: `__consumer_offsets-27`, June 2022."""
+@shared_fixture
+def pins_of_offset_commit():
     offset = 913095344
     commit = {"topic": OFFSETS_TOPIC, "partition": 27, "first_offset": offset}
     orphan = commit | {"judgement": "orphan_producer"}
     hang = _find_pin(orphan, log_end_offset=933607637, cleaner_offset=offset)
+    return offset, hang, _find_pin(commit, log_end_offset=933607637)
+
+
+def test_a_hanging_offset_commit_blocks_compaction(pins_of_offset_commit):
+    """The case that strimzi-debugging published: `__consumer_offsets-27`, June 2022."""
+    offset, hang, legal = pins_of_offset_commit
     assert (hang.severity, hang.certainty, hang.first_offset) == ("critical", "proven", offset)
     assert f"the cleaner reached offset {offset}" in hang.explanation
-    legal = _find_pin(commit, log_end_offset=933607637)
     assert legal.severity == "info"
     assert "Compaction" not in legal.explanation
 
 
-@pytest.mark.parametrize(
-    ("lso", "records", "size_bytes"),
-    [(0, 9, 300), (3, 6, 300), (5, 4, 210), (9, 2, 50), (10, 1, 50), (11, 0, None)],
-)
-def test_records_and_bytes_that_wait(lso, records, size_bytes):
-    """Five records, two that the cleaner left of three, a marker, and two records in a later segment."""
+@shared_fixture
+def backlogs(lso):
     batches = {
         "replica_id": [1, 1, 1, 1],
         "base_offset": [0, 5, 8, 9],
@@ -171,7 +218,16 @@ def test_records_and_bytes_that_wait(lso, records, size_bytes):
             for base, size in ((0, 250), (9, 50))
         ],
     )
-    assert lso_pinned.measure_backlogs(facts, {1: lso}) == {1: (records, size_bytes)}
+    return lso_pinned.measure_backlogs(facts, {1: lso})
+
+
+@pytest.mark.parametrize(
+    ("lso", "records", "size_bytes"),
+    [(0, 9, 300), (3, 6, 300), (5, 4, 210), (9, 2, 50), (10, 1, 50), (11, 0, None)],
+)
+def test_records_and_bytes_that_wait(backlogs, records, size_bytes):
+    """Five records, two that the cleaner left of three, a marker, and two records in a later segment."""
+    assert backlogs == {1: (records, size_bytes)}
 
 
 TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
@@ -198,9 +254,15 @@ def advise(kafka_version=None, commits=(), **values):
     return finding.to_row()
 
 
-@pytest.mark.parametrize("judgement", ["not_in_transaction", "epoch_mismatch", "orphan_producer"])
-def test_old_brokers_get_another_check_than_describe(judgement):
+@shared_fixture
+def hangs_on_new_and_old_brokers(judgement):
     new, old = advise("3.0.0", judgement=judgement), advise(judgement=judgement)
+    return new, old
+
+
+@pytest.mark.parametrize("judgement", ["not_in_transaction", "epoch_mismatch", "orphan_producer"])
+def test_old_brokers_get_another_check_than_describe(hangs_on_new_and_old_brokers, judgement):
+    new, old = hangs_on_new_and_old_brokers
     first = [LIST] if judgement == "orphan_producer" else [DESCRIBE]
     assert extract_commands(Finding.from_row(new)) == [*first, ABORT]
     assert extract_commands(Finding.from_row(old)) == [*first, ABORT, f"{OLD_ABORT} 0"]
@@ -210,19 +272,35 @@ def test_old_brokers_get_another_check_than_describe(judgement):
     assert (LOG_NAMES_IT in new["advice"], LOG_NAMES_IT in old["advice"]) == (False, True)
 
 
-def test_old_brokers_get_the_epoch_of_the_last_marker():
+@shared_fixture
+def hang_after_marker():
+    return advise(coordinator_epoch_before=6)
+
+
+def test_old_brokers_get_the_epoch_of_the_last_marker(hang_after_marker):
     """They refuse a lower one."""
-    finding = advise(coordinator_epoch_before=6)
-    assert extract_commands(Finding.from_row(finding)) == [LIST, ABORT, f"{OLD_ABORT} 6"]
-    assert LOG_NAMES_IT not in finding["advice"]
+    assert extract_commands(Finding.from_row(hang_after_marker)) == [LIST, ABORT, f"{OLD_ABORT} 6"]
+    assert LOG_NAMES_IT not in hang_after_marker["advice"]
+
+
+@shared_fixture
+def hang_without_batches(epoch):
+    return advise(batch_count=0, record_count=0, coordinator_epoch_before=epoch)
 
 
 @pytest.mark.parametrize(("epoch", "printed"), [(6, 6), (None, 0)])
-def test_a_transaction_without_batches_is_ended_on_old_brokers_too(epoch, printed):
-    finding = advise(batch_count=0, record_count=0, coordinator_epoch_before=epoch)
+def test_a_transaction_without_batches_is_ended_on_old_brokers_too(
+    hang_without_batches, epoch, printed
+):
+    finding = hang_without_batches
     assert finding["class"] == "snapshot_only"
     assert extract_commands(Finding.from_row(finding)) == [LIST, ABORT, f"{OLD_ABORT} {printed}"]
     assert (LOG_NAMES_IT in finding["advice"]) == (epoch is None)
+
+
+@shared_fixture
+def hang_with_basis(basis, judgement, can_commit):
+    return advise("3.0.0", judgement=judgement, outcome_basis=basis, can_commit=can_commit)
 
 
 @pytest.mark.parametrize("basis", [*Basis, None])
@@ -235,9 +313,9 @@ def test_a_transaction_without_batches_is_ended_on_old_brokers_too(epoch, printe
     ],
 )
 def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(
-    basis, judgement, can_commit, check
+    hang_with_basis, basis, can_commit, check
 ):
-    finding = advise("3.0.0", judgement=judgement, outcome_basis=basis, can_commit=can_commit)
+    finding = hang_with_basis
     commands = extract_commands(Finding.from_row(finding))
     if basis is None or (basis.points_to_commit and can_commit):
         assert ABORT not in commands
@@ -250,10 +328,17 @@ def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(
     assert ("could not be found" in between) == (check == DESCRIBE)
 
 
-@pytest.mark.parametrize(("name", "is_redacted"), [("id-5f3a", True), ("pay\x1bments", False)])
-def test_a_name_that_the_broker_cannot_know_is_not_taken_for_expired(name, is_redacted):
+@shared_fixture
+def outlooks_of_unknown_name(name):
     row = make_transaction(judgement="not_in_transaction", transactional_id=name)
-    (outlook,) = list_outlooks(make_facts(), [build_row(PartitionTxn, row)])
+    return list_outlooks(make_facts(), [build_row(PartitionTxn, row)])
+
+
+@pytest.mark.parametrize(("name", "is_redacted"), [("id-5f3a", True), ("pay\x1bments", False)])
+def test_a_name_that_the_broker_cannot_know_is_not_taken_for_expired(
+    outlooks_of_unknown_name, is_redacted
+):
+    (outlook,) = outlooks_of_unknown_name
     advice = str(
         hanging_transaction.describe_hanging(Hang(outlook, is_redacted=is_redacted)).advice
     )
@@ -267,6 +352,11 @@ def make_commit(group_id, partition, committed, before):
         topic="orders", partition=partition, committed_offset=committed, producer_id=7,
         outcome="pending", previous_committed_offset=before,
     )  # fmt: skip
+
+
+@shared_fixture
+def hang_of_offset_commits(commits):
+    return advise("3.0.0", commits, topic=OFFSETS_TOPIC, partition=3)
 
 
 @pytest.mark.parametrize(
@@ -288,8 +378,8 @@ def make_commit(group_id, partition, committed, before):
         ([], "the consumer group goes on from its last commit and reads again what follows. "),
     ],
 )
-def test_an_abort_of_offset_commits_names_group_and_offsets(commits, words):
-    finding = advise("3.0.0", commits, topic=OFFSETS_TOPIC, partition=3)
+def test_an_abort_of_offset_commits_names_group_and_offsets(hang_of_offset_commits, words):
+    finding = hang_of_offset_commits
     assert words in finding["advice"]
     assert "sent again" not in finding["advice"]
     assert len(extract_commands(Finding.from_row(finding))) == 2

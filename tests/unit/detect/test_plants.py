@@ -1,6 +1,9 @@
-"""Every planted fault is found without Spark, and nothing else causes an alarm."""
+"""Every planted fault is found, and nothing else causes an alarm."""
 
 import shutil
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -14,41 +17,56 @@ from tests.planting import in_gaps, in_offsets
 from tests.planting.copied import CopiedLogs
 from tests.recordings import recording
 from tests.score import format_finding, is_alarm, matches
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.tally import Tally
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 
-
-TALLY = Tally()
 SHORTER = {"code": "committed_offset", "class": "beyond_end"}
 """A batch that was taken out leaves groups with offsets beyond the end."""
 OTHER = {"lost_tail": [{"code": "replica_divergence", "class": "same_offset_other_bytes"}]}
 """The new leader continued where the tail was lost, so both classes are true."""
 
 
-@pytest.mark.parametrize("name", sorted(PLANTS))
-def test_a_planted_fault(name, tmp_path):
-    planted = plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
-    findings = harness.find(tmp_path / "logs", Config(deep=True))
+@cache
+def audit_plant(name):
+    """Returns the findings, what one of them must match, and what each alarm must match."""
+    with TemporaryDirectory() as root:
+        logs = Path(root, "logs")
+        planted = plant(name, recording(PLANTS[name].recording) / "logs", logs)
+        findings = harness.find(logs, Config(deep=True))
     wanted = [planted.must, *OTHER.get(name, [])]
-    allowed = [*wanted, *planted.may, SHORTER]
+    return findings, wanted, [*wanted, *planted.may, SHORTER]
+
+
+@shared_fixture
+def audited_plant(name):
+    return audit_plant(name)
+
+
+@pytest.mark.parametrize("name", sorted(PLANTS))
+def test_a_planted_fault(audited_plant):
+    findings, wanted, allowed = audited_plant
     extra = [
         format_finding(finding)
         for finding in findings
         if is_alarm(finding) and not matches(finding, allowed)
     ]
     assert extra == []
-    if planted.must.get("severity") != "info" and planted.must["code"] != "manual_abort":
-        is_found = TALLY.add(str(planted.must["code"]), wanted, findings, allowed)
-    else:
-        is_found = any(matches(finding, wanted) for finding in findings)
+    is_found = any(matches(finding, wanted) for finding in findings)
     assert is_found, [format_finding(finding) for finding in findings]
 
 
+@shared_fixture
+def findings_after_window(root, name):
+    planted = plant(name, recording(PLANTS[name].recording) / "logs", root / "logs")
+    return planted, harness.find(root / "logs")
+
+
 @pytest.mark.parametrize("name", ["race_regression", "healed"])
-def test_a_lower_commit_after_a_window_is_reported(name, tmp_path):
-    planted = plant(name, recording(PLANTS[name].recording) / "logs", tmp_path / "logs")
-    findings = harness.find(tmp_path / "logs")
+def test_a_lower_commit_after_a_window_is_reported(findings_after_window):
+    planted, findings = findings_after_window
     races = [
         finding
         for finding in findings
@@ -57,14 +75,25 @@ def test_a_lower_commit_after_a_window_is_reported(name, tmp_path):
     assert [matches(finding, planted.must) for finding in races] == [True]
 
 
-def test_an_offset_that_a_tool_set_back_is_no_race(tmp_path):
-    """Neither `kafka-consumer-groups --reset-offsets` nor the reset tool of Kafka Streams uses a transaction."""
+@shared_fixture
+def findings_after_reset(root):
     source = recording(PLANTS["race_regression"].recording) / "logs"
-    in_offsets.set_back(CopiedLogs(source, tmp_path / "logs"))
-    findings = harness.find(tmp_path / "logs")
-    assert {finding["class"] for finding in findings if finding["code"] == "offset_race"} == {
-        "window"
-    }
+    in_offsets.set_back(CopiedLogs(source, root / "logs"))
+    return harness.find(root / "logs")
+
+
+def test_an_offset_that_a_tool_set_back_is_no_race(findings_after_reset):
+    """Neither `kafka-consumer-groups --reset-offsets` nor the reset tool of Kafka Streams uses a transaction."""
+    assert {
+        finding["class"] for finding in findings_after_reset if finding["code"] == "offset_race"
+    } == {"window"}
+
+
+@shared_fixture
+def findings_of_deleted_offset(root, difference):
+    source = recording(PLANTS["deleted_at_join"].recording) / "logs"
+    planted = in_offsets.deleted_at_join(CopiedLogs(source, root / "logs"), **difference)
+    return planted, harness.find(root / "logs")
 
 
 @pytest.mark.parametrize(
@@ -73,10 +102,9 @@ def test_an_offset_that_a_tool_set_back_is_no_race(tmp_path):
      {"members": (1, 1)}, {"members": (0, 0)}, {"next_generation": 1}],
     ids=str,
 )  # fmt: skip
-def test_only_an_old_offset_deleted_at_a_join_is_reported(difference, tmp_path):
-    source = recording(PLANTS["deleted_at_join"].recording) / "logs"
-    planted = in_offsets.deleted_at_join(CopiedLogs(source, tmp_path / "logs"), **difference)
-    findings = [row for row in harness.find(tmp_path / "logs") if matches(row, planted.must)]
+def test_only_an_old_offset_deleted_at_a_join_is_reported(findings_of_deleted_offset, difference):
+    planted, found = findings_of_deleted_offset
+    findings = [row for row in found if matches(row, planted.must)]
     assert len(findings) == (0 if difference else 1)
     # The recording proves brokers that have the fix.
     assert not any("KAFKA-13636" in row["advice"] for row in findings)
@@ -93,39 +121,65 @@ def test_each_class_has_a_plant(tmp_path):
     assert has_plant == listed
 
 
-@pytest.mark.alone
-def test_recall_and_precision_of_each_detector():
-    """Counts the planted faults of the tests above."""
-    print("\n".join(["", *TALLY.lines()]))
-    assert not TALLY.false
-    assert TALLY.detected == TALLY.planted
+@pytest.fixture(scope="module")
+def tally():
+    """The counts for all planted faults that must raise an alarm."""
+    counts = Tally()
+    for findings, wanted, allowed in map_together(audit_plant, sorted(PLANTS)):
+        if wanted[0].get("severity") != "info" and wanted[0]["code"] != "manual_abort":
+            counts.add(str(wanted[0]["code"]), wanted, findings, allowed)
+    return counts
+
+
+def test_recall_and_precision_of_each_detector(tally):
+    print("\n".join(["", *tally.lines()]))
+    assert tally.planted
+    assert not tally.false
+    assert tally.detected == tally.planted
+
+
+@shared_fixture
+def gaps_with_cause(root, edit):
+    logs = CopiedLogs(recording(OLD) / "logs", root / "logs")
+    wanted = edit(logs).must
+    findings = list(sequence_gap.find(harness.read(logs.path)))
+    return wanted, findings
 
 
 @pytest.mark.parametrize("edit", in_gaps.CAUSES, ids=lambda edit: edit.__name__)
-def test_the_cause_of_a_sequence_gap_is_named(edit, tmp_path):
-    logs = CopiedLogs(recording(OLD) / "logs", tmp_path / "logs")
-    wanted = edit(logs).must
-    findings = list(sequence_gap.find(harness.read(logs.path)))
+def test_the_cause_of_a_sequence_gap_is_named(gaps_with_cause, edit):
+    wanted, findings = gaps_with_cause
     (finding,) = [row for row in findings if row.producer_id == in_gaps.PRODUCER_ID]
     assert (finding.label, finding.severity) == (wanted["class"], wanted["severity"])
     assert finding.first_offset == wanted["first_offset"]
     assert f"Probable cause: {CAUSES[in_gaps.CAUSES[edit]]}." in finding.explanation
 
 
-@pytest.mark.parametrize("edit", in_gaps.TWINS, ids=lambda edit: edit.__name__)
-def test_a_similar_healthy_log_has_no_sequence_gap(edit, tmp_path):
-    logs = CopiedLogs(recording(OLD) / "logs", tmp_path / "logs")
+@shared_fixture
+def gaps_of_twin(root, edit):
+    logs = CopiedLogs(recording(OLD) / "logs", root / "logs")
     edit(logs)
-    assert list(sequence_gap.find(harness.read(logs.path))) == []
+    return list(sequence_gap.find(harness.read(logs.path)))
+
+
+@pytest.mark.parametrize("edit", in_gaps.TWINS, ids=lambda edit: edit.__name__)
+def test_a_similar_healthy_log_has_no_sequence_gap(gaps_of_twin):
+    assert gaps_of_twin == []
+
+
+@shared_fixture
+def gaps_of_late_first_sequence(root, offset):
+    log = log_layout.LogDir(root)
+    log.segment("t", 0, [builders.batch(offset, producer_id=7, producer_epoch=0, base_sequence=17)])
+    log.finish()
+    return list(sequence_gap.find(harness.read(root)))
 
 
 @pytest.mark.parametrize(
     ("offset", "expected"), [(0, [("lost", "info", "consistent_with")]), (9, [])]
 )
-def test_a_late_first_sequence_counts_only_in_a_complete_log(offset, expected, tmp_path):
+def test_a_late_first_sequence_counts_only_in_a_complete_log(gaps_of_late_first_sequence, expected):
     """KAFKA-15591: the first request to a new partition was lost. A recreated topic looks the same."""
-    log = log_layout.LogDir(tmp_path)
-    log.segment("t", 0, [builders.batch(offset, producer_id=7, producer_epoch=0, base_sequence=17)])
-    log.finish()
-    findings = sequence_gap.find(harness.read(tmp_path))
-    assert [(row.label, row.severity, row.certainty) for row in findings] == expected
+    assert [
+        (row.label, row.severity, row.certainty) for row in gaps_of_late_first_sequence
+    ] == expected

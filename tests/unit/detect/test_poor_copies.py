@@ -11,7 +11,10 @@ from pipeline.run.publish import explain_unmet_requirements
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
 from tests.recordings import recording
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.small import HOUR_MS, STATE_TOPIC, TOPIC, find_alarms, start
+
+pytestmark = pytest.mark.spark
 
 FIRST, SECOND = log_layout.segment_name(0), log_layout.segment_name(12)
 
@@ -67,57 +70,86 @@ CASES = {
 }
 
 
-@pytest.mark.parametrize("is_clean", [False, True], ids=["running", "stopped"])
-@pytest.mark.parametrize("name", CASES)
-def test_what_a_copy_lacks_is_named_and_proves_nothing(name, is_clean, tmp_path):
+@shared_fixture
+def incomplete_copy(root, name, is_clean):
     leave_out, words = CASES[name]
-    leave_out(_copy(tmp_path, is_clean=is_clean))
+    leave_out(_copy(root, is_clean=is_clean))
     expected = [words.format(checkpoint="high watermark" if is_clean else "recovery point")]
     if name == "first log" and not is_clean:
         expected = []  # Retention may have removed it during the copy.
-    certain = [piece.what for piece in _list_missing(tmp_path) if piece.is_certain]
+    missing = _list_missing(root)
+    alarms = find_alarms(root, copy_started_ms=None if is_clean else NOW_MS + 5 * HOUR_MS)
+    return expected, missing, alarms, find_gaps(str(root))
+
+
+@pytest.mark.parametrize("is_clean", [False, True], ids=["running", "stopped"])
+@pytest.mark.parametrize("name", CASES)
+def test_what_a_copy_lacks_is_named_and_proves_nothing(incomplete_copy):
+    expected, missing, alarms, gaps = incomplete_copy
+    certain = [piece.what for piece in missing if piece.is_certain]
     assert certain == expected
-    assert not find_alarms(tmp_path, copy_started_ms=None if is_clean else NOW_MS + 5 * HOUR_MS)
-    descriptions = {gap.what for gap in find_gaps(str(tmp_path)) if gap.is_certain}
+    assert not alarms
+    descriptions = {gap.what for gap in gaps if gap.is_certain}
     assert descriptions >= set(certain), "doctor says the same"
     assert all("no partition of" in description for description in descriptions - set(certain))
 
 
+@shared_fixture
+def whole_copy(root, is_clean):
+    _copy(root, is_clean=is_clean)
+    return _list_missing(root), find_gaps(str(root))
+
+
 @pytest.mark.parametrize("is_clean", [False, True], ids=["running", "stopped"])
-def test_a_whole_copy_lacks_nothing(is_clean, tmp_path):
-    _copy(tmp_path, is_clean=is_clean)
-    assert _list_missing(tmp_path) == []
-    assert find_gaps(str(tmp_path)) == []
+def test_a_whole_copy_lacks_nothing(whole_copy):
+    missing, gaps = whole_copy
+    assert missing == []
+    assert gaps == []
 
 
-def test_a_checkpoint_that_was_copied_after_the_data_is_ahead(tmp_path):
-    folder = _copy(tmp_path, is_clean=False)
+@shared_fixture
+def missing_before_checkpoint(root):
+    folder = _copy(root, is_clean=False)
     marks = {(TOPIC, 0): 30, (STATE_TOPIC, 0): 40, ("payments", 0): 5}
     (folder / "replication-offset-checkpoint").write_bytes(log_layout.offset_checkpoint(marks))
-    pieces = _list_missing(tmp_path)
-    assert [(piece.topic, piece.is_certain) for piece in pieces] == [
+    return _list_missing(root)
+
+
+def test_a_checkpoint_that_was_copied_after_the_data_is_ahead(missing_before_checkpoint):
+    assert [(piece.topic, piece.is_certain) for piece in missing_before_checkpoint] == [
         (STATE_TOPIC, False),
         (TOPIC, False),
     ]
 
 
-@pytest.mark.parametrize(("high_watermark", "is_certain"), [(24, True), (30, False)])
-def test_a_log_cannot_start_after_its_end_unless_it_went_on(high_watermark, is_certain, tmp_path):
-    folder = _copy(tmp_path, is_clean=False)
+@shared_fixture
+def missing_before_log_start(root, high_watermark):
+    folder = _copy(root, is_clean=False)
     for name, offset in (("log-start", 28), ("replication", high_watermark)):
         content = log_layout.offset_checkpoint({(TOPIC, 0): offset})
         (folder / f"{name}-offset-checkpoint").write_bytes(content)
-    (piece,) = _list_missing(tmp_path)
+    return _list_missing(root)
+
+
+@pytest.mark.parametrize(("high_watermark", "is_certain"), [(24, True), (30, False)])
+def test_a_log_cannot_start_after_its_end_unless_it_went_on(missing_before_log_start, is_certain):
+    (piece,) = missing_before_log_start
     assert piece.is_certain == is_certain == ("below its log start offset 28" in piece.what)
 
 
-def test_the_file_of_an_earlier_clean_stop_says_nothing(tmp_path):
-    """A running broker was copied over the copy of a stop; its newest marker had yet to come."""
-    folder = _copy(tmp_path, is_clean=True)
+@shared_fixture
+def alarms_by_checkpoint(root):
+    folder = _copy(root, is_clean=True)
     log = folder / f"{TOPIC}-0" / SECOND
     log.write_bytes(log.read_bytes()[:-78])
-    assert "hanging_transaction/not_in_transaction" in find_alarms(_move_checkpoints(tmp_path, 23))
-    assert not find_alarms(_move_checkpoints(tmp_path, 12))
+    return find_alarms(_move_checkpoints(root, 23)), find_alarms(_move_checkpoints(root, 12))
+
+
+def test_the_file_of_an_earlier_clean_stop_says_nothing(alarms_by_checkpoint):
+    """A running broker was copied over the copy of a stop; its newest marker had yet to come."""
+    at_end, earlier = alarms_by_checkpoint
+    assert "hanging_transaction/not_in_transaction" in at_end
+    assert not earlier
 
 
 def _move_checkpoints(root, offset):
@@ -130,82 +162,117 @@ def _move_checkpoints(root, offset):
     return root
 
 
-@pytest.mark.parametrize("base", [20, 100], ids=["in-the-log", "behind-it"])
-def test_segments_of_a_deleted_topic_are_no_part_of_the_new_one(base, tmp_path):
-    folder = _copy(tmp_path, is_clean=True)
+@shared_fixture
+def audit_with_old_segments(root, base):
+    folder = _copy(root, is_clean=True)
     old = [builders.batch(base + at, producer_id=7, base_sequence=at) for at in range(10)]
     (folder / f"{TOPIC}-0" / log_layout.segment_name(base)).write_bytes(b"".join(old))
-    audit = harness.read(tmp_path)
+    return harness.read(root), find_alarms(root)
+
+
+@pytest.mark.parametrize("base", [20, 100], ids=["in-the-log", "behind-it"])
+def test_segments_of_a_deleted_topic_are_no_part_of_the_new_one(audit_with_old_segments):
+    audit, alarms = audit_with_old_segments
     (place,) = audit.list_replayed(TOPIC)
     assert (place.log_end_offset, place.is_one_instant, place.is_complete) == (24, True, True)
     assert audit.missing_pieces == []
-    assert not find_alarms(tmp_path)
+    assert not alarms
 
 
-def test_an_old_folder_of_one_broker_is_a_copy_of_its_own(tmp_path):
-    """Beside it lie two brokers of one moment."""
+@shared_fixture
+def audit_with_old_folder(root):
     logs = start(1).commit_regularly(0, 600_000)
-    logs.write_to(tmp_path / "new")
-    logs.write_to(tmp_path / "older", data=40, states=40)
+    logs.write_to(root / "new")
+    logs.write_to(root / "older", data=40, states=40)
     for number, old in enumerate(("new/broker-1", "new/broker-2", "older/broker-1")):
-        shutil.move(tmp_path / old, tmp_path / f"{number}")
-    shutil.rmtree(tmp_path / "new")
-    shutil.rmtree(tmp_path / "older")
-    audit = harness.read(tmp_path)
+        shutil.move(root / old, root / f"{number}")
+    shutil.rmtree(root / "new")
+    shutil.rmtree(root / "older")
+    return harness.read(root), find_alarms(root)
+
+
+def test_an_old_folder_of_one_broker_is_a_copy_of_its_own(audit_with_old_folder):
+    """Beside it lie two brokers of one moment."""
+    audit, alarms = audit_with_old_folder
     assert {Path(log_dir.path).name: log_dir.copy for log_dir in audit.plan.log_dirs} == {
         "0": 0,
         "1": 0,
         "2": 1,
     }
-    assert not find_alarms(tmp_path)
+    assert not alarms
 
 
-@pytest.mark.parametrize(("epoch", "is_clean"), [(6, True), (5, False)], ids=["one-stop", "two"])
-def test_disks_of_one_broker_stopped_together(epoch, is_clean, tmp_path):
-    """Every start gives a broker another epoch: a disk of an earlier stop is of an earlier copy."""
+@shared_fixture
+def audit_of_two_disks(root, epoch):
     for disk, topic in (("a", TOPIC), ("b", "payments")):
-        log = log_layout.LogDir(tmp_path / disk)
+        log = log_layout.LogDir(root / disk)
         log.segment(topic, 0, [builders.batch(0, 5)])
         folder = log.finish()
         (folder / "meta.properties").write_bytes(log_layout.meta_properties(1, disk=disk))
     (folder / ".kafka_cleanshutdown").write_text(f'{{"version":0,"brokerEpoch":{epoch}}}')
-    audit = harness.read(tmp_path)
-    assert {log_dir.is_clean_shutdown for log_dir in audit.plan.log_dirs} == {is_clean}
+    return harness.read(root)
 
 
-def test_a_disk_that_was_full_damages_no_log(tmp_path):
-    """The copy of one segment ends in a batch, and all later files are empty."""
-    folder = _copy(tmp_path, is_clean=True) / f"{TOPIC}-0"
+@pytest.mark.parametrize(("epoch", "is_clean"), [(6, True), (5, False)], ids=["one-stop", "two"])
+def test_disks_of_one_broker_stopped_together(audit_of_two_disks, is_clean):
+    """Every start gives a broker another epoch: a disk of an earlier stop is of an earlier copy."""
+    assert {log_dir.is_clean_shutdown for log_dir in audit_of_two_disks.plan.log_dirs} == {is_clean}
+
+
+@shared_fixture
+def copy_to_full_disk(root):
+    folder = _copy(root, is_clean=True) / f"{TOPIC}-0"
     (folder / FIRST).write_bytes((folder / FIRST).read_bytes()[:-10])
     (folder / SECOND).write_bytes(b"")
-    (piece,) = (piece for piece in _list_missing(tmp_path) if piece.is_certain)
+    return _list_missing(root), find_alarms(root)
+
+
+def test_a_disk_that_was_full_damages_no_log(copy_to_full_disk):
+    """The copy of one segment ends in a batch, and all later files are empty."""
+    missing, alarms = copy_to_full_disk
+    (piece,) = (piece for piece in missing if piece.is_certain)
     assert piece.what.startswith(f"{TOPIC}-0 ends at ")
-    assert not find_alarms(tmp_path)
+    assert not alarms
 
 
-def test_a_deleted_topic_that_only_old_recovery_points_name_is_not_missing(tmp_path):
-    folder = _copy(tmp_path, is_clean=False)
+@shared_fixture
+def missing_of_deleted_topic(root):
+    folder = _copy(root, is_clean=False)
     shutil.rmtree(folder / "payments-0")
-    assert [piece.topic for piece in _list_missing(tmp_path)] == ["payments"]
+    before = _list_missing(root)
     watermarks = f"0\n2\n{TOPIC} 0 24\n{STATE_TOPIC} 0 37\n"
     (folder / "replication-offset-checkpoint").write_text(watermarks)
-    assert _list_missing(tmp_path) == []
+    return before, _list_missing(root)
 
 
-@pytest.mark.parametrize("is_cut", [False, True])
-def test_a_cut_follower_is_named_in_the_states_but_is_no_doubt(is_cut, tmp_path):
+def test_a_deleted_topic_that_only_old_recovery_points_name_is_not_missing(
+    missing_of_deleted_topic,
+):
+    before, after = missing_of_deleted_topic
+    assert [piece.topic for piece in before] == ["payments"]
+    assert after == []
+
+
+@shared_fixture
+def audit_of_cut_follower(root, is_cut):
     batches = [builders.batch(offset) for offset in range(3)]
     for broker_id in (1, 2):
-        log = log_layout.LogDir(tmp_path, broker_id)
+        log = log_layout.LogDir(root, broker_id)
         file = log.segment(TOPIC, 0, batches)
         log.finish()
     if is_cut:
         file.write_bytes(batches[0])
-    audit, codes = harness.read(tmp_path), ("visibility", "damaged_log")
+    audit, codes = harness.read(root), ("visibility", "damaged_log")
     states = coverage_report.describe_detectors(audit, dict.fromkeys(codes))
+    return codes, states, coverage_report.list_doubts(audit)
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_a_cut_follower_is_named_in_the_states_but_is_no_doubt(audit_of_cut_follower, is_cut):
+    codes, states, doubts = audit_of_cut_follower
     expected = "judged except for the indexes and snapshots of broker 2" if is_cut else "judged"
     assert {state.text.partition(":")[0] for state in states.values()} == {expected}
-    assert coverage_report.list_doubts(audit) == explain_unmet_requirements(codes, states) == []
+    assert doubts == explain_unmet_requirements(codes, states) == []
 
 
 def _keep_backup(broker):
@@ -229,6 +296,13 @@ def _copy_over_another_cluster(broker):
         shutil.copytree(recording(number) / "logs" / "broker-1", broker, dirs_exist_ok=True)
 
 
+@shared_fixture
+def audit_after_mistake(root, mistake):
+    mistake(shutil.copytree(recording("01") / "logs" / "broker-1", root / "broker-1"))
+    audit = harness.read(root)
+    return audit.findings, coverage_report.list_doubts(audit)
+
+
 @pytest.mark.parametrize(
     ("mistake", "words"),
     [
@@ -238,27 +312,35 @@ def _copy_over_another_cluster(broker):
         (_copy_over_another_cluster, "two copies were mixed"),
     ],
 )
-def test_a_mistake_in_copying_a_healthy_broker_is_named(mistake, words, tmp_path):
-    mistake(shutil.copytree(recording("01") / "logs" / "broker-1", tmp_path / "broker-1"))
-    audit = harness.read(tmp_path)
-    assert [
-        row["title"] for row in audit.findings if row["severity"] in ("critical", "major")
-    ] == []
-    assert any(words in doubt for doubt in coverage_report.list_doubts(audit))
+def test_a_mistake_in_copying_a_healthy_broker_is_named(audit_after_mistake, words):
+    findings, doubts = audit_after_mistake
+    assert [row["title"] for row in findings if row["severity"] in ("critical", "major")] == []
+    assert any(words in doubt for doubt in doubts)
+
+
+@shared_fixture
+def findings_of_unreadable_owner(root, last_byte):
+    broker = shutil.copytree(recording("10a") / "logs" / "broker-1", root / "broker-1")
+    file = broker / f"{STATE_TOPIC}-0" / FIRST  # The cleaner left only the record of `c-open-id`.
+    file.write_bytes(file.read_bytes()[:-1] + last_byte)
+    return harness.find(root)
 
 
 @pytest.mark.parametrize("last_byte", [b"", b"x"], ids=["cut", "changed"])
-def test_a_transaction_whose_owner_is_unreadable_does_not_hang(last_byte, tmp_path):
-    broker = shutil.copytree(recording("10a") / "logs" / "broker-1", tmp_path / "broker-1")
-    file = broker / f"{STATE_TOPIC}-0" / FIRST  # The cleaner left only the record of `c-open-id`.
-    file.write_bytes(file.read_bytes()[:-1] + last_byte)
-    codes = {row["code"] for row in harness.find(tmp_path) if row["severity"] != "info"}
+def test_a_transaction_whose_owner_is_unreadable_does_not_hang(findings_of_unreadable_owner):
+    codes = {row["code"] for row in findings_of_unreadable_owner if row["severity"] != "info"}
     assert codes == {"damaged_log"}
 
 
-def test_an_emptied_segment_counts_as_missing(tmp_path):
-    broker = shutil.copytree(recording("10a") / "logs" / "broker-1", tmp_path / "broker-1")
+@shared_fixture
+def audit_of_emptied_segment(root):
+    broker = shutil.copytree(recording("10a") / "logs" / "broker-1", root / "broker-1")
     (broker / f"{STATE_TOPIC}-0" / FIRST).write_bytes(b"")
-    audit = harness.read(tmp_path)
-    assert {row["severity"] for row in audit.findings} == {"info"}
-    assert any(FIRST in doubt for doubt in coverage_report.list_doubts(audit))
+    audit = harness.read(root)
+    return audit.findings, coverage_report.list_doubts(audit)
+
+
+def test_an_emptied_segment_counts_as_missing(audit_of_emptied_segment):
+    findings, doubts = audit_of_emptied_segment
+    assert {row["severity"] for row in findings} == {"info"}
+    assert any(FIRST in doubt for doubt in doubts)

@@ -11,7 +11,10 @@ from pipeline.model.finding import Finding
 from tests import builders, harness, log_layout
 from tests.builders import ABORT, EMPTY, NOW_MS, ONGOING
 from tests.score import find_mismatches, read_expectation
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.small import OTHER, STATE_TOPIC, TAGS, TOPIC, start
+
+pytestmark = pytest.mark.spark
 
 FAULTS = Path(__file__).parents[2] / "faults"
 CHECK_AND_ABORT = ["describe", "abort", "abort"]
@@ -142,6 +145,14 @@ def zombie_whose_owner_lists_the_partition(logs):
     logs.state(199_000, ONGOING, epoch=1, timeout_ms=900_000)
 
 
+@shared_fixture
+def audit_of_hang(root, history):
+    logs = begin()
+    history(logs)
+    audit = finish(logs, root)
+    return audit.findings, audit.runs
+
+
 @pytest.mark.parametrize(
     ("history", "basis", "actions", "accusation"),
     [
@@ -165,12 +176,10 @@ def zombie_whose_owner_lists_the_partition(logs):
         (zombie_whose_owner_lists_the_partition, None, [], "zombie_write"),
     ],
 )  # fmt: skip
-def test_the_advice_follows_from_what_is_proven(history, basis, actions, accusation, tmp_path):
-    logs = begin()
-    history(logs)
-    audit = finish(logs, tmp_path)
-    (hang,) = select_hangs(audit.findings)
-    (row,) = (row for row in audit.runs if row["is_open"])
+def test_the_advice_follows_from_what_is_proven(audit_of_hang, basis, actions, accusation):
+    findings, runs = audit_of_hang
+    (hang,) = select_hangs(findings)
+    (row,) = (row for row in runs if row["is_open"])
     outcomes = {
         "no_transaction": "not_committed",
         "no_commit": "not_committed",
@@ -181,7 +190,7 @@ def test_the_advice_follows_from_what_is_proven(history, basis, actions, accusat
     assert list_actions(hang) == actions
     assert hang["advice"].startswith("It is not known") == (hang["record_outcome"] == "unknown")
     if accusation is not ...:
-        accused = [row["code"] for row in audit.findings if row["code"] in ACCUSATIONS]
+        accused = [row["code"] for row in findings if row["code"] in ACCUSATIONS]
         assert accused == ([accusation] if accusation else [])
 
 
@@ -219,6 +228,13 @@ def commit_without_its_decision(logs):
     logs.state(20, builders.COMPLETE_COMMIT)
 
 
+@shared_fixture
+def findings_of_misleading_history(root, history):
+    logs = start(1, OTHER, at=-60_000)
+    history(logs)
+    return finish(logs, root).findings
+
+
 @pytest.mark.parametrize(
     "history",
     [
@@ -229,13 +245,10 @@ def commit_without_its_decision(logs):
         commit_without_its_decision,
     ],
 )
-def test_a_lost_commit_in_a_misleading_history_is_not_accused(history, tmp_path):
-    logs = start(1, OTHER, at=-60_000)
-    history(logs)
-    findings = finish(logs, tmp_path).findings
-    (hang,) = select_hangs(findings)
+def test_a_lost_commit_in_a_misleading_history_is_not_accused(findings_of_misleading_history):
+    (hang,) = select_hangs(findings_of_misleading_history)
     assert hang["record_outcome"] in ("committed", "unknown")
-    assert not [row for row in findings if row["code"] in ACCUSATIONS]
+    assert not [row for row in findings_of_misleading_history if row["code"] in ACCUSATIONS]
 
 
 def list_statuses(before, audit):
@@ -271,6 +284,16 @@ def restart(logs):
     logs.state(205_000, EMPTY, epoch=1)
 
 
+@shared_fixture
+def statuses_after_action(root, history, action):
+    logs = begin()
+    history(logs)
+    before = finish(logs, root / "before").findings
+    action(logs)
+    logs.commit_regularly(220_000, 300_000, OTHER).write_one_broker(root / "after").finish()
+    return list_statuses(before, harness.read(root / "after"))
+
+
 @pytest.mark.parametrize(
     ("history", "action", "statuses"),
     [
@@ -285,37 +308,35 @@ def restart(logs):
         (late_write, restart, {(code, "open") for code in ("hanging_transaction", "lso_pinned", ACCUSATIONS[1])}),
     ],
 )  # fmt: skip
-def test_following_the_advice_raises_no_new_finding(history, action, statuses, tmp_path):
-    logs = begin()
-    history(logs)
-    before = finish(logs, tmp_path / "before").findings
-    action(logs)
-    logs.commit_regularly(220_000, 300_000, OTHER).write_one_broker(tmp_path / "after").finish()
-    assert list_statuses(before, harness.read(tmp_path / "after")) == statuses
+def test_following_the_advice_raises_no_new_finding(statuses_after_action, statuses):
+    assert statuses_after_action == statuses
 
 
-def test_an_abort_against_the_advice_tears_the_transaction(tmp_path):
+@shared_fixture
+def findings_after_wrong_abort(root):
     logs = begin()
     lost_commit(logs)
     logs.mark(50_000, kind=ABORT)
-    findings = finish(logs, tmp_path).findings
-    assert {row["class"] for row in findings if row["severity"] == "critical"} == {"torn"}
+    return finish(logs, root).findings
 
 
-@pytest.mark.parametrize(
-    ("is_aborted", "has_snapshot", "status"),
-    [(True, True, "resolved"), (False, True, "open"), (True, False, "not_seen")],
-)
-def test_a_hang_whose_records_and_marker_are_deleted(is_aborted, has_snapshot, status, tmp_path):
+def test_an_abort_against_the_advice_tears_the_transaction(findings_after_wrong_abort):
+    assert {
+        row["class"] for row in findings_after_wrong_abort if row["severity"] == "critical"
+    } == {"torn"}
+
+
+@shared_fixture
+def statuses_after_retention(root, is_aborted, has_snapshot):
     logs = begin()
     lost_abort(logs)
-    before = finish(logs, tmp_path / "before").findings
+    before = finish(logs, root / "before").findings
     offset = select_hangs(before)[0]["first_offset"]
     if is_aborted:
         abort_by_hand(logs)
     cut = len(logs.data)
     logs.commit_regularly(220_000, 300_000, OTHER)
-    log = log_layout.LogDir(tmp_path / "after")
+    log = log_layout.LogDir(root / "after")
     log.segment(TOPIC, 0, logs.data[cut:])
     log.segment(STATE_TOPIC, 0, logs.states)
     if has_snapshot:
@@ -323,23 +344,37 @@ def test_a_hang_whose_records_and_marker_are_deleted(is_aborted, has_snapshot, s
         file = log.partition(TOPIC, 0) / log_layout.segment_name(cut, "snapshot")
         file.write_bytes(log_layout.snapshot([entry]))
     log.finish()
-    statuses = list_statuses(before, harness.read(tmp_path / "after"))
-    assert {("hanging_transaction", status), ("lso_pinned", status)} <= statuses
+    return list_statuses(before, harness.read(root / "after"))
 
 
-def test_a_stale_follower_does_not_revive_a_transaction_that_retention_deleted(tmp_path):
+@pytest.mark.parametrize(
+    ("is_aborted", "has_snapshot", "status"),
+    [(True, True, "resolved"), (False, True, "open"), (True, False, "not_seen")],
+)
+def test_a_hang_whose_records_and_marker_are_deleted(statuses_after_retention, status):
+    assert {("hanging_transaction", status), ("lso_pinned", status)} <= statuses_after_retention
+
+
+@shared_fixture
+def audit_with_stale_follower(root):
     logs = begin()
     lost_abort(logs)
-    stale = log_layout.LogDir(tmp_path, 2)
+    stale = log_layout.LogDir(root, 2)
     stale.segment(TOPIC, 0, logs.data)
     stale.finish()
     logs.mark(25, kind=ABORT)
     logs.commit_regularly(100_000, 200_000, OTHER)
-    leader = log_layout.LogDir(tmp_path, 1)
+    leader = log_layout.LogDir(root, 1)
     leader.segment(TOPIC, 0, [], base_offset=len(logs.data))
     leader.segment(STATE_TOPIC, 0, logs.states)
     leader.finish(high_watermarks={(TOPIC, 0): len(logs.data)})
-    (replayed,) = harness.read(tmp_path).list_replayed(TOPIC)
+    return harness.read(root)
+
+
+def test_a_stale_follower_does_not_revive_a_transaction_that_retention_deleted(
+    audit_with_stale_follower,
+):
+    (replayed,) = audit_with_stale_follower.list_replayed(TOPIC)
     assert replayed.broker_id == 1
 
 
@@ -348,29 +383,49 @@ def read_fault(name, folder, night="logs"):
     return harness.read(folder / night)
 
 
-def test_a_real_lost_commit_gets_no_abort(tmp_path):
-    (hang,) = select_hangs(read_fault("blocked-aborts-a-commit", tmp_path).findings)
+@shared_fixture
+def findings_of_real_lost_commit(root):
+    return read_fault("blocked-aborts-a-commit", root).findings
+
+
+def test_a_real_lost_commit_gets_no_abort(findings_of_real_lost_commit):
+    (hang,) = select_hangs(findings_of_real_lost_commit)
     assert (hang["record_outcome"], list_actions(hang)) == ("committed", ["save"])
 
 
-def test_real_lost_commits_are_no_zombies_after_compaction(tmp_path):
+@shared_fixture
+def findings_after_real_compaction(root):
     name = "compacted-commit-called-zombie"
-    findings = read_fault(name, tmp_path).findings
+    return name, read_fault(name, root).findings
+
+
+def test_real_lost_commits_are_no_zombies_after_compaction(findings_after_real_compaction):
+    name, findings = findings_after_real_compaction
     assert find_mismatches(findings, read_expectation(FAULTS / name)) == []
     assert [(hang["record_outcome"], list_actions(hang)) for hang in select_hangs(findings)] == [
         ("unknown", ["save", "describe", "abort"])
     ] * 2
 
 
-def test_kafka_2_8_gets_a_check_that_it_can_answer(tmp_path):
-    hangs = select_hangs(read_fault("check-fails-on-2.8", tmp_path).findings)
+@shared_fixture
+def findings_of_kafka_2_8(root):
+    return read_fault("check-fails-on-2.8", root).findings
+
+
+def test_kafka_2_8_gets_a_check_that_it_can_answer(findings_of_kafka_2_8):
+    hangs = select_hangs(findings_of_kafka_2_8)
     assert ["stop the producer" in hang["advice"] for hang in hangs] == [True, True]
 
 
-def test_a_real_zombie_keeps_its_finding_after_the_abort(tmp_path):
-    first, second = (
-        read_fault("abort-makes-new-critical", tmp_path, night) for night in ("night-1", "night-2")
-    )
-    (hang,) = select_hangs(first.findings)
+@shared_fixture
+def nights_of_real_zombie(root):
+    first = read_fault("abort-makes-new-critical", root, "night-1")
+    second = read_fault("abort-makes-new-critical", root, "night-2")
+    return first.findings, list_statuses(first.findings, second)
+
+
+def test_a_real_zombie_keeps_its_finding_after_the_abort(nights_of_real_zombie):
+    findings, statuses = nights_of_real_zombie
+    (hang,) = select_hangs(findings)
     assert (hang["record_outcome"], list_actions(hang)) == ("not_committed", ["describe", "abort"])
-    assert list_statuses(first.findings, second) == RESOLVED | {("zombie_write", "open")}
+    assert statuses == RESOLVED | {("zombie_write", "open")}

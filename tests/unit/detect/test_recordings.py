@@ -1,15 +1,23 @@
-"""Every recording, audited without Spark: exactly what it is expected to hold."""
+"""Every recording, once audited, holds exactly what it is expected to hold."""
 
 import pytest
 
 from tests import harness
 from tests.recordings import all_recordings
 from tests.score import find_mismatches, read_expectation
+from tests.shared_fixtures import shared_fixture
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
+
+
+@shared_fixture
+def findings_and_expectation(folder):
+    expect = read_expectation(folder)
+    findings = harness.find(folder / expect.get("input", "logs"))
+    return expect, findings
 
 
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
-def test_a_recording_holds_what_it_is_expected_to_hold(folder):
-    expect = read_expectation(folder)
-    assert find_mismatches(harness.find(folder / expect.get("input", "logs")), expect) == []
+def test_a_recording_holds_what_it_is_expected_to_hold(findings_and_expectation):
+    expect, findings = findings_and_expectation
+    assert find_mismatches(findings, expect) == []

@@ -10,8 +10,11 @@ from schemas import silver
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
 from tests.log_layout import LogDir
+from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.handmade import make_facts
 from tests.unit.detect.small import TOPIC, list_faults, list_findings, start
+
+pytestmark = pytest.mark.spark
 
 DAY_MS = 86_400_000
 CODE = "replica_divergence"
@@ -29,30 +32,59 @@ def write_replica(root, broker_id, batches, incarnation=0):
     log.finish(clean=False)
 
 
-def test_each_replica_names_its_own_lost_records_without_those_that_were_resent(tmp_path):
+@shared_fixture
+def findings_of_three_replicas(root):
     for broker_id, sequences in {1: [0, 1, 2], 2: [0, 1], 3: [0]}.items():
         writer = {"producer_id": 7, "producer_epoch": 0, "partition_leader_epoch": broker_id // 3}
         batches = [builders.batch(number, base_sequence=number, **writer) for number in sequences]
-        write_replica(tmp_path, broker_id, batches)
-    findings = replica_divergence.find(harness.read(tmp_path))
-    assert sorted(finding.explanation.partition(". ")[2] for finding in findings) == [
+        write_replica(root, broker_id, batches)
+    return list(replica_divergence.find(harness.read(root)))
+
+
+def test_each_replica_names_its_own_lost_records_without_those_that_were_resent(
+    findings_of_three_replicas,
+):
+    assert sorted(
+        finding.explanation.partition(". ")[2] for finding in findings_of_three_replicas
+    ) == [
         "Broker 3 lacks 1 record that broker 2 has at offset 1, written by producer 7.",
         "Broker 3 lacks 2 records that broker 1 has at offsets 1..2, written by producer 7.",
     ]
 
 
-@pytest.mark.parametrize(
-    ("field", "expected"), [("delete_horizon_ms", []), ("timestamp_ms", [(LOSS[0], 2)])]
-)
-def test_a_delete_horizon_on_one_replica_is_no_difference(field, expected, tmp_path):
-    """Each replica's cleaner writes the horizon into the batch (KIP-534), and its checkpoint only afterwards."""
+@shared_fixture
+def findings_of_other_marker(root, field):
     data = builders.batch(
         0, 2, producer_id=1, producer_epoch=0, base_sequence=0, transactional=True
     )
     for broker_id, marker in ((1, {}), (2, {field: NOW_MS + DAY_MS})):
         batches = [data, builders.marker(2, **marker), builders.batch(3, 3)]
-        write_replica(tmp_path, broker_id, batches)
-    assert list_findings(tmp_path, CODE, "class", "first_offset") == expected
+        write_replica(root, broker_id, batches)
+    return list_findings(root, CODE, "class", "first_offset")
+
+
+@pytest.mark.parametrize(
+    ("field", "expected"), [("delete_horizon_ms", []), ("timestamp_ms", [(LOSS[0], 2)])]
+)
+def test_a_delete_horizon_on_one_replica_is_no_difference(findings_of_other_marker, expected):
+    """Each replica's cleaner writes the horizon into the batch (KIP-534), and its checkpoint only afterwards."""
+    assert findings_of_other_marker == expected
+
+
+@shared_fixture
+def findings_of_old_and_new_log(root, old, new, incarnation):
+    old_batches, new_batches = (
+        [
+            builders.batch(offset, partition_leader_epoch=epoch, timestamp_ms=time_ms)
+            for offset, epoch in enumerate(leader_epochs)
+        ]
+        for leader_epochs, time_ms in ((old, NOW_MS), (new, NOW_MS + DAY_MS))
+    )
+    if old[0] == new[0]:
+        new_batches[0] = old_batches[0]
+    write_replica(root, 1, old_batches, incarnation)
+    write_replica(root, 2, new_batches, incarnation)
+    return harness.find(root)
 
 
 @pytest.mark.parametrize(
@@ -66,20 +98,10 @@ def test_a_delete_horizon_on_one_replica_is_no_difference(field, expected, tmp_p
         pytest.param([2, 2, 3], [4, 4, 4, 4], None, LOSS, id="an emptied replica led"),
     ],
 )
-def test_a_recreated_topic_is_no_loss(old, new, incarnation, expected, tmp_path):
-    old_batches, new_batches = (
-        [
-            builders.batch(offset, partition_leader_epoch=epoch, timestamp_ms=time_ms)
-            for offset, epoch in enumerate(leader_epochs)
-        ]
-        for leader_epochs, time_ms in ((old, NOW_MS), (new, NOW_MS + DAY_MS))
-    )
-    if old[0] == new[0]:
-        new_batches[0] = old_batches[0]
-    write_replica(tmp_path, 1, old_batches, incarnation)
-    write_replica(tmp_path, 2, new_batches, incarnation)
-    findings = harness.find(tmp_path)
-    assert [(row["class"], row["severity"], row["certainty"]) for row in findings] == [expected]
+def test_a_recreated_topic_is_no_loss(findings_of_old_and_new_log, expected):
+    assert [
+        (row["class"], row["severity"], row["certainty"]) for row in findings_of_old_and_new_log
+    ] == [expected]
 
 
 def replay_recreated(root, old_epoch, *, lacks_marker=False, has_time=True, incarnation=1):
@@ -97,17 +119,29 @@ def replay_recreated(root, old_epoch, *, lacks_marker=False, has_time=True, inca
     return replica.broker_id
 
 
+@shared_fixture
+def recreated_topic(root, lacks_marker, old_epoch):
+    broker_id = replay_recreated(root, old_epoch, lacks_marker=lacks_marker)
+    return broker_id, list_faults(root)
+
+
 @pytest.mark.parametrize("old_epoch", [0, 57])
 @pytest.mark.parametrize("lacks_marker", [False, True])
-def test_the_recreated_topic_is_replayed(lacks_marker, old_epoch, tmp_path):
-    assert replay_recreated(tmp_path, old_epoch, lacks_marker=lacks_marker) == 1
-    assert list_faults(tmp_path) == (["marker_audit/missing"] if lacks_marker else [])
+def test_the_recreated_topic_is_replayed(recreated_topic, lacks_marker):
+    broker_id, faults = recreated_topic
+    assert broker_id == 1
+    assert faults == (["marker_audit/missing"] if lacks_marker else [])
+
+
+@shared_fixture
+def replayed_broker_id(root, old_epoch, lack):
+    return replay_recreated(root, old_epoch, **lack)
 
 
 @pytest.mark.parametrize("lack", [{"has_time": False}, {"incarnation": None}], ids=str)
 @pytest.mark.parametrize(("old_epoch", "broker_id"), [(0, 1), (57, 2)])
-def test_without_times_or_topic_ids_the_leader_epochs_decide(old_epoch, broker_id, lack, tmp_path):
-    assert replay_recreated(tmp_path, old_epoch, **lack) == broker_id
+def test_without_times_or_topic_ids_the_leader_epochs_decide(replayed_broker_id, broker_id):
+    assert replayed_broker_id == broker_id
 
 
 @pytest.mark.parametrize(
@@ -128,9 +162,10 @@ def test_logs_without_leader_epochs_show_no_continuation():
     assert not is_continuation(Lineage(0, -1, -1, 0), Lineage(0, -1, -1, 9))
 
 
-def test_a_difference_of_many_batches_is_one_finding(tmp_path):
+@shared_fixture
+def findings_of_long_difference(root):
     for broker_id, leader_epochs in {1: [0] * 9, 2: [0, 0, 1, 1, 1], 3: [0, 0, 1]}.items():
-        log = LogDir(tmp_path, broker_id)
+        log = LogDir(root, broker_id)
         log.segment(
             "orders",
             0,
@@ -141,9 +176,26 @@ def test_a_difference_of_many_batches_is_one_finding(tmp_path):
         )
         log.segment("equal", 0, [builders.batch(offset) for offset in range(7)])
         log.finish(high_watermarks=log.log_ends)
-    (finding,) = harness.find(tmp_path)
+    return harness.find(root)
+
+
+def test_a_difference_of_many_batches_is_one_finding(findings_of_long_difference):
+    (finding,) = findings_of_long_difference
     assert finding["title"] == "replicas 2 and 1 of orders-0 differ from offset 2 on"
     assert (finding["class"], finding["last_offset"]) == ("same_offset_other_bytes", 8)
+
+
+@shared_fixture
+def comparison_rows(root, sequences):
+    for broker_id, by_offset in enumerate(({0: 0, 1: 1, 2: 2}, sequences)):
+        batches = [
+            builders.batch(offset, producer_id=1, producer_epoch=0, base_sequence=sequence)
+            for offset, sequence in by_offset.items()
+        ]
+        log = LogDir(root, broker_id)
+        log.segment("orders", 0, batches)
+        log.finish()
+    return harness.read(root).read_rows(silver.REPLICA_COMPARISON)
 
 
 @pytest.mark.parametrize(
@@ -155,36 +207,20 @@ def test_a_difference_of_many_batches_is_one_finding(tmp_path):
         pytest.param({0: 0, 1: 2, 2: 1}, ["same", "different", "different"], id="swapped"),
     ],
 )
-def test_only_unequal_replicas_are_compared_by_row(sequences, results, tmp_path):
-    for broker_id, by_offset in enumerate(({0: 0, 1: 1, 2: 2}, sequences)):
-        batches = [
-            builders.batch(offset, producer_id=1, producer_epoch=0, base_sequence=sequence)
-            for offset, sequence in by_offset.items()
-        ]
-        log = LogDir(tmp_path, broker_id)
-        log.segment("orders", 0, batches)
-        log.finish()
-    rows = harness.read(tmp_path).read_rows(silver.REPLICA_COMPARISON)
-    assert {row["base_offset"]: row["result"] for row in rows} == dict(enumerate(results))
+def test_only_unequal_replicas_are_compared_by_row(comparison_rows, results):
+    assert {row["base_offset"]: row["result"] for row in comparison_rows} == dict(
+        enumerate(results)
+    )
 
 
-@pytest.mark.parametrize(
-    ("markers", "label"),
-    [
-        pytest.param([(2, None, "aligned")], "lost_tail", id="its COMMIT has no data"),
-        pytest.param([(2, None, "resent")], "uncommitted_tail", id="an earlier COMMIT was resent"),
-        pytest.param([(1, None, "aligned")], "uncommitted_tail", id="before the tail"),
-        pytest.param([(3, 2, "aligned"), (4, None, "aligned")], "uncommitted_tail", id="later"),
-    ],
-)
-def test_only_the_next_commit_shows_that_a_tail_was_acknowledged(markers, label, tmp_path):
-    """Before transaction.version 2, all transactions of a session have the same epoch."""
+@shared_fixture
+def findings_of_tail(root, markers):
     tail = builders.batch(2, producer_id=7, producer_epoch=0, base_sequence=0, transactional=True)
     for broker_id, batches in {1: [tail], 2: []}.items():
-        log = LogDir(tmp_path, broker_id)
+        log = LogDir(root, broker_id)
         log.segment(TOPIC, 0, [builders.batch(0, 2), *batches])
         log.finish(clean=False, high_watermarks={(TOPIC, 0): 2})
-    audit = harness.read(tmp_path)
+    audit = harness.read(root)
     old_id, new_id = (
         replica.replica_id
         for replica in sorted(audit.replicas, key=lambda replica: replica.broker_id)
@@ -202,5 +238,19 @@ def test_only_the_next_commit_shows_that_a_tail_was_acknowledged(markers, label,
         replica_comparison=[session | place | {"result": "beyond_end"}],
         partition_txn=[commit | dict(zip(columns, marker)) for marker in markers],
     )
-    (finding,) = replica_divergence.find(replace(rows, replicas=audit.replicas))
+    return list(replica_divergence.find(replace(rows, replicas=audit.replicas)))
+
+
+@pytest.mark.parametrize(
+    ("markers", "label"),
+    [
+        pytest.param([(2, None, "aligned")], "lost_tail", id="its COMMIT has no data"),
+        pytest.param([(2, None, "resent")], "uncommitted_tail", id="an earlier COMMIT was resent"),
+        pytest.param([(1, None, "aligned")], "uncommitted_tail", id="before the tail"),
+        pytest.param([(3, 2, "aligned"), (4, None, "aligned")], "uncommitted_tail", id="later"),
+    ],
+)
+def test_only_the_next_commit_shows_that_a_tail_was_acknowledged(findings_of_tail, label):
+    """Before transaction.version 2, all transactions of a session have the same epoch."""
+    (finding,) = findings_of_tail
     assert finding.label == label

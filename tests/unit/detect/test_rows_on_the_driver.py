@@ -5,9 +5,12 @@ from dataclasses import replace
 import pytest
 
 from tests import harness, log_layout
-from tests.together import map_together
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.unit.detect.small import TOPIC
 from tests.unit.detect.two_clocks import write_history
+
+pytestmark = pytest.mark.spark
 
 
 def count_rows_read(root, ahead_ms, transactions):
@@ -28,9 +31,14 @@ def count_rows_read(root, ahead_ms, transactions):
     return len(rows)
 
 
-@pytest.mark.parametrize("ahead_ms", [0, 3_000], ids=["healthy", "wrong clock"])
-def test_the_rows_do_not_grow_with_the_history(ahead_ms, tmp_path):
-    short, long = map_together(
-        lambda count: count_rows_read(tmp_path / str(count), ahead_ms, count), (60, 180)
+@shared_fixture
+def row_counts(root, ahead_ms):
+    return map_together(
+        lambda count: count_rows_read(root / str(count), ahead_ms, count), (60, 180)
     )
+
+
+@pytest.mark.parametrize("ahead_ms", [0, 3_000], ids=["healthy", "wrong clock"])
+def test_the_rows_do_not_grow_with_the_history(row_counts):
+    short, long = row_counts
     assert short == long > 0

@@ -1,9 +1,13 @@
 """The same fault has the same severity whether or not each transaction has a new epoch and begins at sequence 0."""
 
+import pytest
+
 from pipeline.settings.config import Config
 from tests import builders, harness
 from tests.builders import NOW_MS, Rec
 from tests.log_layout import LogDir
+
+pytestmark = pytest.mark.spark
 
 STALE, NEW = 1, 2
 HISTORIES = {

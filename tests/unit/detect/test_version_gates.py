@@ -19,9 +19,10 @@ from tests.planting.copied import CopiedLogs, Row
 from tests.planting.transactions import Coordinator
 from tests.recordings import recording
 from tests.score import matches
+from tests.shared_fixtures import shared_fixture
 from tests.spark.audits import copy_side_by_side
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
 MINUTE = 60_000
 HOUR = 60 * MINUTE
 RACES = ("bypass", "early_answer", "race_regression", "healed")
@@ -96,30 +97,41 @@ def _set_levels(folder, target, levels, *, is_cut=False):
     return target
 
 
-@pytest.mark.parametrize("is_cut", [False, True])
-@pytest.mark.parametrize("upgraded", ["before", "after", "never", "taken_back"])
-@pytest.mark.parametrize("name", [RACES[0], pytest.param(RACES[1], marks=pytest.mark.full)])
-def test_a_race_around_an_upgrade(name, upgraded, is_cut, tmp_path):
-    """Levels that the controllers set tell from when to when the brokers were new."""
-    planted = _plant(name, tmp_path / "logs")
-    first, last = _read_times(tmp_path / "logs")
+@shared_fixture
+def races_around_upgrade(root, name, upgraded, is_cut):
+    planted = _plant(name, root / "logs")
+    first, last = _read_times(root / "logs")
     levels = {
         "before": {first - HOUR: 21, first - MINUTE: 25},
         "after": {first - HOUR: 21, last + MINUTE: 25},
         "never": {first - HOUR: 21},
         "taken_back": {first - HOUR: 25, first - MINUTE: 21},
     }[upgraded]
-    logs = _set_levels(tmp_path / "logs", tmp_path / "raised", levels, is_cut=is_cut)
-    assert bool(_find_planted(planted, logs)) == (upgraded != "before")
+    logs = _set_levels(root / "logs", root / "raised", levels, is_cut=is_cut)
+    return _find_planted(planted, logs)
 
 
-def test_what_came_before_the_first_snapshot_is_not_judged(tmp_path):
+@pytest.mark.parametrize("is_cut", [False, True])
+@pytest.mark.parametrize("upgraded", ["before", "after", "never", "taken_back"])
+@pytest.mark.parametrize("name", [RACES[0], pytest.param(RACES[1], marks=pytest.mark.full)])
+def test_a_race_around_an_upgrade(races_around_upgrade, upgraded):
+    """Levels that the controllers set tell from when to when the brokers were new."""
+    assert bool(races_around_upgrade) == (upgraded != "before")
+
+
+@shared_fixture
+def race_before_snapshot(root):
+    planted = _plant(RACES[0], root / "logs")
+    levels = {_read_times(root / "logs")[1] + MINUTE: 25}
+    logs = _set_levels(root / "logs", root / "raised", levels, is_cut=True)
+    return levels, _find_planted(planted, logs), broker_versions.find_known(harness.read(logs))
+
+
+def test_what_came_before_the_first_snapshot_is_not_judged(race_before_snapshot):
     """The brokers are new by now; the log no longer shows since when."""
-    planted = _plant(RACES[0], tmp_path / "logs")
-    levels = {_read_times(tmp_path / "logs")[1] + MINUTE: 25}
-    logs = _set_levels(tmp_path / "logs", tmp_path / "raised", levels, is_cut=True)
-    assert not _find_planted(planted, logs)
-    (versions,) = broker_versions.find_known(harness.read(logs)).values()
+    levels, races, known = race_before_snapshot
+    assert not races
+    (versions,) = known.values()
     assert versions.unknown_until_ms > max(levels) - MINUTE
 
 
@@ -132,32 +144,47 @@ def _read_times(logs):
     )
 
 
+@shared_fixture
+def races_with_proof(root, name, proof):
+    planted = _plant(name, root / "logs")
+    logs = root / "logs"
+    if proof != "none":
+        logs = _prove_cluster(logs, root / "proven", is_before=proof == "before")
+    return _find_planted(planted, logs)
+
+
 @pytest.mark.parametrize("proof", ["none", "before", "after"])
 @pytest.mark.parametrize("name", RACES)
-def test_a_race_of_old_brokers(name, proof, tmp_path):
-    planted = _plant(name, tmp_path / "logs")
-    logs = tmp_path / "logs"
-    if proof != "none":
-        logs = _prove_cluster(logs, tmp_path / "proven", is_before=proof == "before")
-    assert bool(_find_planted(planted, logs)) == (proof != "before")
+def test_a_race_of_old_brokers(races_with_proof, proof):
+    assert bool(races_with_proof) == (proof != "before")
+
+
+@shared_fixture
+def races_with_proven_leader(root, name, is_same):
+    planted = _plant(name, root / "logs")
+    logs = _prove_leader(root / "logs", root / "proven", is_same=is_same)
+    return _find_planted(planted, logs)
 
 
 @pytest.mark.parametrize("is_same", [True, False])
 @pytest.mark.parametrize("name", RACES)
-def test_a_leader_that_proves_the_fix_has_no_races(name, is_same, tmp_path):
+def test_a_leader_that_proves_the_fix_has_no_races(races_with_proven_leader, name, is_same):
     """Its neighbours and those who led before it may still be old: clusters are upgraded a broker at a time."""
-    planted = _plant(name, tmp_path / "logs")
-    logs = _prove_leader(tmp_path / "logs", tmp_path / "proven", is_same=is_same)
     # The window of `healed` was written by the previous leader.
-    assert bool(_find_planted(planted, logs)) == (not is_same or name == "healed")
+    assert bool(races_with_proven_leader) == (not is_same or name == "healed")
+
+
+@shared_fixture
+def races_with_preview(root, name):
+    planted = _plant(name, root / "logs")
+    logs = _prove_leader(root / "logs", root / "proven", record=PREVIEW)
+    return _find_planted(planted, logs)
 
 
 @pytest.mark.parametrize(("name", "is_free"), [("bypass", True), ("early_answer", False)])
-def test_a_preview_of_the_newer_group_coordinator(name, is_free, tmp_path):
+def test_a_preview_of_the_newer_group_coordinator(races_with_preview, is_free):
     """It never had the race of the older one, and answered too early until 4.0 (KAFKA-17877)."""
-    planted = _plant(name, tmp_path / "logs")
-    logs = _prove_leader(tmp_path / "logs", tmp_path / "proven", record=PREVIEW)
-    assert bool(_find_planted(planted, logs)) != is_free
+    assert bool(races_with_preview) != is_free
 
 
 FAR_MS = 1_890_000_000_000
@@ -170,67 +197,95 @@ def _find_races(logs, root, **settings):
     return {finding["class"] for finding in findings if finding["code"] == "offset_race"}
 
 
-@pytest.mark.full
-def test_races_of_old_brokers_and_of_new_ones(tmp_path):
+@shared_fixture
+def races_by_version(root):
     logs, twins, wanted = {}, {}, set()
     for name in RACES:
-        planted = _plant(name, tmp_path / name)
-        logs[name], wanted = tmp_path / name, wanted | {planted.must["class"]}
-        twins[name] = _prove_cluster(logs[name], tmp_path / f"proven-{name}")
-    assert _find_races(logs, tmp_path / "old") == {*wanted, "window"}
-    assert _find_races(twins, tmp_path / "proven") == set()
-    some = _find_races(logs, tmp_path / "given-some", kafka_version="3.9.1")
-    assert some == {"early_completion"}
-    assert _find_races(logs, tmp_path / "given", kafka_version="4.0.0") == set()
+        planted = _plant(name, root / name)
+        logs[name], wanted = root / name, wanted | {planted.must["class"]}
+        twins[name] = _prove_cluster(logs[name], root / f"proven-{name}")
+    old, proven = _find_races(logs, root / "old"), _find_races(twins, root / "proven")
+    some = _find_races(logs, root / "given-some", kafka_version="3.9.1")
+    given = _find_races(logs, root / "given", kafka_version="4.0.0")
     one_broker = {
-        name: _prove_leader(logs[name], tmp_path / f"led-{name}", is_same=name != "bypass")
+        name: _prove_leader(logs[name], root / f"led-{name}", is_same=name != "bypass")
         for name in ("bypass", "early_answer", "race_regression")
     }
-    assert _find_races(one_broker, tmp_path / "led") == {"bypass", "window"}
+    return wanted, old, proven, some, given, _find_races(one_broker, root / "led")
+
+
+@pytest.mark.full
+def test_races_of_old_brokers_and_of_new_ones(races_by_version):
+    wanted, old, proven, some, given, led = races_by_version
+    assert old == {*wanted, "window"}
+    assert proven == set()
+    assert some == {"early_completion"}
+    assert given == set()
+    assert led == {"bypass", "window"}
+
+
+@shared_fixture
+def audit_of_unknown_version(root, version):
+    _plant("bypass", root / "logs")
+    logs = _set_levels(root / "logs", root / "in", {FAR_MS: 25}, is_cut=True)
+    result = harness.read(logs, Config(kafka_version=version))
+    findings = result.findings
+    by_code = coverage_report.describe_detectors(result, coverage_report.find_unmet_needs(result))
+    return findings, by_code
 
 
 @pytest.mark.parametrize("version", [None, "4.0.0", "3.9.0"])
-def test_races_of_a_time_with_an_unknown_version(version, tmp_path):
+def test_races_of_a_time_with_an_unknown_version(audit_of_unknown_version, version):
     """They are not reported, and the run says so: it never looks like a clean one."""
-    _plant("bypass", tmp_path / "logs")
-    logs = _set_levels(tmp_path / "logs", tmp_path / "in", {FAR_MS: 25}, is_cut=True)
-    result = harness.read(logs, Config(kafka_version=version))
-    has_race = any(finding["code"] == "offset_race" for finding in result.findings)
+    findings, by_code = audit_of_unknown_version
+    has_race = any(finding["code"] == "offset_race" for finding in findings)
     assert has_race == (version == "3.9.0")
-    state = coverage_report.describe_detectors(result, coverage_report.find_unmet_needs(result))[
-        "offset_race"
-    ]
+    state = by_code["offset_race"]
     states = {None: "not judged for ", "3.9.0": "judged", "4.0.0": "not attempted: Kafka 4.0.0"}
     assert state.text.startswith(states[version])
+
+
+@shared_fixture
+def bumps(root, version):
+    planted = _plant("double_epoch_bump", root / "in")
+    return _find_planted(planted, root / "in", version)
 
 
 @pytest.mark.parametrize(
     ("version", "label"),
     [(None, "double_epoch_bump"), ("4.0.0", "double_epoch_bump"), ("4.0.1", "epoch_rule")],
 )
-def test_a_double_bump(version, label, tmp_path):
-    planted = _plant("double_epoch_bump", tmp_path / "in")
-    bumps = _find_planted(planted, tmp_path / "in", version)
+def test_a_double_bump(bumps, version, label):
     assert {finding["class"] for finding in bumps} == {label}
     assert all(("KAFKA-19367" in finding["advice"]) == (version != "4.0.1") for finding in bumps)
 
 
+@shared_fixture
+def stuck_prepares(root, is_proven):
+    planted = _plant("prepare_stuck", root / "in")
+    logs = _prove_cluster(root / "in", root / "proven") if is_proven else root / "in"
+    return _find_planted(planted, logs)
+
+
 @pytest.mark.parametrize("is_proven", [False, True])
-def test_advice_names_what_the_brokers_may_have(is_proven, tmp_path):
-    planted = _plant("prepare_stuck", tmp_path / "in")
-    logs = _prove_cluster(tmp_path / "in", tmp_path / "proven") if is_proven else tmp_path / "in"
-    advice = [finding["advice"] for finding in _find_planted(planted, logs)]
+def test_advice_names_what_the_brokers_may_have(stuck_prepares, is_proven):
+    advice = [finding["advice"] for finding in stuck_prepares]
     assert advice
     assert all(("KAFKA-17877" in text) != is_proven for text in advice)
     assert not any("KAFKA-16352" in text for text in advice), "metadata.version proves 3.8"
 
 
-@pytest.mark.parametrize("version", [None, "3.0.0"])
-def test_advice_names_the_command_that_the_brokers_know(version, tmp_path):
-    planted = _plant("orphan_producer", tmp_path / "in")
-    for folder in (tmp_path / "in").rglob("__cluster_metadata-0"):
+@shared_fixture
+def orphans(root, version):
+    planted = _plant("orphan_producer", root / "in")
+    for folder in (root / "in").rglob("__cluster_metadata-0"):
         shutil.rmtree(folder)
-    advice = [finding["advice"] for finding in _find_planted(planted, tmp_path / "in", version)]
+    return _find_planted(planted, root / "in", version)
+
+
+@pytest.mark.parametrize("version", [None, "3.0.0"])
+def test_advice_names_the_command_that_the_brokers_know(orphans, version):
+    advice = [finding["advice"] for finding in orphans]
     assert advice
     assert all("--start-offset" in text for text in advice)
     assert all(("--coordinator-epoch" in text) == (version is None) for text in advice)

@@ -14,7 +14,11 @@ from pipeline.storage.files import open_input, read_bounded
 from pipeline.wire.errors import WireError
 from tests import harness
 from tests.recordings import recording
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.unit.inputs.reading import LOG, identify_findings, plan_inputs, read_input, write_files
+
+pytestmark = pytest.mark.spark
 
 KINDS = (".tar", ".tar.gz", ".tgz", ".zip")
 
@@ -32,14 +36,20 @@ def pack(target, source, top="logs"):
     return target
 
 
-@pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("name", ["06", "19", "10a"])
-def test_an_archive_gives_the_findings_of_its_tree(tmp_path, kind, name):
+@shared_fixture
+def packed_and_plain(root, kind, name):
     logs = recording(name) / "logs"
     before = {path: path.stat().st_mtime_ns for path in logs.rglob("*")}
-    archive = pack(tmp_path / f"copy{kind}", logs)
-    assert identify_findings(harness.find(archive)) == identify_findings(harness.find(logs))
-    assert [path.name for path in tmp_path.iterdir()] == [archive.name]
+    archive = pack(root / f"copy{kind}", logs)
+    return root, logs, before, archive, map_together(harness.find, (archive, logs))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("name", ["06", "19", "10a"])
+def test_an_archive_gives_the_findings_of_its_tree(packed_and_plain):
+    root, logs, before, archive, (packed, plain) = packed_and_plain
+    assert identify_findings(packed) == identify_findings(plain)
+    assert [path.name for path in root.iterdir()] == [archive.name]
     assert {path: path.stat().st_mtime_ns for path in logs.rglob("*")} == before
 
 

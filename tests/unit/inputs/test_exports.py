@@ -21,6 +21,7 @@ from tests import builders, harness
 from tests.builders import Rec, txn_entry, txn_key, txn_value
 from tests.recordings import recording
 from tests.segments import read_segment
+from tests.shared_fixtures import shared_fixture
 from tests.unit.inputs.reading import (
     LOG,
     identify_findings,
@@ -29,6 +30,8 @@ from tests.unit.inputs.reading import (
     read_input,
     write_files,
 )
+
+pytestmark = pytest.mark.spark
 
 
 def exported(logs, topic):
@@ -68,19 +71,25 @@ def write_export(folder, rows, parts=2):
         pq.write_table(table, folder / f"part-{number}.parquet")
 
 
-@pytest.mark.parametrize("name", ["01", "02", "06", "10a", "19", "13a", "05c", "20a", "15a", "16a"])
-def test_an_export_gives_the_states_of_its_logs_and_no_further_finding(tmp_path, name):
+@shared_fixture
+def export_and_original(root, name):
     logs = recording(name) / "logs" / "broker-1"
-    write_export(tmp_path / "export", exported(logs, TXN_TOPIC) + exported(logs, OFFSETS_TOPIC))
-    export, original = harness.read(tmp_path), harness.read(logs)
+    write_export(root / "export", exported(logs, TXN_TOPIC) + exported(logs, OFFSETS_TOPIC))
+    export, original = harness.read(root), harness.read(logs)
+    return export, export.steps, original.steps, original.findings, export.findings
+
+
+@pytest.mark.parametrize("name", ["01", "02", "06", "10a", "19", "13a", "05c", "20a", "15a", "16a"])
+def test_an_export_gives_the_states_of_its_logs_and_no_further_finding(export_and_original):
+    export, export_steps, original_steps, original_findings, export_findings = export_and_original
     get_state = itemgetter("transactional_id", "offset", "state", "producer_id", "producer_epoch")
-    assert set(map(get_state, export.steps)) == set(map(get_state, original.steps)) != set()
+    assert set(map(get_state, export_steps)) == set(map(get_state, original_steps)) != set()
     assert certainty_limits.max_certainty_by_copy(export.plan) == {0: "proven_if_complete"}
     assert {replica.source for replica in export.plan.replicas} == {"export"}
-    expected = identify_findings(original.findings)
+    expected = identify_findings(original_findings)
     # An export does not say who committed an offset. A rewind is then only info, and names no producer.
     anonymous = {(*key[:4], None, key[5]) for key in expected if key[1] == "regressed"}
-    for row in export.findings:
+    for row in export_findings:
         (key,) = identify_findings([row])
         assert key in expected or (row["severity"] == "info" and key in anonymous)
 
@@ -160,7 +169,6 @@ def test_a_partition_over_the_limit_is_not_judged(tmp_path, monkeypatch, rows):
     assert set(list_reasons(read_input(tmp_path))) == {"too_large"}
 
 
-@pytest.mark.spark
 @pytest.mark.full
 def test_tasks_list_the_partitions_of_a_large_export(spark, tmp_path, monkeypatch):
     logs = recording("02") / "logs" / "broker-1"

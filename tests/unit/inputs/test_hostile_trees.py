@@ -21,6 +21,7 @@ from tests import harness
 from tests.builders import batch
 from tests.log_layout import segment_name
 from tests.recordings import recording
+from tests.shared_fixtures import shared_fixture
 from tests.unit.inputs.reading import (
     LOG,
     identify_findings,
@@ -29,6 +30,8 @@ from tests.unit.inputs.reading import (
     read_input,
     write_files,
 )
+
+pytestmark = pytest.mark.spark
 
 HEALTHY = {f"good-0/{LOG}": batch(0, 2) + batch(2, 3)}
 NOBODY = 65534
@@ -72,16 +75,22 @@ def test_odd_entries_are_named_and_the_rest_is_read_unchanged(tmp_path, add, unr
     assert {path: path.lstat().st_ctime_ns for path in tmp_path.rglob("*")} == before
 
 
-@pytest.mark.parametrize("is_packed", [False, True])
-def test_a_backup_beside_its_partition_is_not_a_topic(tmp_path, is_packed):
-    logs = shutil.copytree(recording("01") / "logs", tmp_path / "logs")
+@shared_fixture
+def logs_with_backups(root, is_packed):
+    logs = shutil.copytree(recording("01") / "logs", root / "logs")
     expected = identify_findings(harness.find(logs))
     backups = {"payments-0.bak", "payments-0 (copy)", "old"}
     for name in backups:
         shutil.copytree(logs / "broker-1/payments-0", logs / "broker-1" / name)
     audit = harness.read(shutil.make_archive(logs, "tar", logs) if is_packed else logs)
-    assert {file.name.partition("broker-1/")[2] for file in audit.plan.unread} == backups
-    assert identify_findings(audit.findings) == expected
+    return logs, backups, audit.plan, audit.findings, expected
+
+
+@pytest.mark.parametrize("is_packed", [False, True])
+def test_a_backup_beside_its_partition_is_not_a_topic(logs_with_backups):
+    logs, backups, plan, findings, expected = logs_with_backups
+    assert {file.name.partition("broker-1/")[2] for file in plan.unread} == backups
+    assert identify_findings(findings) == expected
     assert [replica.topic for replica in plan_inputs(logs / "broker-1/old").replicas] == ["old"]
 
 

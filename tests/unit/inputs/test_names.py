@@ -13,8 +13,11 @@ from pipeline.report import screen, terminal
 from pipeline.report.files import format_finding_lines
 from tests import harness
 from tests.builders import ONGOING, Rec, batch, offset_key, offset_value, txn_entry, txn_value
+from tests.shared_fixtures import shared_fixture
 from tests.stored_output import make_finding, summary
 from tests.unit.inputs.reading import LOG, plan_inputs, write_files
+
+pytestmark = pytest.mark.spark
 
 TOPICS = ["orders", "a.b_c-d.e-0", "-", "__x.y__", "t" * 249, "1-2-3", "o.v1-cleanup-compact"]
 IDS = [
@@ -35,14 +38,20 @@ def write_logs(root, topic, name):
     return write_files(root, logs)
 
 
+@shared_fixture
+def audit_with_names(root, topic, name):
+    tree = write_logs(root / "in", topic, name)
+    replayed = harness.read(tree)
+    return replayed, replayed.steps, replayed.runs
+
+
 @pytest.mark.parametrize(("topic", "name"), list(zip(cycle(TOPICS), IDS)), ids=range(len(IDS)))
-def test_names_are_decoded_exactly_and_shown_safely(tmp_path, topic, name):
-    root = write_logs(tmp_path / "in", topic, name)
-    replayed = harness.read(root)
+def test_names_are_decoded_exactly_and_shown_safely(audit_with_names, topic, name):
+    replayed, steps, runs = audit_with_names
     assert {replica.topic for replica in replayed.plan.replicas} >= {topic}
-    (step,) = replayed.steps
+    (step,) = steps
     assert step["transactional_id"] == name
-    (run,) = [row for row in replayed.runs if row["topic"] == topic]
+    (run,) = [row for row in runs if row["topic"] == topic]
     assert (run["partition"], run["producer_id"]) == (3, 7)
     (commit,) = replayed.commits
     assert (commit["group_id"], commit["topic"], commit["partition"]) == (name, topic, 3)

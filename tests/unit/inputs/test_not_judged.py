@@ -15,6 +15,8 @@ from tests.builders import Rec
 from tests.segments import scan_bytes
 from tests.unit.inputs.reading import LOG, write_files
 
+pytestmark = pytest.mark.spark
+
 STATE, OFFSETS = "__transaction_state-0", "__consumer_offsets-0"
 BEFORE, AFTER = (builders.txn_entry(offset, "a", builders.txn_value()) for offset in (0, 2))
 

@@ -11,7 +11,9 @@ from pipeline.gold.coverage_report import list_doubts
 from pipeline.storage import files
 from tests import harness
 from tests.recordings import recording
-from tests.together import map_together
+from tests.shared_spark import map_together
+
+pytestmark = pytest.mark.spark
 
 
 def refuse(path):

@@ -18,7 +18,10 @@ from tests import harness
 from tests.plant import PLANTS, plant
 from tests.recordings import recording
 from tests.score import is_alarm
+from tests.shared_fixtures import shared_fixture
 from tests.unit.inputs.reading import DUMPS, plan_inputs, write_files
+
+pytestmark = pytest.mark.spark
 
 NAMES = Pseudonyms(b"a key of the tests, long enough", None, (4,))
 SAME = ("code", "class", "severity", "topic", "partition", "producer_id", "first_offset")
@@ -49,18 +52,31 @@ def read_redacted(root):
     return harness.prepare(*decoded)
 
 
+@shared_fixture
+def plain_and_redacted(root, name):
+    tree = root / "of-host-7" / "logs"
+    tree.parent.mkdir()
+    plant(name, recording(PLANTS[name].recording) / "logs", tree)
+    plain = harness.read(tree)
+    other = read_redacted(tree)
+    return (
+        other,
+        count_alarms(other),
+        count_alarms(plain),
+        plain.steps,
+        plain.offsets,
+        other.findings,
+    )
+
+
 @pytest.mark.parametrize("name", PLANTED)
-def test_the_findings_are_the_same_without_names(name, tmp_path):
-    root = tmp_path / "of-host-7" / "logs"
-    root.parent.mkdir()
-    plant(name, recording(PLANTS[name].recording) / "logs", root)
-    plain = harness.read(root)
-    other = read_redacted(root)
-    assert count_alarms(other) == count_alarms(plain)
-    ids = {step["transactional_id"] for step in plain.steps}
-    ids |= {row["group_id"] for row in plain.offsets}
+def test_the_findings_are_the_same_without_names(plain_and_redacted):
+    other, redacted_alarms, plain_alarms, steps, offsets, findings = plain_and_redacted
+    assert redacted_alarms == plain_alarms
+    ids = {step["transactional_id"] for step in steps}
+    ids |= {row["group_id"] for row in offsets}
     tables = [rows.to_pylist() for rows in other.tables.rows.values()]
-    all_text = str([tables, other.replicas, other.segments, other.unreadable, other.findings])
+    all_text = str([tables, other.replicas, other.segments, other.unreadable, findings])
     assert len(ids) > 4
     assert [
         name for name in [*sorted(ids), "of-host-7", "broker-1"] if f"'{name}" in all_text

@@ -16,6 +16,8 @@ from tests import harness, s3_server
 from tests.recordings import recording
 from tests.unit.inputs.reading import identify_findings, list_reasons, read_tasks
 
+pytestmark = pytest.mark.spark
+
 moto_settings = pytest.importorskip("moto.settings")
 KEY, SECRET = "testing", "s3cr3t-never-shown"
 UNKNOWN_KEY = "AKIA0000000000NOBODY"

@@ -13,12 +13,20 @@ from pipeline.settings.config import Config, load
 from pipeline.settings.values import parse_time
 from tests import harness
 from tests.recordings import all_recordings, recording
+from tests.shared_fixtures import shared_fixture
 from tests.unit.inputs.reading import plan_inputs
+
+pytestmark = pytest.mark.spark
+
+
+@shared_fixture
+def audit(folder):
+    return harness.read(folder / "logs")
 
 
 @pytest.mark.parametrize("folder", all_recordings(), ids=lambda folder: folder.name)
-def test_the_log_ends_give_the_same_time_as_the_ingest(folder):
-    times = [replica.read_until_ms for replica in harness.read(folder / "logs").replicas]
+def test_the_log_ends_give_the_same_time_as_the_ingest(audit, folder):
+    times = [replica.read_until_ms for replica in audit.replicas]
     newest = max(time_ms for time_ms in times if time_ms is not None)
     assert find_newest_ms(plan_inputs(folder / "logs").files) == newest
 

@@ -9,6 +9,8 @@ from pipeline.gold.coverage_report import describe_skipped, summarise_remote_his
 from tests import builders, harness, log_layout
 from tests.recordings import recording
 
+pytestmark = pytest.mark.spark
+
 REMOTE = "orders-0 before offset 4"
 
 

@@ -8,6 +8,7 @@ lists transactions whose data were removed.
 from __future__ import annotations
 
 import struct
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
@@ -18,8 +19,12 @@ from pipeline.wire.batch import Batch
 from tests import builders
 from tests.producer_history import History, find_history_start
 from tests.segments import read_segment
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.unit.detect.handmade import make_facts
 from tests.unit.replay.rows import ABORT, data, marker
+
+pytestmark = pytest.mark.spark
 
 ONE, TWO, THREE, FOUR = 1, 2, 3, 4
 Txn = tuple[int, int, int, int]
@@ -156,22 +161,38 @@ CLEANED = [
 ]  # fmt: skip
 
 
+def replay_pass(left: Left, is_offsets: bool) -> SimpleNamespace:
+    """Replays what one pass left: alone, with a later batch of each producer, and with each repeated batch."""
+    start = find_history_start(left.batches)
+    history = History(left.batches, is_offsets=is_offsets, history_start_offset=start)
+    later = [
+        data(99, sequence + 2, producer_id=producer_id)
+        for producer_id, sequence in (left.last or {}).items()
+    ]
+    return SimpleNamespace(
+        history=history,
+        events=history.events,
+        later=[History([*left.batches, batch]).events[-1] for batch in later],
+        repeated=[History([*left.batches, batch]).list_steps()[-1] for batch in left.repeated],
+        titles=judge_index(left, history, start),
+    )
+
+
+@shared_fixture
+def replayed_passes(case: Cleaned) -> list[SimpleNamespace]:
+    return map_together(lambda left: replay_pass(left, case.is_offsets), case.passes)
+
+
 @pytest.mark.parametrize("case", CLEANED, ids=lambda case: f"LogCleanerTest.{case.name}")
-def test_what_the_cleaner_leaves(case: Cleaned) -> None:
-    for left in case.passes:
-        start = find_history_start(left.batches)
-        history = History(left.batches, is_offsets=case.is_offsets, history_start_offset=start)
-        assert {event["kind"] for event in history.events} <= {"first"}
-        assert set(history.open_offsets) == set(left.open)
-        assert tuple(history.list_aborted()) == left.aborted
-        for producer_id, sequence in (left.last or {}).items():
-            next_steps = History(
-                [*left.batches, data(99, sequence + 2, producer_id=producer_id)]
-            ).events
-            assert next_steps[-1]["previous_sequence"] == sequence
-        for batch in left.repeated:
-            assert History([*left.batches, batch]).list_steps()[-1] == ("exact", batch.base_offset)
-        assert judge_index(left, history, start) == []
+def test_what_the_cleaner_leaves(replayed_passes: list[SimpleNamespace], case: Cleaned) -> None:
+    for left, replayed in zip(case.passes, replayed_passes, strict=True):
+        assert {event["kind"] for event in replayed.events} <= {"first"}
+        assert set(replayed.history.open_offsets) == set(left.open)
+        assert tuple(replayed.history.list_aborted()) == left.aborted
+        sequences = [event["previous_sequence"] for event in replayed.later]
+        assert sequences == list((left.last or {}).values())
+        assert replayed.repeated == [("exact", batch.base_offset) for batch in left.repeated]
+        assert replayed.titles == []
 
 
 def judge_index(left: Left, history: History, start: int) -> list[str]:
@@ -198,18 +219,24 @@ def judge_index(left: Left, history: History, start: int) -> list[str]:
     ]
 
 
-@pytest.mark.parametrize("number", range(4))
-def test_a_wrong_index_of_the_same_log_is_seen(number: int) -> None:
+@shared_fixture
+def titles_for_wrong_index(number):
     left = CLEANED[1].passes[number]
     start = find_history_start(left.batches)
     history = History(left.batches, history_start_offset=start)
     wrong = left._replace(index=((TWO, 17, 19),))
+    return left, judge_index(wrong, history, start)
+
+
+@pytest.mark.parametrize("number", range(4))
+def test_a_wrong_index_of_the_same_log_is_seen(titles_for_wrong_index):
+    left, index = titles_for_wrong_index
     hidden = ["committed records of test-0 from offset 17 are hidden"]
     shown = [
         f"aborted records of test-0 from offset {first} are shown to read_committed consumers"
         for _, first, _, _ in left.aborted
     ]
-    assert sorted(judge_index(wrong, history, start)) == sorted(shown + hidden)
+    assert sorted(index) == sorted(shown + hidden)
 
 
 def test_a_record_with_the_key_of_a_marker_is_no_marker() -> None:

@@ -11,7 +11,11 @@ import pytest
 
 from pipeline.wire.batch import MAX_SEQUENCE, increment_sequence
 from tests.producer_history import History
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.unit.replay.rows import ABORT, COMMIT, data, marker
+
+pytestmark = pytest.mark.spark
 
 plain = partial(data, transactional=False)
 NINE = [*(plain(offset, offset) for offset in range(6)), plain(6, 6, records=3)]
@@ -58,13 +62,20 @@ NEXT_BATCHES = {
 }
 
 
+@shared_fixture
+def steps_before_and_after(log, kinds):
+    """The steps of the log, and then those of the log with each of the next batches."""
+    histories = [History(log), *(History([*log, batch]) for batch in kinds)]
+    return map_together(History.list_steps, histories)
+
+
 @pytest.mark.parametrize(("log", "kinds"), NEXT_BATCHES.values(), ids=NEXT_BATCHES)
-def test_what_a_leader_refuses_is_an_irregular_step(log, kinds):
-    earlier = History(log).list_steps()
+def test_what_a_leader_refuses_is_an_irregular_step(steps_before_and_after, kinds):
+    earlier, *later = steps_before_and_after
     assert {kind for kind, _ in earlier} <= {"first"}
-    for batch, kind in kinds.items():
+    for (batch, kind), steps in zip(kinds.items(), later, strict=True):
         step = [(kind, batch.base_offset)] if kind else []
-        assert History([*log, batch]).list_steps() == earlier + step
+        assert steps == earlier + step
 
 
 def test_a_marker_is_compared_with_the_highest_epochs_before_it():

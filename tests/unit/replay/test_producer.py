@@ -8,8 +8,11 @@ from hypothesis import strategies as st
 
 from pipeline.wire.batch import MAX_SEQUENCE, Batch
 from tests.producer_history import History, PartitionTransaction
-from tests.together import map_together
+from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.unit.replay.rows import ABORT, COMMIT, NOW_MS, data, marker
+
+pytestmark = pytest.mark.spark
 
 
 def list_steps(*batches: Batch, start: int = 0, is_offsets: bool = False) -> list[tuple[str, int]]:
@@ -122,10 +125,16 @@ EVENTS = {
 }
 
 
+@shared_fixture
+def steps(name: str) -> list[tuple[str, int]]:
+    batches, _ = EVENTS[name]
+    return list_steps(*batches)
+
+
 @pytest.mark.parametrize("name", EVENTS)
-def test_events(name: str) -> None:
-    batches, expected = EVENTS[name]
-    assert list_steps(*batches) == expected
+def test_events(steps: list[tuple[str, int]], name: str) -> None:
+    _, expected = EVENTS[name]
+    assert steps == expected
 
 
 def test_history_that_was_cut_has_no_steps_and_is_not_compared_with() -> None:

@@ -1,0 +1,266 @@
+"""The Spark session of the tests, and a way for many small audits to share each query.
+
+Spark takes longer to plan a query than to run it on a small history. So `run_together` gives each function a thread.
+The threads take turns, and a thread pauses when it needs Spark. When all have paused, one query runs over the rows of
+all audits that wait for it. Their copies and replicas get different numbers, as in one large run.
+A function must not hold a lock while it waits for Spark, because the next thread would wait for that lock for ever.
+"""
+
+import atexit
+import itertools
+import shutil
+import tempfile
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from functools import cache, partial
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+
+from pipeline.storage.arrow import parse_ddl, to_arrow
+
+_COPIES = 1_000
+"""The numbers of copies that one audit has for itself."""
+_IDS = ("replica_id", "replayed_id", "other_id", "segment_id")
+_SERIALS = 1 << 20
+_MAX_THREADS = 400
+
+_serials = itertools.count()
+_ranks = Counter()
+"""Query or function -> how late in an audit it is asked, as far as the audits so far have shown."""
+_id_numbers, _ids = {}, []
+_views = {}
+"""Table name -> the serials of the audits whose rows its view holds, and its file."""
+
+
+@cache
+def get_spark():
+    """The session of all tests: that of a small audit, with one shuffle partition."""
+    from pipeline.spark import session
+
+    options = []
+    for setting in (
+        "spark.driver.memory=2g",
+        "spark.buffer.pageSize=1m",
+        "spark.sql.shuffle.partitions=1",
+        "spark.databricks.delta.snapshotPartitions=1",
+        "spark.sql.ui.retainedExecutions=20",
+        "spark.ui.retainedJobs=50",
+        "spark.ui.retainedStages=50",
+    ):
+        options += ["--conf", setting]
+    # Two test processes share the cores, so parallel collection would only spin.
+    flags = ["-XX:ParallelGCThreads=1"]
+    return session.build(
+        options=options, input_bytes=0, log=_make_folder() / "spark.log", java_flags=flags
+    )
+
+
+@cache
+def _make_folder():
+    folder = tempfile.mkdtemp(prefix="audit-tests-")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return Path(folder)
+
+
+class Asker:
+    """One audit. Its subclass gives the Arrow table of each name."""
+
+    def __init__(self):
+        self.serial, self._rank = next(_serials), 0
+
+    def ask(self, question, names, inputs, run, *, is_shared=True, is_sorted=False):
+        """Returns this audit's rows of `run(views, inputs)`. Audits with an equal question share the call.
+
+        Args:
+            question: A tuple that begins with the query or function.
+            names: The tables that it reads.
+            inputs: Name -> rows and DDL.
+            run: Gets the view of each table, and the rows of each input.
+            is_shared: Each row of the result names its copy or replica.
+            is_sorted: The order of the result counts.
+        """
+        tables = {name: self[name] for name in names}
+        inputs = {name: to_arrow(rows, parse_ddl(ddl)) for name, (rows, ddl) in inputs.items()}
+        request = _Request((*question, is_shared or self.serial), self.serial, tables, inputs, run)
+        self._rank = _ranks[question[0]] = max(_ranks[question[0]], self._rank + 1)
+        _wait_for([request])
+        rows = request.answer.result()
+        # Stored rows have no order, so every test also checks that none is relied on.
+        return rows if is_sorted else _reverse(rows)
+
+
+def cached_answer(function):
+    """A `cached_property` that may wait for Spark. That of Python 3.11 holds one lock for all instances."""
+
+    def get(self):
+        if function.__name__ not in vars(self):
+            vars(self)[function.__name__] = function(self)
+        return vars(self)[function.__name__]
+
+    return property(get, doc=function.__doc__)
+
+
+def _reverse(rows):
+    return rows.take(pa.array(range(len(rows))[::-1], pa.int64()))
+
+
+@dataclass
+class _Request:
+    question: tuple
+    serial: int
+    tables: dict[str, pa.Table]
+    inputs: dict[str, pa.Table]
+    run: Callable
+    answer: Future = field(default_factory=Future)
+
+
+class _Worker(threading.Thread):
+    """Calls a function, but only while its caller waits in `take_turn`.
+
+    Because no two functions run at the same moment, each may patch the product between two queries.
+    """
+
+    def __init__(self, function):
+        super().__init__(daemon=True)
+        self.function, self.outcome, self.requests = function, Future(), []
+        self._resumed, self._paused = threading.Semaphore(0), threading.Semaphore(0)
+        self.start()
+
+    def run(self):
+        self._resumed.acquire()
+        try:
+            self.outcome.set_result(self.function())
+        except BaseException as error:  # `pytest.skip` and `pytest.fail` raise no `Exception`.
+            self.outcome.set_exception(error)
+        self._paused.release()
+
+    def take_turn(self):
+        """Lets the function continue, if it can, until it needs Spark or ends."""
+        if not self.requests or any(request.answer.done() for request in self.requests):
+            self._resumed.release()
+            self._paused.acquire()
+
+    def pause(self, requests):
+        self.requests = requests
+        self._paused.release()
+        self._resumed.acquire()
+
+
+def collect_outcomes(functions):
+    """Calls functions so that they share their queries. Returns a finished `Future` for each."""
+    get_spark()  # The session must not belong to a thread that ends.
+    functions, outcomes = iter(functions), []
+    while workers := list(map(_Worker, itertools.islice(functions, _MAX_THREADS))):
+        outcomes += [worker.outcome for worker in workers]
+        while workers:
+            for worker in workers:
+                worker.take_turn()
+            if workers := [worker for worker in workers if not worker.outcome.done()]:
+                _wait_for([request for worker in workers for request in worker.requests])
+    return outcomes
+
+
+def run_together(functions):
+    """Calls functions so that they share their queries. Returns their results, or raises the first error."""
+    return [outcome.result() for outcome in collect_outcomes(functions)]
+
+
+def map_together(function, items):
+    """Calls a function for each item, as `run_together` does."""
+    return run_together(partial(function, item) for item in items)
+
+
+def _wait_for(requests):
+    """Returns when some of the requests are answered."""
+    if isinstance(thread := threading.current_thread(), _Worker):
+        thread.pause(requests)
+        return
+    # The audits that are furthest behind are answered first, so that they catch up with the others.
+    question = min(requests, key=lambda request: _ranks[request.question[0]]).question
+    # The rows of two requests of one audit could not be told apart.
+    chosen = list(
+        {request.serial: request for request in requests if request.question == question}.values()
+    )
+    try:
+        answers = _answer(chosen)
+    except Exception as error:
+        for request in chosen:
+            request.answer.set_exception(error)
+    else:
+        for request, rows in zip(chosen, answers, strict=True):
+            request.answer.set_result(rows)
+
+
+def _answer(requests):
+    first = requests[0]
+    views = {name: _open_view(name, requests) for name in first.tables}
+    inputs = {}
+    for name in first.inputs:
+        rows = pa.concat_tables(
+            _shift(request.inputs[name], request.serial) for request in requests
+        )
+        inputs[name] = list(zip(*rows.to_pydict().values()))
+    rows = first.run(views, inputs)
+    if "copy" in rows.column_names:
+        serials = pc.divide(rows["copy"], _COPIES).to_pylist()
+    elif "replica_id" in rows.column_names:
+        serials = [replica_id % _SERIALS for replica_id in rows["replica_id"].to_pylist()]
+    else:
+        serials = [first.serial] * len(rows)
+    numbers = defaultdict(list)
+    for number, serial in enumerate(serials):
+        numbers[serial].append(number)
+    return [
+        _unshift(rows.take(pa.array(numbers[request.serial], pa.int64()))) for request in requests
+    ]
+
+
+def _shift(rows, serial):
+    """Gives the copies and ids of one audit values that no other one has, and that tell its serial."""
+
+    def number_id(value):
+        if value not in _id_numbers:
+            _id_numbers[value] = len(_ids)
+            _ids.append(value)
+        return _id_numbers[value] * _SERIALS + serial
+
+    return _convert(rows, lambda copy: copy + serial * _COPIES, number_id)
+
+
+def _unshift(rows):
+    return _convert(rows, lambda copy: copy % _COPIES, lambda value: _ids[value // _SERIALS])
+
+
+def _convert(rows, change_copy, change_id):
+    for index, column in enumerate(rows.schema):
+        if change := change_copy if column.name == "copy" else column.name in _IDS and change_id:
+            values = rows[index].unique().drop_null()
+            changed = pa.array(map(change, values.to_pylist()), column.type)
+            rows = rows.set_column(index, column, changed.take(pc.index_in(rows[index], values)))
+    return rows
+
+
+def _open_view(name, requests):
+    """Stores the rows of a table as Parquet. Its view serves later questions of the same audits, or of fewer."""
+    from pyspark.sql.pandas.types import from_arrow_schema
+
+    view, serials = f"shared_{name}", {request.serial for request in requests}
+    is_shared = requests[0].question[-1] is True
+    held, old_path = _views.get(name, (set(), None))
+    if serials == held or (is_shared and serials < held):
+        return view
+    rows = pa.concat_tables(_shift(request.tables[name], request.serial) for request in requests)
+    path = _make_folder() / f"{name}-{next(_serials)}.parquet"
+    pq.write_table(rows, path)
+    frame = get_spark().read.schema(from_arrow_schema(rows.schema)).parquet(path.as_uri())
+    frame.createOrReplaceTempView(view)
+    _views[name] = serials, path
+    if old_path:
+        old_path.unlink()
+    return view
