@@ -63,7 +63,6 @@ def _check_python() -> str:
 def _check_packages() -> str:
     requirements = requires(DISTRIBUTION) if IS_WHEEL else set_up.read_requirements(is_dev=False)
     pins = dict(line.split("==") for line in requirements or () if "==" in line and ";" not in line)
-    pins.pop(java.BUNDLED_PACKAGE, None)  # It is needed only where the machine has no Java.
     for name, wanted in pins.items():
         fix = f"pip install {name}=={wanted}" if IS_WHEEL else "remove .venv and start again"
         try:
