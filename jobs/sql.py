@@ -17,12 +17,13 @@ from typing import TYPE_CHECKING, NamedTuple
 from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
-from pipeline.spark_compat import silence_query_log
+from pipeline.spark.tuning import override_settings
+from pipeline.spark_compat import PARAMETER_SETTINGS, silence_query_log
 from pipeline.storage import store, stored, unfinished
 from pipeline.storage.lost_tables import find_lost_tables
 
 if TYPE_CHECKING:
-    from pyspark.sql import SparkSession
+    from pyspark.sql import DataFrame, SparkSession
 
 PAGE = Path(__file__).with_name("questions.md")
 """A link to docs/sql.md, so that a wheel carries it."""
@@ -130,26 +131,19 @@ def explain_errors() -> Iterator[None]:
 
 
 @contextmanager
-def allow_parameters(spark: SparkSession) -> Iterator[None]:
-    """Lets Spark bind `:name` after parsing. With Delta's parser in a session, it would otherwise stay unbound."""
-    name = "spark.sql.legacy.parameterSubstitution.constantsOnly"
-    before = spark.conf.get(name, None) or "false"
-    spark.conf.set(name, "true")
-    try:
-        yield
-    finally:
-        spark.conf.set(name, before)
-
-
-def select_used(query: str, values: Mapping[str, object]) -> dict[str, object]:
-    """Returns the values that a query names. Commands such as CREATE VIEW take none."""
-    return {name: value for name, value in values.items() if f":{name}" in query}
+def open_query(
+    spark: SparkSession, query: str, values: Mapping[str, object]
+) -> Iterator[DataFrame]:
+    """Yields the rows of a user's query, in which `:name` stands for a value. Collect them inside the block."""
+    # Commands such as CREATE VIEW take no values.
+    used = {name: value for name, value in values.items() if f":{name}" in query}
+    with explain_errors(), override_settings(spark, PARAMETER_SETTINGS):
+        yield spark.sql(query, used)
 
 
 def collect_cells(spark: SparkSession, query: str, **values: str) -> list[list[str]]:
     """Returns the names of the columns, then the rows as texts."""
-    with explain_errors(), allow_parameters(spark):
-        frame = spark.sql(query, select_used(query, values))
+    with open_query(spark, query, values) as frame:
         return [list(map(format_cell, row)) for row in (frame.columns, *frame.collect())]
 
 

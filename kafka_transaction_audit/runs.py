@@ -123,10 +123,9 @@ class Run:
         text = sql_job.resolve_question(str(query))
         self._check_is_stored()
         sql_job.check_views(text, self.output, self.run_id)
-        values = sql_job.select_used(text, {"run_id": self.run_id, **values})
         arguments = {name: _to_plain(value) for name, value in values.items()}
-        with sql_job.explain_errors(), sql_job.allow_parameters(self.spark):
-            return _collect(self.spark.sql(text, arguments))
+        with sql_job.open_query(self.spark, text, {"run_id": self.run_id, **arguments}) as rows:
+            return _collect(rows)
 
     def show(self, what: str | int = "") -> Answer:
         """Answers as the job `show` does: for `orders-3@1200`, a partition, an id, a group, a finding or a text."""

@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from pipeline.model.earlier_formats import LATER_TABLES
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import parse_summary
 from pipeline.model.text import format_count, sanitise
@@ -83,7 +84,7 @@ def register_views(spark: SparkSession, output: str, run_id: str | None) -> str 
         rows = views.view(spark, table, output, chosen if table.layer == "silver" else None)
         rows.createOrReplaceTempView(table.view_name)
 
-    with ThreadPoolExecutor(4) as pool:  # Delta reads the log of each table with a job.
+    with ThreadPoolExecutor(4) as pool:  # Most of the time is spent waiting for the JVM.
         list(pool.map(register_view, (*bronze.TABLES, *gold.TABLES, *SILVER)))
     pattern = _read_application_pattern(output, chosen)
     spark.udf.register(
@@ -117,13 +118,14 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
     folders = {
         stored.get_physical_table(table): stored.locate(table, output) for table in documented
     }
-    if not commits.is_table(folders[gold.FIGURE]):  # Earlier versions did not write it.
-        del folders[gold.FIGURE]
-    for folder in folders.values():
-        if not commits.is_table(folder):
+    for table, folder in list(folders.items()):
+        if commits.is_table(folder):
+            continue
+        if table not in LATER_TABLES:
             raise UsageError(
                 sanitise(f"{folder} is no table yet: run an audit into {output} first")
             )
+        del folders[table]
     spark.sql(f"CREATE SCHEMA IF NOT EXISTS {prefix}")
     for table, folder in folders.items():
         name = f"{prefix}.{table.view_name}"

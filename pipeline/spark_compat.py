@@ -24,6 +24,9 @@ Release = tuple[int, ...]
 
 OLDEST, NEWEST = (3, 5), (4, 2)
 
+PARAMETER_SETTINGS = {"spark.sql.legacy.parameterSubstitution.constantsOnly": "true"}
+"""They make Spark bind `:name` after parsing, as it did up to 4.0. With Delta's parser it would stay unbound."""
+
 
 def parse_release(version: str) -> Release:
     """Returns the release of a version, also of a vendor's version such as `4.0.1-amzn-0`."""

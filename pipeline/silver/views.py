@@ -5,25 +5,25 @@ from __future__ import annotations
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
+from pipeline.model.earlier_formats import UNSTORED_TABLES
 from pipeline.silver.lso import derive_lso
 from pipeline.silver.producer_epoch import derive_producer_epoch
 from pipeline.storage import stored, tables
-from pipeline.storage.parquet import RUN
+from pipeline.storage.parquet import RUN, with_run
 from schemas import bronze, silver
 from schemas.codes import NAMES_BY_COLUMN
 from schemas.table import NAME_SUFFIX, Table
 
 DERIVED = {silver.LSO: derive_lso, silver.PRODUCER_EPOCH: derive_producer_epoch}
-"""The tables that are made from `silver.partition_txn`. Output formats 1 and 2 do not store them."""
+"""The tables that are made from `silver.partition_txn`."""
 
 
 def view(spark: SparkSession, table: Table, output: str, run_id: str | None = None) -> DataFrame:
     """Returns one run of a table, or all runs with their `run_id`. A silver table needs a run."""
-    if table in DERIVED and stored.list_shared_files(silver.PARTITION_TXN, output, run_id):
+    if table in UNSTORED_TABLES and stored.list_files(UNSTORED_TABLES[table], output, run_id):
         return DERIVED[table](view(spark, silver.PARTITION_TXN, output, run_id))
-    rows = tables.read_with_delta(spark, table, output, run_id)
-    if rows is None:
-        rows = tables.read_runs(spark, table, output, run_id)
+    columns = with_run(stored.get_physical_table(table)).names
+    rows = tables.read(spark, table, output, run_id, columns)
     if run_id is None and table.layer == "bronze":
         # The segments are the commit record of an ingest.
         rows = rows.filter(F.col(RUN).isin(sorted(stored.list_runs(bronze.SEGMENT, output))))

@@ -6,20 +6,12 @@ Their rows would be read as none, which looks like nothing open or written. So a
 
 from __future__ import annotations
 
+from pipeline.model.earlier_formats import map_silver_tables
 from pipeline.model.summary import Summary, parse_summary
 from pipeline.storage import commits, store, stored
 from pipeline.storage.parquet import RUN
 from schemas import bronze, gold, silver
 from schemas.table import Table
-
-_PLACES_IN_1_0 = {
-    silver.REPLICA: silver.REPLICA,
-    silver.COMMITTED_OFFSET: silver.COMMITTED_OFFSET,
-    **stored.MADE_TOGETHER,
-    silver.LSO: silver.PARTITION_HISTORY,
-    silver.PRODUCER_EPOCH: silver.PARTITION_HISTORY,
-}
-"""The Delta table in which version 1.0.0 kept each silver table, or the rows that it is computed from."""
 
 
 def find_lost_tables(output: str, run_id: str | None) -> dict[Table, str]:
@@ -36,8 +28,7 @@ def _compare_with_summary(output: str, run_id: str, summary: Summary) -> dict[Ta
         table: stored.get_physical_table(table)
         for table in (*bronze.TABLES, gold.FINDING, gold.METRIC)
     }
-    is_old = summary.get("version") == "1.0.0"
-    places |= _PLACES_IN_1_0 if is_old else {table: table for table in silver.TABLES}
+    places |= map_silver_tables(summary.get("version"))
     # A later audit creates a removed table again, without the rows of earlier runs.
     coverage = summary["coverage"]
     has_rows = {

@@ -16,6 +16,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.model.earlier_formats import MADE_TOGETHER
 from pipeline.model.errors import LostTable
 from pipeline.storage import commits, parquet, store, workers
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
@@ -23,7 +24,7 @@ from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import KIND, RUN
 from pipeline.storage.search import Search
 from pipeline.storage.workers import Result
-from schemas import bronze, gold, silver
+from schemas import bronze, gold
 from schemas.table import Table
 
 SHARE_ROWS = 2_500_000
@@ -33,12 +34,6 @@ _MAX_SENT_BYTES = 2 << 20
 _PHYSICAL = {
     table: bronze.ENTRY for table in bronze.TABLES if table.name in dict(bronze.ENTRY.parts)
 }
-MADE_TOGETHER = {
-    member: union
-    for union in (silver.COORDINATOR, silver.PARTITION_HISTORY)
-    for member in union.members
-}
-"""Output formats 1 and 2 store these tables together, in a Delta table with the name of their union."""
 _refused: ContextVar[Mapping[Table, str]] = ContextVar("refused")
 
 
@@ -57,33 +52,27 @@ def locate(table: Table, output: str) -> str:
     return store.join(output, table.layer, get_physical_table(table).name)
 
 
+def list_folders(table: Table, output: str) -> list[str]:
+    """Returns the folders that may hold a table's rows: today's, and that of an earlier output format."""
+    return [locate(place, output) for place in (table, MADE_TOGETHER.get(table)) if place]
+
+
 def exists(table: Table, output: str) -> bool:
     """Whether the table was ever committed."""
-    places = (table, MADE_TOGETHER.get(table))
-    return any(place and commits.list_files(locate(place, output)) is not None for place in places)
+    return any(commits.list_files(folder) is not None for folder in list_folders(table, output))
 
 
 def list_files(table: Table, output: str, run_id: str | None = None) -> list[DataFile]:
     """Lists the files of a logical or physical table, of one run or of all."""
-    if folder := _refused.get({}).get(table):
-        raise LostTable(folder)
-    kind = table.name if table in _PHYSICAL else None
-    return _select_files(locate(table, output), run_id, kind) + list_shared_files(
-        table, output, run_id
-    )
-
-
-def list_shared_files(table: Table, output: str, run_id: str | None) -> list[DataFile]:
-    """Lists the files that a table has in the shared silver tables of output formats 1 and 2."""
-    union = MADE_TOGETHER.get(table)
-    return _select_files(locate(union, output), run_id, table.name) if union else []
-
-
-def _select_files(folder: str, run_id: str | None, kind: str | None) -> list[DataFile]:
+    if lost := _refused.get({}).get(table):
+        raise LostTable(lost)
+    is_whole = bool(table.parts)  # It has every kind of row in its folder.
     return [
         file
+        for folder in list_folders(table, output)
         for file in commits.list_files(folder) or ()
-        if run_id in (None, file.partition[RUN]) and kind in (None, file.partition.get(KIND))
+        if run_id in (None, file.partition[RUN])
+        and (is_whole or file.partition.get(KIND, table.name) == table.name)
     ]
 
 
@@ -138,14 +127,8 @@ def read_pieces(
         only: The wanted values of any columns.
         where: A condition on the wanted columns. As in SQL, a comparison with null drops the row.
     """
-    readers = list_share_readers(table, output, run_id, columns, only, where)
-    return read_shares(readers, is_filtered=bool(only) or where is not None)
-
-
-def read_shares(
-    readers: Sequence[Callable[[], Iterator[pa.Table]]], *, is_filtered: bool
-) -> Iterator[pa.Table]:
-    """Carries out `read_pieces` for the readers of a table's shares."""
+    readers = _list_share_readers(table, output, run_id, columns, only, where)
+    is_filtered = bool(only) or where is not None
     matches: Iterable[list[pa.Table] | None] = [None] * len(readers)
     if is_filtered and workers.is_distributed(readers):
         matches = workers.run_tasks(lambda read: _collect_if_small(read()), readers)
@@ -167,11 +150,11 @@ def aggregate(
     The function gets the pieces of a share, possibly none, as `read_pieces` would give them. For a large table it runs
     in Spark tasks (`workers.run_tasks`). Rows with the same key may lie in different shares.
     """
-    readers = list_share_readers(table, output, run_id, columns, only, where)
+    readers = _list_share_readers(table, output, run_id, columns, only, where)
     return workers.run_tasks(lambda read: function(read()), readers)
 
 
-def list_share_readers(
+def _list_share_readers(
     table: Table,
     output: str,
     run_id: str,

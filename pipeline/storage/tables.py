@@ -60,39 +60,29 @@ def read(
     run_id: str | None = None,
     columns: Sequence[str] = (),
 ) -> DataFrame:
-    """Reads a logical or physical table, or one run of it, with the declared columns or some of them."""
-    names = columns or table.names
-    return read_runs(spark, table, output, run_id, names).selectExpr(
-        *(f"`{name}`" for name in names)
-    )
-
-
-def read_runs(
-    spark: SparkSession,
-    table: Table,
-    output: str,
-    run_id: str | None = None,
-    columns: Sequence[str] = (),
-) -> DataFrame:
-    """Reads a table's rows as they are now, with these columns, or with `run_id` and all of the physical table.
+    """Reads a logical or physical table as it is now, or one run of it.
 
     Spark's own Parquet reader takes local files. Python tasks read the rest, so the session needs neither Delta's nor
     an object store's JARs.
+
+    Args:
+        columns: Any of `run_id` and the columns of the physical table. By default they are the declared ones.
     """
+    physical = parquet.with_run(stored.get_physical_table(table))
+    by_name = {column.name: column for column in physical.columns}
+    declared = physical._replace(columns=tuple(by_name[name] for name in columns or table.names))
     files = stored.list_files(table, output, run_id)
-    declared = parquet.with_run(stored.get_physical_table(table))
-    if columns:
-        declared = declared._replace(
-            columns=tuple(column for column in declared.columns if column.name in columns)
-        )
     if not files:
         return create_frame(spark, build_arrow_schema(declared).empty_table(), declared.ddl())
-    is_shared = stored.list_shared_files(table, output, run_id)
-    folder = stored.locate(stored.MADE_TOGETHER[table] if is_shared else table, output)
-    if not store.is_remote(folder) and all(_is_plain(file, folder) for file in files):
-        # Without the scheme, a Hadoop cluster would look in its default file system.
-        source = spark.read.schema(declared.ddl()).option("basePath", to_hadoop_address(folder))
-        return source.parquet(*(_escape_glob(to_hadoop_address(file.address)) for file in files))
+    for folder in stored.list_folders(table, output):
+        if not store.is_remote(folder) and all(_is_plain(file, folder) for file in files):
+            # Without the scheme, a Hadoop cluster would look in its default file system.
+            source = spark.read.schema(declared.ddl()).option("basePath", to_hadoop_address(folder))
+            rows = source.parquet(
+                *(_escape_glob(to_hadoop_address(file.address)) for file in files)
+            )
+            # Spark appends the columns of the partitions.
+            return rows.selectExpr(*(f"`{name}`" for name in declared.names))
     search = Search(build_arrow_schema(declared), declared.names)
 
     def read_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -102,40 +92,6 @@ def read_runs(
                     yield from piece.to_batches()
 
     return spark.range(0, len(files), 1, len(files)).mapInArrow(read_files, declared.ddl())
-
-
-def has_delta(spark: SparkSession) -> bool:
-    """Whether a session reads the format `delta`."""
-    return "DeltaSparkSessionExtension" in (spark.conf.get("spark.sql.extensions", None) or "")
-
-
-def read_with_delta(
-    spark: SparkSession, table: Table, output: str, run_id: str | None
-) -> DataFrame | None:
-    """Does what `read_runs` does with Delta's own reader, which skips files by their statistics.
-
-    Returns None if the session lacks it, if there are no rows in a table of today's layout, and on an object store,
-    where Hadoop would need JARs and credentials of its own.
-    """
-    if (
-        store.is_remote(output)
-        or not has_delta(spark)
-        or not stored.list_files(table, output, run_id)
-        or stored.list_shared_files(table, output, run_id)
-    ):
-        return None
-    folder, physical = stored.locate(table, output), stored.get_physical_table(table)
-    with commits.open_table(folder) as delta:
-        reader = spark.read.format("delta").option("versionAsOf", delta.version())
-    rows = reader.load(to_hadoop_address(folder))
-    if physical is not table:
-        rows = rows.filter(rows[KIND] == table.name)
-    if run_id is not None:
-        rows = rows.filter(rows[RUN] == run_id)
-    absent = [column for column in physical.columns if column.name not in rows.columns]
-    return rows.selectExpr(
-        "*", *(f"CAST(NULL AS {column.type}) AS {column.name}" for column in absent)
-    )
 
 
 def _is_plain(file: commits.DataFile, folder: str) -> bool:

@@ -22,7 +22,7 @@ def write(spark: SparkSession, output: Path, run_id: str, *names: str) -> None:
 
 
 def read_rows(spark: SparkSession, output: Path) -> list[tuple[str, str]]:
-    rows = tables.read_runs(spark, THING, str(output)).collect()
+    rows = tables.read(spark, THING, str(output), columns=("run_id", *THING.names)).collect()
     return sorted((row[tables.RUN], row["name"]) for row in rows)
 
 
