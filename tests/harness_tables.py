@@ -1,35 +1,33 @@
 """The tables of one audit of `tests.harness`, which are made in memory when a test first asks for them."""
 
 import json
+from collections import defaultdict
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.coverage.read_ranges import list_coordinator_logs
 from pipeline.ingest.plan_rows import WHOLE_LOG_DIR
+from pipeline.replay.producer.arrays import LOW
 from pipeline.silver import (
     cluster_tables,
     content_repeats,
     coordinator_rows,
+    expected_markers,
     offset_rows,
     partitions,
     replica_comparison,
     sequence_events,
+    stored_logs,
 )
-from pipeline.silver.sorted_replay import list_overlaps
 from pipeline.stages.coverage import list_replica_rows
-from pipeline.storage import queries, stored
-from pipeline.storage.arrow import build_arrow_schema, to_arrow
+from pipeline.storage import queries
+from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.derived_columns import derive_columns
 from pipeline.storage.tables import make_local_frame
 from schemas import cluster, silver
+from schemas.codes import OFFSETS_TOPIC
 from tests.shared_spark import Asker, get_spark
-
-PLANNERS = {
-    silver.COORDINATOR: coordinator_rows.plan_replay,
-    silver.PARTITION_HISTORY: partitions.plan_replay,
-    silver.COMMITTED_OFFSET: offset_rows.plan_replay,
-}
-"""The tables that a stateful function makes from sorted rows."""
 
 
 class Tables(Asker):
@@ -56,7 +54,7 @@ class Tables(Asker):
                 not is_regular,
                 sequence_events.derive_sequence_event,
                 names,
-                overlaps=list_overlaps(run),
+                overlaps=(list(run.ingested.keep_from.items()), sequence_events.OVERLAPS),
             )
         elif table is silver.REPLICA_COMPARISON:
             pairs = replica_comparison.find_unequal(run.replicas, self.select)
@@ -74,8 +72,14 @@ class Tables(Asker):
         elif table is silver.CONTENT_REPEAT:
             self.put(table, _compare_contents(run, self))
         else:
-            table = stored.MADE_TOGETHER.get(table, table)
-            self.put(table, self.replay(PLANNERS[table](run)))
+            written, sources, start = next(stage for stage in REPLAYS if table in stage[0])
+            rows = [
+                made
+                for replica_id, replay in start(self).items()
+                for made in run_replay(replay, self.read_log(sources, replica_id))
+            ]
+            for member in written:
+                self.put(member, (batch for other, batch in rows if other is member))
 
     def _derive(self, table, has_rows, derive, names, **inputs):
         rows = self._run(derive, names, inputs, table.names).to_pylist() if has_rows else ()
@@ -94,13 +98,16 @@ class Tables(Asker):
 
         return self.ask((derive,), names, inputs, run, is_sorted=is_sorted)
 
-    def replay(self, plan):
-        """Has Spark sort the rows for one task, and replays them in slices that end anywhere."""
-        if plan.is_empty:
-            return ()
-        names = [table.name for table in plan.sources]
-        rows = self._run(plan.sort, names, plan.inputs, is_sorted=True, task_count=1)
-        return plan.replay(iter(rows.to_batches(max(len(rows) // 3, 50))))
+    def read_log(self, sources, replica_id):
+        """Returns the rows of a replica as a task reads them, in steps that end anywhere."""
+        pieces = []
+        for table, search in sources.items():
+            rows = self[table.name]
+            if rows := search.apply(rows.filter(pc.equal(rows["replica_id"], replica_id))):
+                pieces.append((LOW, stored_logs.drop_overlaps(rows, self.run.ingested.keep_from)))
+        for rows in stored_logs.merge_by_offset(pieces):
+            size = max(len(rows) // 3, 50)
+            yield from (rows.slice(start, size) for start in range(0, len(rows), size))
 
     def select(self, query, /, **arguments):
         """Does what `RunQueries.select` does."""
@@ -146,8 +153,68 @@ class Tables(Asker):
         ]
 
 
+def run_replay(replay, steps):
+    for rows in steps:
+        yield from replay.apply(rows)
+    yield from replay.finish()
+
+
+def _start_coordinators(tables):
+    logs = list_coordinator_logs(tables.run.replicas, tables.run.counts)
+    return {key: coordinator_rows.CoordinatorReplay(log) for key, log in logs.items()}
+
+
+def _start_offsets(tables):
+    return {
+        replica.replica_id: offset_rows.CommittedOffsetReplay(replica)
+        for replica in tables.run.replicas
+        if replica.is_replayed and replica.topic == OFFSETS_TOPIC
+    }
+
+
+def _start_partitions(tables):
+    known = partitions.Partitions(tables.run.to_facts())
+    inputs = {
+        "replicas": (known.list_replicas(), partitions.REPLICAS),
+        "restored": (known.list_restored_producers(), partitions.PRODUCERS),
+    }
+    owners = tables._run(partitions.find_owners, ("batch", "owner"), inputs)
+    combined = pa.Table.from_batches(
+        expected_markers.combine_by_partition([tables["transaction"]]),
+        parse_ddl(expected_markers.COMBINED),
+    )
+    ids = defaultdict(lambda: len(ids), {key: replica_id for replica_id, key in known.keys.items()})
+    keys = zip(*combined.select(expected_markers.PARTITION_KEY).to_pydict().values())
+    combined = combined.append_column("replica_id", pa.array(map(ids.__getitem__, keys), "int64"))
+    attached = pa.concat_tables([combined, owners], promote_options="default")
+    return {
+        replica_id: partitions.PartitionReplay(
+            known, replica_id, attached.filter(pc.equal(attached["replica_id"], replica_id))
+        )
+        for replica_id in ids.values()
+    }
+
+
+REPLAYS = (
+    (
+        (silver.COORDINATOR_STEP, silver.TRANSACTION, silver.OWNER),
+        coordinator_rows.SOURCES,
+        _start_coordinators,
+    ),
+    ((silver.COMMITTED_OFFSET,), offset_rows.SOURCES, _start_offsets),
+    ((silver.PARTITION_TXN, silver.TRANSACTION_PARTITION), partitions.SOURCES, _start_partitions),
+)
+"""The tables of each replay, its sources, and a function that starts it for each replica."""
+
+
 def _compare_contents(run, tables):
-    if run.config.deep and (hashes := list(tables.replay(content_repeats.plan_hashing(run)))):
+    if not run.config.deep or not (files := content_repeats.divide_files(run)):
+        return
+    inputs = {"files": (files, content_repeats.FILES)}
+    commits = tables._run(
+        content_repeats.sort_commits, ("partition_txn",), inputs, is_sorted=True, task_count=1
+    )
+    if hashes := list(content_repeats.hash_files(b"key", iter(commits.to_batches(50)))):
         order = [(name, "ascending") for name in content_repeats.ORDER]
         rows = pa.Table.from_batches(hashes).sort_by(order)
         yield from content_repeats.compare_hashes(rows.to_batches())

@@ -9,7 +9,6 @@ from typing import NamedTuple
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import Plan, SourceFile
 from pipeline.storage.files import get_stream, is_forward_only, open_input, read_bounded
-from pipeline.storage.workers import balance
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import HEADER, MIN_LENGTH, read_header
 from pipeline.wire.limits import DEFAULT_LIMITS, MIB
@@ -157,15 +156,25 @@ def _is_batch_start(head: bytes, indexed_offset: int) -> bool:
 def balance_tasks(tasks: Sequence[Task], count: int) -> list[list[Task]]:
     """Divides tasks into `count` shares of about equal work, or into more if each would exceed `BIN_BYTES`.
 
-    The files of a compressed archive stay together in their order, so that it is unpacked only once.
+    A share is a range of replica ids. So each log is stored in one piece and in its order, which makes it cheap for the
+    replay to read. The files of a compressed archive stay together in their order, so that it is unpacked only once.
     """
     units: dict[object, list[Task]] = {}
     for number, task in enumerate(tasks):
         units.setdefault(get_stream(task.path) or number, []).append(task)
-    in_order = [sorted(unit, key=lambda task: task.path) for unit in units.values()]
-    costs = list(map(sum_costs, in_order))
-    shares = balance(in_order, costs, max(count, sum(costs) // BIN_BYTES))
-    return [[task for unit in share for task in unit] for share in shares]
+    in_order = sorted(
+        (sorted(unit, key=lambda task: task.path) for unit in units.values()),
+        key=lambda unit: (unit[0].replica_id, unit[0].base_offset, unit[0].start),
+    )
+    total = sum_costs(tasks)
+    count = max(count, total // BIN_BYTES)
+    shares: dict[int, list[Task]] = {}
+    done = 0
+    for unit in in_order:
+        cost = sum_costs(unit)
+        shares.setdefault((done + cost // 2) * count // total, []).extend(unit)
+        done += cost
+    return sorted(shares.values(), key=sum_costs, reverse=True)
 
 
 def sum_costs(tasks: Sequence[Task]) -> int:

@@ -15,6 +15,7 @@ Source: `OffsetMetadataManager.replay`, `replayEndTransactionMarker`, `validateO
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from pipeline.wire.batch import CONTROL_ABORT as ABORT
@@ -81,6 +82,19 @@ class _MarkersSinceCommit(NamedTuple):
     batch_ms: int | None = None
 
 
+class Saved(NamedTuple):
+    """One item of the state of an `OffsetsReplay`. Exactly one field is set."""
+
+    materialised: CommitRecord | None = None
+    pending: tuple[CommitRecord, int | None, bool] | None = None
+    markers: _MarkersSinceCommit | None = None
+    deleted_group: tuple[str, list[CommitOutcome]] | None = None
+
+
+def _get_key(record: CommitRecord) -> Key:
+    return record.group_id, record.topic, record.partition
+
+
 class OffsetsReplay:
     """Takes the records of one partition in offset order. Each method returns the commits that it decides.
 
@@ -95,6 +109,25 @@ class OffsetsReplay:
         self._markers: dict[int, _MarkersSinceCommit] = {}
         self._deleted_groups: dict[str, list[CommitOutcome]] = {}
 
+    def save(self) -> Iterator[Saved]:
+        """Yields the state, from which `restore` continues."""
+        yield from (Saved(materialised=record) for record in self.materialised.values())
+        yield from (Saved(pending=item) for own in self.pending.values() for item in own.values())
+        yield from (Saved(markers=markers) for markers in self._markers.values())
+        yield from (Saved(deleted_group=group) for group in self._deleted_groups.items())
+
+    def restore(self, state: Iterable[Saved]) -> None:
+        """Takes what `save` has yielded, in any order."""
+        for materialised, pending, markers, deleted_group in state:
+            if materialised:
+                self.materialised[_get_key(materialised)] = materialised
+            elif pending:
+                self.pending.setdefault(pending[0].producer_id, {})[_get_key(pending[0])] = pending
+            elif markers:
+                self._markers[markers.first.producer_id] = markers
+            elif deleted_group:
+                self._deleted_groups[deleted_group[0]] = deleted_group[1]
+
     def apply_group(self, group_id: str, *, is_tombstone: bool) -> list[CommitOutcome]:
         """Takes a group's own record. What was committed while the group was deleted counts when it exists again."""
         if is_tombstone:
@@ -104,7 +137,7 @@ class OffsetsReplay:
 
     def apply_commit(self, record: CommitRecord) -> list[CommitOutcome]:
         """Takes a commit or its tombstone."""
-        key = (record.group_id, record.topic, record.partition)
+        key = _get_key(record)
         if record.committed_offset is None:
             dropped = (pending.pop(key) for pending in self.pending.values() if key in pending)
             tombstone = CommitOutcome("deleted", record, previous=self.materialised.pop(key, None))
@@ -172,4 +205,4 @@ class OffsetsReplay:
         ]
 
     def _is_materialised(self, record: CommitRecord) -> bool:
-        return self.materialised.get((record.group_id, record.topic, record.partition)) is record
+        return self.materialised.get(_get_key(record)) == record

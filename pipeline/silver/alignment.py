@@ -42,27 +42,31 @@ from pipeline.replay.markers.unmatched_markers import UnmatchedMarker
 from pipeline.replay.markers.visit_judgement import judge_with_visit
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_longs
+from pipeline.storage.parquet import TableRows
 from schemas import silver
 from schemas.table import Table
 
 _OUTPUT_ROWS = 1 << 15
 """Rows that are put together at a time. A busy partition has millions."""
-_SCHEMA = build_arrow_schema(silver.PARTITION_HISTORY)
+_SCHEMAS = {
+    table.name: build_arrow_schema(table)
+    for table in (silver.PARTITION_TXN, silver.TRANSACTION_PARTITION)
+}
 
 
 def judge_partition(
     key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage
-) -> Iterator[pa.RecordBatch]:
+) -> Iterator[TableRows]:
     """Judges a partition's partition transactions, with their owners, and the transactions that list it."""
     has_markers = txns["marker_offset"].null_count < len(txns)
     if not (len(expected) or has_markers or pc.any(txns["is_transactional"]).as_py()):
         # Most partitions of a cluster see no transaction, and matching has a fixed cost.
-        yield from _build_rows(silver.PARTITION_TXN, txns, {"alignment": ["none"] * len(txns)})
+        yield from _build_rows(silver.PARTITION_TXN, key, txns, {"alignment": ["none"] * len(txns)})
         return
     partition = _align(key, txns, expected, coverage)
     if len(txns):
         judged = _TxnJudge(partition, txns).judge(expected["transactional_id"])
-        yield from _build_rows(silver.PARTITION_TXN, txns, judged)
+        yield from _build_rows(silver.PARTITION_TXN, key, txns, judged)
     markers, first_marker = partition.markers, partition.alignment.first_marker
     columns = {
         "marker_offset": _to_nullable(take_or_none(markers.offset, first_marker)),
@@ -73,7 +77,7 @@ def judge_partition(
         "status": partition.statuses,
         "reason": partition.reasons,
     }
-    yield from _build_rows(silver.TRANSACTION_PARTITION, expected, columns)
+    yield from _build_rows(silver.TRANSACTION_PARTITION, key, expected, columns)
 
 
 def describe_open_transaction(
@@ -108,13 +112,16 @@ def _to_nullable(values: Longs) -> pa.Array:
 
 
 def _build_rows(
-    table: Table, rows: pa.Table, computed: Mapping[str, Any]
-) -> Iterator[pa.RecordBatch]:
+    table: Table, key: Key, rows: pa.Table, computed: Mapping[str, Any]
+) -> Iterator[TableRows]:
+    schema = _SCHEMAS[table.name]
     for start in range(0, len(rows), _OUTPUT_ROWS):
         part = rows.slice(start, _OUTPUT_ROWS)
         columns = dict(zip(part.column_names, part.columns, strict=True))
         columns |= {name: values[start : start + len(part)] for name, values in computed.items()}
-        yield build_batch(_SCHEMA, columns | {"kind": pa.repeat(table.name, len(part))}, len(part))
+        for name, value in zip(("copy", "topic", "partition"), key, strict=True):
+            columns[name] = pa.repeat(pa.scalar(value, schema.field(name).type), len(part))
+        yield table, build_batch(schema, columns, len(part))
 
 
 class _ProducerTimeline:
@@ -186,7 +193,9 @@ class _TxnJudge:
             positions[list(judgements)] = np.arange(len(judgements))
             indices = _to_nullable(positions)
             for name, values in zip(Judgement._fields, zip(*judgements.values()), strict=True):
-                columns[name] = pa.array(values, _SCHEMA.field(name).type).take(indices)
+                columns[name] = pa.array(values, _SCHEMAS["partition_txn"].field(name).type).take(
+                    indices
+                )
         matched_ids = transactional_ids.take(pa.array(matches, mask=matches < 0))
         return columns | {
             "transactional_id": pc.coalesce(self._rows["transactional_id"], matched_ids),

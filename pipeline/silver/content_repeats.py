@@ -19,14 +19,14 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_schema
 
-from pipeline.ingest.shares import pickle_share, send_to_shares, unpickle_share
+from pipeline.ingest.shares import count_cores, pickle_share, send_to_shares, unpickle_share
 from pipeline.ingest.tasks import balance_tasks
 from pipeline.replay.columns import NONE
 from pipeline.replay.producer import repeats
 from pipeline.replay.producer.repeats import Written
 from pipeline.silver.record_reader import batch_rows, list_record_tasks, make_hash_key, read_chunks
-from pipeline.silver.run import Run, count_tasks
-from pipeline.silver.sorted_replay import Input, SortedReplay, group_sorted, sort_rows
+from pipeline.silver.run import Run
+from pipeline.silver.stateful import group_sorted
 from pipeline.storage import stored, tables
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_longs
@@ -36,6 +36,9 @@ from pipeline.wire.content import hash_contents
 from pipeline.wire.errors import WireError
 from schemas import silver
 
+FILES = "share int, replica_id bigint, packed binary"
+"""The files of one replica that one task reads."""
+_TASKS_PER_CORE = 3
 ORDER = ("replica_id", "digest", "offset")
 """The order in which `compare_hashes` needs its rows."""
 _HASHES = pa.schema(
@@ -61,31 +64,33 @@ class CommittedTransactions(NamedTuple):
 
 def write_repeats(run: Run) -> None:
     """Writes the table."""
-    if not run.config.deep or (plan := plan_hashing(run)).is_empty:
+    if not run.config.deep or not (files := divide_files(run)):
         stored.replace_rows([], silver.CONTENT_REPEAT, run.output, run.run_id)
         return
-    hashes = sort_rows(run, plan).mapInArrow(plan.replay, from_arrow_schema(_HASHES))
+    commits = sort_commits(
+        partition_txn=run.read(
+            silver.PARTITION_TXN, ("replica_id", "marker_type", *CommittedTransactions._fields)
+        ),
+        files=tables.make_local_frame(run.spark, files, FILES),
+        task_count=files[-1][0] + 1,
+    )
+    hashes = commits.mapInArrow(partial(hash_files, make_hash_key()), from_arrow_schema(_HASHES))
     ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(*ORDER)
-    tables.replace(ordered, silver.CONTENT_REPEAT, run.output, run.run_id, compare_hashes)
+    run.write(ordered, silver.CONTENT_REPEAT, compare_hashes)
 
 
-def plan_hashing(run: Run) -> SortedReplay:
-    """Divides the files among tasks, which hash their committed records."""
+def divide_files(run: Run) -> list[tuple[int, int, bytes]]:
+    """Divides the log files among tasks. Returns `FILES` in the order of the shares."""
     tasks, starts = list_record_tasks(
         run.plan, run.replicas, run.ingested.keep_from, run.ingested.whole
     )
     files = []
-    for share, group in enumerate(balance_tasks(tasks, count_tasks(run))):
+    for share, group in enumerate(balance_tasks(tasks, count_cores(run.spark) * _TASKS_PER_CORE)):
         by_replica = defaultdict(list)
         for task in group:
             by_replica[task.replica_id].append((task, starts[task.segment_id]))
         files += [(share, key, pickle_share(own)) for key, own in by_replica.items()]
-    return SortedReplay(
-        {silver.PARTITION_TXN: ("replica_id", "marker_type", *CommittedTransactions._fields)},
-        {"files": Input(files, "share int, replica_id bigint, packed binary")},
-        sort_commits,
-        partial(_hash_files, make_hash_key()),
-    )
+    return files
 
 
 def sort_commits(*, partition_txn: DataFrame, files: DataFrame, task_count: int) -> DataFrame:
@@ -101,7 +106,7 @@ def sort_commits(*, partition_txn: DataFrame, files: DataFrame, task_count: int)
     )
 
 
-def _hash_files(key: bytes, batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+def hash_files(key: bytes, batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     """Hashes the committed records of some files, each from the first offset that counts."""
     for replica_id, slices in group_sorted(batches, "replica_id"):
         rows, first = pa.Table.from_batches(slices), 0

@@ -1,28 +1,21 @@
-"""Makes `silver.committed_offset`: replays each partition of `__consumer_offsets` in offset order."""
+"""Replays one partition of `__consumer_offsets` into `silver.committed_offset`."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from functools import partial
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import pyarrow as pa
-from pyspark.sql import DataFrame
+import pyarrow.compute as pc
 
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.model.query import format_list
-from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay
-from pipeline.silver.run import Run
-from pipeline.silver.sorted_replay import (
-    Input,
-    SortedReplay,
-    drop_overlaps,
-    group_sorted,
-    list_overlaps,
-)
+from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay, Saved
+from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
+from pipeline.storage.arrow_arrays import to_batch, to_list
+from pipeline.storage.parquet import TableRows
 from schemas import bronze, silver
-from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
+from schemas.codes import GROUP_RECORDS
 
 _COMMIT = (
     "base_offset",
@@ -38,104 +31,76 @@ _COMMIT = (
     "producer_epoch",
 )
 """The columns of a `CommitRecord`, in its order."""
-_MARKER = ("base_offset", "producer_id", "max_timestamp_ms", "partition_leader_epoch")
-_CONTROL = ("is_control", "control_type")
-_IDS = ("segment_id", "replica_id")
+_MARKER = (
+    "producer_id",
+    "max_timestamp_ms",
+    "partition_leader_epoch",
+    "is_control",
+    "control_type",
+)
 _OUTPUT = build_arrow_schema(silver.COMMITTED_OFFSET)
+_OBJECT_ROWS = 10_000
+"""The number of records that are Python objects at the same time."""
+
+SOURCES = {
+    bronze.OFFSET_COMMIT: select_columns(bronze.OFFSET_COMMIT, _COMMIT),
+    bronze.BATCH: select_columns(
+        bronze.BATCH, _MARKER, pc.field("is_control") & (pc.field("producer_id") >= 0)
+    ),
+    bronze.GROUP_METADATA: select_columns(
+        bronze.GROUP_METADATA,
+        ("group_id", "record_type", "value_version"),
+        pc.field("record_type").isin(list(GROUP_RECORDS)),
+    ),
+}
+"""The commits, the markers and the groups' own records."""
 
 
-def plan_replay(run: Run) -> SortedReplay:
-    """Plans the table."""
-    replicas = {
-        replica.replica_id: replica
-        for replica in run.replicas
-        if replica.is_replayed and replica.topic == OFFSETS_TOPIC
-    }
-    return SortedReplay(
-        {
-            bronze.OFFSET_COMMIT: (*_IDS, *_COMMIT),
-            bronze.BATCH: (*_IDS, *_CONTROL, *_MARKER),
-            bronze.GROUP_METADATA: (
-                *_IDS,
-                "base_offset",
-                "group_id",
-                "record_type",
-                "value_version",
-            ),
-        },
-        {
-            "replicas": Input([(replica_id,) for replica_id in replicas], "replica_id bigint"),
-            "overlaps": list_overlaps(run),
-        },
-        sort_entries,
-        partial(replay_entries, replicas),
-    )
+class CommittedOffsetReplay:
+    """The `LogReplay` of a replica of `__consumer_offsets`."""
 
+    state_type: Any = Saved
 
-def sort_entries(
-    *,
-    offset_commit: DataFrame,
-    batch: DataFrame,
-    group_metadata: DataFrame,
-    replicas: DataFrame,
-    overlaps: DataFrame,
-    task_count: int,
-) -> DataFrame:
-    """Brings the commits, markers and group records of each replica together, in the order of their offsets.
+    def __init__(self, replica: ReplicaFacts) -> None:
+        self._replica, self._replay = replica, OffsetsReplay()
 
-    A group's own record looks like a commit without a topic. In both, a tombstone has no `committed_offset`.
-    """
-    markers = batch.where("is_control AND producer_id >= 0").select(*_IDS, *_CONTROL, *_MARKER)
-    groups = group_metadata.where(f"record_type IN {format_list(GROUP_RECORDS)}").selectExpr(
-        *_IDS, "base_offset", "group_id", "nvl2(value_version, 0L, NULL) AS committed_offset"
-    )
-    entries = (
-        offset_commit.select(*_IDS, *_COMMIT)
-        .unionByName(markers, allowMissingColumns=True)
-        .unionByName(groups, allowMissingColumns=True)
-    )
-    return (
-        drop_overlaps(entries.join(replicas.hint("broadcast"), "replica_id", "semi"), overlaps)
-        .select("replica_id", *_CONTROL, *_COMMIT)
-        .repartition(task_count, "replica_id")
-        .sortWithinPartitions("replica_id", "base_offset")
-    )
+    def restore(self, state: Iterable[Saved]) -> None:
+        self._replay.restore(state)
 
+    def save(self) -> Iterable[Saved]:
+        return self._replay.save()
 
-def replay_entries(
-    replicas: Mapping[int, ReplicaFacts], batches: Iterator[pa.RecordBatch]
-) -> Iterator[pa.RecordBatch]:
-    """Turns the rows of `sort_entries` into those of the table."""
-    for replica_id, slices in group_sorted(batches, "replica_id"):
-        for outcomes in _replay_partition(slices):
-            rows = [_build_row(replicas[replica_id], outcome) for outcome in outcomes]
-            yield from to_arrow(rows, _OUTPUT).to_batches()
+    def apply(self, rows: pa.Table) -> Iterator[TableRows]:
+        for start in range(0, len(rows), _OBJECT_ROWS):
+            yield self._build_rows(self._apply_rows(to_batch(rows.slice(start, _OBJECT_ROWS))))
 
+    def finish(self) -> Iterator[TableRows]:
+        yield self._build_rows(self._replay.list_unsettled())
 
-def _replay_partition(slices: Iterable[pa.RecordBatch]) -> Iterator[Iterable[CommitOutcome]]:
-    replay = OffsetsReplay()
-    for rows in slices:
-        yield _apply_rows(replay, rows)
-    yield replay.list_unsettled()
+    def _apply_rows(self, rows: pa.RecordBatch) -> list[CommitOutcome]:
+        def get_values(name: str) -> list[Any]:
+            return to_list(rows[name]) if name in rows.schema.names else [None] * len(rows)
 
-
-def _apply_rows(replay: OffsetsReplay, rows: pa.RecordBatch) -> Iterator[CommitOutcome]:
-    records = map(CommitRecord, *(rows[name].to_pylist() for name in _COMMIT))
-    controls = (rows[name].to_pylist() for name in _CONTROL)
-    for record, is_control, control_type in zip(records, *controls, strict=True):
-        if is_control:
-            offset, producer_id = record.record_offset, record.producer_id
-            yield from replay.apply_marker(
-                MarkerRecord(
-                    offset, producer_id, control_type, record.append_ms, record.leader_epoch
+        replay, outcomes = self._replay, []
+        records = map(CommitRecord._make, zip(*map(get_values, _COMMIT)))
+        others = map(get_values, ("is_control", "control_type", "value_version"))
+        for record, is_control, control_type, value_version in zip(records, *others, strict=True):
+            if is_control:
+                offset, producer_id = record.record_offset, record.producer_id
+                outcomes += replay.apply_marker(
+                    MarkerRecord(
+                        offset, producer_id, control_type, record.append_ms, record.leader_epoch
+                    )
                 )
-            )
-        elif record.topic is None:
-            yield from replay.apply_group(
-                record.group_id, is_tombstone=record.committed_offset is None
-            )
-        else:
-            yield from replay.apply_commit(record)
+            elif record.topic is None:
+                outcomes += replay.apply_group(record.group_id, is_tombstone=value_version is None)
+            else:
+                outcomes += replay.apply_commit(record)
+        return outcomes
+
+    def _build_rows(self, outcomes: list[CommitOutcome]) -> TableRows:
+        rows = [_build_row(self._replica, outcome) for outcome in outcomes]
+        return silver.COMMITTED_OFFSET, to_batch(to_arrow(rows, _OUTPUT))
 
 
 def _build_row(replica: ReplicaFacts, commit: CommitOutcome) -> tuple[Any, ...]:

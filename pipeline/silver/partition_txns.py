@@ -22,7 +22,19 @@ def build_partition_txns(
     """Returns the columns of one replica's partition transactions, not judged yet, from batches in offset order."""
     builder = PartitionTransactionBuilder(history_start_offset, is_offsets)
     for batches in steps:
-        builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
+        add_batches(builder, batches)
+    return finish_partition_txns(builder, log)
+
+
+def add_batches(builder: PartitionTransactionBuilder, batches: pa.RecordBatch | pa.Table) -> None:
+    """Gives the builder the next rows of `bronze.batch`."""
+    builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
+
+
+def finish_partition_txns(
+    builder: PartitionTransactionBuilder, log: PartitionCoverage
+) -> dict[str, pa.Array]:
+    """Returns what `build_partition_txns` does, after the last batches were added."""
     arrays = restore_open(
         builder.finish(), log.state.entries if log.state else (), log.unbroken_offset
     )

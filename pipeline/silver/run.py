@@ -11,7 +11,6 @@ from pipeline.coverage.coordinator_activity import CoordinatorActivity
 from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
-from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import Plan
 from pipeline.model.query import Select
 from pipeline.settings.config import Config
@@ -19,10 +18,6 @@ from pipeline.silver.facts import Facts
 from pipeline.storage import tables
 from pipeline.storage.parquet import Function
 from schemas.table import Table
-
-_MANY_BATCHES = 100_000
-_TASKS_PER_CORE = 8
-_BATCHES_PER_TASK = 2_000_000
 
 
 class Run(NamedTuple):
@@ -54,6 +49,10 @@ class Run(NamedTuple):
         """Replaces this run's rows of a table. See `tables.replace` for the function."""
         tables.replace(rows, table, self.output, self.run_id, function)
 
+    def write_all(self, rows: tables.TaskRows, *written: Table) -> None:
+        """Replaces this run's rows of several tables, which one Spark job makes."""
+        tables.replace_all(rows, written, self.output, self.run_id)
+
     def to_facts(self) -> Facts:
         """Returns the run as code without Spark reads it."""
         return Facts(
@@ -67,12 +66,3 @@ class Run(NamedTuple):
             newest=self.newest,
             select=self.select,
         )
-
-
-def count_tasks(run: Run) -> int:
-    """Returns the number of tasks for a replay: more than cores, so that two large keys rarely share a task."""
-    cores = count_cores(run.spark)
-    batches = sum(segment.batch_count for segment in run.ingested.segments)
-    if batches < _MANY_BATCHES:
-        return cores
-    return max(cores * _TASKS_PER_CORE, batches // _BATCHES_PER_TASK)

@@ -14,12 +14,13 @@ from pyspark.sql import functions as F
 from pipeline.model.query import Query
 from pipeline.silver import history
 from pipeline.silver.run import Run
-from pipeline.silver.sorted_replay import drop_overlaps, list_overlaps
 from pipeline.storage import stored, tables
 from pipeline.storage.queries import format_replica_filter
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
+OVERLAPS = "segment_id bigint, keep_from bigint"
+"""The first offset that counts, for each segment that overlaps the one before it."""
 _MAX_BROADCAST_ROWS = 500_000
 _PRODUCER = ["replica_id", "producer_id"]
 _LAST = "last_irregular_offset"
@@ -47,7 +48,7 @@ def write_events(run: Run) -> None:
         batch=run.read(bronze.BATCH).where(format_replica_filter(txn_counts)),
         partition_txn=run.read(silver.PARTITION_TXN),
         replica=run.read(silver.REPLICA),
-        overlaps=tables.make_local_frame(run.spark, *list_overlaps(run)),
+        overlaps=tables.make_local_frame(run.spark, list(run.ingested.keep_from.items()), OVERLAPS),
         join_hint="broadcast" if sum(txn_counts.values()) <= _MAX_BROADCAST_ROWS else "merge",
     )
     tables.replace(events, silver.SEQUENCE_EVENT, run.output, run.run_id)
@@ -76,8 +77,9 @@ def derive_sequence_event(
         f"topic = '{OFFSETS_TOPIC}' AS is_offsets",
     ).hint("broadcast")
     batches = (
-        drop_overlaps(batch.join(producers.hint(join_hint), _PRODUCER), overlaps)
-        .where(f"base_offset <= {_LAST}")
+        batch.join(producers.hint(join_hint), _PRODUCER)
+        .join(overlaps.hint("broadcast"), "segment_id", "left")
+        .where(f"base_offset <= {_LAST} AND (keep_from IS NULL OR base_offset >= keep_from)")
         .join(logs, "replica_id")
     )
     return find_steps(batches).join(logs, "replica_id")

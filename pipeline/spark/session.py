@@ -32,7 +32,6 @@ from pipeline.spark import java, versions
 from pipeline.spark.allocator import ALLOCATOR_SETTINGS
 from pipeline.spark.options import find_conf_folder, find_master, find_setting, is_submitted
 from pipeline.spark_compat import check_pyspark
-from pipeline.storage import arrow_batches
 
 JARS_VARIABLE = "AUDIT_JARS"
 """Names the Delta JARs in the form of a class path, if the Python environment does not hold them."""
@@ -55,7 +54,7 @@ _SETTINGS = {
     "spark.python.sql.dataFrameDebugging.enabled": "false",
     "spark.sql.session.timeZone": "UTC",
     "spark.sql.execution.arrow.pyspark.enabled": "true",
-    arrow_batches.MAX_BYTES: arrow_batches.UNLIMITED,
+    "spark.sql.execution.arrow.maxBytesPerBatch": str(16 << 20),
     "spark.sql.maxConcurrentOutputFileWriters": "16",
     "spark.databricks.delta.snapshotPartitions": "2",
     "spark.databricks.delta.stats.collect": "false",

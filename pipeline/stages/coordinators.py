@@ -1,15 +1,19 @@
-"""Replays `__transaction_state`."""
+"""Replays the transaction coordinators."""
 
 from __future__ import annotations
 
-from pipeline.silver import coordinator_rows
+from pipeline.coverage.read_ranges import list_coordinator_logs
+from pipeline.silver.coordinator_rows import SOURCES, CoordinatorReplay
 from pipeline.silver.run import Run
-from pipeline.silver.sorted_replay import write_replay
-from pipeline.storage.arrow_batches import limit_batch_bytes
+from pipeline.silver.stateful import map_groups_with_state, read_logs
 from schemas import silver
 
 
 def replay_coordinators(run: Run) -> None:
-    """Replays `__transaction_state`."""
-    with limit_batch_bytes(run.spark):
-        write_replay(run, silver.COORDINATOR, coordinator_rows.plan_replay(run))
+    """Replays `bronze.txn_state`, one partition of `__transaction_state` at a time, as its coordinator loads it."""
+    logs = list_coordinator_logs(run.replicas, run.counts)
+    records = read_logs(run, SOURCES, logs)
+    replayed = map_groups_with_state(
+        records, lambda replica_id, _: CoordinatorReplay(logs[replica_id])
+    )
+    run.write_all(replayed, silver.COORDINATOR_STEP, silver.TRANSACTION, silver.OWNER)

@@ -6,8 +6,7 @@ It reads the segments of the ingest, the times in `bronze.txn_state`, and `silve
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Sequence
 from typing import Any
 
 from pyspark.sql import SparkSession
@@ -17,8 +16,12 @@ from pipeline.coverage.absent_coordinators import mark_absent_coordinators
 from pipeline.coverage.clean_stops import verify_clean_stops
 from pipeline.coverage.coordinator_times import read_coordinator_times
 from pipeline.coverage.earlier_copies import read_stored_ends
-from pipeline.coverage.replica_facts import ReplicaFacts, collect_replica_facts, set_current, set_frontiers
-from pipeline.ingest import bronze
+from pipeline.coverage.replica_facts import (
+    ReplicaFacts,
+    collect_replica_facts,
+    set_current,
+    set_frontiers,
+)
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.manifest import find_copy_started_ms
 from pipeline.inputs.plan import Plan
@@ -26,19 +29,12 @@ from pipeline.model.query import Select
 from pipeline.model.text import sanitise
 from pipeline.settings.config import Config
 from pipeline.silver.broker_versions import set_abort_scan
-from pipeline.silver.cluster_tables import write_cluster_tables
-from pipeline.silver.content_repeats import write_repeats
 from pipeline.silver.run import Run
-from pipeline.silver.sequence_events import write_events
-from pipeline.silver.sorted_replay import write_replay
-from pipeline.silver.views import DERIVED
-from pipeline.storage import stored, tables
-from pipeline.storage.arrow_batches import limit_batch_bytes
+from pipeline.storage import stored
 from pipeline.wire.altered import ALTERED
 from pipeline.wire.batch import NOT_JUDGED, is_damage, is_read_failure
 from schemas import silver
 from schemas.codes import TXN_TOPIC
-from schemas.table import Table
 
 
 def measure_coverage(

@@ -1,13 +1,23 @@
-"""Replays `__consumer_offsets`."""
+"""Replays the group coordinators."""
 
 from __future__ import annotations
 
-from pipeline.silver import offset_rows
+from pipeline.silver.offset_rows import SOURCES, CommittedOffsetReplay
 from pipeline.silver.run import Run
-from pipeline.silver.sorted_replay import write_replay
+from pipeline.silver.stateful import map_groups_with_state, read_logs
 from schemas import silver
+from schemas.codes import OFFSETS_TOPIC
 
 
 def replay_offsets(run: Run) -> None:
-    """Replays `__consumer_offsets`."""
-    write_replay(run, silver.COMMITTED_OFFSET, offset_rows.plan_replay(run))
+    """Replays `bronze.offset_commit` with the markers and group records, for each partition of `__consumer_offsets`."""
+    replicas = {
+        replica.replica_id: replica
+        for replica in run.replicas
+        if replica.is_replayed and replica.topic == OFFSETS_TOPIC
+    }
+    entries = read_logs(run, SOURCES, replicas)
+    replayed = map_groups_with_state(
+        entries, lambda replica_id, _: CommittedOffsetReplay(replicas[replica_id])
+    )
+    run.write_all(replayed, silver.COMMITTED_OFFSET)

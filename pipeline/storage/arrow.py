@@ -28,6 +28,7 @@ def build_arrow_schema(table: Table) -> pa.Schema:
     return pa.schema([pa.field(column.name, _parse_type(column.type)) for column in table.columns])
 
 
+@cache
 def parse_ddl(ddl: str) -> pa.Schema:
     """Arrow schema of a DDL string of scalars and of arrays at its end, as `Table.ddl` makes it."""
     fields = [field.strip().split(" ", 1) for field in re.split(r",\s*(?![^<]*>)", ddl)]

@@ -36,3 +36,18 @@ def build_batch(schema: pa.Schema, columns: Mapping[str, Any], row_count: int) -
             column = pa.array(column, data_type)
         arrays.append(column if column.type == data_type else column.cast(data_type))
     return pa.RecordBatch.from_arrays(arrays, schema=schema)
+
+
+def to_list(column: pa.Array) -> list[Any]:
+    """Does what `to_pylist` does for integers, booleans and strings, several times as fast."""
+    if not pa.types.is_integer(column.type):
+        return list(column.to_numpy(zero_copy_only=False).tolist())
+    values = to_longs(column, 0).astype(object)
+    if column.null_count:
+        values[column.is_null().to_numpy(zero_copy_only=False)] = None
+    return list(values.tolist())
+
+
+def to_batch(rows: pa.Table) -> pa.RecordBatch:
+    """Returns a table, which may be empty, as one batch."""
+    return build_batch(rows.schema, dict(zip(rows.column_names, rows.columns)), len(rows))

@@ -10,7 +10,7 @@ import gc
 import json
 import os
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 from typing import Any, NamedTuple
@@ -26,6 +26,8 @@ from pipeline.storage.derived_columns import derive_columns
 from schemas.table import Column, Table
 
 Function = Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]]
+TableRows = tuple[Table, pa.RecordBatch]
+"""Rows with the columns of their table."""
 
 GROUP_ROWS = 1 << 16
 """Rows of a row group; a task holds as many of each kind."""
@@ -65,12 +67,14 @@ def with_run(table: Table) -> Table:
 
 
 @contextmanager
-def open_file(address: str) -> Iterator[pq.ParquetFile]:
+def open_file(address: str, footer: pq.FileMetaData | None = None) -> Iterator[pq.ParquetFile]:
     """Opens a Parquet file of an output, wherever it is stored. Damage that the block meets is a `StorageError`."""
     try:
         with (
             store.reach(address) as (system, path),
-            pq.ParquetFile(path, filesystem=system, pre_buffer=store.is_remote(address)) as file,
+            pq.ParquetFile(
+                path, metadata=footer, filesystem=system, pre_buffer=store.is_remote(address)
+            ) as file,
         ):
             yield file
     except (pa.ArrowInvalid, OSError) as error:
@@ -97,6 +101,22 @@ def make_writer(table: Table, folder: str, partition: str, function: Function | 
         yield from to_arrow(files, parse_ddl(WRITTEN)).to_batches()
 
     return run
+
+
+def write_tables(
+    rows: Iterable[TableRows], folders: Mapping[str, str], partition: str
+) -> Iterator[pa.RecordBatch]:
+    """Writes rows of several tables, whose folders are given by name. The `WRITTEN` rows have it as `kind`."""
+    open_parts: dict[str, _Part] = {}
+    with _pause_garbage_collection():
+        for table, batch in rows:
+            if not batch.num_rows:
+                continue
+            if table.name not in open_parts:
+                open_parts[table.name] = _Part(table, folders[table.name], partition, table.name)
+            open_parts[table.name].add(batch)
+        files = [file for part in open_parts.values() for file in part.end()]
+    yield from to_arrow(files, parse_ddl(WRITTEN)).to_batches()
 
 
 @contextmanager

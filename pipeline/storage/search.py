@@ -53,6 +53,13 @@ class Search:
                         is_probing = False
                         yield piece.select(self._columns)
 
+    def read_row_group(
+        self, file: DataFile, source: pq.ParquetFile, group: int
+    ) -> Iterator[pa.Table]:
+        """Does what `read` does for one row group of an open file."""
+        pieces = self._read_group(file, source, group, self._needed)
+        return (piece.select(self._columns) for piece in pieces)
+
     def _read_group(
         self, file: DataFile, source: pq.ParquetFile, group: int, names: list[str]
     ) -> Iterator[pa.Table]:
@@ -60,7 +67,7 @@ class Search:
         schema = pa.schema(map(self._schema.field, names))
         in_file = [name for name in source.schema_arrow.names if name in names]
         position = sum(source.metadata.row_group(earlier).num_rows for earlier in range(group))
-        for batch in source.iter_batches(PIECE_ROWS, row_groups=[group], columns=in_file):
+        for batch in source.iter_batches(PIECE_ROWS, [group], in_file, use_threads=False):
             columns = [
                 batch[field.name]
                 if field.name in in_file
@@ -71,9 +78,14 @@ class Search:
             if file.live_rows is not None:
                 piece = piece.filter(file.live_rows.slice(position, len(batch)))
             position += len(batch)
-            for name, values in self._only.items():
-                piece = piece.filter(pc.is_in(piece[name], value_set=values))
-            if piece.num_rows and self._where is not None:
-                piece = piece.filter(self._where)
-            if piece.num_rows:
+            if piece := self._filter(piece):
                 yield piece
+
+    def apply(self, rows: pa.Table) -> pa.Table:
+        """Searches rows that are in memory."""
+        return self._filter(rows).select(self._columns)
+
+    def _filter(self, rows: pa.Table) -> pa.Table:
+        for name, values in self._only.items():
+            rows = rows.filter(pc.is_in(rows[name], value_set=values))
+        return rows.filter(self._where) if rows.num_rows and self._where is not None else rows

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
@@ -17,10 +17,12 @@ from pyspark.sql import DataFrame, SparkSession
 from pipeline.spark_compat import collect_arrow, create_frame
 from pipeline.storage import commits, parquet, store, stored
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
-from pipeline.storage.parquet import KIND, File, Function
+from pipeline.storage.parquet import KIND, File, Function, TableRows
 from pipeline.storage.parquet import RUN as RUN
 from pipeline.storage.search import Search
 from schemas.table import Table
+
+_ROWS_PER_TASK = 500_000
 
 
 def replace(
@@ -51,6 +53,45 @@ def replace(
     files = [File(**row) for row in written]
     stored.commit_files(files, table, output, run_id)
     return files
+
+
+class TaskRows(NamedTuple):
+    """Rows of several tables, which exist only in the tasks that make them of their part of `source`."""
+
+    source: DataFrame
+    make: Callable[[Iterator[pa.RecordBatch]], Iterable[TableRows]]
+
+
+def replace_all(rows: TaskRows, written: Sequence[Table], output: str, run_id: str) -> None:
+    """Does what `replace` does for several tables, with one Spark job and one commit for each table."""
+    commits.call_hook("before", written[0])
+    folders, make = {table.name: stored.locate(table, output) for table in written}, rows.make
+    reports = rows.source.mapInArrow(
+        lambda batches: parquet.write_tables(make(batches), folders, f"{RUN}={run_id}"),
+        parquet.WRITTEN,
+    )
+    files = [File(**row) for row in collect_arrow(reports).to_pylist()]
+    for table in written:
+        if table is not written[0]:
+            commits.call_hook("before", table)
+        own = [file for file in files if file.kind == table.name]
+        stored.commit_files(own, table, output, run_id)
+
+
+def map_files(
+    spark: SparkSession,
+    files: Sequence[commits.DataFile],
+    function: Callable[[Iterator[tuple[int, commits.DataFile]]], Iterator[pa.RecordBatch]],
+    ddl: str,
+) -> DataFrame:
+    """Returns the rows that tasks make of files. The function gets the files of one task, each with its number."""
+
+    def run_task(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        numbers = (number for batch in batches for number in batch.column(0).to_pylist())
+        yield from function((number, files[number]) for number in numbers)
+
+    task_count = min(len(files), sum(file.row_count for file in files) // _ROWS_PER_TASK + 1)
+    return spark.range(0, len(files), 1, max(task_count, 1)).mapInArrow(run_task, ddl)
 
 
 def read(
@@ -85,13 +126,11 @@ def read(
             return rows.selectExpr(*(f"`{name}`" for name in declared.names))
     search = Search(build_arrow_schema(declared), declared.names)
 
-    def read_files(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        for batch in batches:
-            for number in batch.column(0).to_pylist():
-                for piece in search.read([files[number]]):
-                    yield from piece.to_batches()
+    def read_files(own: Iterator[tuple[int, commits.DataFile]]) -> Iterator[pa.RecordBatch]:
+        for piece in search.read(file for _, file in own):
+            yield from piece.to_batches()
 
-    return spark.range(0, len(files), 1, len(files)).mapInArrow(read_files, declared.ddl())
+    return map_files(spark, files, read_files, declared.ddl())
 
 
 def _is_plain(file: commits.DataFile, folder: str) -> bool:

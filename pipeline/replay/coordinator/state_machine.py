@@ -8,7 +8,7 @@ therefore remembers two records. It reports a violation only where no failed app
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from pipeline.coverage.log_coverage import CoordinatorLog
 from pipeline.replay.coordinator.transaction import Transaction, begin_transaction
@@ -84,20 +84,36 @@ class Owner:
     start_ms: int | None = None
 
 
+@dataclass(slots=True)
 class IdReplay:
-    """The state of one transactional id. It does not grow with the number of records or transactions."""
+    """The state of one transactional id. It does not grow with the number of records or transactions.
 
-    def __init__(self, transactional_id: str, log: CoordinatorLog) -> None:
-        self._transactional_id = transactional_id
-        self._log = log
-        self._last: TxnRecord | None = None
-        self._before_last: TxnRecord | None = None
-        self._previous_offset: int | None = None
-        self._open: Transaction | None = None
-        self._reopenable: Transaction | None = None
-        self._ended: list[Transaction] = []
-        self._producer_ids: dict[int, None] = {}
-        self._version = 0
+    Attributes:
+        last: The last record that counts.
+        before_last: The one before it, from which the coordinator goes on if the append of `last` failed.
+        previous_offset: The offset of the last record, whether it counts or not.
+        open: The transaction that has not ended.
+        reopenable: The transaction that is open again if the append of its Complete* failed.
+        ended: The ended transactions that were not yet returned.
+        producer_ids: The producer ids that the id has had, in their order.
+        version: The transaction.version of the last step.
+    """
+
+    transactional_id: str
+    log: CoordinatorLog
+    last: TxnRecord | None = None
+    before_last: TxnRecord | None = None
+    previous_offset: int | None = None
+    open: Transaction | None = None
+    reopenable: Transaction | None = None
+    ended: list[Transaction] = field(default_factory=list)
+    producer_ids: dict[int, None] = field(default_factory=dict)
+    version: int = 0
+
+    def skip_to(self, complete: TxnRecord) -> None:
+        """Goes on after a Complete* that was replayed elsewhere. A whole legal transaction has to follow it."""
+        assert self.open is None
+        self.last, self.previous_offset = complete, complete.offset
 
     def replay(self, records: Iterable[TxnRecord]) -> tuple[list[Step], list[Transaction]]:
         """Applies the next records in offset order.
@@ -107,30 +123,30 @@ class IdReplay:
         """
         steps = []
         for record in records:
-            if record.state == EMPTY and self._ended:
+            if record.state == EMPTY and self.ended:
                 self._recognise_fence(record)
             explanation = explain_impossible_record(record)
             step = self._apply(record) if explanation is None else self._reject(explanation)
             if explanation is None and record.state is not None:
-                self._producer_ids[record.producer_id] = None
-                self._version = step.transaction_version
-            if self._previous_offset is None:
+                self.producer_ids[record.producer_id] = None
+                self.version = step.transaction_version
+            if self.previous_offset is None:
                 self._check_partition(step)
-            self._previous_offset = record.offset
+            self.previous_offset = record.offset
             steps.append(step)
-        settled, self._ended = self._ended[:-1], self._ended[-1:]
+        settled, self.ended = self.ended[:-1], self.ended[-1:]
         return steps, settled
 
     def finish(self) -> tuple[list[Transaction], list[Owner]]:
         """Returns the remaining transactions and the id's producer ids at the end of the log."""
-        if self._open is not None:
-            self._keep(self._open)
-        return self._ended, [self._build_owner(producer_id) for producer_id in self._producer_ids]
+        if self.open is not None:
+            self._keep(self.open)
+        return self.ended, [self._build_owner(producer_id) for producer_id in self.producer_ids]
 
     def _apply(self, record: TxnRecord) -> Step:
-        last, frontier_offset = self._last, self._log.frontier_offset
+        last, frontier_offset = self.last, self.log.frontier_offset
         if last is None:
-            return self._restart(record, must_be_empty=self._log.is_complete)
+            return self._restart(record, must_be_empty=self.log.is_complete)
         if last.state is None:
             return self._apply_after_tombstone(last, record)
         # Below the frontier, compaction may have removed the records between the two.
@@ -145,18 +161,18 @@ class IdReplay:
         elif is_repeat(last, record, violation[0]):
             return self._repeat(last, record, version)
         elif could_have_failed(last, record):
-            before = self._before_last
-            if before is None and not self._log.is_complete:
+            before = self.before_last
+            if before is None and not self.log.is_complete:
                 # The record may follow from an earlier one that the log no longer holds.
                 return self._restart(record)
             if before is not None and find_violation(before, record, version) is None:
                 self._undo(last, before)
                 return self._apply(record)
-        cause = infer_cause(last, record, version, self._open.ongoing_ms if self._open else None)
+        cause = infer_cause(last, record, version, self.open.ongoing_ms if self.open else None)
         step = Step(cause, version, last.state, last.producer_epoch)
         if violation is not None and is_adjacent:
             step.violation, step.explanation = violation
-        self._last, self._before_last = record, last
+        self.last, self.before_last = record, last
         self._advance_transaction(record, cause, version)
         return step
 
@@ -166,7 +182,7 @@ class IdReplay:
         When the append of a tombstone fails, the coordinator keeps the id and tries again an hour later
         (Kafka: `TransactionStateManager.removeExpiredTransactionalIds`).
         """
-        before, self._reopenable = self._before_last, None
+        before, self.reopenable = self.before_last, None
         if (
             before is not None
             and record.state is not None
@@ -176,15 +192,15 @@ class IdReplay:
         ):
             self._undo(tombstone, before)
             return self._apply(record)
-        return self._restart(record, must_be_empty=tombstone.offset >= self._log.frontier_offset)
+        return self._restart(record, must_be_empty=tombstone.offset >= self.log.frontier_offset)
 
     def _restart(self, record: TxnRecord, *, must_be_empty: bool = False) -> Step:
         """Applies a record that has no known predecessor."""
         version = max(1, record.client_transaction_version or 0) if record.value_version else 0
-        self._last, self._open, self._reopenable = record, None, None
+        self.last, self.open, self.reopenable = record, None, None
         if record.state is None:
             return Step("expiry", version)
-        self._before_last = None
+        self.before_last = None
         step = Step("first_retained", version)
         if must_be_empty and record.state == EMPTY:
             step.cause = "init"
@@ -197,32 +213,32 @@ class IdReplay:
 
     def _repeat(self, last: TxnRecord, record: TxnRecord, version: int) -> Step:
         """Puts a record in the place of the last one, whose append failed."""
-        if self._open is not None and record.state in PREPARE:
-            self._advance_transaction(record, self._open.cause or "client_abort", version)
-        self._last = record
+        if self.open is not None and record.state in PREPARE:
+            self._advance_transaction(record, self.open.cause or "client_abort", version)
+        self.last = record
         return Step("repeated_append", version, last.state, last.producer_epoch)
 
     def _undo(self, failed: TxnRecord, before: TxnRecord) -> None:
         """Returns to the state before a record whose append failed."""
-        if failed.state in COMPLETE and self._reopenable is not None:
-            self._open = self._reopenable.reopen(before.state)
-        elif self._open is None or self._open.first_step_offset > before.offset:
-            self._open = None
+        if failed.state in COMPLETE and self.reopenable is not None:
+            self.open = self.reopenable.reopen(before.state)
+        elif self.open is None or self.open.first_step_offset > before.offset:
+            self.open = None
         elif failed.state in PREPARE:
-            self._open.undo_prepare()
-        self._last, self._before_last, self._reopenable = before, None, None
+            self.open.undo_prepare()
+        self.last, self.before_last, self.reopenable = before, None, None
 
     def _reject(self, explanation: str) -> Step:
         """Returns the step of a record that no coordinator writes. The state stays as it is."""
-        if self._last is None:
+        if self.last is None:
             step = Step("first_retained", 0)
         else:
-            step = Step("init_retry", 0, self._last.state, self._last.producer_epoch)
+            step = Step("init_retry", 0, self.last.state, self.last.producer_epoch)
         step.violation, step.explanation = "impossible_state_on_disk", explanation
         return step
 
     def _advance_transaction(self, record: TxnRecord, cause: str, version: int) -> None:
-        transaction, state = self._open, record.state
+        transaction, state = self.open, record.state
         if transaction is not None:
             if state in PREPARE or state == transaction.state == ONGOING:
                 if version > transaction.transaction_version:
@@ -237,17 +253,17 @@ class IdReplay:
                 transaction.complete(record)
             transaction.is_ended = True
             self._keep(transaction)
-            self._open, self._reopenable = None, transaction
+            self.open, self.reopenable = None, transaction
         if state in IN_PROGRESS:
-            self._open = begin_transaction(record, version, cause)
+            self.open = begin_transaction(record, version, cause)
             if state in PREPARE:
-                self._open.prepare(record, cause)
+                self.open.prepare(record, cause)
 
     def _keep(self, transaction: Transaction) -> None:
         """Adds a transaction to the result. One that was reopened replaces its earlier row."""
-        if self._ended and self._ended[-1].first_step_offset == transaction.first_step_offset:
-            self._ended.pop()
-        self._ended.append(transaction)
+        if self.ended and self.ended[-1].first_step_offset == transaction.first_step_offset:
+            self.ended.pop()
+        self.ended.append(transaction)
 
     def _infer_version(self, last: TxnRecord, record: TxnRecord) -> int:
         """Returns the transaction.version of a step.
@@ -261,37 +277,37 @@ class IdReplay:
             is_bumped_commit = is_bumped and record.state == PREPARE_COMMIT
             return 2 if is_bumped_commit or record.client_transaction_version == 2 else 1
         if is_bumped and record.value_version == 0 and record.state in PREPARE:
-            for recent in (self._open, self._reopenable):
+            for recent in (self.open, self.reopenable):
                 if recent is not None and recent.transaction_version == 2:
                     return 2
         return 0
 
     def _recognise_fence(self, empty: TxnRecord) -> None:
         """Under version 2, a fence looks like a client's abort until an InitProducerId follows it at once."""
-        aborted = self._ended[-1]
+        aborted = self.ended[-1]
         if (
-            aborted.complete_offset == self._previous_offset
+            aborted.complete_offset == self.previous_offset
             and (aborted.state, aborted.cause) == (COMPLETE_ABORT, "client_abort")
             and aborted.transaction_version >= 2
             and aborted.complete_ms is not None
             and empty.append_ms is not None
             and empty.append_ms - aborted.complete_ms <= FENCE_FOLLOW_UP_MS
         ):
-            self._ended[-1] = replace(aborted, cause="fence")
+            self.ended[-1] = replace(aborted, cause="fence")
 
     def _check_partition(self, first_step: Step) -> None:
-        if count := self._log.partition_count:
-            expected = partition_for(self._transactional_id, count)
-            if expected != self._log.partition:
+        if count := self.log.partition_count:
+            expected = partition_for(self.transactional_id, count)
+            if expected != self.log.partition:
                 first_step.violation = "wrong_partition"
                 first_step.explanation = f"the id hashes to partition {expected} of {count}"
 
     def _build_owner(self, producer_id: int) -> Owner:
-        last = self._last
+        last = self.last
         assert last is not None
         owner = Owner(
             producer_id=producer_id,
-            transaction_version=self._version,
+            transaction_version=self.version,
             state=last.state,
             producer_epoch=None if last.state is None else last.producer_epoch,
             append_ms=last.append_ms,

@@ -31,7 +31,7 @@ LEGAL_PREVIOUS = {
 
 @dataclass(slots=True)
 class TxnRecord:
-    """The fields of a `__transaction_state` record that the replay needs. A tombstone has no state."""
+    """The fields of a `__transaction_state` record that the replay needs. A tombstone has no value."""
 
     offset: int
     append_ms: int | None

@@ -9,8 +9,9 @@ Irregular steps are only counted and located here, so that `pipeline.silver.hist
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator
+from operator import attrgetter
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -73,6 +74,19 @@ _SEQUENCE_ZERO = 1 << (_SEQUENCE_BITS - 1)
 """An epoch and an unwrapped sequence share one number. A step back over the wrap can make the sequence negative."""
 
 
+class SavedProducer(NamedTuple):
+    """The state of one producer in one partition.
+
+    Attributes:
+        carried: Its epochs, sequences and counts, as `_SortedBatches` names them.
+        unfinished: The `AGGREGATES` of its partition transaction that no marker has ended, and `run_number`.
+    """
+
+    producer_id: int
+    carried: dict[str, int]
+    unfinished: dict[str, int] | None
+
+
 class _ProducerStates:
     """The values that are carried from one step to the next, in arrays with one row for each producer."""
 
@@ -86,6 +100,11 @@ class _ProducerStates:
         return np.array(
             [row_of.setdefault(producer, len(row_of)) for producer in producer_ids.tolist()]
         )
+
+    def list_values(self) -> Iterator[tuple[int, dict[str, int]]]:
+        """Yields each producer with its values."""
+        for producer_id, row in self._row_of.items():
+            yield producer_id, {name: int(column[row]) for name, column in self._columns.items()}
 
     def get_column(self, name: str, default: int) -> Longs:
         """Returns an array to be changed in place. New producers have the default value."""
@@ -122,8 +141,28 @@ class PartitionTransactionBuilder:
         ids, numbers = facts["producer_id"], facts["run_number"]
         self.pieces.append(_reduce_rows(ids, numbers, facts.__getitem__))
 
+    def save(self) -> Iterator[SavedProducer]:
+        """Yields the state, from which `restore` continues."""
+        txns = self.finish()
+        self.pieces = [txns] if len(txns["producer_id"]) else []
+        unfinished = {
+            int(txns["producer_id"][row]): {name: int(column[row]) for name, column in txns.items()}
+            for row in np.flatnonzero(txns["has_marker"] == 0)
+        }
+        for producer_id, carried in self.states.list_values():
+            yield SavedProducer(producer_id, carried, unfinished.get(producer_id))
+
+    def restore(self, state: Iterable[SavedProducer]) -> None:
+        """Takes what `save` has yielded, in any order, before the first batches."""
+        producers = sorted(state, key=attrgetter("producer_id"))
+        self.states.assign_rows(np.array([producer.producer_id for producer in producers]))
+        for name in producers[0].carried if producers else ():
+            self.states.get_column(name, 0)[:] = [producer.carried[name] for producer in producers]
+        if rows := [producer.unfinished for producer in producers if producer.unfinished]:
+            self.pieces = [{name: np.array([row[name] for row in rows]) for name in rows[0]}]
+
     def finish(self) -> dict[str, Longs]:
-        """Returns `AGGREGATES` and their keys, by producer and number; null is `LOW` or `HIGH`. Call it once."""
+        """Returns `AGGREGATES` and their keys, by producer and number; null is `LOW` or `HIGH`. It takes them away."""
         if not self.pieces:
             return {name: np.empty(0, np.int64) for name in (*_KEYS, *AGGREGATES)}
         if len(self.pieces) == 1:

@@ -208,7 +208,12 @@ def test_work_is_balanced_and_complete():
     shares = tasks.balance_tasks(all_tasks, 6)
     assert sorted(task for share in shares for task in share) == sorted(all_tasks)
     loads = [sum(task.cost for task in share) for share in shares]
-    assert max(loads) < 1.1 * min(loads)
+    assert max(loads) < sum(loads) / 6 + all_tasks[-1].cost
+    logs = [template._replace(replica_id=number % 3, base_offset=-number) for number in range(9)]
+    assert [
+        [(task.replica_id, task.base_offset) for task in share]
+        for share in tasks.balance_tasks(logs, 3)
+    ] == [[(first, -first - 6), (first, -first - 3), (first, -first)] for first in range(3)]
     assert tasks.balance_tasks([], 6) == []
     large = all_tasks[0]._replace(size=tasks.BIN_BYTES // 4, start=0, end=None)
     assert len(tasks.balance_tasks([large] * 400, 6)) == 100

@@ -83,7 +83,7 @@ def _measure_work(kind, count):
     coverage = Coverage({KEY: STOPPED["partition"]}, {(0, 0): log}, {0: log}, Tolerances())
     _Counted.numbers = 0
     batches = alignment.judge_partition(KEY, txns, expected, coverage)
-    assert sum(map(len, batches)) == len(txns) + len(expected)
+    assert sum(len(rows) for _, rows in batches) == len(txns) + len(expected)
     return _Counted.numbers
 
 

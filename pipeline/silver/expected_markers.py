@@ -1,0 +1,114 @@
+"""Brings each transaction to the data partitions that it lists.
+
+There is about one expected marker for every five batches, which is too many to shuffle one by one. So the task that
+reads `silver.transaction` combines those of each partition into a few rows, and the task of the partition unpacks them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
+
+from pipeline.replay.markers.intervals import NONE
+from pipeline.storage.arrow import parse_ddl
+from pipeline.storage.arrow_arrays import to_batch, to_longs
+
+_INHERITED = (
+    "coordinator_partition",
+    "producer_id",
+    "producer_epoch",
+    "prepare_epoch",
+    "state",
+    "outcome",
+    "transaction_version",
+    "txn_timeout_ms",
+    "start_ms",
+    "prepare_offset",
+    "prepare_ms",
+    "complete_offset",
+    "complete_ms",
+    "prepare_leader_epoch",
+    "complete_leader_epoch",
+    "partition_count",
+)
+"""Columns of a transaction that its expected markers have too."""
+_NUMBERS = (*_INHERITED, "transaction_offset", "leader_epoch", "added_ms")
+_NEVER_NULL = ("producer_id", "transaction_offset")
+_MARKERS_PER_ROW = 4096
+PARTITION_KEY = ["copy", "topic", "partition"]
+
+TRANSACTION_COLUMNS = (
+    "copy",
+    "transactional_id",
+    "first_step_offset",
+    "ongoing_leader_epoch",
+    "partitions",
+    *_INHERITED,
+)
+COMBINED = "copy int, topic string, partition int, numbers binary, transactional_ids array<string>"
+"""Some expected markers of one partition. `numbers` has the `_NUMBERS` of each in turn, as 64-bit integers."""
+
+
+def combine_by_partition(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
+    """Turns the `TRANSACTION_COLUMNS` of transactions into `COMBINED` rows."""
+    for transactions in map(to_batch, pieces):
+        listed = transactions["partitions"].flatten()
+        if not len(listed):
+            continue
+        parent = pc.list_parent_indices(transactions["partitions"]).to_numpy()
+        topics = listed.field("topic").dictionary_encode().indices.to_numpy()
+        keys = np.stack(
+            (listed.field("partition").to_numpy(), topics, transactions["copy"].to_numpy()[parent])
+        )
+        order = np.lexsort(keys)
+        parent, keys = parent[order], keys[:, order]
+        is_start = np.arange(len(order)) % _MARKERS_PER_ROW == 0
+        is_start[1:] |= (keys[:, 1:] != keys[:, :-1]).any(axis=0)
+        starts = np.flatnonzero(is_start)
+
+        leader_epoch = pc.coalesce(
+            transactions["prepare_leader_epoch"], transactions["ongoing_leader_epoch"]
+        )
+        columns = [*transactions.select([*_INHERITED, "first_step_offset"]).columns, leader_epoch]
+        columns.append(pa.nulls(len(transactions)))
+        numbers = np.stack([to_longs(column, NONE) for column in columns], axis=1)[parent]
+        numbers[:, -1] = to_longs(listed.field("added_ms"), NONE)[order]
+        bounds = np.append(starts, len(order)).astype(np.int32)
+        buffers = [None, pa.py_buffer(bounds * numbers.strides[0]), pa.py_buffer(numbers)]
+        yield pa.record_batch(
+            [
+                transactions["copy"].take(parent[starts]),
+                listed.field("topic").take(order[starts]),
+                listed.field("partition").take(order[starts]),
+                pa.Array.from_buffers(pa.binary(), len(starts), buffers),
+                pa.ListArray.from_arrays(bounds, transactions["transactional_id"].take(parent)),
+            ],
+            schema=parse_ddl(COMBINED),
+        )
+
+
+def address_to_replicas(combined: DataFrame, replicas: DataFrame) -> DataFrame:
+    """Adds the id of the replayed replica. A partition that was not copied gets a hash of its name instead."""
+    return combined.join(replicas.hint("broadcast"), PARTITION_KEY, "left").withColumn(
+        "replica_id", F.coalesce("replica_id", F.xxhash64(*PARTITION_KEY))
+    )
+
+
+def unpack(combined: pa.Table) -> pa.Table:
+    """Returns the expected markers of one partition's `COMBINED` rows, in the order of the coordinators' offsets."""
+    packed = b"".join(combined["numbers"].to_pylist())
+    numbers = np.frombuffer(packed, np.int64).reshape(-1, len(_NUMBERS))
+    columns = dict(zip(_NUMBERS, numbers.T, strict=True))
+    order = np.lexsort((columns["coordinator_partition"], columns["transaction_offset"]))
+    expected = {"transactional_id": pc.list_flatten(combined["transactional_ids"]).take(order)}
+    for name, values in columns.items():
+        values = values[order]
+        is_null = values == NONE
+        has_nulls = name not in _NEVER_NULL and is_null.any()
+        expected[name] = pa.array(values, mask=is_null if has_nulls else None)
+    return pa.table(expected)

@@ -1,0 +1,233 @@
+"""Runs a stateful replay over each of many logs, in the manner of Spark's `mapGroupsWithState`.
+
+PySpark offers that function only for streams, and it would shuffle every row. Here a group is the log of one replica,
+as it is for a broker, and the task of a group reads the rows itself (`stored_logs`). The same task writes the results,
+so they do not pass through the JVM either.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import groupby, pairwise
+from operator import itemgetter
+from typing import Any, NamedTuple, Protocol
+
+import numpy as np
+import pyarrow as pa
+from pydantic import TypeAdapter
+from pyspark.sql import Column, DataFrame
+from pyspark.sql import functions as F
+from pyspark.sql.types import ArrayType
+
+from pipeline.ingest.shares import count_cores, send_to_shares
+from pipeline.silver.record_reader import batch_rows
+from pipeline.silver.run import Run
+from pipeline.silver.stored_logs import PLACES, READER_COLUMNS, BronzeFile, LogReader, find_places
+from pipeline.storage import stored, tables
+from pipeline.storage.arrow import build_arrow_schema, parse_ddl
+from pipeline.storage.parquet import TableRows
+from pipeline.storage.search import Search
+from schemas.table import Table
+
+STATE = "replica_id bigint, state string"
+"""The stored state of replays: for each replica, one row of JSON for each item that `LogReplay.save` yields."""
+
+_BATCHES_PER_REPLICA = 5_000
+"""A replica costs as much as so many batches, even if it is empty."""
+_FEWEST_BATCHES = 100_000
+_MOST_BATCHES = 2_000_000
+"""The work of one task lies between these two."""
+_TASKS_PER_CORE = 8
+
+
+class LogReplay(Protocol):
+    """The replay of one log. It yields rows of any tables.
+
+    Attributes:
+        state_type: The type of the items of its state. Pydantic has to be able to convert it to JSON and back.
+    """
+
+    state_type: Any
+
+    def restore(self, state: Iterable[Any]) -> None:
+        """Takes what an earlier replay of the log has saved. This is called first, or not at all."""
+
+    def apply(self, rows: pa.Table) -> Iterable[TableRows]:
+        """Takes the next rows of the log, in the order of their offsets."""
+
+    def save(self) -> Iterable[Any]:
+        """Returns the state from which a later replay can continue. This is called just before `finish`."""
+
+    def finish(self) -> Iterable[TableRows]:
+        """Returns the remaining rows, which include what is still open at the end of the log."""
+
+
+StartReplay = Callable[[int, pa.Table], LogReplay]
+"""Takes the id of a replica and the rows that were attached to it."""
+
+
+class Logs(NamedTuple):
+    """The logs of some replicas, as the input of `map_groups_with_state`.
+
+    Attributes:
+        places: Where their rows are stored, as `stored_logs.PLACES`.
+        open_reader: Makes the reader of those places in a task.
+        shares: The first replica id and the number of each task. A task takes a range of ids.
+    """
+
+    places: DataFrame
+    open_reader: Callable[[], LogReader]
+    shares: list[tuple[int, int]]
+
+
+def read_logs(run: Run, sources: Mapping[Table, Search], replica_ids: Collection[int]) -> Logs:
+    """Finds the rows of some replicas in bronze tables. Each table has the search that `select_columns` makes."""
+    files = [
+        BronzeFile(file, search)
+        for table, search in sources.items()
+        for file in (stored.list_files(table, run.output, run.run_id) if replica_ids else ())
+    ]
+    find = partial(find_places, np.array(sorted(replica_ids), np.int64))
+    places = tables.map_files(run.spark, [source.file for source in files], find, PLACES)
+    costs = Counter(dict.fromkeys(replica_ids, _BATCHES_PER_REPLICA))
+    for segment in run.ingested.segments:
+        if segment.replica_id in costs:
+            costs[segment.replica_id] += segment.batch_count
+    shares = divide_replicas(costs, count_tasks(run, costs.total()))
+    return Logs(places, partial(LogReader, files, run.ingested.keep_from), shares)
+
+
+def map_pieces(
+    run: Run,
+    table: Table,
+    columns: Sequence[str],
+    function: Callable[[Iterator[pa.Table]], Iterator[pa.RecordBatch]],
+    ddl: str,
+) -> DataFrame:
+    """Does what `mapInArrow` does for some columns of a table, but the tasks read its files themselves."""
+    search = Search(build_arrow_schema(table), columns)
+    return tables.map_files(
+        run.spark,
+        stored.list_files(table, run.output, run.run_id),
+        lambda files: function(search.read(file for _, file in files)),
+        ddl,
+    )
+
+
+def select_columns(table: Table, columns: Iterable[str], where: Any = None) -> Search:
+    """Returns the search for some columns of a bronze table, and for the rows that fulfil a condition of Arrow."""
+    names = list(dict.fromkeys([*READER_COLUMNS, *columns]))
+    return Search(build_arrow_schema(table), names, where=where)
+
+
+def count_tasks(run: Run, batch_count: int) -> int:
+    """Returns the number of tasks for a replay: more than cores, so that the cores finish together."""
+    if batch_count < 2 * _FEWEST_BATCHES:
+        return 1
+    wanted = max(count_cores(run.spark) * _TASKS_PER_CORE, batch_count // _MOST_BATCHES)
+    return min(wanted, batch_count // _FEWEST_BATCHES)
+
+
+def divide_replicas(costs: Mapping[int, int], task_count: int) -> list[tuple[int, int]]:
+    """Returns `Logs.shares`. Neighbouring ids are stored together, and the most expensive share starts first."""
+    limit = sum(costs.values()) / task_count
+    totals: dict[int, int] = {}
+    first_id = 0
+    for replica_id in sorted(costs):
+        if not totals or totals[first_id] + costs[replica_id] > limit:
+            first_id = replica_id
+        totals[first_id] = totals.get(first_id, 0) + costs[replica_id]
+    by_cost = sorted(totals, key=totals.__getitem__, reverse=True)
+    return sorted((first_id, number) for number, first_id in enumerate(by_cost)) or [(0, 0)]
+
+
+def map_groups_with_state(
+    logs: Logs,
+    replay: StartReplay,
+    *,
+    attached: DataFrame | None = None,
+    initial_state: DataFrame | None = None,
+    state_table: Table | None = None,
+) -> tables.TaskRows:
+    """Replays each log that has stored rows, attached rows or a state.
+
+    Args:
+        logs: The groups.
+        replay: Starts the replay of one group.
+        attached: Further rows with a `replica_id`. A replay gets all of its own at its start.
+        initial_state: The `STATE` at which an earlier replay ended. `logs` then holds only the rows after it.
+        state_table: A table with the columns of `STATE`, which gets the state at the end of each log.
+    """
+    parts = {"places": logs.places, "attached": attached, "state": initial_state}
+    rows, *others = (
+        frame.withColumn("part", F.lit(name)) for name, frame in parts.items() if frame is not None
+    )
+    for other in others:
+        rows = rows.unionByName(other, allowMissingColumns=True)
+    if len(logs.shares) == 1:
+        rows = rows.repartition(1)
+    else:
+        rows = send_to_shares(rows.withColumn("share", _find_share(logs.shares)), len(logs.shares))
+    # Spark's Arrow writer takes quadratic time over a run of null lists.
+    lists = [field.name for field in rows.schema if isinstance(field.dataType, ArrayType)]
+    rows = rows.sortWithinPartitions("replica_id")
+    rows = rows.withColumns({name: F.coalesce(name, F.array()) for name in lists})
+    return tables.TaskRows(rows, partial(_replay_share, logs.open_reader, replay, state_table))
+
+
+def _find_share(shares: Sequence[tuple[int, int]]) -> Column:
+    """Returns a binary search for the share of `replica_id`."""
+
+    def search(shares: Sequence[tuple[int, int]]) -> str:
+        if len(shares) == 1:
+            return f"{shares[0][1]:d}"
+        lower, upper = shares[: len(shares) // 2], shares[len(shares) // 2 :]
+        return f"if(replica_id < {upper[0][0]:d}L, {search(lower)}, {search(upper)})"
+
+    return F.expr(search(shares))
+
+
+def _replay_share(
+    open_reader: Callable[[], LogReader],
+    start_replay: StartReplay,
+    state_table: Table | None,
+    batches: Iterator[pa.RecordBatch],
+) -> Iterator[TableRows]:
+    reader = open_reader()
+    for replica_id, slices in group_sorted(batches, "replica_id"):
+        places, attached, state = _split_parts(pa.Table.from_batches(slices))
+        replay = start_replay(replica_id, attached)
+        del attached  # The replay keeps what it needs, in a smaller form.
+        if len(state):
+            adapter = TypeAdapter(replay.state_type)
+            replay.restore(map(adapter.validate_json, state["state"].to_pylist()))
+        for rows in reader.read(replica_id, places):
+            yield from replay.apply(rows)
+        if state_table is not None:
+            adapter = TypeAdapter(replay.state_type)
+            items = ((replica_id, adapter.dump_json(item).decode()) for item in replay.save())
+            yield from ((state_table, rows) for rows in batch_rows(items, parse_ddl(STATE)))
+        yield from replay.finish()
+
+
+def _split_parts(rows: pa.Table) -> list[pa.Table]:
+    part = rows["part"].to_numpy()
+    return [rows.filter(part == name) for name in ("places", "attached", "state")]
+
+
+def group_sorted(
+    batches: Iterator[pa.RecordBatch], name: str
+) -> Iterator[tuple[int, Iterator[pa.RecordBatch]]]:
+    """Yields each value of the sort column with its rows in slices, which are gone once the next value is taken."""
+
+    def cut(batch: pa.RecordBatch) -> Iterator[tuple[int, pa.RecordBatch]]:
+        keys = batch[name].to_numpy()
+        starts = (np.flatnonzero(keys[1:] != keys[:-1]) + 1).tolist()
+        for start, end in pairwise([0, *starts, len(keys)]):
+            yield int(keys[start]), batch.slice(start, end - start)
+
+    slices = (part for batch in batches if len(batch) for part in cut(batch))
+    for key, parts in groupby(slices, itemgetter(0)):
+        yield key, map(itemgetter(1), parts)
