@@ -9,7 +9,7 @@ from jobs import lock
 from jobs.progress import show_progress
 from pipeline.cluster.fetch import FetchProgress, FetchResult, fetch_cluster
 from pipeline.cluster.fetch_folder import CopyFolder
-from pipeline.coverage.fetched_copies import describe_failures, describe_fetch, list_limits
+from pipeline.coverage.fetched_copies import describe_fetch, list_failures, list_limits
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import format_count, format_size, sanitise
@@ -34,7 +34,7 @@ def run(config: Config, style: str, wait_s: float) -> int:
             result = fetch_cluster(config, store.normalise(root), progress)
     except OSError as error:
         raise AuditError(f"{root} cannot be written: {error.strerror or error}") from None
-    missing = [*describe_failures(result.notes), *result.visit.doubts]
+    missing = [*map(str, list_failures(result.notes)), *result.visit.doubts]
     _show(result, root, missing, style)
     return INCOMPLETE if missing else 0
 

@@ -7,7 +7,8 @@ window function runs in Spark. `tests/spark/test_audit_recordings.py` checks tha
 import json
 from dataclasses import dataclass
 
-from pipeline.gold import coverage_report, findings
+from pipeline.detect.extents import find_unmet_needs
+from pipeline.gold import findings
 from pipeline.ingest import bronze as ingest
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.tasks import list_tasks
@@ -82,7 +83,7 @@ class Audit(Facts):
 
     @cached_answer
     def findings(self):
-        detected = findings.detect(self, coverage_report.find_unmet_needs(self))
+        detected = findings.detect(self, find_unmet_needs(self))
         return [finding.to_row() for finding in findings.assign_statuses(detected, [], None)]
 
     def read_rows(self, table, columns=(), **only):

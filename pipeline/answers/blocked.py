@@ -12,7 +12,11 @@ from rich.console import Console
 
 from pipeline.answers.hang_text import HangRow, print_hang_table, print_remedies
 from pipeline.cluster.pending_commits import PendingCommits
-from pipeline.coverage.doubts import MAY_HANG
+from pipeline.coverage.doubts import (
+    Doubt,
+    DoubtKind,
+)
+from pipeline.coverage.visits import list_unanswered
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.common.hanging_advice import Hang
 from pipeline.detect.common.open_transactions import (
@@ -80,7 +84,7 @@ class Blocked:
             "verdict": self.verdict,
             "exit_code": self.verdict.exit_code,
             "findings": [finding.to_row() for finding in self._list_findings()],
-            "could_not_judge": self._list_doubts(),
+            "could_not_judge": list(map(str, self._list_doubts())),
             "open_transactions": [
                 asdict(txn)
                 | {"judgement": outlook.txn.judgement, "deadline_ms": _find_deadline(txn)}
@@ -112,7 +116,7 @@ class Blocked:
                 target, [("Blocked", f"and {len(hanging) - MAX_SHOWN:,} more in {_REST}")]
             )
         lists = {
-            "Unchecked": self._list_doubts(),
+            "Unchecked": list(map(str, self._list_doubts())),
             "Open": [
                 f"{self._introduce(txn)}. It is legal. {_advise_waiting(self._outlooks[txn])}"
                 for txn in legal
@@ -198,17 +202,22 @@ class Blocked:
             text += f", offsets of group {join_some(groups)}"
         return text
 
-    def _list_doubts(self) -> list[str]:
+    def _list_doubts(self) -> list[Doubt]:
         by_reason = defaultdict(list)
         for txn in self._select(UNACCOUNTED):
-            by_reason[self._outlooks[txn].txn.reason].append(self._introduce(txn))
+            by_reason[self._outlooks[txn].txn.reason].append(txn)
         undecided = (
-            f"{MAY_HANG}: {join_some(names, '; ')}. {_UNDECIDED.format(reason=reason)}"
-            for reason, names in by_reason.items()
+            Doubt(
+                DoubtKind.MAY_HANG,
+                f"{join_some(list(map(self._introduce, txns)), '; ')}. {_UNDECIDED.format(reason=reason)}",
+                frozenset((txn.topic, txn.partition) for txn in txns),
+            )
+            for reason, txns in by_reason.items()
         )
         # An audit looks for hidden topics in the coordinators' logs, so only here is that note a doubt.
-        hidden = self.visit.notes if self.visit.may_miss_denied_topics else ()
-        return [*undecided, *self.visit.doubts, *hidden]
+        notes = self.visit.notes if self.visit.may_miss_denied_topics else ()
+        hidden = (Doubt(DoubtKind.NO_ANSWER, note) for note in notes)
+        return [*undecided, *list_unanswered(self.visit), *hidden]
 
     @cached_property
     def _outlooks(self) -> dict[OpenTransaction, Outlook]:

@@ -11,6 +11,9 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.coverage.doubts import (
+    read_doubts,
+)
 from pipeline.detect.common.left_behind import SUBTASK_END, LastCommit, LeftBehind, find_left_behind
 from pipeline.detect.common.rows import OngoingTransaction, PartitionTxn
 from pipeline.model.finding import Finding
@@ -65,7 +68,7 @@ class CopyTables:
         self.findings = [
             finding for finding in findings if finding.status not in ("resolved", "not_seen")
         ]
-        self.doubts: list[str] = summary.get("could_not_judge", [])
+        self.doubts = read_doubts(summary)
         self.replicas = replicas
         self.partitions = {
             (row["topic"], row["partition"]): row for row in replicas if row["is_replayed"]

@@ -46,14 +46,14 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
     commits = {key: row for key, row in newest.items() if row["outcome"] == "materialised"}
     positions = _locate(copy, commits)
     outcomes = copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[group])
-    removals = list(_describe_removals(copy, group, commits))
+    harmful_removals, other_removals = _describe_removals(copy, group, commits)
     troubles = {
         key: line for key, at in positions.items() if (line := _check_position(copy, group, at))
     }
     objections = [
         *_describe_blocks(copy, group, commits),
         *list(troubles.values())[:MAX_NAMED],
-        *(line for line in removals if line.label.isupper()),
+        *harmful_removals,
         *_list_doubts(copy, group, commits, outcomes["undecided"]),
         *list_objections(copy, [position.replica for position in positions.values()]),
     ]
@@ -83,7 +83,7 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
         )
     if keys[MAX_PARTITIONS:]:
         yield Line("", f"... and {len(keys) - MAX_PARTITIONS:,} more in silver.committed_offset.")
-    yield from (line for line in removals if not line.label.isupper())
+    yield from other_removals
     yield Line("Members", _describe_rebalances(generations))
     if outcomes["aborted"]:
         yield Line(
@@ -234,13 +234,15 @@ def _check_position(copy: CopyTables, group: str, position: _Position) -> Line |
 
 def _describe_removals(
     copy: CopyTables, group: str, commits: dict[tuple[str, int], Row]
-) -> Iterator[Line]:
-    """Names removed offsets. They only count against a group that may still need them."""
+) -> tuple[list[Line], list[Line]]:
+    """Names the removed offsets that the group may still need, and then the others."""
     removed = _read_newest(copy, group, ["deleted", "no_group"])
     needed = [
         key for key in removed if key not in commits and (key in copy.partitions or not commits)
     ]
     keys = needed or list(removed)
+    objections: list[Line] = []
+    notes: list[Line] = []
     for key in keys[:MAX_NAMED]:
         row = removed[key]
         offset = row[
@@ -258,12 +260,14 @@ def _describe_removals(
             if key in commits
             else " auto.offset.reset decides where the group goes on."
         )
-        yield Line("REMOVED" if needed else "Removed", text)
+        if needed:
+            objections.append(Line("REMOVED", text))
+        else:
+            notes.append(Line("Removed", text))
     if keys[MAX_NAMED:]:
-        yield Line(
-            "Removed",
-            f"Also the offsets in {join_some([name_partition(removed[key]) for key in keys[MAX_NAMED:]])}.",
-        )
+        others = join_some([name_partition(removed[key]) for key in keys[MAX_NAMED:]])
+        notes.append(Line("Removed", f"Also the offsets in {others}."))
+    return objections, notes
 
 
 def _describe_lag(copy: CopyTables, position: _Position) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain
@@ -18,6 +17,9 @@ from pipeline.answers.transactions import (
     name_offsets,
     name_owner,
 )
+from pipeline.coverage.doubts import (
+    DoubtKind,
+)
 from pipeline.detect import get_detector, hanging_transaction
 from pipeline.model.text import format_count
 from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
@@ -26,7 +28,6 @@ from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
 
 MAX_PARTITIONS = 40
 """How many partitions of a topic or group get a line."""
-_PARTITION = re.compile(r"(?<![\w.-])([\w.-]+)-(\d{1,9})(?![\w-])")
 _MARKERS = {ControlType.ABORT: "an ABORT marker", ControlType.COMMIT: "a COMMIT marker"}
 
 
@@ -90,7 +91,7 @@ def _list_absent(copy: CopyTables, topic: str) -> list[str]:
         )
     )
     known.update(
-        int(number) for name, number in _PARTITION.findall(" ".join(copy.doubts)) if name == topic
+        number for doubt in copy.doubts for name, number in doubt.partitions if name == topic
     )
     return [f"{topic}-{number}" for number in sorted(known - copied)]
 
@@ -145,10 +146,12 @@ def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Line]:
         and finding.label == "snapshot_only"
         and finding.partition_name in free
     ]
+    free_keys = {(row["topic"], row["partition"]) for row in free.values()}
     lines += [
         Line("UNKNOWN", f"The run could not judge this: {doubt}.")
         for doubt in copy.doubts
-        if any(match[0] in free for match in _PARTITION.finditer(doubt))
+        # Whether a marker fits its decision does not change how far a consumer can read.
+        if doubt.kind is not DoubtKind.CLOCKS_DIFFER and not doubt.partitions.isdisjoint(free_keys)
     ]
     lines += [
         Line("WARNING", line.text)

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import Address, Connection, load_connection
-from pipeline.cluster.fetch_batches import NO_READ, BatchReader
+from pipeline.cluster.fetch_batches import BatchReader
 from pipeline.cluster.fetch_folder import CopyFolder
 from pipeline.cluster.fetch_log import LogCopy, LogTask, fetch_log, read_log_copy
 from pipeline.cluster.fetch_plan import Planner
@@ -220,11 +220,7 @@ def _fetch_share(
 
 def _share_refusals(logs: Sequence[LogCopy]) -> None:
     """Empty partitions need no Fetch request. They must not make a topic without Read look as if it were read."""
-    refusals = {
-        log.failure.topic: log.failure
-        for log in logs
-        if log.failure and NO_READ in log.failure.cause
-    }
+    refusals = {log.failure.topic: log.failure for log in logs if log.failure and log.is_refused}
     for log in logs:
         if refusal := refusals.get(log.task.partition.topic):
             log.failure = refusal.model_copy(update={"partition": log.task.partition.partition})

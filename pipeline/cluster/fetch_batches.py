@@ -26,7 +26,6 @@ PATIENCE_S = 15.0
 """How long a partition may be without a leader. A dead broker is fenced after 9 s (`broker.session.timeout.ms`)."""
 RETRY_PAUSE_S = 0.25
 NO_LEADER = Refusal("LEADER_NOT_AVAILABLE", is_retriable=True)
-NO_READ = "the right Read on the topic is missing"
 _LONGEST_THROTTLE_S = 600
 _EMPTY_ANSWERS = 4
 """So many answers in a row must be empty before the reader checks whether the cleaner removed the rest of a log."""
@@ -67,6 +66,10 @@ class NotFetched(Exception):
         return Failure(topic=topic, partition=partition, cause=self.cause, detail=self.detail)
 
 
+class ReadRefused(NotFetched):
+    """The user may not read the topic."""
+
+
 class LogChanged(NotFetched):
     """The log no longer holds the last batch that was read from it."""
 
@@ -99,7 +102,7 @@ def explain_error(error: Refusal | Unreachable) -> NotFetched:
     if isinstance(error, Unreachable):
         return NotFetched("the broker does not answer", str(error), may_pass=True)
     if error.is_missing_right:
-        return NotFetched(f"{NO_READ} ({error.name})")
+        return ReadRefused(f"the right Read on the topic is missing ({error.name})")
     cause = "there is no leader" if error == NO_LEADER else f"the broker answered {error.name}"
     # An epoch is fenced because our metadata is old, and every attempt renews that.
     return NotFetched(cause, may_pass=error.is_retriable or error.name == "FENCED_LEADER_EPOCH")

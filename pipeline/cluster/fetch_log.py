@@ -22,6 +22,7 @@ from pipeline.cluster.fetch_batches import (
     LogStartMoved,
     NotFetched,
     Piece,
+    ReadRefused,
 )
 from pipeline.cluster.messages import Partition
 from pipeline.collect import HEADERS_SUFFIX, Stripper, Unreadable
@@ -109,6 +110,7 @@ class LogCopy:
 
     Attributes:
         first_new_ms: The time of the first batch from `noted_offset` on.
+        is_refused: The `failure` is that the user may not read the topic.
     """
 
     task: LogTask
@@ -117,6 +119,7 @@ class LogCopy:
     fetched_bytes: int = 0
     first_new_ms: int | None = None
     failure: Failure | None = None
+    is_refused: bool = False
 
     @property
     def next_offset(self) -> int:
@@ -166,6 +169,7 @@ def fetch_log(
             break
         except NotFetched as error:
             log.failure = error.to_failure(*task.partition.key)
+            log.is_refused = isinstance(error, ReadRefused)
             if isinstance(error, LogStartMoved):
                 start = min(error.log_start_offset, task.end_offset)
                 log.task = task._replace(

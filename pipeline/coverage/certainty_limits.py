@@ -11,13 +11,21 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from pathlib import PurePosixPath
 
+from pipeline.coverage.doubts import (
+    Doubt,
+    DoubtKind,
+)
 from pipeline.coverage.segments import Unreadable
-from pipeline.inputs.inventory import LOG, TEXT, Plan
+from pipeline.inputs.input_check import describe_missing_logs
+from pipeline.inputs.inventory import LOG, TEXT, Plan, Skipped
+from pipeline.model.earlier_formats import infer_doubt_kind
 from pipeline.model.text import format_count
 from pipeline.wire.altered import is_altered
 from pipeline.wire.batch import is_not_judged, is_read_failure
 from pipeline.wire.dump_text.reader import EDITED, ELIDED, NO_LOG, OTHER_TOOL
+from pipeline.wire.log_dir import parse_file, parse_name
 from schemas.gold import CERTAINTIES
 
 TEXT_REASONS = (EDITED, ELIDED, OTHER_TOOL, "bad_record", "no_offsets", NO_LOG)
@@ -26,33 +34,71 @@ NAMED = 5
 """So many unjudged files are named for each reason."""
 
 
-def describe_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[str]:
-    """Returns a sentence for each input that was unreadable or has lines that prevent a verdict.
+def list_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[Doubt]:
+    """Returns a doubt for each input that was unreadable or has lines that prevent a verdict.
 
-    Files that were altered in the same way share one sentence.
+    Files that were altered in the same way share one doubt.
     """
     altered: dict[str, set[str]] = defaultdict(set)
     not_judged: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
-    failures = set()
+    failures: dict[str, str] = {}
+    keys = {replica.replica_id: (replica.topic, replica.partition) for replica in plan.replicas}
+    partitions: dict[str, set[tuple[str, int]]] = defaultdict(set)
     for row in unreadable:
+        if row.replica_id in keys:
+            partitions[row.file].add(keys[row.replica_id])
         if is_altered(row.reason):
             altered[row.explanation].add(row.file)
         elif is_not_judged(row.reason):
             not_judged[row.reason][row.file].append(row.explanation)
         elif is_read_failure(row.reason):
-            failures.add(f"{row.file} could not be read: {row.explanation}")
-    others = sorted(failures)
+            failures[f"{row.file} could not be read: {row.explanation}"] = row.file
+    others = [(DoubtKind.UNREAD_FILE, text, [file]) for text, file in sorted(failures.items())]
+    known = set(keys.values())
     for skipped in plan.unread:
+        partitions[skipped.name].update(_locate(skipped, plan, known))
         if is_altered(skipped.reason):
             altered[skipped.detail].add(skipped.name)
         else:
             verb = "holds" if skipped.reason in TEXT_REASONS else "could not be read:"
-            others.append(f"{skipped.name} {verb} {skipped.detail}")
-    return [
+            kind = _choose_kind([skipped], DoubtKind.UNREAD_FILE)
+            others.append((kind, f"{skipped.name} {verb} {skipped.detail}", [skipped.name]))
+    shared = [
         *(_describe_altered(cause, sorted(names)) for cause, names in sorted(altered.items())),
-        *(words for files in not_judged.values() for words in _describe_not_judged(files)),
-        *others,
+        *(described for files in not_judged.values() for described in _describe_not_judged(files)),
     ]
+    return [
+        Doubt(kind, text, frozenset(key for file in files for key in partitions[file]))
+        for kind, text, files in [*((DoubtKind.UNREAD_FILE, *row) for row in shared), *others]
+    ]
+
+
+def explain_missing_logs(plan: Plan) -> Doubt:
+    """Returns the doubt about an input without any log."""
+    lone_file = plan.skipped if len(plan.skipped) == 1 else ()
+    return Doubt(_choose_kind(lone_file, DoubtKind.NO_LOG), describe_missing_logs(plan))
+
+
+def _choose_kind(files: Iterable[Skipped], default: DoubtKind) -> DoubtKind:
+    """Recognises a text for which reports can name the next command."""
+    kinds = (DoubtKind(infer_doubt_kind(file.detail)) for file in files)
+    return next((kind for kind in kinds if kind is not DoubtKind.UNSPECIFIED), default)
+
+
+def _locate(file: Skipped, plan: Plan, known: set[tuple[str, int]]) -> list[tuple[str, int]]:
+    """Returns the partitions of a flawed dump text, or the partition in whose folder a file lies."""
+    if file.reason in (EDITED, ELIDED, "bad_record") and (
+        shown := [log for log in plan.replicas if (log.source, log.name) == (TEXT, file.name)]
+    ):
+        return [(log.topic, log.partition) for log in shown]
+    path = PurePosixPath(file.name)
+    if folder := parse_name(path.name):
+        return [(folder.topic, folder.partition)]
+    # The name of a log directory, such as `broker-1`, can look like that of a partition.
+    folder = parse_name(path.parent.name)
+    if folder and (parse_file(path.name) or (folder.topic, folder.partition) in known):
+        return [(folder.topic, folder.partition)]
+    return []
 
 
 def find_altered_dirs(plan: Plan, unreadable: Iterable[Unreadable]) -> set[str]:
@@ -61,20 +107,24 @@ def find_altered_dirs(plan: Plan, unreadable: Iterable[Unreadable]) -> set[str]:
     return {replica.log_dir_path for replica in plan.replicas if replica.replica_id in altered}
 
 
-def _describe_altered(cause: str, names: list[str]) -> str:
+def _describe_altered(cause: str, names: list[str]) -> tuple[str, list[str]]:
     if len(names) == 1:
-        return f"{names[0]} is {cause}"
-    return f"each of {len(names):,} files ({names[0]} is the first) is {cause}"
+        return f"{names[0]} is {cause}", names
+    return f"each of {len(names):,} files ({names[0]} is the first) is {cause}", names
 
 
-def _describe_not_judged(files: dict[str, list[str]]) -> Iterator[str]:
-    """Names the first files with content that is too large or too new to be judged, and counts the others."""
-    for name, explanations in sorted(files.items())[:NAMED]:
-        more = len(explanations) - 1
+def _describe_not_judged(files: dict[str, list[str]]) -> Iterator[tuple[str, list[str]]]:
+    """Names the first files with content that is too large or too new to be judged, and counts the others.
+
+    Each sentence comes with the files that it is about.
+    """
+    names = sorted(files)
+    for name in names[:NAMED]:
+        more = len(files[name]) - 1
         rest = f", and {format_count(more, 'more place')} like it" if more else ""
-        yield f"{name} holds data that is not judged: {explanations[0]}{rest}"
-    if len(files) > NAMED:
-        yield f"{format_count(len(files) - NAMED, 'more file')} not judged for the same reason"
+        yield f"{name} holds data that is not judged: {files[name][0]}{rest}", [name]
+    if others := names[NAMED:]:
+        yield f"{format_count(len(others), 'more file')} not judged for the same reason", others
 
 
 def max_certainty_by_copy(plan: Plan) -> dict[int, str]:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+
+from pipeline.model.detector_state import DetectorState, Extent
+from pipeline.model.finding import Finding
+from pipeline.model.summary import DoubtFacts, PartialSummary, StoredDoubt
 
 MAX_LISTED = 200
 """How many doubts of one kind `list_messages` lists. A large cluster can have one for each replica."""
@@ -36,7 +40,7 @@ class DoubtKind(StrEnum):
     UNFINISHED_AUDIT = "unfinished_audit"
     NO_DETECTOR_RAN = "no_detector_ran"
     UNSPECIFIED = "unspecified"
-    """An earlier release stored only the message."""
+    """An earlier release stored only the message, or a later one has a kind that this one does not know."""
 
 
 _PLURALS = {
@@ -72,6 +76,12 @@ class Doubt:
         return f"{MAY_HANG}: {self.message}" if self.kind is DoubtKind.MAY_HANG else self.message
 
 
+UNFINISHED_AUDIT = Doubt(
+    DoubtKind.UNFINISHED_AUDIT,
+    "the newest audit did not finish: run it again, or name an earlier run with --run-id",
+)
+
+
 def make_doubt(kind: DoubtKind, message: str, topic: str, partition: int) -> Doubt:
     """Returns a doubt about one partition."""
     return Doubt(kind, message, frozenset({(topic, partition)}))
@@ -86,6 +96,32 @@ def make_hang_doubt(places: Iterable[tuple[str, int, int]], ending: str) -> Doub
     return Doubt(DoubtKind.MAY_HANG, names + more + ending, partitions)
 
 
+def make_lost_proof_doubt(finding: Finding, message: str) -> Doubt:
+    """Returns the doubt about an earlier finding that this copy cannot check."""
+    if finding.topic is None or finding.partition is None:
+        return Doubt(DoubtKind.LOST_PROOF, message)
+    return make_doubt(DoubtKind.LOST_PROOF, message, finding.topic, finding.partition)
+
+
+def list_unmet_requirements(
+    require: Iterable[str] | None, states: Mapping[str, DetectorState]
+) -> list[Doubt]:
+    """Returns a doubt for each required detector that could not judge or does not exist."""
+    absent = DetectorState(Extent.NOT_ATTEMPTED, "there is no such detector")
+    required = {code: states.get(code, absent) for code in require or ()}
+    return [
+        Doubt(DoubtKind.UNMET_REQUIREMENT, f"{code} is required: {state.text}")
+        for code, state in required.items()
+        if not state.is_judged
+    ]
+
+
+def select_input_doubts(doubts: Iterable[Doubt]) -> list[Doubt]:
+    """Leaves out the doubts that come from judging a run, because `gate` decides those again."""
+    of_gate = (DoubtKind.LOST_PROOF, DoubtKind.UNMET_REQUIREMENT, DoubtKind.UNFINISHED_AUDIT)
+    return [doubt for doubt in doubts if doubt.kind not in of_gate]
+
+
 def list_messages(doubts: Sequence[Doubt]) -> list[str]:
     """Returns the sentences of the first doubts of each kind, and for the others a line that counts them."""
     totals, seen = Counter(doubt.kind for doubt in doubts), Counter[DoubtKind]()
@@ -98,3 +134,33 @@ def list_messages(doubts: Sequence[Doubt]) -> list[str]:
         elif seen[kind] == MAX_LISTED + 1:
             lines.append(f"{totals[kind] - MAX_LISTED:,} more {_PLURALS[kind]} are not listed")
     return lines
+
+
+def store_doubts(doubts: Sequence[Doubt]) -> DoubtFacts:
+    """Returns the keys of a summary that hold its doubts."""
+    return {"doubts": list(map(_store, doubts)), "could_not_judge": list_messages(doubts)}
+
+
+def _store(doubt: Doubt) -> StoredDoubt:
+    numbers = defaultdict(list)
+    for topic, partition in sorted(doubt.partitions):
+        numbers[topic].append(partition)
+    return {"kind": doubt.kind.value, "message": doubt.message, "partitions": dict(numbers)}
+
+
+def read_doubts(summary: DoubtFacts | PartialSummary) -> list[Doubt]:
+    """Returns the doubts of a run."""
+    kinds = {kind.value: kind for kind in DoubtKind}
+    return [
+        Doubt(
+            kinds.get(row["kind"], DoubtKind.UNSPECIFIED),
+            row["message"],
+            flatten_partitions(row["partitions"]),
+        )
+        for row in summary.get("doubts", ())
+    ]
+
+
+def flatten_partitions(numbers: Mapping[str, Iterable[int]]) -> frozenset[tuple[str, int]]:
+    """Converts the numbers of partitions by topic to `Doubt.partitions`."""
+    return frozenset((topic, number) for topic in numbers for number in numbers[topic])

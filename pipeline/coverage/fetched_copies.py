@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
+from pipeline.coverage.doubts import Doubt, DoubtKind, flatten_partitions
 from pipeline.inputs.fetch_notes import Failure, FetchedLog, FetchNotes
 from pipeline.inputs.inventory import Plan
 from pipeline.model.summary import FetchCoverage
@@ -56,8 +57,8 @@ def list_limits(notes: Sequence[FetchNotes], visits: Iterable[Visit]) -> list[st
     return list(dict.fromkeys(map(sanitise, texts)))
 
 
-def describe_failures(notes: Sequence[FetchNotes], topics: str | None = None) -> Iterator[str]:
-    """Yields one sentence for each cause. Of the user topics, only those that fit `topics` count."""
+def list_failures(notes: Sequence[FetchNotes], topics: str | None = None) -> Iterator[Doubt]:
+    """Yields one doubt for each cause. Of the user topics, only those that fit `topics` count."""
     failures = {failure for note in notes for failure in note.failures}
     known = {(failure.topic, failure.partition) for failure in failures}
     known.update((topic, number) for topic, number, _ in _list_logs(notes))
@@ -74,7 +75,10 @@ def describe_failures(notes: Sequence[FetchNotes], topics: str | None = None) ->
             numbers += [] if failure.partition is None else [failure.partition]
     for (cause, detail), partitions in sorted(by_cause.items()):
         names = [_name_partitions(*item) for item in sorted(partitions.items())]
-        yield f"{_join(names)} could not be fetched: {cause}" + (f" ({detail})" if detail else "")
+        message = f"{_join(names)} could not be fetched: {cause}" + (
+            f" ({detail})" if detail else ""
+        )
+        yield Doubt(DoubtKind.FETCH_FAILED, message, flatten_partitions(partitions))
 
 
 def describe_fetch(notes: Sequence[FetchNotes]) -> Iterator[str]:

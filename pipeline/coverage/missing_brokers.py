@@ -6,9 +6,14 @@ deleted in between. Only one whose brokers are all missing is certainly not in t
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.coverage.doubts import (
+    Doubt,
+    DoubtKind,
+)
 from pipeline.inputs.inventory import Plan
 from pipeline.model.text import format_utc, plural, sanitise
 from pipeline.settings.patterns import fits
@@ -23,12 +28,12 @@ class MissingBrokers(NamedTuple):
     Attributes:
         brokers: They have replicas, and no log directory has their id.
         partitions: No folder holds them and no checkpoint lists them.
-        gaps: One sentence if some of these partitions are only on the missing brokers.
+        gaps: One doubt if some of these partitions are only on the missing brokers.
     """
 
     brokers: list[int]
     partitions: list[str]
-    gaps: list[str]
+    gaps: list[Doubt]
 
 
 def find_missing_brokers(plan: Plan, topics: str | None = None) -> MissingBrokers:
@@ -46,19 +51,25 @@ def find_missing_brokers(plan: Plan, topics: str | None = None) -> MissingBroker
     known.update(*(log_dir.high_watermarks for log_dir in plan.log_dirs))
     states.sort(key=lambda state: (state.topic.startswith("__"), state.topic, state.partition))
     absent = {
-        sanitise(f"{state.topic}-{state.partition}"): state.replicas
+        (state.topic, state.partition): state.replicas
         for state in states
         if (state.topic, state.partition) not in known
     }
     gaps = []
-    if names := [
-        name for name, replicas in absent.items() if replicas and brokers.issuperset(replicas)
+    if keys := [
+        key for key, replicas in absent.items() if replicas and brokers.issuperset(replicas)
     ]:
-        holders = sorted({broker for name in names for broker in absent[name]})
+        holders = sorted({broker for key in keys for broker in absent[key]})
+        names = _name_partitions(keys)
         more = f" and {len(names) - _NAMED:,} more" if names[_NAMED:] else ""
-        gaps.append(
+        message = (
             f"{plural(len(holders), 'broker')} {', '.join(map(str, holders))} {plural(len(holders), 'is', 'are')} "
             f"not in the copy, and no other broker has {', '.join(names[:_NAMED])}{more} "
             f"({METADATA_TOPIC} as of {format_utc(history.read_until_ms)})"
         )
-    return MissingBrokers(sorted(brokers), list(absent), gaps)
+        gaps.append(Doubt(DoubtKind.MISSING_BROKER, message, frozenset(keys)))
+    return MissingBrokers(sorted(brokers), _name_partitions(absent), gaps)
+
+
+def _name_partitions(keys: Iterable[tuple[str, int]]) -> list[str]:
+    return [sanitise(f"{topic}-{partition}") for topic, partition in keys]

@@ -118,13 +118,15 @@ def _find_missing_end(
     # Nothing is lost if a tool only left out an empty segment.
     lacks_records = bool(lost) and (high_watermark != end or lost[-1] > end)
     is_whole = not lacks_records and any(segment.last_offset is not None for segment in log)
-    later = _describe_later_records(replica, log_dir, end, is_whole=is_whole)
+    mark = _describe_later_mark(replica, log_dir, end, is_whole=is_whole)
+    snapshot = "" if mark else _describe_later_snapshot(replica, log_dir, end)
+    later = mark or snapshot
     if later or lacks_records:
         below = f", below its {later}" if later else ""
         cause = f"the end of {log[-1].base_offset:020d}.log or a later segment is missing"
         if lost:
             cause = f"{_describe_files(lost)} missing"
-        kind = AHEAD if is_whole and not later.startswith("snapshot") else END
+        kind = AHEAD if is_whole and not snapshot else END
         yield _build_piece(replica, kind, True, f" ends at {end}{below}: {cause}")
     elif high_watermark > end:
         detail = f" ends at {end}, its high watermark is {high_watermark}"
@@ -158,8 +160,8 @@ def _describe_lost(offsets: Iterable[int]) -> str:
     return f": {_describe_files(offsets)} missing, only the index is in the copy"
 
 
-def _describe_later_records(replica: Replica, log_dir: LogDir, end: int, *, is_whole: bool) -> str:
-    """Describes the evidence that the log had records after its copied end, or returns an empty text.
+def _describe_later_mark(replica: Replica, log_dir: LogDir, end: int, *, is_whole: bool) -> str:
+    """Describes the checkpoint which shows that the log had records after its copied end, or returns an empty text.
 
     The high watermark of a running broker counts only if something else shows that a piece is missing.
     """
@@ -172,6 +174,12 @@ def _describe_later_records(replica: Replica, log_dir: LogDir, end: int, *, is_w
         return f"recovery point {recovery_point}"
     if (log_start := log_dir.log_starts.get(key, -1)) > max(end, high_watermark):
         return f"log start offset {log_start}"
+    return ""
+
+
+def _describe_later_snapshot(replica: Replica, log_dir: LogDir, end: int) -> str:
+    """Describes a producer snapshot which shows the same, or returns an empty text."""
+    recovery_point = log_dir.recovery_points.get((replica.topic, replica.partition), -1)
     snapshot = -1 if replica.snapshot_offset is None else replica.snapshot_offset
     # A snapshot after the end of a stopped log was left by an earlier copy.
     if snapshot > end and not (log_dir.is_clean_shutdown and recovery_point == end):

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.coverage.doubts import Doubt, DoubtKind, flatten_partitions
 from pipeline.coverage.log_coverage import Coverage, PartitionVisit, ProducerState
 from pipeline.inputs.inventory import Plan
+from pipeline.model.earlier_formats import find_named_partitions
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 
@@ -48,4 +49,7 @@ def build_snapshot_entry(txn: OpenTransaction) -> SnapshotEntry:
 
 def list_unanswered(visit: Visit) -> list[Doubt]:
     """Returns the doubts of a visit that are not about one of its open transactions."""
-    return [Doubt(DoubtKind.NO_ANSWER, text) for text in visit.doubts]
+    return [
+        Doubt(DoubtKind.NO_ANSWER, text, flatten_partitions(find_named_partitions(text)))
+        for text in visit.doubts
+    ]

@@ -30,6 +30,7 @@ _MODULES = (
 """The report lists the detectors in this order."""
 DETECTORS: list[Detector] = [import_module(f"{__name__}.{name}").DETECTOR for name in _MODULES]
 BY_CODE = {detector.code: detector for detector in DETECTORS}
+COMPARING_CODES = {detector.code for detector in DETECTORS if detector.compares_brokers}
 
 
 def get_detector(code: str) -> Detector:

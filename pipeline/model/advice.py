@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -13,11 +12,6 @@ ANY_CLUSTER = "--bootstrap-server <host:port>"
 CONSOLE_CONSUMER = "kafka-console-consumer.sh"
 END_OF_PARAGRAPH = ""
 """In the place of a command, this keeps the words of a step apart from those of the next."""
-_SHELL_WORD = r"""(?:[\w@%+=:,./-]|'[^']*'|"'")+"""
-_COMMAND = re.compile(
-    rf"kafka-[a-z-]+\.sh (?:{ANY_CLUSTER}|--bootstrap-server {_SHELL_WORD}(?: --command-config {_SHELL_WORD})?)"
-    r"(?: [A-Za-z0-9._:/=@-]+)+(?=$|[;.)]|:? [A-Za-z(])"
-)
 
 
 class Step(NamedTuple):
@@ -77,16 +71,6 @@ def fill_command(command: str, bootstrap_server: str, command_config: str | None
         flag = "--consumer.config" if tool == CONSOLE_CONSUMER else "--command-config"
         options += [flag, command_config]
     return f"{tool} {shlex.join(options)}{arguments.removeprefix(ANY_CLUSTER)}"
-
-
-def recover_steps(text: str) -> Advice:
-    """Finds the commands in the advice of an earlier version, which stored only the text."""
-    steps, end = [], 0
-    for match in _COMMAND.finditer(text):
-        command = match[0].rstrip(".:")
-        steps.append(Step(text[end : match.start()], command))
-        end = match.start() + len(command)
-    return Advice(*steps, text[end:])
 
 
 def make_command(tool: str, *arguments: str) -> Step:

@@ -1,10 +1,16 @@
 """What the outputs of earlier releases store differently. Every later release has to open them.
 
 Most differences need no code: a table that an output lacks is empty, and a column that a file lacks is null.
+Where a release stored only a sentence, this module translates it into values. No other code reads our own sentences.
 """
 
 from __future__ import annotations
 
+import re
+from collections import defaultdict
+from typing import Any
+
+from pipeline.model.advice import ANY_CLUSTER, Advice, Step
 from schemas import gold, silver
 from schemas.table import Table
 
@@ -21,6 +27,17 @@ UNSTORED_TABLES = dict.fromkeys((silver.LSO, silver.PRODUCER_EPOCH), silver.PART
 LATER_TABLES = frozenset({gold.FIGURE})
 """The tables that an output may lack although its runs are complete."""
 
+_PARTITION = re.compile(r"(?<![\w.-])([\w.-]+)-(\d{1,9})(?![\w-])")
+_MAY_HANG = "may hang: "
+_UNFINISHED = "the newest audit did not finish: run it again, or name an earlier run with --run-id"
+_DUMP_COMMAND = "kafka-dump-log.sh --deep-iteration --files <segment.log>"
+_TOOL_TABLE = re.compile(r"output of kafka-(transactions|consumer-groups)\.sh")
+_SHELL_WORD = r"""(?:[\w@%+=:,./-]|'[^']*'|"'")+"""
+_COMMAND = re.compile(
+    rf"kafka-[a-z-]+\.sh (?:{ANY_CLUSTER}|--bootstrap-server {_SHELL_WORD}(?: --command-config {_SHELL_WORD})?)"
+    r"(?: [A-Za-z0-9._:/=@-]+)+(?=$|[;.)]|:? [A-Za-z(])"
+)
+
 
 def map_silver_tables(version: str | None) -> dict[Table, Table]:
     """Returns each silver table that a version of the audit offered, with the Delta table that it needs."""
@@ -28,3 +45,66 @@ def map_silver_tables(version: str | None) -> dict[Table, Table]:
         return {table: table for table in silver.TABLES if table not in LATER_TABLES}
     alone = {table: table for table in (silver.REPLICA, silver.COMMITTED_OFFSET)}
     return alone | MADE_TOGETHER | UNSTORED_TABLES
+
+
+def add_typed_values(summary: Any) -> None:
+    """Adds the keys that a summary of an earlier release lacks, by reading its sentences."""
+    texts = summary.get("detectors", {})
+    extents = summary.setdefault(
+        "detector_extents", {code: _infer_extent(text) for code, text in texts.items()}
+    )
+    if "unmet_needs" not in summary:
+        summary["unmet_needs"] = {
+            code: text.removeprefix("not attempted: ")
+            for code, text in texts.items()
+            if extents.get(code) == "not_attempted"
+        }
+    if "doubts" in summary:
+        return
+    kinds = dict.fromkeys(summary.get("lost_proofs", {}).values(), "lost_proof")
+    kinds[_UNFINISHED] = "unfinished_audit"
+    for code in summary.get("gate", {}).get("require") or ():
+        if extents.get(code) not in ("whole", "with_exceptions"):
+            text = texts.get(code, "there is no such detector")
+            kinds[f"{code} is required: {text}"] = "unmet_requirement"
+    summary["doubts"] = [
+        {
+            "kind": kinds.get(text) or infer_doubt_kind(text),
+            "message": text.removeprefix(_MAY_HANG),
+            "partitions": find_named_partitions(text),
+        }
+        for text in summary.get("could_not_judge", ())
+    ]
+
+
+def _infer_extent(text: str) -> str:
+    if text.startswith("judged"):
+        return "whole" if text == "judged" else "with_exceptions"
+    return "not_attempted" if text.startswith("not attempted") else "part"
+
+
+def infer_doubt_kind(text: str) -> str:
+    """Recognises the kinds of doubt that reports treat in a special way."""
+    if text.startswith(_MAY_HANG):
+        return "may_hang"
+    if _DUMP_COMMAND in text:
+        return "needs_dump"
+    return "tool_table" if _TOOL_TABLE.search(text) else "unspecified"
+
+
+def find_named_partitions(text: str) -> dict[str, list[int]]:
+    """Returns by topic the numbers of the partitions that a sentence names."""
+    partitions = defaultdict(list)
+    for topic, number in _PARTITION.findall(text):
+        partitions[topic].append(int(number))
+    return dict(partitions)
+
+
+def recover_steps(text: str) -> Advice:
+    """Finds the commands in the advice of an earlier version, which stored only the text."""
+    steps, end = [], 0
+    for match in _COMMAND.finditer(text):
+        command = match[0].rstrip(".:")
+        steps.append(Step(text[end : match.start()], command))
+        end = match.start() + len(command)
+    return Advice(*steps, text[end:])

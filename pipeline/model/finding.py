@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, NamedTuple, NotRequired, TypedDict
 
-from pipeline.model.advice import END_OF_PARAGRAPH, Advice, Step, recover_steps
+from pipeline.model.advice import END_OF_PARAGRAPH, Advice, Step
+from pipeline.model.earlier_formats import recover_steps
 from schemas import gold
 
 CRITICAL, MAJOR, MINOR, INFO = gold.SEVERITIES

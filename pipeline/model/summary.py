@@ -6,10 +6,14 @@ A key is not required if only some runs have it, or if an earlier version did no
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, NotRequired, Required, TypedDict
 
 from pipeline.model.detector_state import DetectorState, Extent
+from pipeline.model.earlier_formats import add_typed_values
+from pipeline.model.finding import Finding
+from schemas.gold import CURRENT
 
 if TYPE_CHECKING:
     from typing_extensions import ReadOnly
@@ -124,6 +128,21 @@ class JudgedBy(TypedDict):
     configuration: str
 
 
+class StoredDoubt(TypedDict):
+    """A `pipeline.coverage.doubts.Doubt`. `partitions` has the numbers of its partitions by topic."""
+
+    kind: str
+    message: str
+    partitions: dict[str, list[int]]
+
+
+class DoubtFacts(TypedDict):
+    """What a run could not check. `doubts` is complete, and `could_not_judge` is the shortened list for people."""
+
+    doubts: list[StoredDoubt]
+    could_not_judge: list[str]
+
+
 class _Additions(TypedDict, total=False):
     """What is added when a run is judged or shown. A run that is judged again already has some of it.
 
@@ -145,11 +164,12 @@ class _Additions(TypedDict, total=False):
     lost_tables: list[str]
 
 
-class RunFacts(_Additions):
+class RunFacts(DoubtFacts, _Additions):
     """What is known of a run before the gate judges it.
 
     Attributes:
         detectors: How much each detector judged, in words. `detector_extents` has the same as values of `Extent`.
+        unmet_needs: Why a detector was not attempted, by its code.
         lost_proofs: Why an earlier finding cannot be checked, by its id.
         records: The measurements for `gate.records`.
         suites: The results of `gate.suites`, as Great Expectations writes them.
@@ -158,9 +178,9 @@ class RunFacts(_Additions):
     run_id: str
     version: str
     cluster_id: str
-    could_not_judge: list[str]
     detectors: dict[str, str]
     detector_extents: dict[str, str]
+    unmet_needs: dict[str, str]
     coverage: Coverage
     configuration: str
     application_pattern: NotRequired[str | None]
@@ -190,6 +210,7 @@ class PartialSummary(TypedDict, total=False):
 
     run_id: ReadOnly[Required[str]]
     could_not_judge: ReadOnly[list[str]]
+    doubts: ReadOnly[list[StoredDoubt]]
     application_pattern: ReadOnly[str | None]
     input: ReadOnly[Input]
     redaction: ReadOnly[Mapping[str, Any]]
@@ -201,10 +222,7 @@ def parse_summary(text: str | bytes) -> Summary:
     summary: Summary = json.loads(text)
     if not isinstance(summary, dict):
         raise ValueError("a summary is a JSON object")
-    if "detector_extents" not in summary:
-        summary["detector_extents"] = {
-            code: _infer_extent(words).value for code, words in summary.get("detectors", {}).items()
-        }
+    add_typed_values(summary)
     return summary
 
 
@@ -216,16 +234,20 @@ def describe_loss(folders: Sequence[str]) -> str:
     )
 
 
-def _infer_extent(text: str) -> Extent:
-    """Earlier versions stored only the words."""
-    if text.startswith("judged"):
-        return Extent.WHOLE if text == "judged" else Extent.WITH_EXCEPTIONS
-    return Extent.NOT_ATTEMPTED if text.startswith("not attempted") else Extent.PART
-
-
 def read_detector_states(facts: RunFacts) -> dict[str, DetectorState]:
     """Returns how much each detector judged, by its code."""
     return {
         code: DetectorState(Extent(facts["detector_extents"][code]), text)
         for code, text in facts["detectors"].items()
+    }
+
+
+def count_findings(findings: list[Finding]) -> Counts:
+    """Counts findings by severity, class, certainty and status."""
+    current = [finding for finding in findings if finding.status in CURRENT]
+    return {
+        "by_severity": dict(Counter(finding.severity for finding in current)),
+        "by_certainty": dict(Counter(finding.certainty for finding in current)),
+        "by_class": dict(Counter(f"{finding.code}/{finding.label}" for finding in current)),
+        "by_status": dict(Counter(finding.status for finding in findings)),
     }

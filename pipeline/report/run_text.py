@@ -9,7 +9,11 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Literal
 
-from pipeline.coverage.doubts import MAY_HANG
+from pipeline.coverage.doubts import (
+    MAY_HANG,
+    DoubtKind,
+    read_doubts,
+)
 from pipeline.model.detector_state import Extent
 from pipeline.model.summary import Check, PartialSummary, Summary, read_detector_states
 from pipeline.model.text import format_count, plural
@@ -89,16 +93,12 @@ def describe_selection(summary: Summary, key: Literal["selection", "shown"] = "s
     )
 
 
-def is_about_hang(doubt: str) -> bool:
-    """Whether an entry of `could_not_judge` names open transactions, and so belongs to the first lines."""
-    return doubt.startswith(f"{MAY_HANG}: ")
-
-
 def list_possible_hangs(summary: PartialSummary) -> list[Line]:
     """Names the open transactions that the run could not decide, with the step that does."""
     return [
-        Line(MAY_HANG.capitalize(), doubt.removeprefix(f"{MAY_HANG}: "))
-        for doubt in filter(is_about_hang, summary.get("could_not_judge", ()))
+        Line(MAY_HANG.capitalize(), doubt.message)
+        for doubt in read_doubts(summary)
+        if doubt.kind is DoubtKind.MAY_HANG
     ]
 
 
@@ -202,7 +202,7 @@ def list_not_attempted(summary: Summary) -> list[str]:
     by_reason = defaultdict(list)
     for code, state in read_detector_states(summary).items():
         if state.extent is not Extent.WHOLE:
-            by_reason[state.text.removeprefix("not attempted: ")].append(code)
+            by_reason[summary["unmet_needs"].get(code, state.text)].append(code)
     return [f"{', '.join(codes)} ({reason})" for reason, codes in sorted(by_reason.items())]
 
 

@@ -10,6 +10,11 @@ from typing import Protocol
 
 from rich.console import Console
 
+from pipeline.coverage.doubts import (
+    DoubtKind,
+    list_messages,
+    read_doubts,
+)
 from pipeline.detect import lso_pinned
 from pipeline.model.advice import ANY_CLUSTER
 from pipeline.model.finding import Finding
@@ -95,12 +100,10 @@ def render(result: Result, target: Console) -> None:
 
 def _list_steps_for_text(summary: Summary) -> Iterator[Line]:
     """Yields the next command where the input was a shortened dump or the table of a tool."""
-    reasons = " ".join(summary["could_not_judge"])
-    if DUMP_COMMAND in reasons:
+    kinds = {doubt.kind for doubt in read_doubts(summary)}
+    if DoubtKind.NEEDS_DUMP in kinds:
         yield Line(COMMAND, DUMP_COMMAND)
-    elif any(
-        f"output of kafka-{tool}.sh" in reasons for tool in ("transactions", "consumer-groups")
-    ):
+    elif DoubtKind.TOOL_TABLE in kinds:
         path, *others = summary["input"]["paths"]
         file = shlex.quote(path) if not others and os.path.isfile(path) else "FILE"
         yield Line(COMMAND, f"{get_launcher()} show --from={file}")
@@ -115,8 +118,8 @@ def _list_last_lines(result: Result) -> Iterator[Line]:
     yield from run_text.describe_counts(summary)
     if resolved := [finding for finding in result.findings if finding.status == "resolved"]:
         yield Line("Resolved", join_some(list(map(format_reference, resolved)), "; "))
-    doubts = summary["could_not_judge"]
-    yield from _list_unchecked([text for text in doubts if not run_text.is_about_hang(text)])
+    doubts = [doubt for doubt in read_doubts(summary) if doubt.kind is not DoubtKind.MAY_HANG]
+    yield from _list_unchecked(list_messages(doubts))
     if not_attempted := run_text.list_not_attempted(summary):
         yield Line("Not tried", "; ".join(not_attempted))
     for check in run_text.list_unmet_expectations(summary):

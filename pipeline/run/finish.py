@@ -4,9 +4,14 @@ from __future__ import annotations
 
 from typing import cast
 
+from pipeline.coverage.doubts import (
+    Doubt,
+    DoubtKind,
+    read_doubts,
+    store_doubts,
+)
 from pipeline.detect import DETECTORS
-from pipeline.gold.coverage_report import count_findings
-from pipeline.model.summary import Policy, Summary
+from pipeline.model.summary import Policy, Summary, count_findings
 from pipeline.model.verdict import Verdict
 from pipeline.run.describe import describe_run
 from pipeline.run.latest import update_latest
@@ -40,9 +45,7 @@ def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
 def stop_early(run: Run, origin: Origin, step: Step) -> AuditResult:
     """Ends a step that stops before the detectors. Its summary says that it judged nothing."""
     reason = f"only {run.config.stage} was asked for: no detector ran"
-    unmet_needs: dict[str, str | None] = {
-        detector.code: f"not attempted: {reason}" for detector in DETECTORS
-    }
+    unmet_needs: dict[str, str | None] = {detector.code: reason for detector in DETECTORS}
     described = describe_run(run._replace(earlier_runs=()), origin, unmet_needs)
     summary: Summary = {
         **described,
@@ -50,7 +53,7 @@ def stop_early(run: Run, origin: Origin, step: Step) -> AuditResult:
         "exit_code": 0,
         "gate": {**cast(Policy, run.config.gate.model_dump(mode="json")), "failing": 0},
         "counts": count_findings([]),
-        "could_not_judge": [reason, *described["could_not_judge"]],
+        **store_doubts([Doubt(DoubtKind.NO_DETECTOR_RAN, reason), *read_doubts(described)]),
         "expectations": [],
         "suppressions": [],
         "timing": step.summarise_timing(),

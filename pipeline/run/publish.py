@@ -10,13 +10,19 @@ from functools import partial
 from typing import Any, cast
 
 from pipeline.answers.overview import build_overview
+from pipeline.coverage.doubts import (
+    Doubt,
+    list_messages,
+    list_unmet_requirements,
+    make_lost_proof_doubt,
+    read_doubts,
+    store_doubts,
+)
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
 from pipeline.gate.result import combine_outcomes
 from pipeline.gold import findings as finding_rows
-from pipeline.gold.coverage_report import count_findings
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
-from pipeline.model.detector_state import DetectorState, Extent
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Finding
 from pipeline.model.summary import (
@@ -25,6 +31,7 @@ from pipeline.model.summary import (
     RunFacts,
     Summary,
     SuppressionUsage,
+    count_findings,
     read_detector_states,
 )
 from pipeline.model.verdict import Verdict
@@ -61,27 +68,16 @@ class AuditResult:
         return [finding.to_row(self.run_id) for finding in self.findings]
 
 
-def explain_unmet_requirements(
-    require: Iterable[str] | None, states: Mapping[str, DetectorState]
-) -> list[str]:
-    """Returns the reason for each required detector that could not judge or does not exist."""
-    absent = DetectorState(Extent.NOT_ATTEMPTED, "there is no such detector")
-    required = {code: states.get(code, absent) for code in require or ()}
-    return [
-        f"{code} is required: {state.text}"
-        for code, state in required.items()
-        if not state.is_judged
-    ]
-
-
-def explain_unproved(findings: list[Finding], lost: Mapping[str, str], config: Config) -> list[str]:
+def explain_unproved(
+    findings: list[Finding], lost: Mapping[str, str], config: Config
+) -> list[Doubt]:
     """Returns the `lost_proofs` of those earlier findings that would fail the run and are not suppressed."""
     unseen = [
         replace(finding, status="open") for finding in findings if finding.status == "not_seen"
     ]
     judged, _ = suppress(unseen, config.suppressions, config.now_ms, find_consequences(unseen))
     return [
-        lost[finding.finding_id]
+        make_lost_proof_doubt(finding, lost[finding.finding_id])
         for finding in judged
         if finding.finding_id in lost and is_failing(finding, config.gate)
     ]
@@ -134,16 +130,16 @@ def conclude(
     """
     shown = select_findings(findings, config.selection)
     doubts = [
-        *facts["could_not_judge"],
+        *read_doubts(facts),
         *explain_unproved(shown, facts.get("lost_proofs", {}), config),
-        *explain_unmet_requirements(config.gate.require, read_detector_states(facts)),
+        *list_unmet_requirements(config.gate.require, read_detector_states(facts)),
     ]
     judged = Judged(
         output=config.output,
         run_id=facts["run_id"],
         findings=findings,
         shown=shown,
-        doubts=doubts,
+        doubts=list_messages(doubts),
         as_of_ms=facts["coverage"]["last_broker_ms"],
         now_ms=config.now_ms,
         name_finding=format_reference,
@@ -166,7 +162,7 @@ def conclude(
         "gate": _summarise_policy(judged, config.gate),
         "counts": count_findings(shown),
         "findings_digest": digest_findings(findings),
-        "could_not_judge": doubts,
+        **store_doubts(doubts),
         "expectations": [check.to_dict() for check in checks],
         "suppressions": suppressions,
     }

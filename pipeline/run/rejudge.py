@@ -13,13 +13,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from pipeline.coverage.doubts import (
+    UNFINISHED_AUDIT,
+    read_doubts,
+    select_input_doubts,
+    store_doubts,
+)
 from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.figures import read_figures, store_figures
 from pipeline.ingest import redaction
 from pipeline.model.errors import LostTable, OutputChanged, UsageError
 from pipeline.model.finding import Finding
-from pipeline.model.summary import Summary, parse_summary, read_detector_states
+from pipeline.model.summary import Summary, parse_summary
 from pipeline.model.text import sanitise, sanitise_command_line
 from pipeline.model.verdict import Verdict
 from pipeline.report.causes import find_consequences
@@ -36,7 +42,6 @@ from schemas import gold
 from schemas.table import Table
 
 _VARYING_KEYS = ("timing", "judged_by", "has_unfinished_audit", "lost_tables")
-_UNFINISHED = "the newest audit did not finish: run it again, or name an earlier run with --run-id"
 
 
 class CompletedRun(NamedTuple):
@@ -122,19 +127,14 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
         findings, config.suppressions, config.now_ms, find_consequences(findings)
     )
     facts = summary.copy()
-    unmet = publish.explain_unmet_requirements(
-        summary["gate"].get("require"), read_detector_states(summary)
-    )
-    lost = facts.setdefault("lost_proofs", {})
+    facts.setdefault("lost_proofs", {})
     facts.setdefault("duplicate_keys", _recall_key_checks(summary))
-    policy_doubts = {*unmet, *lost.values(), _UNFINISHED}
-    facts["could_not_judge"] = [
-        why for why in summary["could_not_judge"] if why not in policy_doubts
-    ]
+    doubts = select_input_doubts(read_doubts(summary))
     if summary.get("has_unfinished_audit") and (
         config.run_id is None or run.run_id in unfinished.list_runs(config.output)
     ):
-        facts["could_not_judge"].insert(0, _UNFINISHED)
+        doubts.insert(0, UNFINISHED_AUDIT)
+    facts = {**facts, **store_doubts(doubts)}
     # The table still holds the statuses of the last judgement, and the same number of rows.
     result = publish.conclude(facts, config, findings, suppressions, summary["expectations"])
     result.summary["judged_by"] = {

@@ -9,7 +9,7 @@ from typing import Any, get_args
 from pydantic import BaseModel, ConfigDict, ValidationError, model_validator
 
 from pipeline.model.text import sanitise, suggest_nearest
-from pipeline.settings.values import EMPTY
+from pipeline.settings.values import EMPTY, EmptyValue
 from pipeline.settings.yaml_file import Blank, YamlFile, describe_missing_space
 
 _MESSAGES = {
@@ -93,7 +93,7 @@ def describe_mistake(
         option = _OPTIONS.get(name, str(keys[-1]).removesuffix("_ms"))
         name = "--" + option.replace("_", "-")
     message = _MESSAGES.get(mistake["type"], "{msg}, not {input!r:.80}").format(**mistake)
-    if message == EMPTY and _is_required(model, keys):
+    if isinstance(mistake.get("ctx", {}).get("error"), EmptyValue) and _is_required(model, keys):
         message = "it is empty, and it is required: write a value"
     elif mistake["type"] == "model_type" or name.endswith(".counts"):
         message = describe_missing_space(mistake["input"]) or message

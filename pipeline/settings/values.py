@@ -37,6 +37,10 @@ _FIRST_OF_CONFLUENT = 5
 """A major version this high belongs to Confluent Platform, not to Apache Kafka."""
 
 
+class EmptyValue(ValueError):
+    """A setting is an empty text."""
+
+
 def parse_time(text: str) -> int:
     """Converts a date and time, also as `date` prints it, or a Unix time to milliseconds since 1970.
 
@@ -128,7 +132,7 @@ def _parse_version(text: str) -> str:
 
 def _refuse_empty(text: str) -> str:
     if not text.strip():
-        raise ValueError(EMPTY)
+        raise EmptyValue(EMPTY)
     return text
 
 

@@ -10,8 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import NamedTuple
 
+from pipeline.coverage.report import summarise_coverage
+from pipeline.detect.extents import find_unmet_needs
 from pipeline.gate.policy import suppress
-from pipeline.gold import coverage_report as coverage
 from pipeline.gold import findings as finding_rows
 from pipeline.gold import lifecycle, metrics
 from pipeline.gold.figure_queries import write_figures
@@ -44,10 +45,10 @@ def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
         UsageError: The selection matches nothing in the run.
     """
     config, facts = run.config, run.to_facts()
-    selection.check(config.selection, run.output, run.run_id, coverage.summarise_coverage(facts))
+    selection.check(config.selection, run.output, run.run_id, summarise_coverage(facts))
 
     begin_stage("detecting")
-    unmet_needs = coverage.find_unmet_needs(facts)
+    unmet_needs = find_unmet_needs(facts)
     with ThreadPoolExecutor(_QUERIES_AT_ONCE) as pool:
         writing = pool.submit(metrics.write_metrics, run)
         drawing = pool.submit(write_figures, run)

@@ -11,11 +11,18 @@ from functools import partial
 
 from pyspark.sql import DataFrame
 
+from pipeline.coverage.doubts import (
+    read_doubts,
+    store_doubts,
+)
+from pipeline.coverage.open_questions import find_lost_proofs, list_questions
+from pipeline.detect import COMPARING_CODES
+from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.result import Validation
 from pipeline.records.measure import measure_records
+from pipeline.report.examples import format_reference
 from pipeline.run.describe import describe_run
-from pipeline.run.open_questions import find_lost_proofs, list_questions
 from pipeline.run.publish import AuditResult, build_run_row, conclude
 from pipeline.run.step import Origin
 from pipeline.settings.config import Config
@@ -36,9 +43,12 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
         summary["records"] = measure_records(run)
     retained_ids = expiry.list_retained_runs(run.output, run.run_id, config.keep_runs)
     retained_runs = [row for row in run.earlier_runs if row["run_id"] in retained_ids]
-    as_of_ms = summary["coverage"]["last_broker_ms"]
-    summary["could_not_judge"] += list_questions(run, retained_runs, as_of_ms)
-    summary["lost_proofs"] = find_lost_proofs(run, findings)
+    facts = run.to_facts()
+    questions = list_questions(facts, facts.select(UNUSUAL_MARKERS), retained_runs)
+    summary = {**summary, **store_doubts([*read_doubts(summary), *questions])}
+    summary["lost_proofs"] = find_lost_proofs(
+        facts, findings, comparing_codes=COMPARING_CODES, name_finding=format_reference
+    )
     judge = partial(conclude, summary, findings=findings, suppressions=detected.suppressions)
     if config.gate.suites:
         summary["suites"] = _run_own_suites(run, judge)

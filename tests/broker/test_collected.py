@@ -2,11 +2,11 @@
 
 import pytest
 
-from pipeline.gold import coverage_report
 from pipeline.settings.config import Config
 from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
 from tests.collect import collecting
+from tests.doubts import list_doubts
 from tests.lab.lab import AUDIT_SETTINGS
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
@@ -29,7 +29,7 @@ def test_a_hang_is_found_by_the_collectors_own_time(lab, tmp_path):
     assert ("orphan_producer", "proven") in {
         (row["class"], row["certainty"]) for row in audit.findings
     }
-    assert coverage_report.list_doubts(audit) == []
+    assert list_doubts(audit) == []
     assert b"127.0.0.1" in collecting.read_everything(logs)
     assert b"127.0.0.1" not in collecting.read_everything(copy)
     lab.stop()

@@ -14,17 +14,14 @@ import kafka_transaction_audit as kta
 from jobs import cli
 from kafka_transaction_audit.testing import KafkaAudit
 from pipeline.cluster import fetch
-from pipeline.gold.coverage_report import (
-    describe_detectors,
-    find_unmet_needs,
-    list_doubts,
-    summarise_coverage,
-)
+from pipeline.coverage.report import summarise_coverage
+from pipeline.detect.extents import describe_detectors, find_unmet_needs
 from pipeline.run import selection
 from pipeline.settings.sections import Selection
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from tests import harness
 from tests.broker.conftest import FAULTS, VERSION_PARAMS
+from tests.doubts import list_doubts
 from tests.e2e.processes import ROOT, run_module
 from tests.lab.clients import start_producer
 from tests.lab.fetching import SECRET, list_alarms, run_fetch, write_batches

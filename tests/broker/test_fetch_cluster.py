@@ -10,11 +10,12 @@ from kafka.errors import ElectionNotNeededError
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
-from pipeline.gold.coverage_report import find_unmet_needs, list_doubts
+from pipeline.detect.extents import find_unmet_needs
 from pipeline.settings.config import Config
 from tests import harness
 from tests.broker import test_tiered
 from tests.broker.conftest import VERSIONS, run_lab
+from tests.doubts import list_doubts
 from tests.lab import workload
 from tests.lab.fetching import list_alarms, run_fetch, write_batches
 from tests.lab.fleet import run_fleet

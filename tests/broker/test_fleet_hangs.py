@@ -15,10 +15,10 @@ from pyspark.sql import SparkSession
 
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.partitions import answer_partition
-from pipeline.gold.coverage_report import list_doubts
 from pipeline.settings.config import Config
 from tests import harness
 from tests.broker.conftest import VERSION_PARAMS
+from tests.doubts import list_doubts
 from tests.lab.fleet import LAST, Fleet, run_fleet
 from tests.lab.lab import Finding, wait_until
 from tests.lab.questions import find_commands

@@ -13,9 +13,10 @@ from typing import Any
 
 import pytest
 
-from pipeline.gold.coverage_report import describe_skipped, list_doubts, summarise_remote_history
+from pipeline.coverage.report import describe_skipped, summarise_remote_history
 from tests import harness
 from tests.broker.conftest import FAULTS, VERSIONS, run_lab
+from tests.doubts import list_doubts
 from tests.lab import artifacts, workload
 from tests.lab.clients import consume_offsets, start_producer
 from tests.lab.fetching import run_fetch

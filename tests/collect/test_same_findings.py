@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.gold import coverage_report
-from pipeline.report.completeness import find_gaps
+from pipeline.coverage.completeness import find_gaps
+from pipeline.detect.extents import describe_detectors, find_unmet_needs
 from pipeline.settings.config import Config
 from tests import harness
 from tests.collect.collecting import LOG, copy_recording, run
+from tests.doubts import list_doubts
 from tests.plant import PLANTS, plant
 from tests.recordings import all_recordings, recording
 from tests.shared_fixtures import shared_fixture
@@ -25,7 +26,7 @@ NEED_PAYLOADS = ("crc", "resent", "resent_without_id", "repeated")
 
 def read_with_results(root):
     audit = harness.read(root)
-    return audit, audit.findings, coverage_report.list_doubts(audit)
+    return audit, audit.findings, list_doubts(audit)
 
 
 def summarise(root):
@@ -77,8 +78,8 @@ def test_a_stored_copy_of_version_1(stored_copy):
     assert not stored.plan.unread
 
 
-def describe_detectors(audit):
-    return coverage_report.describe_detectors(audit, coverage_report.find_unmet_needs(audit))
+def _describe_detectors(audit):
+    return describe_detectors(audit, find_unmet_needs(audit))
 
 
 @shared_fixture
@@ -90,7 +91,7 @@ def mixed_copy(root):
     mixed = harness.find(root)
     whole = harness.find(logs)
     gaps = find_gaps(str(root))
-    states_of_mixed = describe_detectors(harness.read(root, Config(deep=True)))
+    states_of_mixed = _describe_detectors(harness.read(root, Config(deep=True)))
     return mixed, whole, gaps, states_of_mixed
 
 
@@ -104,7 +105,7 @@ def test_beside_whole_copies(mixed_copy):
 @shared_fixture
 def states_without_payloads(root):
     audit = harness.read(run(recording("02") / "logs", root), Config(deep=True))
-    return describe_detectors(audit)
+    return _describe_detectors(audit)
 
 
 def test_what_needs_payloads_says_so(states_without_payloads):
@@ -120,7 +121,7 @@ def damaged_copy(root, change):
     file = max(root.glob(f"*/[a-z]*/{LOG}.headers"), key=lambda path: path.stat().st_size)
     file.write_bytes(change(file.read_bytes()))
     audit = harness.read(root)
-    return coverage_report.list_doubts(audit), audit.findings
+    return list_doubts(audit), audit.findings
 
 
 @pytest.mark.parametrize(
@@ -144,7 +145,7 @@ def test_a_damaged_copy_is_not_blamed_on_the_broker(damaged_copy, doubt):
 def doubts_of_manifest(root, fields):
     file = run(recording("02") / "logs", root) / "broker-1/copy.json"
     file.write_text(json.dumps(json.loads(file.read_text()) | fields))
-    return coverage_report.list_doubts(harness.read(root))
+    return list_doubts(harness.read(root))
 
 
 @pytest.mark.parametrize(

@@ -2,9 +2,9 @@
 
 import pytest
 
-from pipeline.gold.coverage_report import list_doubts
 from pipeline.model.errors import UsageError
 from tests import builders, harness
+from tests.doubts import list_doubts
 from tests.fetch.served import Log, Served
 
 pytestmark = pytest.mark.spark

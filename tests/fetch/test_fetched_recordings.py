@@ -6,9 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from pipeline.cluster import fetch_plan
-from pipeline.gold.coverage_report import list_doubts, summarise_coverage
+from pipeline.coverage.report import summarise_coverage
 from schemas.codes import INTERNAL_TOPICS
 from tests import harness
+from tests.doubts import list_doubts
 from tests.fetch.served import serve_disks
 from tests.recordings import all_recordings
 from tests.shared_fixtures import shared_fixture

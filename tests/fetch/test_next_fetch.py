@@ -7,14 +7,15 @@ from uuid import uuid4
 import pytest
 
 from pipeline.cluster import fetch_log
-from pipeline.coverage.fetched_copies import describe_failures, describe_fetch
-from pipeline.gold.coverage_report import list_doubts, summarise_coverage
+from pipeline.coverage.completeness import find_gaps
+from pipeline.coverage.fetched_copies import describe_fetch, list_failures
+from pipeline.coverage.report import summarise_coverage
 from pipeline.model.errors import AuditError, UsageError
-from pipeline.report.completeness import find_gaps
 from pipeline.storage import store
 from schemas import bronze
 from schemas.codes import TXN_TOPIC
 from tests import builders, harness
+from tests.doubts import list_doubts
 from tests.fetch.served import Log, Served
 
 pytestmark = pytest.mark.spark
@@ -98,7 +99,7 @@ def test_a_new_leader_in_mid_fetch_has_to_have_the_same_log(served, tmp_path, ke
             _write(served[key], 10 - kept, epoch=1).leader = 2
 
     served.before_fetch = elect
-    failures = list(describe_failures(served.fetch_into(tmp_path).notes))
+    failures = list(map(str, list_failures(served.fetch_into(tmp_path).notes)))
     if kept == 10:
         _check_copy(served, tmp_path)
     else:
@@ -185,7 +186,7 @@ def test_damage_on_the_broker_is_reported(served, tmp_path):
     served.fetch_into(tmp_path / "checksum")
     assert [row["code"] for row in harness.find_faults(tmp_path / "checksum")] == ["damaged_log"]
     served[ORDERS].batches[4] = batch, bytes(len(data))
-    (failure,) = describe_failures(served.fetch_into(tmp_path / "zeros").notes)
+    (failure,) = map(str, list_failures(served.fetch_into(tmp_path / "zeros").notes))
     assert "no valid batch for offset 8" in failure
 
 

@@ -8,13 +8,13 @@ import pytest
 
 from pipeline.cluster import fetch_batches, fetch_input
 from pipeline.cluster.messages import Refusal
-from pipeline.coverage.fetched_copies import describe_failures
-from pipeline.gold.coverage_report import list_doubts
+from pipeline.coverage.completeness import find_gaps
+from pipeline.coverage.fetched_copies import list_failures
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError
-from pipeline.report.completeness import find_gaps
 from schemas.codes import TXN_TOPIC
 from tests import builders, harness
+from tests.doubts import list_doubts
 from tests.fetch.served import Log, Served
 
 pytestmark = pytest.mark.spark
@@ -37,7 +37,7 @@ def _remove_tail(log, count):
 
 
 def _list_failures(served, root, **settings):
-    return list(describe_failures(served.fetch_into(root, **settings).notes))
+    return list(map(str, list_failures(served.fetch_into(root, **settings).notes)))
 
 
 @pytest.fixture

@@ -32,7 +32,8 @@ class Output:
         self.root, self.capsys = root, capsys
         self.folder = root / "runs" / stored_output.RUN_ID
         self.tables, self.summary = stored_output.tables(), stored_output.summary()
-        del self.summary["detector_extents"]  # They follow from the texts, which tests change.
+        for key in ("detector_extents", "unmet_needs", "doubts"):
+            del self.summary[key]  # They follow from the texts, which tests change.
 
     def write(self, *findings, sequence=1, **changes):
         tables, summary = self.tables | {"finding": list(findings)}, self.summary | changes

@@ -3,7 +3,7 @@
 import pytest
 from deltalake import DeltaTable
 
-from pipeline.gold.coverage_report import count_findings
+from pipeline.model.summary import count_findings
 from pipeline.storage import unfinished
 from tests.stored_output import RUN_ID, finding, make_finding
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pipeline.gold.coverage_report import NAMED, describe_skipped, list_doubts
+from pipeline.coverage.report import NAMED, describe_skipped
 from pipeline.inputs.inventory import Skipped
 from tests import builders, harness, log_layout
+from tests.doubts import list_doubts
 
 pytestmark = pytest.mark.spark
 

@@ -6,10 +6,10 @@ AUDIT_OUTCOMES sets how many clusters the full run generates (800), and AUDIT_OU
 import pytest
 
 from pipeline.gate.policy import is_failing
-from pipeline.gold.coverage_report import list_doubts
 from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
 from tests import harness
+from tests.doubts import list_doubts
 from tests.property.aged_cluster import AgedCluster
 from tests.property.outcome_properties import QUICK_AUDITS, Look, Violation, Way, list_seeds, report
 from tests.property.simulated_client import SimulatedClient

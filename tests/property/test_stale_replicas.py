@@ -9,10 +9,10 @@ import random
 import pytest
 
 from pipeline.coverage.doubts import MAY_HANG
-from pipeline.gold.coverage_report import list_doubts
 from pipeline.settings.config import Config
 from tests import harness
 from tests.builders import NOW_MS
+from tests.doubts import list_doubts
 from tests.property.replicated_cluster import FIRST_COPY_MS, SECOND_COPY_MS, ReplicatedCluster
 from tests.score import format_finding, is_alarm
 from tests.shared_fixtures import shared_fixture

@@ -17,7 +17,7 @@ KAFKA_TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
 
 def change_summary(**changes: object) -> Row:
     """Returns the standard summary with other values. A dictionary is merged into the one of the same name."""
-    run = summary()
+    run = summary(could_not_judge=changes.get("could_not_judge", []))
     for name, value in changes.items():
         run[name] = run.get(name, {}) | value if isinstance(value, dict) else value
     return run

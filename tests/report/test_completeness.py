@@ -11,11 +11,11 @@ import pyarrow.parquet as pq
 import pytest
 
 from jobs import doctor
+from pipeline.coverage.completeness import CopyGap, UnknownCompleteness, find_gaps
 from pipeline.inputs.exports import COLUMNS
 from pipeline.inputs.metadata import HIGH_WATERMARKS, META_PROPERTIES
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import UsageError
-from pipeline.report.completeness import CopyGap, UnknownCompleteness, find_gaps
 from tests.recordings import recording
 from tests.unit.inputs.test_archives import KINDS, pack
 

@@ -7,10 +7,10 @@ from xml.etree import ElementTree
 import pytest
 
 from jobs import cli
-from pipeline.gold.coverage_report import list_doubts
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from tests import harness, stored_output
+from tests.doubts import list_doubts
 from tests.recordings import recording
 from tests.report.rendered import change_summary, render_page, render_screen
 

@@ -8,6 +8,11 @@ from dataclasses import replace
 
 import pytest
 
+from pipeline.coverage.doubts import (
+    Doubt,
+    DoubtKind,
+    store_doubts,
+)
 from pipeline.report import finding_text, screen
 from tests.report.rendered import KAFKA_TOOL, change_summary, render_screen
 from tests.stored_output import RUN_ID, make_finding, summary
@@ -18,17 +23,21 @@ PINNED = make_finding(code="lso_pinned", advice="", finding_id="cd" * 32, **{"cl
 Capture = pytest.CaptureFixture[str]
 
 
+def _fail_with_doubts(*messages: str) -> dict[str, object]:
+    return FAILED | store_doubts([Doubt(DoubtKind.MISSING_PIECE, text) for text in messages])
+
+
 def test_the_whole_screen() -> None:
-    run = FAILED | {
+    run = _fail_with_doubts("orders-7 is absent") | {
         "counts": {
             "by_severity": {"critical": 2, "info": 1},
             "by_status": {"new": 3, "resolved": 1},
         },
         "previous_run": "r0",
         "overview": {"waiting": "Some wait.", "timeouts": "One timed out."},
-        "could_not_judge": ["orders-7 is absent"],
         "detectors": {"hanging_transaction": "judged", "offset_race": "not attempted: needs x"},
         "detector_extents": {"hanging_transaction": "whole", "offset_race": "not_attempted"},
+        "unmet_needs": {"offset_race": "needs x"},
         "expectations": [{"name": "rows", "outcome": "failed", "evidence": ["2 rows are missing"]}],
         "timing": {"elapsed_s": 1, "is_repeated": True},
     }
@@ -85,7 +94,7 @@ def test_a_shell_reads_the_next_command_as_it_is_meant(monkeypatch: pytest.Monke
 
 def test_many_findings_fit_into_80_columns_and_70_lines() -> None:
     many = [make_finding(title="long " * 30, advice="wait", first_offset=n) for n in range(100)]
-    lines = render_screen(FAILED | {"could_not_judge": ["reason " * 20] * 100}, many).splitlines()
+    lines = render_screen(_fail_with_doubts(*["reason " * 20] * 100), many).splitlines()
     assert max(map(len, lines)) <= 80
     assert "... and 95 more in findings.jsonl" in lines
     assert len(lines) < 70
@@ -110,7 +119,7 @@ def test_hostile_text_stays_text(capsys: Capture) -> None:
     evidence = dict.fromkeys(("broker", "position", "offset")) | {"file": evil, "what": evil}
     hostile = make_finding(**texts, evidence=[evidence], last_timestamp_ms=9 * 10**18)
     finding_text.print_details(screen.make_console(), hostile, "out", None, None)
-    overview = render_screen(FAILED | {"could_not_judge": [evil]}, [hostile])
+    overview = render_screen(_fail_with_doubts(evil), [hostile])
     for text in (overview, capsys.readouterr().out):
         assert re.fullmatch(r"[\x20-\x7e\n]*", text)
         assert "[red]x[/red]\\x1b[2J" in text

@@ -86,7 +86,9 @@ class Subject:
         names = {focus.producer_id, focus.transactional_id, focus.group_id}
         if names != {None} or focus.topic is None:
             return None
-        here = (item for item in self.evidence if not item.what.endswith(METADATA_TOPIC))
+        here = (
+            item for item in self.evidence if item.file and f"{METADATA_TOPIC}-0/" not in item.file
+        )
         offsets = [focus.first_offset, *(item.offset for item in here)]
         return next((offset for offset in offsets if offset is not None), None)
 

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from pipeline.coverage.completeness import find_gaps
 from pipeline.coverage.missing_brokers import find_missing_brokers
+from pipeline.coverage.open_questions import list_questions
 from pipeline.inputs.plan import build_plan
-from pipeline.report.completeness import find_gaps
 from pipeline.report.topic_health import TopicHealth
-from pipeline.run.open_questions import list_questions
 from pipeline.silver.cluster_tables import write_cluster_tables
 from tests import builders, harness
 from tests import metadata_records as records
@@ -119,11 +119,12 @@ def test_a_missing_broker_is_a_gap_only_if_no_other_has_its_partitions(logs):
     plan = build_plan([str(logs.path)])
     brokers, partitions, (gap,) = find_missing_brokers(plan)
     assert (brokers, partitions) == ([2, 3], ["u-topic-0"])
-    assert gap.startswith("brokers 2, 3 are not in the copy, and no other broker has u-topic-0")
+    assert gap.message.startswith(
+        "brokers 2, 3 are not in the copy, and no other broker has u-topic-0"
+    )
     facts = harness.read(logs.path)
-    run = SimpleNamespace(plan=plan, config=facts.config, select=facts.select)
-    assert gap in list_questions(run, [], None)
-    assert gap in [found.what for found in find_gaps(str(logs.path))]
+    assert gap in list_questions(facts, [], [])
+    assert gap.message in [found.what for found in find_gaps(str(logs.path))]
     assert find_missing_brokers(plan, "other-*").gaps == []
 
 

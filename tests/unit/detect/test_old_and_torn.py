@@ -2,12 +2,12 @@
 
 import pytest
 
-from pipeline.gold.coverage_report import list_doubts
 from pipeline.gold.lifecycle import find_resolved
 from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.builders import ABORT, COMMIT, NOW_MS, ONGOING
+from tests.doubts import list_doubts
 from tests.shared_fixtures import shared_fixture
 from tests.shared_spark import map_together
 from tests.unit.detect.small import (

@@ -5,11 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.gold import coverage_report
-from pipeline.report.completeness import find_gaps
-from pipeline.run.publish import explain_unmet_requirements
+from pipeline.coverage.completeness import find_gaps
+from pipeline.coverage.doubts import list_unmet_requirements
+from pipeline.detect.extents import describe_detectors
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
+from tests.doubts import list_doubts
 from tests.recordings import recording
 from tests.shared_fixtures import shared_fixture
 from tests.unit.detect.small import HOUR_MS, STATE_TOPIC, TOPIC, find_alarms, start
@@ -263,8 +264,8 @@ def audit_of_cut_follower(root, is_cut):
     if is_cut:
         file.write_bytes(batches[0])
     audit, codes = harness.read(root), ("visibility", "damaged_log")
-    states = coverage_report.describe_detectors(audit, dict.fromkeys(codes))
-    return codes, states, coverage_report.list_doubts(audit)
+    states = describe_detectors(audit, dict.fromkeys(codes))
+    return codes, states, list_doubts(audit)
 
 
 @pytest.mark.parametrize("is_cut", [False, True])
@@ -272,7 +273,7 @@ def test_a_cut_follower_is_named_in_the_states_but_is_no_doubt(audit_of_cut_foll
     codes, states, doubts = audit_of_cut_follower
     expected = "judged except for the indexes and snapshots of broker 2" if is_cut else "judged"
     assert {state.text.partition(":")[0] for state in states.values()} == {expected}
-    assert doubts == explain_unmet_requirements(codes, states) == []
+    assert doubts == list_unmet_requirements(codes, states) == []
 
 
 def _keep_backup(broker):
@@ -300,7 +301,7 @@ def _copy_over_another_cluster(broker):
 def audit_after_mistake(root, mistake):
     mistake(shutil.copytree(recording("01") / "logs" / "broker-1", root / "broker-1"))
     audit = harness.read(root)
-    return audit.findings, coverage_report.list_doubts(audit)
+    return audit.findings, list_doubts(audit)
 
 
 @pytest.mark.parametrize(
@@ -337,7 +338,7 @@ def audit_of_emptied_segment(root):
     broker = shutil.copytree(recording("10a") / "logs" / "broker-1", root / "broker-1")
     (broker / f"{STATE_TOPIC}-0" / FIRST).write_bytes(b"")
     audit = harness.read(root)
-    return audit.findings, coverage_report.list_doubts(audit)
+    return audit.findings, list_doubts(audit)
 
 
 def test_an_emptied_segment_counts_as_missing(audit_of_emptied_segment):

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.gold import coverage_report, lifecycle
+from pipeline.detect.extents import find_unmet_needs
+from pipeline.gold import lifecycle
 from pipeline.gold.findings import assign_statuses
 from pipeline.model.finding import Finding
 from tests import builders, harness, log_layout
@@ -254,7 +255,7 @@ def test_a_lost_commit_in_a_misleading_history_is_not_accused(findings_of_mislea
 def list_statuses(before, audit):
     """Returns the status of each finding above info in a second audit into the same output."""
     previous = [Finding.from_row(row) for row in before]
-    attempts = coverage_report.find_unmet_needs(audit)
+    attempts = find_unmet_needs(audit)
     findings = assign_statuses(
         [Finding.from_row(row) for row in audit.findings],
         previous,

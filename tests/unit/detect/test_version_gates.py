@@ -9,7 +9,7 @@ import struct
 
 import pytest
 
-from pipeline.gold import coverage_report
+from pipeline.detect.extents import describe_detectors, find_unmet_needs
 from pipeline.settings.config import Config
 from pipeline.silver import broker_versions
 from tests import builders, harness
@@ -230,7 +230,7 @@ def audit_of_unknown_version(root, version):
     logs = _set_levels(root / "logs", root / "in", {FAR_MS: 25}, is_cut=True)
     result = harness.read(logs, Config(kafka_version=version))
     findings = result.findings
-    by_code = coverage_report.describe_detectors(result, coverage_report.find_unmet_needs(result))
+    by_code = describe_detectors(result, find_unmet_needs(result))
     return findings, by_code
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.coverage.certainty_limits import describe_unread
+from pipeline.coverage.certainty_limits import list_unread
 from tests.recordings import recording
 from tests.unit.inputs.reading import LOG, list_reasons, plan_inputs, read_input, write_files
 
@@ -92,15 +92,17 @@ def test_zeros_in_place_of_an_older_segment(logs):
     ],
 )
 def test_a_renamed_segment_is_reported_unless_the_original_is_there(tmp_path, name, advice):
-    (sentence,) = describe_unread(plan_inputs(write_files(tmp_path, {f"t-0/{name}": b"\0\1"})))
+    (sentence,) = map(
+        str, list_unread(plan_inputs(write_files(tmp_path, {f"t-0/{name}": b"\0\1"})))
+    )
     assert name in sentence
     assert advice in sentence
-    assert describe_unread(plan_inputs(write_files(tmp_path, {f"t-0/{LOG}": b""}))) == []
+    assert list_unread(plan_inputs(write_files(tmp_path, {f"t-0/{LOG}": b""}))) == []
 
 
 def test_many_files_make_one_sentence(logs):
     for file in logs.rglob("*-checkpoint"):
         file.write_bytes(b"version https://git-lfs.github.com/spec/v1\noid sha256:0\n")
-    (sentence,) = describe_unread(plan_inputs(logs))
+    (sentence,) = map(str, list_unread(plan_inputs(logs)))
     assert sentence.startswith(f"each of {len(list(logs.rglob('*-checkpoint')))} files")
     assert sentence.endswith("is a pointer of Git LFS; run git lfs pull")

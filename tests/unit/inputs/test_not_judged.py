@@ -4,7 +4,7 @@ import struct
 
 import pytest
 
-from pipeline.coverage.certainty_limits import describe_unread
+from pipeline.coverage.certainty_limits import list_unread
 from pipeline.detect.damaged_log import list_damage
 from pipeline.storage.files import read_bounded
 from pipeline.wire.arrays import Chunk
@@ -65,7 +65,7 @@ def test_what_a_newer_broker_wrote_is_named_and_no_damage(name, tmp_path):
     write_files(tmp_path / folder, {LOG: builders.batch(0, 1), file: data})
     audit = harness.read(tmp_path)
     assert list(list_damage(audit)) == []
-    (message,) = describe_unread(audit.plan, audit.unreadable)
+    (message,) = map(str, list_unread(audit.plan, audit.unreadable))
     assert message.startswith(f"{folder}/{file} holds data that is not judged: ")
     assert what in message
 
@@ -82,7 +82,7 @@ def test_a_record_type_that_brokers_skip_is_skipped(tmp_path):
     write_files(tmp_path / STATE, {LOG: surround_record(struct.pack(">hh", 1, 0), b"\0\0")})
     audit = harness.read(tmp_path)
     assert list(list_damage(audit)) == []
-    assert describe_unread(audit.plan, audit.unreadable) == []
+    assert list_unread(audit.plan, audit.unreadable) == []
     assert (audit.replicas[0].history_start_offset, audit.replicas[0].is_complete) == (0, True)
 
 

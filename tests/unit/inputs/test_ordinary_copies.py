@@ -5,9 +5,10 @@ import tarfile
 
 import pytest
 
-from pipeline.gold.coverage_report import describe_detectors, list_doubts
-from pipeline.report.completeness import find_gaps
+from pipeline.coverage.completeness import find_gaps
+from pipeline.detect.extents import describe_detectors
 from tests import builders, harness, log_layout
+from tests.doubts import list_doubts
 from tests.log_layout import LogDir
 from tests.recordings import recording
 from tests.shared_fixtures import shared_fixture

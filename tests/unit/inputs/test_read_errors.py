@@ -7,9 +7,9 @@ from unittest import mock
 
 import pytest
 
-from pipeline.gold.coverage_report import list_doubts
 from pipeline.storage import files
 from tests import harness
+from tests.doubts import list_doubts
 from tests.recordings import recording
 from tests.shared_spark import map_together
 

@@ -6,10 +6,10 @@ import time
 import pytest
 from moto.server import DomainDispatcherApplication
 
+from pipeline.coverage.completeness import find_gaps
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import StorageError, UsageError
-from pipeline.report.completeness import find_gaps
 from pipeline.storage import files, store
 from pipeline.storage.files import open_input
 from tests import harness, s3_server

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.gold.coverage_report import describe_skipped, summarise_remote_history
+from pipeline.coverage.report import describe_skipped, summarise_remote_history
 from tests import builders, harness, log_layout
 from tests.recordings import recording
 

@@ -5,9 +5,9 @@ import os
 import pytest
 
 from jobs import doctor
+from pipeline.coverage.completeness import UnknownCompleteness, find_gaps
 from pipeline.inputs import input_check
 from pipeline.model.errors import UsageError
-from pipeline.report.completeness import UnknownCompleteness, find_gaps
 from tests.unit.inputs.reading import DUMPS, plan_inputs, write_files
 
 GIVE = f"; give {input_check.WANTED}"

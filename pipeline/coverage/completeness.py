@@ -11,9 +11,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from pipeline.coverage.certainty_limits import describe_unread
+from pipeline.coverage.certainty_limits import list_unread
 from pipeline.coverage.clean_stops import find_leftovers, verify_clean_stops
-from pipeline.coverage.fetched_copies import describe_failures, list_notes
+from pipeline.coverage.fetched_copies import list_failures, list_notes
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
 from pipeline.coverage.segment_ends import read_segments
@@ -51,7 +51,9 @@ def find_gaps(path: str) -> list[CopyGap] | UnknownCompleteness:
     """
     plan = build_plan([path])
     if not any(file.kind == "log" for file in plan.files):
-        return UnknownCompleteness("; ".join(describe_unread(plan)) or describe_missing_logs(plan))
+        return UnknownCompleteness(
+            "; ".join(map(str, list_unread(plan))) or describe_missing_logs(plan)
+        )
     sources = {replica.source for replica in plan.replicas}
     if sources and LOG not in sources:
         kind = "an export" if EXPORT in sources else "a dump text"
@@ -78,10 +80,12 @@ def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
             for piece in pieces[log_dir.path]:
                 name = f"{piece.topic}-{piece.partition}"
                 yield CopyGap(folder, piece.what, f"copy the directory {name}", piece.is_certain)
-    for what in find_missing_brokers(plan).gaps:
-        yield CopyGap(_format_path(path, "."), what, "copy the log directories of every broker")
-    for failure in describe_failures(list_notes(plan)):
-        yield CopyGap(path, failure, "fetch again, and remove the cause if it lasts")
+    for doubt in find_missing_brokers(plan).gaps:
+        yield CopyGap(
+            _format_path(path, "."), doubt.message, "copy the log directories of every broker"
+        )
+    for failure in list_failures(list_notes(plan)):
+        yield CopyGap(path, failure.message, "fetch again, and remove the cause if it lasts")
     for file in plan.unread:
         yield CopyGap(
             _format_path(path, file.name), f"it cannot be read ({file.detail})", "copy it again"

@@ -3,35 +3,53 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from operator import attrgetter
-from typing import NamedTuple
+from typing import Any, NamedTuple, Protocol
 
-from pipeline.coverage import fetched_copies
-from pipeline.coverage.certainty_limits import describe_unread, find_altered_dirs
-from pipeline.coverage.doubts import list_messages
+from pipeline.coverage import fetched_copies, log_coverage
+from pipeline.coverage.certainty_limits import explain_missing_logs, find_altered_dirs, list_unread
+from pipeline.coverage.doubts import (
+    Doubt,
+    DoubtKind,
+    make_doubt,
+)
 from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.missing_pieces import ABSENT, MIXED, MissingPiece
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.detect import BY_CODE, DETECTORS
-from pipeline.detect.common.detector import Need
-from pipeline.inputs.input_check import describe_missing_logs
-from pipeline.inputs.inventory import EXPORT, Skipped
-from pipeline.model.detector_state import DetectorState, Extent
-from pipeline.model.finding import Finding
-from pipeline.model.query import Query
-from pipeline.model.summary import Counts, Coverage, RemoteHistory
+from pipeline.coverage.segments import Segment, Unreadable
+from pipeline.inputs.inventory import Plan, Skipped
+from pipeline.model.query import Query, Select
+from pipeline.model.summary import Coverage, RemoteHistory, parse_summary
 from pipeline.model.text import format_count
-from pipeline.silver.facts import Facts
+from pipeline.settings.config import Config
 from pipeline.wire.batch import is_damage
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
-from schemas.gold import CURRENT
+from schemas.codes import OFFSETS_TOPIC
 
 NAMED = 20
 """How many skipped files or incomplete partitions are named as examples."""
-MAX_DOUBTS = 200
-"""How many doubts of one kind are listed. A large cluster can have one for each replica."""
 _get_partition = attrgetter("copy", "topic", "partition")
+
+
+class ReadLogs(Protocol):
+    """The part of `pipeline.silver.facts.Facts` that says what was read."""
+
+    @property
+    def plan(self) -> Plan: ...
+    @property
+    def config(self) -> Config: ...
+    @property
+    def replicas(self) -> list[ReplicaFacts]: ...
+    @property
+    def segments(self) -> list[Segment]: ...
+    @property
+    def unreadable(self) -> list[Unreadable]: ...
+    @property
+    def missing_pieces(self) -> list[MissingPiece]: ...
+    @property
+    def coverage(self) -> log_coverage.Coverage: ...
+    @property
+    def select(self) -> Select: ...
 
 
 class _Listed(NamedTuple):
@@ -46,74 +64,36 @@ _LISTED_OFFSETS_PARTITIONS = Query(
 )
 
 
-def find_unmet_needs(facts: Facts) -> dict[str, str | None]:
-    """Returns for each detector code why it cannot run, or None if it can."""
-    topics = {replica.topic for replica in facts.replicas}
-    exported = {replica.replica_id for replica in facts.plan.replicas if replica.source == EXPORT}
-    headers = {replica.topic for replica in facts.replicas if replica.replica_id not in exported}
-    data_logs = "a data partition's .log files"
-    is_stripped = any(file.is_stripped for file in facts.plan.files)
-    needs = {
-        Need.BATCHES: (bool(headers - {TXN_TOPIC}), data_logs),
-        Need.RECORDS: (
-            any(replica.has_payloads for replica in facts.plan.replicas),
-            data_logs + " with their payloads" * is_stripped,
-        ),
-        Need.SEGMENTS: (bool(headers), "any .log file"),
-        Need.TRANSACTION_STATE: (TXN_TOPIC in topics, f"a partition of {TXN_TOPIC}"),
-        Need.CONSUMER_OFFSETS: (OFFSETS_TOPIC in topics, f"a partition of {OFFSETS_TOPIC}"),
-        Need.DEEP: (facts.config.deep, "deep: true"),
-    }
-    unmet = {need: words for need, (is_met, words) in needs.items() if not is_met}
-    result = {}
-    for detector in DETECTORS:
-        missing = [unmet[need] for need in detector.needs if need in unmet]
-        reason = f"needs {' and '.join(missing)}" if missing else detector.explain_skip(facts)
-        result[detector.code] = reason and f"not attempted: {reason}"
-    return result
-
-
-def list_doubts(facts: Facts) -> list[str]:
-    """Returns the reasons why the verdict cannot be `passed`, even if nothing is found."""
+def list_doubts(facts: ReadLogs, of_detectors: Iterable[Doubt]) -> list[Doubt]:
+    """Returns what the input lacks, then the doubts of the detectors, and then the files that were not read."""
     notes, topics = fetched_copies.list_notes(facts.plan), facts.config.selection.topics
-    reasons = limit_doubts(fetched_copies.describe_failures(notes, topics), "failures of the fetch")
-    not_read = describe_unread(facts.plan, facts.unreadable)
+    doubts = list(fetched_copies.list_failures(notes, topics))
+    not_read = list_unread(facts.plan, facts.unreadable)
     missing = _select_missing_pieces(facts)
     if not facts.replicas:
         if not not_read and not missing:
-            reasons.append(describe_missing_logs(facts.plan))
+            doubts.append(explain_missing_logs(facts.plan))
     elif _sum_segments(facts, "size_bytes") and not _sum_segments(facts, "batch_count"):
-        reasons.append("no batch could be read from any file")
-    reasons += limit_doubts(_describe_missing(facts, missing), "missing parts of logs")
-    for _, detector in sorted(BY_CODE.items()):
-        reasons += list_messages(list(detector.list_doubts(facts)))
-    return reasons + limit_doubts(not_read, "problems with input files")
+        doubts.append(Doubt(DoubtKind.NO_LOG, "no batch could be read from any file"))
+    return [*doubts, *_describe_missing(facts, missing), *of_detectors, *not_read]
 
 
-def limit_doubts(doubts: Iterable[str], kind: str) -> list[str]:
-    """Returns the first doubts of one kind, and a line that counts the others."""
-    lines = list(doubts)
-    if len(lines) > MAX_DOUBTS + 1:
-        lines[MAX_DOUBTS:] = [f"{len(lines) - MAX_DOUBTS:,} more {kind} are not listed"]
-    return lines
-
-
-def _sum_segments(facts: Facts, column: str) -> int:
+def _sum_segments(facts: ReadLogs, column: str) -> int:
     return sum(getattr(segment, column) for segment in facts.segments)
 
 
-def _describe_missing(facts: Facts, pieces: list[MissingPiece]) -> list[str]:
+def _describe_missing(facts: ReadLogs, pieces: list[MissingPiece]) -> list[Doubt]:
     """Names what is certainly missing. An absent offsets partition matters only if a transaction lists it."""
     optional = {piece for piece in pieces if (piece.kind, piece.topic) == (ABSENT, OFFSETS_TOPIC)}
     listed = {row.partition for row in facts.select(_LISTED_OFFSETS_PARTITIONS)} if optional else ()
     return [
-        piece.what
+        make_doubt(DoubtKind.MISSING_PIECE, piece.what, piece.topic, piece.partition)
         for piece in pieces
         if piece.is_certain and (piece not in optional or piece.partition in listed)
     ]
 
 
-def _select_missing_pieces(facts: Facts) -> list[MissingPiece]:
+def _select_missing_pieces(facts: ReadLogs) -> list[MissingPiece]:
     """Returns the missing pieces of replayed replicas, and the partitions of which no replica was copied.
 
     An input without logs and a directory with altered files are each reported once, not piece by piece.
@@ -139,33 +119,7 @@ def _select_missing_pieces(facts: Facts) -> list[MissingPiece]:
     ]
 
 
-def count_findings(findings: list[Finding]) -> Counts:
-    """Counts findings by severity, class, certainty and status."""
-    current = [finding for finding in findings if finding.status in CURRENT]
-    return {
-        "by_severity": dict(Counter(finding.severity for finding in current)),
-        "by_certainty": dict(Counter(finding.certainty for finding in current)),
-        "by_class": dict(Counter(f"{finding.code}/{finding.label}" for finding in current)),
-        "by_status": dict(Counter(finding.status for finding in findings)),
-    }
-
-
-def describe_detectors(facts: Facts, attempts: dict[str, str | None]) -> dict[str, DetectorState]:
-    """Returns for each detector code how much it judged."""
-    return {code: _describe_detector(facts, code, reason) for code, reason in attempts.items()}
-
-
-def _describe_detector(facts: Facts, code: str, unmet_need: str | None) -> DetectorState:
-    if unmet_need:
-        return DetectorState(Extent.NOT_ATTEMPTED, unmet_need)
-    if unjudged := BY_CODE[code].explain_unjudged(facts):
-        return DetectorState(Extent.PART, unjudged)
-    if exceptions := "; and except for ".join(BY_CODE[code].list_exceptions(facts)):
-        return DetectorState(Extent.WITH_EXCEPTIONS, f"judged except for {exceptions}")
-    return DetectorState(Extent.WHOLE, "judged")
-
-
-def find_as_of_ms(facts: Facts) -> int | None:
+def find_as_of_ms(facts: ReadLogs) -> int | None:
     """Returns the time that the user set, or else the newest time that a broker wrote."""
     if facts.config.as_of_ms is not None:
         return facts.config.as_of_ms
@@ -175,7 +129,7 @@ def find_as_of_ms(facts: Facts) -> int | None:
     )
 
 
-def summarise_coverage(facts: Facts) -> Coverage:
+def summarise_coverage(facts: ReadLogs) -> Coverage:
     """Counts what was read and what was skipped, for `coverage` in the summary."""
     short_logs = [piece.what for piece in _select_missing_pieces(facts) if not piece.is_certain]
     missing = find_missing_brokers(facts.plan, facts.config.selection.topics)
@@ -239,3 +193,21 @@ def describe_skipped(skipped: Iterable[Skipped]) -> list[str]:
             f"{reason} ({format_count(len(file_names), 'file')}): {', '.join(sorted(file_names)[:NAMED])}{more}"
         )
     return lines
+
+
+def add_lost_brokers(
+    read: Coverage, plan: Plan, earlier_runs: Sequence[dict[str, Any]]
+) -> Coverage:
+    """Adds the brokers that the last run with logs had to those that the metadata log shows to be missing."""
+    brokers = {log_dir.broker_id for log_dir in plan.log_dirs}
+    for row in reversed(earlier_runs):
+        earlier_coverage = parse_summary(row["summary"])["coverage"]
+        if earlier_coverage["replicas"]:
+            lost = set(earlier_coverage["brokers"]) - brokers
+            missing = lost.union(read["missing_brokers"])
+            return {
+                **read,
+                "missing_brokers": sorted(missing),
+                "missing_since_run": row["run_id"] if lost and lost == missing else None,
+            }
+    return read
