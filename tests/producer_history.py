@@ -7,7 +7,7 @@ from operator import itemgetter
 import pyarrow as pa
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import history, partition_txns, partitions, sequence_events
+from pipeline.silver import history, partition_txns, sequence_events
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl
 from pipeline.storage.tables import make_local_frame
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
@@ -15,7 +15,9 @@ from schemas import bronze
 from tests.builders import ABORT
 from tests.shared_spark import Asker, cached_answer, get_spark
 
-PartitionTransaction = namedtuple("PartitionTransaction", partitions.NO_PARTITION_TXNS)
+PartitionTransaction = namedtuple(
+    "PartitionTransaction", partition_txns.build_partition_txns((), 0, False)
+)
 _SCHEMA = pa.schema([build_arrow_schema(bronze.BATCH).field(name) for name in INPUT])
 
 

@@ -11,6 +11,8 @@ import numpy as np
 
 from pipeline.replay.columns import Longs, Mask
 
+_RANGE_PER_ROW = 4
+
 
 class Combined(NamedTuple):
     """The distinct combinations of values, in ascending order.
@@ -43,18 +45,48 @@ def number_combinations(*columns: Longs) -> Combined:
     number = np.zeros(len(columns[0]), np.int64)
     levels = []
     for column in columns:
-        values, rank = np.unique(column, return_inverse=True)
+        values, rank = rank_values(column)
         # A key is at most the square of the row count, so it cannot overflow.
-        keys, number = np.unique(number * len(values) + rank, return_inverse=True)
+        keys, number = rank_values(number * len(values) + rank)
         levels.append((values, keys))
-    _, first, counts = np.unique(number, return_index=True, return_counts=True)
+    counts = np.bincount(number)
+    first = np.empty(len(counts), np.int64)
+    first[number[::-1]] = np.arange(len(number))[::-1]
     return Combined(tuple(levels), first, number, counts)
+
+
+def rank_values(column: Longs) -> tuple[Longs, Longs]:
+    """Returns the distinct values in ascending order, and the position of each row's value among them."""
+    if not _is_dense(column, len(column)):
+        return np.unique(column, return_inverse=True)
+    lowest = column.min()
+    is_present = np.zeros(column.max() - lowest + 1, np.bool_)
+    is_present[column - lowest] = True
+    return np.flatnonzero(is_present) + lowest, (np.cumsum(is_present) - 1)[column - lowest]
+
+
+def sort_rows(column: Longs) -> Longs:
+    """Returns the row numbers in the order of the values. Rows with equal values keep their order."""
+    if len(column) and int(column.max()) - int(column.min()) < 1 << 16:
+        # NumPy sorts such short numbers by their digits, which is several times as fast.
+        return np.argsort((column - column.min()).astype(np.uint16), kind="stable")
+    return np.argsort(column, kind="stable")
+
+
+def _is_dense(values: Longs, row_count: int) -> bool:
+    """Whether values lie so close together, as epochs do, that a table of their range costs less than sorting rows."""
+    return len(values) > 0 and int(values.max()) - int(values.min()) < _RANGE_PER_ROW * row_count
 
 
 def _find_ranks(values: Longs, wanted: Longs) -> tuple[Longs, Mask]:
     """Returns the position of each wanted value among ascending values, and whether it is there."""
     if not len(values):
         return np.zeros(len(wanted), np.int64), np.zeros(len(wanted), np.bool_)
-    ranks = np.searchsorted(values, wanted)
-    ranks[ranks == len(values)] = 0
+    if _is_dense(values, len(wanted)):
+        table = np.zeros(values[-1] - values[0] + 1, np.int64)
+        table[values - values[0]] = np.arange(len(values))
+        ranks = table[wanted.clip(values[0], values[-1]) - values[0]]
+    else:
+        ranks = np.searchsorted(values, wanted)
+        ranks[ranks == len(values)] = 0
     return ranks, values[ranks] == wanted

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from functools import partial
 from itertools import groupby
 from operator import itemgetter
 from typing import Any, NamedTuple
@@ -17,17 +16,15 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
-from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.ingest.shares import count_cores, pickle_share, send_to_shares, unpickle_share
 from pipeline.ingest.tasks import balance_tasks
 from pipeline.replay.columns import NONE
 from pipeline.replay.producer import repeats
 from pipeline.replay.producer.repeats import Written
-from pipeline.silver.record_reader import batch_rows, list_record_tasks, make_hash_key, read_chunks
+from pipeline.silver.record_reader import batch_rows, list_record_tasks, read_chunks
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import group_sorted
-from pipeline.storage import stored, tables
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_longs
 from pipeline.wire.arrays import Array, Chunk
@@ -41,7 +38,7 @@ FILES = "share int, replica_id bigint, packed binary"
 _TASKS_PER_CORE = 3
 ORDER = ("replica_id", "digest", "offset")
 """The order in which `compare_hashes` needs its rows."""
-_HASHES = pa.schema(
+HASHES = pa.schema(
     {"replica_id": pa.int64(), "digest": pa.binary()} | dict.fromkeys(Written._fields, pa.int64())
 )
 _PAIRS = build_arrow_schema(silver.CONTENT_REPEAT)
@@ -62,21 +59,8 @@ class CommittedTransactions(NamedTuple):
         return bool(at < high and 0 <= self.first_offset[at] <= offset)
 
 
-def write_repeats(run: Run) -> None:
-    """Writes the table."""
-    if not run.config.deep or not (files := divide_files(run)):
-        stored.replace_rows([], silver.CONTENT_REPEAT, run.output, run.run_id)
-        return
-    commits = sort_commits(
-        partition_txn=run.read(
-            silver.PARTITION_TXN, ("replica_id", "marker_type", *CommittedTransactions._fields)
-        ),
-        files=tables.make_local_frame(run.spark, files, FILES),
-        task_count=files[-1][0] + 1,
-    )
-    hashes = commits.mapInArrow(partial(hash_files, make_hash_key()), from_arrow_schema(_HASHES))
-    ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(*ORDER)
-    run.write(ordered, silver.CONTENT_REPEAT, compare_hashes)
+TXN_COLUMNS = ("replica_id", "marker_type", *CommittedTransactions._fields)
+"""The columns of `silver.partition_txn` that `sort_commits` needs."""
 
 
 def divide_files(run: Run) -> list[tuple[int, int, bytes]]:
@@ -121,7 +105,7 @@ def hash_files(key: bytes, batches: Iterator[pa.RecordBatch]) -> Iterator[pa.Rec
                     for hashed in _hash_chunk(chunk, start, key, committed)
                 )
                 hashes = ((replica_id, digest, *record) for digest, record in records)
-                yield from batch_rows(hashes, _HASHES)
+                yield from batch_rows(hashes, HASHES)
             first = end + 1
 
 

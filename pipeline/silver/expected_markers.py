@@ -103,11 +103,11 @@ def unpack(combined: pa.Table) -> pa.Table:
     """Returns the expected markers of one partition's `COMBINED` rows, in the order of the coordinators' offsets."""
     packed = b"".join(combined["numbers"].to_pylist())
     numbers = np.frombuffer(packed, np.int64).reshape(-1, len(_NUMBERS))
-    columns = dict(zip(_NUMBERS, numbers.T, strict=True))
-    order = np.lexsort((columns["coordinator_partition"], columns["transaction_offset"]))
+    keys = (_NUMBERS.index(name) for name in ("coordinator_partition", "transaction_offset"))
+    order = np.lexsort([numbers[:, key] for key in keys])
+    columns = np.ascontiguousarray(numbers[order].T)
     expected = {"transactional_id": pc.list_flatten(combined["transactional_ids"]).take(order)}
-    for name, values in columns.items():
-        values = values[order]
+    for name, values in zip(_NUMBERS, columns, strict=True):
         is_null = values == NONE
         has_nulls = name not in _NEVER_NULL and is_null.any()
         expected[name] = pa.array(values, mask=is_null if has_nulls else None)

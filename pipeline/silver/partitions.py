@@ -22,6 +22,7 @@ from pipeline.silver.facts import Facts
 from pipeline.silver.open_at_snapshot import read_producer_states
 from pipeline.silver.partition_txns import add_batches, finish_partition_txns
 from pipeline.silver.stateful import select_columns
+from pipeline.storage.arrow import parse_ddl
 from pipeline.storage.arrow_arrays import to_batch
 from pipeline.storage.parquet import TableRows
 from schemas import bronze
@@ -109,7 +110,8 @@ class PartitionReplay:
     def __init__(self, partitions: Partitions, replica_id: int, attached: pa.Table) -> None:
         is_owner = attached["producer_id"].is_valid()
         self._owners = attached.select(["producer_id", *_OWNER.values()]).filter(is_owner)
-        combined = attached.filter(pc.invert(is_owner))
+        combined = attached.select(parse_ddl(expected_markers.COMBINED).names)
+        combined = combined.filter(pc.invert(is_owner))
         self._expected = expected_markers.unpack(combined)
         self._coverage, self._replica_id = partitions.coverage, replica_id
         if replica_id in partitions.keys:

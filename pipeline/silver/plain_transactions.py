@@ -17,6 +17,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.replay.columns import Longs, Mask
+from pipeline.replay.combined import sort_rows
 from pipeline.replay.coordinator.transaction_state import (
     COMPLETE_ABORT,
     COMPLETE_COMMIT,
@@ -59,7 +60,7 @@ class PlainTransactions:
 
     def __init__(self, records: pa.RecordBatch, id_numbers: Longs, frontier_offset: int) -> None:
         self._records = records
-        self.order = order = np.argsort(id_numbers, kind="stable")
+        self.order = order = sort_rows(id_numbers)
         self._columns = {name: to_longs(records[name], _NULL)[order] for name in _NUMBERS}
         state = self._columns["state"]
         self._is_complete = (state == COMPLETE_COMMIT) | (state == COMPLETE_ABORT)

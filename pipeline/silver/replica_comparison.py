@@ -14,10 +14,7 @@ from pyspark.sql import DataFrame
 from pipeline.coverage.log_coverage import ALWAYS
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.model.query import Query, Select
-from pipeline.silver.run import Run
-from pipeline.storage import stored, tables
-from pipeline.storage.queries import format_replica_filter
-from schemas import bronze, silver
+from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 BLOCK_OFFSETS = 1 << 18
@@ -85,22 +82,6 @@ SELECT * FROM (
     FROM compared WHERE result IS NOT NULL
 ) WHERE if(result = 'same', place = 1, base_offset >= start_offset)
 """
-
-
-def write_comparison(run: Run) -> None:
-    """Writes the table."""
-    table = silver.REPLICA_COMPARISON
-    if not (pairs := find_unequal(run.replicas, run.select)):
-        stored.replace_rows([], table, run.output, run.run_id)
-        return
-    is_paired = format_replica_filter({replica_id for pair in pairs for replica_id in pair[:2]})
-    rows = derive_replica_comparison(
-        batch=run.read(bronze.BATCH).where(is_paired),
-        txn_state=run.read(bronze.TXN_STATE).where(is_paired),
-        offset_commit=run.read(bronze.OFFSET_COMMIT).where(is_paired),
-        pairs=tables.make_local_frame(run.spark, pairs, PAIRS),
-    )
-    tables.replace(rows, table, run.output, run.run_id)
 
 
 def derive_replica_comparison(

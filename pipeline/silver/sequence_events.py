@@ -11,17 +11,12 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.model.query import Query
+from pipeline.model.query import Query, Select
 from pipeline.silver import history
-from pipeline.silver.run import Run
-from pipeline.storage import stored, tables
-from pipeline.storage.queries import format_replica_filter
-from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
 OVERLAPS = "segment_id bigint, keep_from bigint"
 """The first offset that counts, for each segment that overlaps the one before it."""
-_MAX_BROADCAST_ROWS = 500_000
 _PRODUCER = ["replica_id", "producer_id"]
 _LAST = "last_irregular_offset"
 
@@ -38,20 +33,9 @@ _IRREGULAR = Query(
 )
 
 
-def write_events(run: Run) -> None:
-    """Writes the table. Batches are read only if a partition transaction has an irregular step."""
-    txn_counts = {row.replica_id: row.txn_count for row in run.select(_IRREGULAR)}
-    if not txn_counts:
-        stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id)
-        return
-    events = derive_sequence_event(
-        batch=run.read(bronze.BATCH).where(format_replica_filter(txn_counts)),
-        partition_txn=run.read(silver.PARTITION_TXN),
-        replica=run.read(silver.REPLICA),
-        overlaps=tables.make_local_frame(run.spark, list(run.ingested.keep_from.items()), OVERLAPS),
-        join_hint="broadcast" if sum(txn_counts.values()) <= _MAX_BROADCAST_ROWS else "merge",
-    )
-    tables.replace(events, silver.SEQUENCE_EVENT, run.output, run.run_id)
+def count_irregular_txns(select: Select) -> dict[int, int]:
+    """Returns the number of partition transactions with an irregular step, for each replica that has one."""
+    return {row.replica_id: row.txn_count for row in select(_IRREGULAR)}
 
 
 def derive_sequence_event(

@@ -40,6 +40,8 @@ _FEWEST_BATCHES = 100_000
 _MOST_BATCHES = 2_000_000
 """The work of one task lies between these two."""
 _TASKS_PER_CORE = 8
+_PART_COUNT = 3
+"""A task gets the places, the attached rows and the state of each log."""
 
 
 class LogReplay(Protocol):
@@ -160,9 +162,9 @@ def map_groups_with_state(
         initial_state: The `STATE` at which an earlier replay ended. `logs` then holds only the rows after it.
         state_table: A table with the columns of `STATE`, which gets the state at the end of each log.
     """
-    parts = {"places": logs.places, "attached": attached, "state": initial_state}
+    parts = enumerate((logs.places, attached, initial_state))
     rows, *others = (
-        frame.withColumn("part", F.lit(name)) for name, frame in parts.items() if frame is not None
+        frame.withColumn("part", F.lit(number)) for number, frame in parts if frame is not None
     )
     for other in others:
         rows = rows.unionByName(other, allowMissingColumns=True)
@@ -172,7 +174,7 @@ def map_groups_with_state(
         rows = send_to_shares(rows.withColumn("share", _find_share(logs.shares)), len(logs.shares))
     # Spark's Arrow writer takes quadratic time over a run of null lists.
     lists = [field.name for field in rows.schema if isinstance(field.dataType, ArrayType)]
-    rows = rows.sortWithinPartitions("replica_id")
+    rows = rows.sortWithinPartitions("replica_id", "part")
     rows = rows.withColumns({name: F.coalesce(name, F.array()) for name in lists})
     return tables.TaskRows(rows, partial(_replay_share, logs.open_reader, replay, state_table))
 
@@ -213,8 +215,8 @@ def _replay_share(
 
 
 def _split_parts(rows: pa.Table) -> list[pa.Table]:
-    part = rows["part"].to_numpy()
-    return [rows.filter(part == name) for name in ("places", "attached", "state")]
+    ends = rows["part"].to_numpy().searchsorted(range(_PART_COUNT + 1))
+    return [rows.slice(start, end - start) for start, end in pairwise(ends)]
 
 
 def group_sorted(

@@ -5,8 +5,10 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from pipeline.silver import expected_markers
-from pipeline.silver.content_repeats import write_repeats
+from pyspark.sql import DataFrame
+from pyspark.sql.pandas.types import from_arrow_schema
+
+from pipeline.silver import content_repeats, expected_markers, sequence_events
 from pipeline.silver.lso import derive_lso
 from pipeline.silver.partitions import (
     PRODUCERS,
@@ -17,11 +19,15 @@ from pipeline.silver.partitions import (
     find_owners,
 )
 from pipeline.silver.producer_epoch import derive_producer_epoch
+from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import Run
-from pipeline.silver.sequence_events import write_events
 from pipeline.silver.stateful import map_groups_with_state, map_pieces, read_logs
+from pipeline.storage import stored
+from pipeline.storage.queries import format_replica_filter
 from pipeline.storage.tables import make_local_frame
 from schemas import bronze, silver
+
+_MAX_BROADCAST_ROWS = 500_000
 
 
 def replay_producers(run: Run) -> None:
@@ -32,8 +38,8 @@ def replay_producers(run: Run) -> None:
         jobs = [
             pool.submit(run.write, derive_lso(txns), silver.LSO),
             pool.submit(run.write, derive_producer_epoch(txns), silver.PRODUCER_EPOCH),
-            pool.submit(write_events, run),
-            pool.submit(write_repeats, run),
+            pool.submit(_find_sequence_events, run, txns),
+            pool.submit(_find_repeated_contents, run),
         ]
     for job in jobs:
         job.result()
@@ -63,3 +69,39 @@ def replay_partitions(run: Run) -> None:
         attached=expected.unionByName(owners, allowMissingColumns=True),
     )
     run.write_all(replayed, silver.PARTITION_TXN, silver.TRANSACTION_PARTITION)
+
+
+def _find_sequence_events(run: Run, txns: DataFrame) -> None:
+    """Runs the window functions for sequences and epochs, on the producers that have an irregular step."""
+    if not (counts := sequence_events.count_irregular_txns(run.select)):
+        stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id)
+        return
+    overlaps = list(run.ingested.keep_from.items())
+    events = sequence_events.derive_sequence_event(
+        batch=run.read(bronze.BATCH).where(format_replica_filter(counts)),
+        partition_txn=txns,
+        replica=run.read(silver.REPLICA),
+        overlaps=make_local_frame(run.spark, overlaps, sequence_events.OVERLAPS),
+        join_hint="broadcast" if sum(counts.values()) <= _MAX_BROADCAST_ROWS else "merge",
+    )
+    run.write(events, silver.SEQUENCE_EVENT)
+
+
+def _find_repeated_contents(run: Run) -> None:
+    """For `deep: true`, reads the log files again and compares hashes of the committed records."""
+    if not run.config.deep or not (files := content_repeats.divide_files(run)):
+        stored.replace_rows([], silver.CONTENT_REPEAT, run.output, run.run_id)
+        return
+    commits = content_repeats.sort_commits(
+        partition_txn=run.read(silver.PARTITION_TXN, content_repeats.TXN_COLUMNS),
+        files=make_local_frame(run.spark, files, content_repeats.FILES),
+        task_count=files[-1][0] + 1,
+    )
+    hashes = commits.mapInArrow(
+        partial(content_repeats.hash_files, make_hash_key()),
+        from_arrow_schema(content_repeats.HASHES),
+    )
+    ordered = hashes.repartition("replica_id", "digest").sortWithinPartitions(
+        *content_repeats.ORDER
+    )
+    run.write(ordered, silver.CONTENT_REPEAT, content_repeats.compare_hashes)

@@ -1,11 +1,25 @@
-"""Compares each replica with the replayed one."""
+"""Compares each replica with the one that is replayed."""
 
 from __future__ import annotations
 
-from pipeline.silver.replica_comparison import write_comparison
+from pipeline.silver.replica_comparison import PAIRS, derive_replica_comparison, find_unequal
 from pipeline.silver.run import Run
+from pipeline.storage import stored
+from pipeline.storage.queries import format_replica_filter
+from pipeline.storage.tables import make_local_frame
+from schemas import bronze, silver
 
 
 def compare_replicas(run: Run) -> None:
-    """Compares each replica with the replayed one."""
-    write_comparison(run)
+    """Compares digests of all replicas in one aggregate, and then the rows of those that differ."""
+    if not (pairs := find_unequal(run.replicas, run.select)):
+        stored.replace_rows([], silver.REPLICA_COMPARISON, run.output, run.run_id)
+        return
+    is_paired = format_replica_filter({replica_id for pair in pairs for replica_id in pair[:2]})
+    compared = derive_replica_comparison(
+        batch=run.read(bronze.BATCH).where(is_paired),
+        txn_state=run.read(bronze.TXN_STATE).where(is_paired),
+        offset_commit=run.read(bronze.OFFSET_COMMIT).where(is_paired),
+        pairs=make_local_frame(run.spark, pairs, PAIRS),
+    )
+    run.write(compared, silver.REPLICA_COMPARISON)

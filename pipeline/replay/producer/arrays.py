@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from pipeline.replay.columns import Longs, Mask
+from pipeline.replay.combined import rank_values, sort_rows
 from schemas.codes import MAX_SEQUENCE
 
 LOW = np.iinfo(np.int64).min
@@ -132,7 +133,7 @@ class PartitionTransactionBuilder:
         """Takes the `INPUT` columns of the next batches, in offset order; null is `LOW`."""
         if not len(batches["producer_id"]):
             return
-        order = np.argsort(batches["producer_id"], kind="stable")
+        order = sort_rows(batches["producer_id"])
         step = _SortedBatches(
             {name: values[order] for name, values in batches.items()}, self.states
         )
@@ -169,7 +170,7 @@ class PartitionTransactionBuilder:
             return self.pieces.pop()
         # Each column frees its pieces, because a busy partition has millions of partition transactions.
         ids, numbers = (self._take_column(name) for name in _KEYS)
-        order = np.lexsort((numbers, ids))
+        order = sort_rows(ids)  # The pieces are in the order of their offsets.
         return _reduce_rows(ids[order], numbers[order], lambda name: self._take_column(name)[order])
 
     def _take_column(self, name: str) -> Longs:
@@ -182,10 +183,9 @@ class _SortedBatches:
     def __init__(self, batches: dict[str, Longs], states: _ProducerStates) -> None:
         self.batches, self.states = batches, states
         producer = batches["producer_id"]
-        producer_ids, self.starts, self.group = np.unique(
-            producer, return_index=True, return_inverse=True
-        )
-        self.state_rows = states.assign_rows(producer_ids)
+        is_first = np.append(True, producer[1:] != producer[:-1])
+        self.starts, self.group = np.flatnonzero(is_first), np.cumsum(is_first) - 1
+        self.state_rows = states.assign_rows(producer[self.starts])
         self.ends = np.append(self.starts[1:], len(producer)) - 1
         self.is_control: Mask = batches["is_control"] > 0
         self.is_data = ~self.is_control
@@ -244,10 +244,15 @@ class _SortedBatches:
     def _find_highest(self, values: Longs, name: str) -> Longs:
         """Returns the producer's highest value before each batch, or `LOW`."""
         state = self.states.get_column(name, LOW)
-        distinct, ranks = np.unique(values, return_inverse=True)
-        # Each producer's ranks lie above those of the producer before, so one running maximum serves all.
-        floor = self.group * np.int64(len(distinct))
-        highest = distinct[np.maximum.accumulate(ranks + floor) - floor]
+        is_kept = values != LOW
+        is_kept[self.starts] = True
+        highest = values[np.maximum.accumulate(np.arange(len(values)) * is_kept)]
+        # So far that is the newest value. It is the highest too, unless some value went back.
+        if ((highest[1:] < highest[:-1]) & (self.group[1:] == self.group[:-1])).any():
+            distinct, ranks = rank_values(values)
+            # Each producer's ranks lie above those of the producer before, so one running maximum serves all.
+            floor = self.group * np.int64(len(distinct))
+            highest = distinct[np.maximum.accumulate(ranks + floor) - floor]
         return self._shift(np.maximum(highest, state[self.state_rows][self.group]), state)
 
     def _find_previous(self, values: Longs, name: str) -> Longs:
@@ -333,5 +338,9 @@ def _reduce_rows(ids: Longs, numbers: Longs, column: Callable[[str], Longs]) -> 
     changes[1:] = (ids[1:] != ids[:-1]) | (numbers[1:] != numbers[:-1])
     starts = np.flatnonzero(changes)
     result: dict[str, Any] = {"producer_id": ids[starts], "run_number": numbers[starts]}
-    result |= {name: ufunc.reduceat(column(name), starts) for name, ufunc in AGGREGATES.items()}
+    ends = np.append(starts[1:], len(ids)) - 1
+    for name, ufunc in AGGREGATES.items():
+        is_of_marker = name.startswith("marker_") or name == "has_marker"
+        # Only the last row of a partition transaction can be a marker.
+        result[name] = column(name)[ends] if is_of_marker else ufunc.reduceat(column(name), starts)
     return result
