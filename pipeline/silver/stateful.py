@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import partial, reduce
 from itertools import groupby, pairwise
 from operator import itemgetter
 from typing import Any, NamedTuple, Protocol
@@ -74,12 +74,12 @@ class Logs(NamedTuple):
     """The logs of some replicas, as the input of `map_groups_with_state`.
 
     Attributes:
-        places: Where their rows are stored, as `stored_logs.PLACES`.
+        places: Where their rows are stored, as `stored_logs.PLACES`. None if nothing is stored.
         open_reader: Makes the reader of those places in a task.
         shares: The first replica id and the number of each task. A task takes a range of ids.
     """
 
-    places: DataFrame
+    places: DataFrame | None
     open_reader: Callable[[], LogReader]
     shares: list[tuple[int, int]]
 
@@ -92,7 +92,8 @@ def read_logs(run: Run, sources: Mapping[Table, Search], replica_ids: Collection
         for file in (stored.list_files(table, run.output, run.run_id) if replica_ids else ())
     ]
     find = partial(find_places, np.array(sorted(replica_ids), np.int64))
-    places = tables.map_files(run.spark, [source.file for source in files], find, PLACES)
+    data_files = [source.file for source in files]
+    places = tables.map_files(run.spark, data_files, find, PLACES) if files else None
     costs = Counter(dict.fromkeys(replica_ids, _BATCHES_PER_REPLICA))
     for segment in run.ingested.segments:
         if segment.replica_id in costs:
@@ -162,12 +163,12 @@ def map_groups_with_state(
         initial_state: The `STATE` at which an earlier replay ended. `logs` then holds only the rows after it.
         state_table: A table with the columns of `STATE`, which gets the state at the end of each log.
     """
+    make = partial(_replay_share, logs.open_reader, replay, state_table)
     parts = enumerate((logs.places, attached, initial_state))
-    rows, *others = (
-        frame.withColumn("part", F.lit(number)) for number, frame in parts if frame is not None
-    )
-    for other in others:
-        rows = rows.unionByName(other, allowMissingColumns=True)
+    frames = [rows.withColumn("part", F.lit(number)) for number, rows in parts if rows is not None]
+    if not frames:
+        return tables.TaskRows(None, make)
+    rows = reduce(lambda left, right: left.unionByName(right, allowMissingColumns=True), frames)
     if len(logs.shares) == 1:
         rows = rows.repartition(1)
     else:
@@ -176,7 +177,7 @@ def map_groups_with_state(
     lists = [field.name for field in rows.schema if isinstance(field.dataType, ArrayType)]
     rows = rows.sortWithinPartitions("replica_id", "part")
     rows = rows.withColumns({name: F.coalesce(name, F.array()) for name in lists})
-    return tables.TaskRows(rows, partial(_replay_share, logs.open_reader, replay, state_table))
+    return tables.TaskRows(rows, make)
 
 
 def _find_share(shares: Sequence[tuple[int, int]]) -> Column:
@@ -205,7 +206,7 @@ def _replay_share(
         if len(state):
             adapter = TypeAdapter(replay.state_type)
             replay.restore(map(adapter.validate_json, state["state"].to_pylist()))
-        for rows in reader.read(replica_id, places):
+        for rows in reader.read(replica_id, places) if len(places) else ():
             yield from replay.apply(rows)
         if state_table is not None:
             adapter = TypeAdapter(replay.state_type)

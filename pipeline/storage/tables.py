@@ -56,9 +56,12 @@ def replace(
 
 
 class TaskRows(NamedTuple):
-    """Rows of several tables, which exist only in the tasks that make them of their part of `source`."""
+    """Rows of several tables, which exist only in the tasks that make them of their part of `source`.
 
-    source: DataFrame
+    Without a source there are no rows, and no job is started.
+    """
+
+    source: DataFrame | None
     make: Callable[[Iterator[pa.RecordBatch]], Iterable[TableRows]]
 
 
@@ -66,11 +69,13 @@ def replace_all(rows: TaskRows, written: Sequence[Table], output: str, run_id: s
     """Does what `replace` does for several tables, with one Spark job and one commit for each table."""
     commits.call_hook("before", written[0])
     folders, make = {table.name: stored.locate(table, output) for table in written}, rows.make
-    reports = rows.source.mapInArrow(
-        lambda batches: parquet.write_tables(make(batches), folders, f"{RUN}={run_id}"),
-        parquet.WRITTEN,
-    )
-    files = [File(**row) for row in collect_arrow(reports).to_pylist()]
+    files = []
+    if rows.source is not None:
+        reports = rows.source.mapInArrow(
+            lambda batches: parquet.write_tables(make(batches), folders, f"{RUN}={run_id}"),
+            parquet.WRITTEN,
+        )
+        files = [File(**row) for row in collect_arrow(reports).to_pylist()]
     for table in written:
         if table is not written[0]:
             commits.call_hook("before", table)
