@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import shutil
 import sys
@@ -10,6 +11,7 @@ from pipeline.model.installation import DISTRIBUTION, LAUNCHER_VARIABLE
 from pipeline.spark.allocator import ALLOCATOR_SETTINGS, FETCH_SETTINGS
 
 UNFORESEEN = 4
+_OBJECTS_PER_COLLECTION = 100_000
 
 
 def start_installed() -> int:
@@ -25,7 +27,11 @@ def start() -> int:
         command = [sys.executable, *sys.orig_argv[1:]]
         settings = FETCH_SETTINGS if sys.argv[1:2] == ["fetch"] else ALLOCATOR_SETTINGS
         os.execve(sys.executable, command, {**settings, **os.environ})
-    return main()
+    # Imports make a million objects that stay. Searching them for cycles took seconds, also at the exit.
+    gc.set_threshold(_OBJECTS_PER_COLLECTION)
+    code = main()
+    gc.freeze()
+    return code
 
 
 def main() -> int:

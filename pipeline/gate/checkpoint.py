@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from typing import Any
 
-import great_expectations as gx
+from pipeline.gate.library import gx
+
+# isort: split
 import pandas as pd
 from great_expectations.core.batch_definition import BatchDefinition
 from great_expectations.data_context import AbstractDataContext

@@ -34,12 +34,14 @@ def main() -> None:
     sys.path[:] = drop_archives(original_path)
     if find_spec("pyspark") is None or find_spec("py4j") is None:
         sys.path[:] = original_path
+    gc.disable()  # Imports leave no garbage, and looking for it took a fifth of their time.
     # macOS ends a forked process if its parent has used system frameworks, as NumPy and Arrow do.
     for name in PRELOADED if sys.platform == "linux" else ():
         import_module(name)
     from pyspark import daemon
 
     gc.freeze()  # a worker collects garbage after every task, and would go through all of these modules each time
+    gc.enable()
     daemon.manager()
 
 

@@ -74,6 +74,9 @@ _DELTA_CATALOG = "org.apache.spark.sql.delta.catalog.DeltaCatalog"
 _LOCAL_SETTINGS = {
     "spark.driver.host": "127.0.0.1",
     "spark.driver.bindAddress": "127.0.0.1",
+    "spark.broadcast.blockSize": "256k",  # Every stage allocates at least one block.
+    # With isolation, tasks ask the driver for each class name that generated code might mean.
+    "spark.sql.artifact.isolation.enabled": "false",
     "spark.python.daemon.module": "pipeline.spark.daemon",
 }
 
@@ -137,6 +140,7 @@ def build(
     if input_bytes < INTERPRETED_BYTES:
         settings["spark.sql.codegen.wholeStage"] = "false"
         settings["spark.sql.codegen.factoryMode"] = "NO_CODEGEN"
+        settings["spark.sql.constraintPropagation.enabled"] = "false"
     # The user's settings are not repeated: at DEBUG, Spark logs the settings of a session, including secrets.
     own: dict[str, Any] = {k: v for k, v in settings.items() if not conf.contains(k)}
     if jars:
