@@ -1,17 +1,65 @@
-"""Has Spark count the rows that repeat a key. The counts are exact, and stored in the summary for `gate`."""
+"""Counts the rows that repeat a key. The counts are exact, and stored in the summary for `gate`.
+
+The files of a table hold the rows of one log together, so the keys need not be shuffled. Each task checks the keys of
+its own files, and reports the range of offsets that it has seen of each log. Spark then counts only in the ranges that
+overlap, or in which a task saw a key twice.
+"""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from functools import cache
+from typing import Any, NamedTuple
 
-from pipeline.gate.profile import ENTRIES, TABLES
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from pipeline.gate.profile import ENTRIES, TABLES, map_shares, to_numbers
 from pipeline.model.query import Query, Select
+from pipeline.storage.arrow import build_arrow_schema
+from pipeline.storage.commits import DataFile
+from pipeline.storage.search import Search
 from schemas import silver
 from schemas.table import Table
+
+_LOG_COLUMN_COUNTS = {
+    silver.COORDINATOR_STEP: 2,
+    silver.TRANSACTION: 2,
+    silver.TRANSACTION_PARTITION: 3,
+    silver.COMMITTED_OFFSET: 2,
+}
+"""How many of the first columns of a key name the log, if that takes more than one."""
+_MULTIPLIER = np.uint64(0x9E3779B97F4A7C15)
+
+Log = tuple[Any, ...]
+Range = tuple[int, int]
+
+
+class _Share(NamedTuple):
+    """What a task saw. Equal keys have equal hashes, and different keys almost never do."""
+
+    ranges: dict[Log, Range]
+    has_equal_hashes: bool
 
 
 class _Repeats(NamedTuple):
     repeat_count: int
+
+
+def count_duplicate_keys(select: Select, output: str, run_id: str) -> dict[str, int]:
+    """Returns for each checked table, by `layer.name`, how many of its rows repeat the key of another."""
+    shares = defaultdict(list)
+    for table, share in map_shares(_check_share, output, run_id):
+        shares[table].append(share)
+    return {
+        f"{table.layer}.{table.name}": sum(
+            row.repeat_count
+            for row in select(_build_query(table), suspects=_find_suspects(shares[table]))
+        )
+        for table in TABLES
+    }
 
 
 def _list_key(table: Table) -> list[str]:
@@ -20,48 +68,89 @@ def _list_key(table: Table) -> list[str]:
     return [name for name in key if name != "run_id"]
 
 
-def _select_bits(number: int, table: Table) -> str:
-    """Maps each key to one bit of a word. Neighbouring offsets share a word, so that few rows are shuffled."""
-    *others, last = key = [
-        f"`{name}`"
-        for name in _list_key(table)
-        if name != "position" and (table, name) != (silver.TRANSACTION, "transactional_id")
-    ]
-    is_number = any(
-        f"`{column.name}`" == last and column.type == "long" for column in table.columns
-    )
-    word, bit = (
-        ([*others, f"shiftright({last}, 6)"], f"int(coalesce({last}, 0) & 63)")
-        if is_number
-        else (key, "0")
-    )
-    return f"SELECT {number} AS number, xxhash64({', '.join(word)}) AS word, {bit} AS bit FROM {{{table.name}}}"
+def _list_hashed_columns(table: Table) -> list[str]:
+    """Leaves out what follows from the rest of the key in a healthy log. The exact count uses the whole key."""
+    implied = () if table == silver.OWNER else ("position", "transactional_id")
+    return [name for name in _list_key(table) if name not in implied]
 
 
-class _Suspect(NamedTuple):
-    number: int
+def _list_log_columns(table: Table) -> list[str]:
+    return _list_key(table)[: _LOG_COLUMN_COUNTS.get(table, 1)]
 
 
-_BITS = " UNION ALL ".join(_select_bits(*numbered) for numbered in enumerate(TABLES))
-_SUSPECTS = Query(
-    _Suspect,
-    f"""SELECT DISTINCT number FROM ({_BITS})
-    GROUP BY number, word HAVING count(*) > bit_count(bit_or(shiftleft(1L, bit)))""",
-    needs=(),
-)
-"""The tables in which two rows have the same bit. Equal keys always do, and different ones rarely."""
+def _find_offset_column(table: Table) -> str | None:
+    """Returns the last long number of the key. In the large tables it grows from one file to the next."""
+    numbers = {column.name for column in table.columns if column.type == "long"}
+    return next((name for name in reversed(_list_key(table)) if name in numbers), None)
 
 
-def count_duplicate_keys(select: Select) -> dict[str, int]:
-    """Returns for each checked table, by `layer.name`, how many of its rows repeat the key of another."""
-    suspects = {row.number for row in select(_SUSPECTS)}
-    return {
-        f"{table.layer}.{table.name}": _count_repeats(select, table) if number in suspects else 0
-        for number, table in enumerate(TABLES)
-    }
+def _check_share(table: Table, files: list[DataFile]) -> _Share:
+    log_columns, offset_column = _list_log_columns(table), _find_offset_column(table)
+    ranges: dict[Log, Range] = {}
+    hashes = bytearray()
+    for piece in Search(build_arrow_schema(table), _list_hashed_columns(table)).read(files):
+        hashes += _hash_rows(piece).data
+        offsets = to_numbers(piece[offset_column]) if offset_column else np.zeros(len(piece), int)
+        rows = piece.select(log_columns).append_column("at", [offsets])
+        logs = rows.group_by(log_columns, use_threads=False).aggregate(
+            [("at", "min"), ("at", "max")]
+        )
+        for *log, first, last in zip(*logs.to_pydict().values(), strict=True):
+            ranges[tuple(log)] = _cover([(first, last), ranges.get(tuple(log), (first, last))])
+    ordered = np.frombuffer(hashes, np.uint64)
+    ordered.sort()
+    return _Share(ranges, has_equal_hashes=bool((ordered[1:] == ordered[:-1]).any()))
 
 
-def _count_repeats(select: Select, table: Table) -> int:
+def _hash_rows(piece: pa.Table) -> NDArray[np.uint64]:
+    """The hashes of texts can be compared only within one process."""
+    hashes = np.zeros(len(piece), np.uint64)
+    for column in piece.columns:
+        if pa.types.is_string(column.type):
+            texts = column.combine_chunks().dictionary_encode(null_encoding="encode")
+            numbers = np.array(list(map(hash, texts.dictionary.to_pylist())))[texts.indices]
+        else:
+            numbers = to_numbers(column)
+        hashes += numbers.astype(np.uint64)
+        hashes *= _MULTIPLIER
+        hashes ^= hashes >> np.uint64(32)
+    return hashes
+
+
+def _find_suspects(shares: Iterable[_Share]) -> Iterator[tuple[Any, ...]]:
+    """Yields the logs that may hold a key twice, each with one range that holds all such keys."""
+    by_log: dict[Log, list[Range]] = defaultdict(list)
+    for share in shares:
+        for log, seen in share.ranges.items():
+            by_log[log] += [seen, seen] if share.has_equal_hashes else [seen]
+    for log, ranges in by_log.items():
+        (_, reached), *later = sorted(ranges)
+        overlaps = []
+        for first, last in later:
+            if first <= reached:
+                overlaps.append((first, min(last, reached)))
+            reached = max(reached, last)
+        if overlaps:
+            yield *log, *_cover(overlaps)
+
+
+def _cover(ranges: list[Range]) -> Range:
+    return min(first for first, _ in ranges), max(last for _, last in ranges)
+
+
+@cache
+def _build_query(table: Table) -> Query[_Repeats]:
+    log_columns, offset_column = _list_log_columns(table), _find_offset_column(table)
+    types = {column.name: column.type.replace("long", "bigint") for column in table.columns}
     key = ", ".join(f"`{name}`" for name in _list_key(table))
-    sql = f"SELECT count(*) - count(DISTINCT struct({key})) AS repeat_count FROM {{{table.name}}}"
-    return next(select(Query(_Repeats, sql, needs=()))).repeat_count
+    is_same_log = " AND ".join(f"stored.`{name}` <=> suspect.`{name}`" for name in log_columns)
+    offset = f"coalesce(stored.`{offset_column}`, 0)" if offset_column else "0"
+    log_ddl = ", ".join(f"{name} {types[name]}" for name in log_columns)
+    return Query(
+        _Repeats,
+        f"""SELECT /*+ BROADCAST(suspect) */ count(*) - count(DISTINCT struct({key})) AS repeat_count
+        FROM {{{table.name}}} AS stored LEFT SEMI JOIN {{suspects}} AS suspect
+            ON {is_same_log} AND {offset} BETWEEN lowest AND highest""",
+        needs=("suspects",),
+        inputs={"suspects": f"{log_ddl}, lowest bigint, highest bigint"},
+    )

@@ -7,19 +7,22 @@ receives totals by table and by segment.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
+from numpy.typing import NDArray
 
 from pipeline.gate.accepted import ACCEPTED
 from pipeline.storage import parquet, stored, workers
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from pipeline.storage.search import Search
+from pipeline.storage.workers import Result
 from schemas import bronze, gold, silver
 from schemas.table import Table
 
@@ -96,17 +99,25 @@ class Profile(NamedTuple):
     damage: list[Row]
 
 
-def build_profile(output: str, run_id: str) -> Profile:
-    """Counts the tables of a run. During an audit that has a large table, Spark tasks do the counting."""
+def map_shares(
+    function: Callable[[Table, list[DataFile]], Result], output: str, run_id: str
+) -> Iterator[tuple[Table, Result]]:
+    """Calls a function for each share of the files of all `TABLES`. In an audit with a large table, Spark tasks do."""
     shares = [
         (table, files)
         for table in TABLES
         for files in stored.divide_files(stored.list_files(table, output, run_id))
     ]
     has_large_table = len(shares) > len(dict(shares))
-    results = (workers.run_tasks if has_large_table else map)(_count_share, shares)
+    run = workers.run_tasks if has_large_table else map
+    results = run(lambda share: function(*share), shares)
+    return zip((table for table, _ in shares), results, strict=True)
+
+
+def build_profile(output: str, run_id: str) -> Profile:
+    """Counts the tables of a run."""
     totals = {table: TableCounts() for table in TABLES}
-    for (table, _), counts in zip(shares, results, strict=True):
+    for table, counts in map_shares(_count_share, output, run_id):
         totals[table].add(counts)
     stored_types = {
         table: {
@@ -138,8 +149,12 @@ def format_type(kind: pa.DataType) -> str:
     return str(kind)
 
 
-def _count_share(share: tuple[Table, list[DataFile]]) -> TableCounts:
-    table, files = share
+def to_numbers(column: pa.ChunkedArray) -> NDArray[Any]:
+    """Returns the integers of a column, with 0 for null."""
+    return np.asarray(column.fill_null(0) if column.null_count else column)
+
+
+def _count_share(table: Table, files: list[DataFile]) -> TableCounts:
     schema = build_arrow_schema(stored.get_physical_table(table))
     totals = TableCounts()
     first_key = (
@@ -210,9 +225,7 @@ def _count_outside(values: pa.ChunkedArray, accepted: Sequence[Any]) -> int:
 def _count_by_segment(table: Table, piece: pa.Table) -> dict[int, dict[str, int]]:
     columns = {}
     if table == bronze.BATCH:
-        first, last, records, producer_id = (
-            piece[name].fill_null(0).to_numpy() for name in _BATCH_NUMBERS
-        )
+        first, last, records, producer_id = (to_numbers(piece[name]) for name in _BATCH_NUMBERS)
         is_control = piece["is_control"].fill_null(False).to_numpy()
         columns = {
             "first_offset": first,

@@ -38,7 +38,7 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
     """Returns the verdict with its summary. Every table except `gold.run` has to be written."""
     config, findings = run.config, detected.findings
     summary = describe_run(run, origin, detected.unmet_needs)
-    summary["duplicate_keys"] = count_duplicate_keys(run.select)
+    summary["duplicate_keys"] = count_duplicate_keys(run.select, run.output, run.run_id)
     if config.gate.records.rules:
         summary["records"] = measure_records(run)
     retained_ids = expiry.list_retained_runs(run.output, run.run_id, config.keep_runs)

@@ -112,7 +112,7 @@ def test_duplicate_keys_are_counted_exactly(spark, tmp_path):
         change(tables)
     output = stored_output.write(tmp_path, tables, stored_output.summary())
     with closing(RunQueries(spark, output, RUN_ID)) as queries:
-        counts = count_duplicate_keys(queries.select)
+        counts = count_duplicate_keys(queries.select, output, RUN_ID)
     assert {name: count for name, count in counts.items() if count} == {
         "bronze.txn_state": 1,
         "silver.owner": 100_000,
@@ -123,6 +123,27 @@ def test_duplicate_keys_are_counted_exactly(spark, tmp_path):
         "failed"
     ] * 3
     assert checks["silver.keys"].evidence == ("silver.owner: duplicates 100000",)
+
+
+@pytest.mark.spark
+def test_a_key_that_two_tasks_see_is_a_duplicate(spark, tmp_path, monkeypatch):
+    """The files of two tasks overlap in offsets 10 to 12, and only offset 12 is in both."""
+    tables = stored_output.tables()
+    rows, row = locate(tables, "txn_state")
+    rows[:] = [other for other in rows if other["kind"] != "txn_state"]
+    rows += [row | {"base_offset": offset} for offset in (1, 11, 12, 10, 12, 20)]
+    write = parquet.write
+
+    def write_three_rows(batches, *arguments):
+        parts = [batch.slice(start, 3) for batch in batches for start in range(0, len(batch), 3)]
+        return [file for part in parts for file in write([part], *arguments)]
+
+    monkeypatch.setattr(parquet, "write", write_three_rows)
+    monkeypatch.setattr(stored, "SHARE_ROWS", 1)
+    output = stored_output.write(tmp_path, tables, stored_output.summary())
+    with closing(RunQueries(spark, output, RUN_ID)) as queries:
+        counts = count_duplicate_keys(queries.select, output, RUN_ID)
+    assert {name: count for name, count in counts.items() if count} == {"bronze.txn_state": 1}
 
 
 def test_keys_that_were_not_counted_are_unknown(tmp_path):
