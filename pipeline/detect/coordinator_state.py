@@ -25,6 +25,8 @@ from pipeline.coverage.coordinator_activity import STUCK_LIFE_MS, STUCK_MS, comp
 from pipeline.detect.common.detector import Detector, Ending, Need
 from pipeline.detect.common.rows import (
     UNUSUAL_MARKERS,
+    UNUSUAL_OWNERS,
+    Owner,
 )
 from pipeline.model.advice import Advice
 from pipeline.model.finding import (
@@ -43,6 +45,7 @@ from pipeline.replay.coordinator.transaction_state import PREPARE
 from pipeline.replay.known_defects import find_fixed_leaders, is_fixed
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.totals import STEP_TOTALS
 from schemas import silver
 from schemas.codes import (
     TXN_TOPIC,
@@ -112,28 +115,14 @@ _VIOLATIONS = Query(
 )
 
 
-class _SharedProducer(NamedTuple):
-    copy: int
-    producer_id: int
-    owner_count: int
-    first_id: str
-    last_id: str
-    coordinator_partition: int
-
-
-_SHARED_PRODUCERS = Query(
-    _SharedProducer,
-    """SELECT copy, producer_id, count(*) AS owner_count, min(transactional_id) AS first_id,
-        max(transactional_id) AS last_id, min(coordinator_partition) AS coordinator_partition
-    FROM {owner} GROUP BY copy, producer_id HAVING first_id <> last_id""",
-    needs=("owner",),
-)
-
-
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each offending record, producer id or transaction."""
-    yield from _find_violations(facts)
-    yield from map(_describe_shared, facts.select(_SHARED_PRODUCERS))
+    if any(steps.violation_count for steps in facts.select(STEP_TOTALS)):
+        yield from _find_violations(facts)
+    shared = sorted(owner for owner in facts.select(UNUSUAL_OWNERS) if owner.id_count > 1)
+    for owners in group_rows(shared, attrgetter("copy", "producer_id")).values():
+        if owners[0].transactional_id != owners[-1].transactional_id:
+            yield _describe_shared(owners)
     yield from _find_stuck(facts)
 
 
@@ -171,13 +160,14 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
         )
 
 
-def _describe_shared(producer: _SharedProducer) -> Finding:
+def _describe_shared(owners: list[Owner]) -> Finding:
+    first, last = owners[0], owners[-1]
     return Finding(
-        copy=producer.copy,
+        copy=first.copy,
         label="producer_id_shared",
-        title=f"producer id {producer.producer_id} is held by {producer.owner_count} transactional ids",
-        explanation=f"Producer id {producer.producer_id} was given to {producer.first_id} and to {producer.last_id}: "
-        "their sequences and transactions mix.",
+        title=f"producer id {first.producer_id} is held by {len(owners)} transactional ids",
+        explanation=f"Producer id {first.producer_id} was given to {first.transactional_id} and to "
+        f"{last.transactional_id}: their sequences and transactions mix.",
         advice=Advice(
             "Give one of the two applications a new transactional.id: an id keeps its producer id over restarts "
             "until it expires or its epochs end. Brokers before 3.5.2, 3.6.1 and 3.7.0 could give a block of producer "
@@ -185,9 +175,9 @@ def _describe_shared(producer: _SharedProducer) -> Finding:
         ),
         refuted_by="only a damaged record: both records are in the log",
         topic=TXN_TOPIC,
-        partition=producer.coordinator_partition,
-        producer_id=producer.producer_id,
-        transactional_id=producer.first_id,
+        partition=min(owner.coordinator_partition for owner in owners),
+        producer_id=first.producer_id,
+        transactional_id=first.transactional_id,
     )
 
 

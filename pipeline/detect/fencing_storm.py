@@ -38,6 +38,7 @@ from pipeline.replay.coordinator.transaction_state import COMPLETE, MAX_EPOCH
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts
 from pipeline.silver.times import DAY_MS
+from pipeline.silver.totals import NEW_EPOCH_CAUSES, STEP_TOTALS
 from schemas.codes import (
     TXN_TOPIC,
 )
@@ -113,7 +114,7 @@ _BURNS = Query(
             SELECT copy, transactional_id, sum(greatest(producer_epoch - previous_producer_epoch, 0)) AS epoch_count,
                 slice(sort_array(collect_list({_STEP})), 1, {_NAMED_STEPS}) AS earliest, max({_STEP}) AS latest
             FROM {{coordinator_step}}
-            WHERE cause IN ('fence', 'init_again', 'epoch_exhausted') AND append_ms IS NOT NULL
+            WHERE cause IN {format_list(NEW_EPOCH_CAUSES)} AND append_ms IS NOT NULL
                 -- One epoch for each transaction is intended under version 2, and if InitProducerId precedes each.
                 AND transaction_version < 2 AND (previous_state IN {format_list(COMPLETE)}) IS NOT TRUE
             GROUP BY copy, transactional_id, producer_id
@@ -126,10 +127,14 @@ _BURNS = Query(
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each transactional id and class."""
     limits = facts.config.health
-    for fenced in facts.select(_FENCED_IDS, at_least=min(limits.storm_fences, limits.reuse_fences)):
-        yield from _find_storms(fenced, limits)
-    for burn in facts.select(_BURNS):
-        yield from _forecast_burn(burn, limits)
+    at_least = min(limits.storm_fences, limits.reuse_fences)
+    steps = [totals for totals in facts.select(STEP_TOTALS) if totals.cause in NEW_EPOCH_CAUSES]
+    if any(totals.cause == "fence" and totals.step_count >= at_least for totals in steps):
+        for fenced in facts.select(_FENCED_IDS, at_least=at_least):
+            yield from _find_storms(fenced, limits)
+    if sum(totals.epoch_count for totals in steps) >= _EPOCHS_FOR_A_RATE:
+        for burn in facts.select(_BURNS):
+            yield from _forecast_burn(burn, limits)
 
 
 def _find_storms(fenced: _FencedId, limits: Health) -> Iterator[Finding]:

@@ -21,6 +21,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.rows import UNUSUAL_OWNERS
 from pipeline.model.finding import (
     INFO,
     MINOR,
@@ -37,6 +38,7 @@ from pipeline.model.text import (
 from pipeline.replay.application import Application, identify_application
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.totals import ID_TOTALS, STEP_TOTALS, TRANSACTION_TOTALS, IdTotals
 from schemas.codes import (
     TWO_PHASE_TIMEOUT_MS,
     TXN_TOPIC,
@@ -70,22 +72,6 @@ _ADVICE = {
 SINGLE_USE_SHARE = 0.9
 """If this share of ids had a single transaction, a new id is probably made for each transaction."""
 _NAMED_IDS = 3
-
-
-class _UsedId(NamedTuple):
-    copy: int
-    transactional_id: str
-    transaction_count: int
-    longest_timeout_ms: int | None
-
-
-_USED_IDS = Query(
-    _UsedId,
-    f"""SELECT copy, transactional_id, count(*) AS transaction_count,
-        max(nullif(txn_timeout_ms, {TWO_PHASE_TIMEOUT_MS})) AS longest_timeout_ms
-    FROM {{transaction}} GROUP BY copy, transactional_id""",
-    needs=("transaction",),
-)
 
 
 class _LongTimeouts(NamedTuple):
@@ -151,22 +137,6 @@ class _Overlap(NamedTuple):
     newer_first_offset: int
 
 
-class _Owner(NamedTuple):
-    copy: int
-    transactional_id: str
-    producer_id: int
-    rank: int
-
-
-_SUCCESSIVE_OWNERS = Query(
-    _Owner,
-    """SELECT * FROM (
-        SELECT *, count(*) OVER (PARTITION BY copy, transactional_id) AS producer_count,
-            row_number() OVER (PARTITION BY copy, transactional_id ORDER BY is_current, append_ms, producer_id) AS rank
-        FROM {owner}
-    ) WHERE producer_count > 1""",
-    needs=("owner",),
-)
 _OVERLAPS = Query(
     _Overlap,
     """SELECT * FROM (
@@ -187,8 +157,8 @@ _OVERLAPS = Query(
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each application, id or copy, depending on the class."""
     limit_ms = facts.config.transaction_max_timeout_ms
-    yield from _find_unbounded(facts.select(_USED_IDS), facts.config.health)
-    if any((used.longest_timeout_ms or 0) > limit_ms for used in facts.select(_USED_IDS)):
+    yield from _find_unbounded(facts.select(ID_TOTALS), facts.config.health)
+    if any((row.longest_timeout_ms or 0) > limit_ms for row in facts.select(TRANSACTION_TOTALS)):
         logs = (
             (log.copy, log.partition, log.replica_id)
             for log in facts.replicas
@@ -196,11 +166,14 @@ def find(facts: Facts) -> Iterator[Finding]:
         )
         for timeouts in facts.select(_LONG_TIMEOUTS, logs=logs, limit_ms=limit_ms):
             yield _describe_above_max(facts, timeouts)
-    yield from map(
-        _describe_returned,
-        group_rows(sorted(facts.select(_RETURNED_IDS)), attrgetter("copy")).values(),
+    if any(steps.cause == "expiry" for steps in facts.select(STEP_TOTALS)):
+        returned = group_rows(sorted(facts.select(_RETURNED_IDS)), attrgetter("copy"))
+        yield from map(_describe_returned, returned.values())
+    owners = (
+        (owner.copy, owner.transactional_id, owner.producer_id, owner.rank)
+        for owner in facts.select(UNUSUAL_OWNERS)
+        if owner.producer_count > 1
     )
-    owners = facts.select(_SUCCESSIVE_OWNERS)
     overlaps = sorted(facts.select(_OVERLAPS, owners=owners))
     for overlap in {
         (overlap.copy, overlap.transactional_id): overlap for overlap in overlaps
@@ -208,7 +181,7 @@ def find(facts: Facts) -> Iterator[Finding]:
         yield _describe_interleaved(overlap, facts.config.health)
 
 
-def _find_unbounded(ids: Iterable[_UsedId], limits: Health) -> Iterator[Finding]:
+def _find_unbounded(ids: Iterable[IdTotals], limits: Health) -> Iterator[Finding]:
     """Reports applications that keep making new ids, so that no instance ever fences another."""
     id_counts: Counter[tuple[int, Application]] = Counter()
     single_use: Counter[tuple[int, Application]] = Counter()

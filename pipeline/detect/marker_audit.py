@@ -38,7 +38,6 @@ from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import Cause, Detector, Ending, Need
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.detect.common.rows import (
-    UNJUDGED_ALIGNMENTS,
     UNUSUAL_MARKERS,
     UNUSUAL_TXNS,
     PartitionTxn,
@@ -63,6 +62,7 @@ from pipeline.model.text import (
 )
 from pipeline.replay.markers.reasons import Reason
 from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.totals import PARTITION_TOTALS, UNJUDGED_ALIGNMENTS
 from pipeline.wire.batch import CONTROL_COMMIT
 from schemas import silver
 from schemas.codes import (
@@ -208,7 +208,12 @@ def find(facts: Facts) -> Iterator[Finding]:
             label = "torn"
         if label in _TITLES:
             yield _describe_marker(txn, label)
-    yield from map(_describe_unjudged, facts.select(_UNJUDGED_MARKERS))
+    yield from map(_describe_unjudged, _select_unjudged(facts))
+
+
+def _select_unjudged(facts: Facts) -> Iterator[_UnjudgedMarkers]:
+    if any(totals.has_unjudged_markers for totals in facts.select(PARTITION_TOTALS)):
+        yield from facts.select(_UNJUDGED_MARKERS)
 
 
 def _describe_missing(marker: TransactionPartition) -> Finding:
@@ -321,7 +326,7 @@ def _describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
 
 def _list_untimed(facts: Facts) -> Iterator[Doubt]:
     """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
-    untimed = (row for row in facts.select(_UNJUDGED_MARKERS) if row.alignment == "other_clock")
+    untimed = (row for row in _select_unjudged(facts) if row.alignment == "other_clock")
     for topic, rows in sorted(group_rows(untimed, attrgetter("topic")).items()):
         count = sum(row.marker_count for row in rows)
         yield Doubt(

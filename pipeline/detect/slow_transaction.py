@@ -47,7 +47,8 @@ from pipeline.replay.columns import NONE
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.settings.sections import Health
 from pipeline.silver.facts import Facts, group_rows
-from pipeline.silver.times import ONE_CLOCK_LATENCY_MS
+from pipeline.silver.times import ONE_CLOCK_LATENCY_MS, UNTIL_PREPARE_MS
+from pipeline.silver.totals import ID_TOTALS, TRANSACTION_TOTALS, TransactionTotals
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas.codes import (
     INTERNAL_TOPICS,
@@ -122,9 +123,7 @@ _SLOW = Query(
     f"""
     WITH measured AS (
         SELECT /*+ BROADCAST(wait) */ *, state = {ONGOING:d} AND NOT is_ended AS is_open,
-            CASE WHEN state = {ONGOING:d} AND NOT is_ended THEN waited_ms
-                WHEN ongoing_leader_epoch <=> prepare_leader_epoch THEN try_subtract(prepare_ms, ongoing_ms)
-            END AS open_ms,
+            if(state = {ONGOING:d} AND NOT is_ended, waited_ms, {UNTIL_PREPARE_MS}) AS open_ms,
             {ONE_CLOCK_LATENCY_MS} AS latency_ms
         FROM {{transaction}} LEFT JOIN {{waits}} AS wait USING (copy, coordinator_partition, first_step_offset)
     ), rated AS (
@@ -157,21 +156,6 @@ _SLOW = Query(
 )
 
 
-class _Total(NamedTuple):
-    copy: int
-    transactional_id: str
-    transaction_count: int
-
-
-_TOTALS = Query(
-    _Total,
-    """SELECT copy, transactional_id, count(*) AS transaction_count
-    FROM {transaction} LEFT SEMI JOIN {ids} USING (copy, transactional_id) GROUP BY ALL""",
-    needs=("ids",),
-    inputs={"ids": "copy int, transactional_id string"},
-)
-
-
 class _Hidden(NamedTuple):
     """What the timed-out transactions of one id wrote to one partition."""
 
@@ -201,15 +185,22 @@ _HIDDEN = Query(
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each transactional id and class."""
     limits, get_id = facts.config.health, attrgetter("copy", "transactional_id")
+    waits = list(_measure_waits(facts))
+    is_waiting_long = any(waited_ms > limits.long_running_ms for *_, waited_ms in waits)
+    if not is_waiting_long and not any(
+        _may_hold_slow(totals, limits) for totals in facts.select(TRANSACTION_TOTALS)
+    ):
+        return
     rows = facts.select(
         _SLOW,
-        waits=_measure_waits(facts),
+        waits=waits,
         long_running_ms=limits.long_running_ms,
         commit_latency_ms=limits.commit_latency_ms,
         near_timeout_share=limits.near_timeout_share,
     )
     slow_ids = sorted(rows)
-    totals = {get_id(total): total for total in facts.select(_TOTALS, ids=map(get_id, slow_ids))}
+    ids = set(map(get_id, slow_ids))
+    totals = {get_id(total): total for total in facts.select(ID_TOTALS) if get_id(total) in ids}
     has_timeouts = any(slow.label == "timed_out" for slow in slow_ids)
     hidden = group_rows(sorted(facts.select(_HIDDEN)) if has_timeouts else (), get_id)
     left_behind = (
@@ -224,6 +215,18 @@ def find(facts: Facts) -> Iterator[Finding]:
             finding = _describe_slow(slow, subject, limits)
         overtaken = left_behind.get(get_id(slow)) if slow.slowest.is_open else None
         yield replace(finding, advice=overtaken.advise()) if overtaken else finding
+
+
+def _may_hold_slow(totals: TransactionTotals, limits: Health) -> bool:
+    """Whether a decided transaction can meet a condition of `_SLOW`, to judge by the extremes."""
+    open_ms, latency_ms = totals.longest_until_prepare_ms or 0, totals.longest_latency_ms or 0
+    timeout_ms = totals.shortest_timeout_ms
+    return (
+        totals.timed_out > 0
+        or latency_ms > limits.commit_latency_ms
+        or open_ms > limits.long_running_ms
+        or (timeout_ms is not None and open_ms >= timeout_ms * limits.near_timeout_share)
+    )
 
 
 def _measure_waits(facts: Facts) -> Iterator[tuple[int, int, int, int]]:

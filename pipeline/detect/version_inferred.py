@@ -17,7 +17,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
-from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.model.advice import Advice, make_command
@@ -28,12 +27,12 @@ from pipeline.model.finding import (
     FindingClass,
     Place,
 )
-from pipeline.model.query import Query
 from pipeline.replay import version_bounds, version_times
 from pipeline.replay.version_bounds import Evidence, format_version
 from pipeline.replay.version_times import ClusterVersions
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.totals import TRANSACTION_TOTALS, TransactionTotals
 
 CODE = "version_inferred"
 CLASSES = (
@@ -63,22 +62,9 @@ _ADVICE: dict[str, str | Advice] = {
 }
 
 
-class _VersionCount(NamedTuple):
-    copy: int
-    transaction_version: int
-    transaction_count: int
-
-
-_VERSION_COUNTS = Query(
-    _VersionCount,
-    "SELECT copy, transaction_version, count(*) AS transaction_count FROM {transaction} GROUP BY ALL",
-    needs=("transaction",),
-)
-
-
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each class and copy."""
-    counts = sorted(facts.select(_VERSION_COUNTS))
+    counts = sorted(facts.select(TRANSACTION_TOTALS), key=attrgetter("copy", "transaction_version"))
     yield from map(_describe_transactions, group_rows(counts, attrgetter("copy")).values())
     yield from describe_versions(
         broker_versions.find_formats(facts), broker_versions.find_known(facts)
@@ -143,7 +129,7 @@ def _describe_record(record: Evidence, label: str, title: str, reason: str) -> F
     )
 
 
-def _describe_transactions(counts: list[_VersionCount]) -> Finding:
+def _describe_transactions(counts: list[TransactionTotals]) -> Finding:
     """Versions 0 and 1 differ only in the format of the value. Version 2 shows in its tag or in the raised epoch."""
     listed = ", ".join(
         f"{row.transaction_count} of version {row.transaction_version}" for row in counts

@@ -2,32 +2,43 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+from operator import call
+from typing import Any
+
 from pipeline.gold import partition_figures, transaction_figures
 from pipeline.gold.figures import Figures, store_figures
-from pipeline.gold.partition_figures import PARTITIONS, Replica
+from pipeline.gold.partition_figures import Replica
 from pipeline.model.query import Select
 from pipeline.silver.run import Run
+from pipeline.silver.totals import PARTITION_TOTALS
 from pipeline.storage import stored
 from schemas import silver
 
+Measure = Callable[[], Any]
+MapMeasures = Callable[[Callable[[Measure], Any], Iterable[Measure]], Iterable[Any]]
 
-def write_figures(run: Run) -> None:
+
+def write_figures(run: Run, map_measures: MapMeasures = map) -> None:
     """Replaces the run's rows of `gold.figure`."""
-    store_figures(compute_figures(run.select, run.output, run.run_id), run.output, run.run_id)
+    figures = compute_figures(run.select, run.output, run.run_id, map_measures)
+    store_figures(figures, run.output, run.run_id)
 
 
-def compute_figures(select: Select, output: str, run_id: str) -> Figures:
-    """`select` answers for the same run."""
+def compute_figures(
+    select: Select, output: str, run_id: str, map_measures: MapMeasures = map
+) -> Figures:
+    """`select` answers for the same run. With the `map` of a thread pool, Spark works on several figures at once."""
     rows = stored.read_rows(
         silver.REPLICA, output, run_id, Replica._fields, {"is_replayed": [True]}
     )
     logs = [Replica(**row) for row in rows.to_pylist()]
-    partitions = list(select(PARTITIONS))
-    return Figures(
-        transactions=transaction_figures.measure_transactions(select),
-        ids=transaction_figures.measure_ids(select),
-        epochs=transaction_figures.measure_epochs(select),
-        lag=partition_figures.measure_lag(select, partitions, logs),
-        writes=partition_figures.measure_writes(select, partitions),
-        records=partition_figures.count_records(select, logs),
-    )
+    measures: dict[str, Measure] = {
+        "transactions": lambda: transaction_figures.measure_transactions(select),
+        "ids": lambda: transaction_figures.measure_ids(select),
+        "epochs": lambda: transaction_figures.measure_epochs(select),
+        "lag": lambda: partition_figures.measure_lag(select, select(PARTITION_TOTALS), logs),
+        "writes": lambda: partition_figures.measure_writes(select, list(select(PARTITION_TOTALS))),
+        "records": lambda: partition_figures.count_records(select, logs),
+    }
+    return Figures(**dict(zip(measures, map_measures(call, measures.values()), strict=True)))

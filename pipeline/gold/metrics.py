@@ -9,8 +9,10 @@ from collections.abc import Iterator
 
 import pyarrow as pa
 from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 
 from pipeline.gold.group_metrics import compute_group_metrics
+from pipeline.gold.transaction_figures import measure_ids
 from pipeline.replay.application import identify_application
 from pipeline.silver.run import Run
 from pipeline.silver.times import (
@@ -27,46 +29,48 @@ from schemas import bronze, gold, silver
 MAX_APPLICATIONS = 200
 """The busiest applications have figures of their own. All others are counted as `OTHER`."""
 OTHER = "(other)"
+_MAX_BROADCAST_IDS = 200_000
+_APPLICATION = f"coalesce(application, '{OTHER}') AS application"
 
 _METRICS = f"""
-WITH application AS (
-    SELECT /*+ BROADCAST(busiest) */ transactional_id, application
-    FROM {{ids}} LEFT SEMI JOIN (
-        SELECT application FROM {{ids}} GROUP BY application ORDER BY sum(count) DESC, application LIMIT {{limit}}
-    ) AS busiest USING (application)
-), event AS (
-    SELECT copy, transactional_id, stack(5,
-        'transactions_begun', ongoing_ms, 1L,
-        CASE WHEN NOT is_ended THEN 'transactions_prepared' WHEN outcome = 1 THEN 'transactions_committed'
-            WHEN outcome = 0 THEN 'transactions_aborted' END, prepare_ms, 1L,
-        CASE WHEN is_ended AND cause = 'timeout' THEN 'transactions_timed_out'
-            WHEN is_ended AND cause = 'fence' THEN 'transactions_fenced' END, prepare_ms, 1L,
-        if(prepare_epoch > producer_epoch, 'epochs_burnt', NULL), prepare_ms, bigint(prepare_epoch - producer_epoch),
-        'commit_latency', prepare_ms, latency_ms
-    ) AS (name, time_ms, amount) FROM {WITH_LATENCY}
-    UNION ALL
-    SELECT copy, transactional_id, 'marker_latency', prepare_ms, try_subtract(marker_ms, prepare_ms) FROM {{markers}}
+WITH alike AS (
+    -- Transactions that count alike are combined before each of them becomes five events.
+    SELECT copy, {_APPLICATION}, ongoing_ms - ongoing_ms % {HOUR_MS} AS begun_ms,
+        prepare_ms - prepare_ms % {HOUR_MS} AS decided_ms, is_ended, outcome,
+        cause = 'timeout' AS is_timed_out, cause = 'fence' AS is_fenced, latency_ms, count(*) AS count,
+        sum(if(prepare_epoch > producer_epoch, prepare_epoch - producer_epoch, NULL)) AS epochs
+    FROM {WITH_LATENCY} LEFT JOIN {{applications}} USING (transactional_id) GROUP BY ALL
 ), histogram AS (
-    SELECT copy, coalesce(application, '{OTHER}') AS application, name, amount, count(*) AS count,
-        time_ms - time_ms % if(name = 'epochs_burnt', {DAY_MS}, {HOUR_MS}) AS bucket_start_ms
-    FROM event LEFT JOIN application USING (transactional_id)
-    WHERE name IS NOT NULL AND time_ms IS NOT NULL AND amount IS NOT NULL GROUP BY ALL
+    SELECT copy, application, stack(5,
+        'transactions_begun', begun_ms, 1L, count,
+        CASE WHEN NOT is_ended THEN 'transactions_prepared' WHEN outcome = 1 THEN 'transactions_committed'
+            WHEN outcome = 0 THEN 'transactions_aborted' END, decided_ms, 1L, count,
+        CASE WHEN is_ended AND is_timed_out THEN 'transactions_timed_out'
+            WHEN is_ended AND is_fenced THEN 'transactions_fenced' END, decided_ms, 1L, count,
+        'epochs_burnt', decided_ms - decided_ms % {DAY_MS}, epochs, 1L,
+        'commit_latency', decided_ms, latency_ms, count
+    ) AS (name, bucket_start_ms, amount, count) FROM alike
+    UNION ALL
+    SELECT copy, application, 'marker_latency', decided_ms, latency_ms, count FROM (
+        SELECT copy, {_APPLICATION}, prepare_ms - prepare_ms % {HOUR_MS} AS decided_ms,
+            try_subtract(marker_ms, prepare_ms) AS latency_ms, count(*) AS count
+        FROM {{markers}} LEFT JOIN {{applications}} USING (transactional_id) GROUP BY ALL
+    )
 ), step AS (
-    SELECT copy, coalesce(application, '{OTHER}') AS application, time_ms, change,
-        time_ms - time_ms % {HOUR_MS} AS bucket_start_ms
-    FROM (SELECT copy, transactional_id, {STEPS} FROM {{transaction}}) LEFT JOIN application USING (transactional_id)
-    WHERE time_ms IS NOT NULL
+    SELECT *, time_ms - time_ms % {HOUR_MS} AS bucket_start_ms FROM (
+        SELECT copy, {_APPLICATION}, {STEPS} FROM {{transaction}} LEFT JOIN {{applications}} USING (transactional_id)
+    ) WHERE time_ms IS NOT NULL
 ), hour AS (
     -- Each hour counts from 0. Within one millisecond the ends come first. The level of an end is the one before it.
     SELECT copy, application, bucket_start_ms, max(level) AS peak, sum(change) AS change FROM (
         SELECT *, sum(change) OVER (
-            PARTITION BY copy, application, bucket_start_ms ORDER BY time_ms, change ROWS UNBOUNDED PRECEDING
+            PARTITION BY bucket_start_ms, application, copy ORDER BY time_ms, change ROWS UNBOUNDED PRECEDING
         ) - least(change, 0) AS level FROM step
     ) GROUP BY ALL
 ), bucket AS (
     SELECT copy, application, name, bucket_start_ms, sum(double(amount) * count) AS total,
         percentile(amount, {FRACTIONS}, count) AS percentiles
-    FROM histogram GROUP BY ALL
+    FROM histogram WHERE name IS NOT NULL AND bucket_start_ms IS NOT NULL AND amount IS NOT NULL GROUP BY ALL
     UNION ALL
     SELECT copy, application, 'transactions_ongoing', bucket_start_ms,
         peak - change + sum(change) OVER (PARTITION BY copy, application ORDER BY bucket_start_ms), NULL
@@ -74,10 +78,11 @@ WITH application AS (
 )
 SELECT copy, name, application, quantile, bucket_start_ms,
     bigint(if(name = 'epochs_burnt', {DAY_MS}, {HOUR_MS})) AS bucket_ms,
-    coalesce(percentiles[position], total) AS value,
+    if(quantile IS NULL, total, percentiles[position]) AS value,
     CASE WHEN quantile IS NOT NULL THEN 'ms' WHEN name = 'epochs_burnt' THEN 'epochs' ELSE 'transactions' END AS unit
 FROM bucket LATERAL VIEW OUTER posexplode(if(endswith(name, 'latency'), array{QUANTILES}, NULL)) AS position, quantile
 """
+"""Spark 4.0 evaluates `coalesce(percentiles[position], total)` wrongly, so `value` uses an `if`."""
 
 
 def write_metrics(run: Run) -> None:
@@ -88,6 +93,7 @@ def write_metrics(run: Run) -> None:
         run.read(silver.TRANSACTION_PARTITION),
         replicas,
         run.config.health.application_pattern,
+        id_count=measure_ids(run.select).ids,
     )
     sources = silver.COMMITTED_OFFSET, bronze.GROUP_METADATA
     if any(stored.list_files(table, run.output, run.run_id) for table in sources):
@@ -97,12 +103,16 @@ def write_metrics(run: Run) -> None:
 
 
 def compute_metrics(
-    transactions: DataFrame, markers: DataFrame, replicas: DataFrame, pattern: str | None
+    transactions: DataFrame,
+    markers: DataFrame,
+    replicas: DataFrame,
+    pattern: str | None,
+    id_count: int = 0,
 ) -> DataFrame:
     """Returns the figures of transactions, in the columns of `gold.metric` without `run_id`.
 
     The frames are one run of `silver.transaction`, `silver.transaction_partition` and `silver.replica`. The pattern is
-    the setting `health.application_pattern`.
+    the setting `health.application_pattern`. With few transactional ids, their applications are sent to every task.
     """
 
     def add_application(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -114,11 +124,13 @@ def compute_metrics(
     ids = counts.mapInArrow(
         add_application, "transactional_id string, count bigint, application string"
     )
+    totals = ids.groupBy("application").agg(F.sum("count").alias("total"))
+    busiest = totals.orderBy(F.desc("total"), "application").limit(MAX_APPLICATIONS)
+    applications = ids.join(F.broadcast(busiest), "application", "left_semi").drop("count")
     return transactions.sparkSession.sql(
         _METRICS,
-        ids=ids,
+        applications=F.broadcast(applications) if id_count <= _MAX_BROADCAST_IDS else applications,
         transaction=transactions,
         markers=markers,
         replica=replicas,
-        limit=MAX_APPLICATIONS,
     )

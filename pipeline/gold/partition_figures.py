@@ -9,15 +9,13 @@ from typing import NamedTuple
 from pipeline.gold import figures
 from pipeline.gold.figures import Amount, Lag, LagLine, Point, Producer, Records, Writes
 from pipeline.model.query import Query, Select
-from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC, ControlType
+from pipeline.silver.totals import HAS_DATA, LENGTH, PartitionTotals
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 _MAP_SIZE = 24
 _MAX_TRANSACTIONS = 10_000
 """A line is computed from at most this many transactions."""
 _NO_OFFSET = 2**63
-_HAS_DATA = "is_transactional AND first_offset >= 0"
-_LENGTH = "if(marker_ms >= 0, try_subtract(marker_offset, first_offset), NULL)"
-"""The lag that a transaction causes just before its marker. The longest one makes the peak of its partition."""
 
 
 class Replica(NamedTuple):
@@ -28,41 +26,6 @@ class Replica(NamedTuple):
     topic: str
     partition: int
     log_end_offset: int
-
-
-class Partition(NamedTuple):
-    """The totals of a partition in one copy. From `transactions` on, they are about transactions with data."""
-
-    copy: int
-    topic: str
-    partition: int
-    records: int | None
-    is_transactional: bool
-    aborted_records: int | None
-    transactions: int
-    lso: int | None
-    longest: int | None
-    first_marker_offset: int | None
-    last_marker_offset: int | None
-
-    @property
-    def name(self) -> str:
-        return f"{self.topic}-{self.partition}"
-
-
-PARTITIONS = Query(
-    Partition,
-    f"""
-    SELECT copy, topic, partition, sum(if(record_count > 0, record_count, NULL)) AS records,
-        any(is_transactional) AS is_transactional,
-        sum(if(is_transactional AND marker_type = {ControlType.ABORT:d}, record_count, NULL)) AS aborted_records,
-        count_if(has_data) AS transactions, min(if(has_data AND is_open, first_offset, NULL)) AS lso,
-        max(if(has_data, {_LENGTH}, NULL)) AS longest, min(if(has_data, marker_offset, NULL)) AS first_marker_offset,
-        max(if(has_data, marker_offset, NULL)) AS last_marker_offset
-    FROM (SELECT *, {_HAS_DATA} AS has_data FROM {{partition_txn}}) GROUP BY copy, topic, partition
-    """,
-    needs=("partition_txn",),
-)
 
 
 class Span(NamedTuple):
@@ -82,8 +45,8 @@ _SPANS = Query(
         max_by(marker_ms, weight) AS marker_ms
     FROM (
         SELECT /*+ BROADCAST(shown) */ *, marker_offset div width AS stretch,
-            coalesce(coalesce({_LENGTH}, -1) - marker_offset % width / width, -first_offset) AS weight
-        FROM {{partition_txn}} JOIN {{shown}} AS shown USING (copy, topic, partition) WHERE {_HAS_DATA}
+            coalesce(coalesce({LENGTH}, -1) - marker_offset % width / width, -first_offset) AS weight
+        FROM {{partition_txn}} JOIN {{shown}} AS shown USING (copy, topic, partition) WHERE {HAS_DATA}
     ) GROUP BY line, stretch
     """,
     needs=("shown",),
@@ -95,10 +58,12 @@ class _Behind(NamedTuple):
     name: str
     final_lag: int | None
     peak: int
-    totals: Partition
+    totals: PartitionTotals
 
 
-def measure_lag(select: Select, partitions: Iterable[Partition], logs: Iterable[Replica]) -> Lag:
+def measure_lag(
+    select: Select, partitions: Iterable[PartitionTotals], logs: Iterable[Replica]
+) -> Lag:
     """Measures the log end minus the last stable offset, before and after each marker and at the end of the copy."""
     log_ends = {(log.copy, log.topic, log.partition): log.log_end_offset for log in logs}
     behind = []
@@ -131,7 +96,7 @@ def measure_lag(select: Select, partitions: Iterable[Partition], logs: Iterable[
     )
 
 
-def _choose_width(row: Partition) -> int:
+def _choose_width(row: PartitionTotals) -> int:
     """Returns the number of offsets of which one transaction is drawn."""
     if row.transactions <= _MAX_TRANSACTIONS:
         return 1
@@ -165,19 +130,20 @@ _PRODUCERS = Query(
     ), cell AS (
         SELECT /*+ BROADCAST(shown) */ name, place, sum(record_count) AS value
         FROM written LEFT JOIN {{shown}} AS shown USING (topic, partition) GROUP BY name, place
-    )
-    SELECT *, (SELECT count(DISTINCT name) FROM written) AS producers FROM (
+    ), producer AS (
         SELECT name, sum(value) AS total,
             collect_list(if(place IS NULL, NULL, struct(place AS name, value))) AS records
-        FROM cell GROUP BY name ORDER BY total DESC, name LIMIT {_MAP_SIZE}
+        FROM cell GROUP BY name
     )
+    -- Counting the totals lets Spark use the shuffle of `cell` twice, so the table is read once.
+    SELECT *, (SELECT count(total) FROM producer) AS producers FROM producer ORDER BY total DESC, name LIMIT {_MAP_SIZE}
     """,
     needs=("shown",),
     inputs={"shown": "place string, topic string, partition int"},
 )
 
 
-def measure_writes(select: Select, partitions: Sequence[Partition]) -> Writes:
+def measure_writes(select: Select, partitions: Sequence[PartitionTotals]) -> Writes:
     """Adds up all copies."""
     records: Counter[tuple[str, str, int]] = Counter()
     for row in partitions:
@@ -205,9 +171,12 @@ def measure_writes(select: Select, partitions: Sequence[Partition]) -> Writes:
 _RECORDS = Query(
     Amount,
     """
-    SELECT /*+ BROADCAST(logs) */ coalesce(sum(records_count), 0) AS value,
-        CASE WHEN producer_id >= 0 THEN if(is_transactional, 'transactional', 'idempotent') ELSE 'plain' END AS name
-    FROM {batch} LEFT SEMI JOIN {logs} AS logs USING (replica_id) WHERE is_control IS NOT TRUE GROUP BY name
+    SELECT coalesce(sum(records), 0) AS value,
+        CASE WHEN has_producer THEN if(is_transactional, 'transactional', 'idempotent') ELSE 'plain' END AS name
+    FROM (
+        SELECT /*+ BROADCAST(logs) */ producer_id >= 0 AS has_producer, is_transactional, sum(records_count) AS records
+        FROM {batch} LEFT SEMI JOIN {logs} AS logs USING (replica_id) WHERE is_control IS NOT TRUE GROUP BY 1, 2
+    ) GROUP BY name
     """,
     needs=("batch", "logs"),
     inputs={"logs": "replica_id bigint"},

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.gold import figures
 from pipeline.gold.figures import Amount, Epoch, Ids, LatencyBin, Outcome, Percentiles, Point
-from pipeline.model.query import Query, Select, format_list
+from pipeline.model.query import Query, Select
 from pipeline.silver import times
-from schemas.codes import TWO_PHASE_TIMEOUT_MS
+from pipeline.silver.totals import TRANSACTION_TOTALS
 
 _BUCKETS_MS = (
     1_000, 10_000, 60_000, 600_000, 3_600_000, 21_600_000, 86_400_000, 604_800_000, 2_592_000_000,
@@ -20,45 +21,7 @@ _MAX_BUCKETS = 60
 _STRETCH_COUNT = 4096
 """Open transactions are counted in so many stretches of time side by side."""
 _BUSIEST_IDS = 12
-_CAUSES = format_list(("client_commit", "client_abort", "timeout", "fence", "unknown_abort"))
-_OUTCOME = f"CASE WHEN {times.IS_WAITING} THEN 'waiting' WHEN cause IN {_CAUSES} THEN cause END"
-_DECIDED_MS = f"""CASE WHEN coalesce(prepare_ms, complete_ms) >= 0 AND {_OUTCOME} IS NOT NULL
-    THEN coalesce(prepare_ms, complete_ms) END"""
 _MEASURED_MS = "if(latency_ms IS NULL, NULL, prepare_ms)"
-
-
-class _Total(NamedTuple):
-    transaction_version: int | None
-    transactions: int
-    timeout_ms: int | None
-    timed_out: int
-    waiting: int
-    not_ended: int
-    two_clocks: int
-    two_clock_ms: int | None
-    decided_ms: list[int | None]
-    measured_ms: list[int | None]
-    open_ms: list[int | None]
-
-
-_TOTALS = Query(
-    _Total,
-    f"""
-    SELECT transaction_version, count(*) AS transactions,
-        max(if(txn_timeout_ms > 0 AND txn_timeout_ms != {TWO_PHASE_TIMEOUT_MS}, txn_timeout_ms, NULL)) AS timeout_ms,
-        count_if(cause = 'timeout') AS timed_out, count_if({times.IS_WAITING}) AS waiting,
-        count_if(begin_ms IS NOT NULL AND NOT is_ended) AS not_ended,
-        count(two_clock_ms) AS two_clocks, max(two_clock_ms) AS two_clock_ms,
-        array(min(decided_ms), max(decided_ms)) AS decided_ms, array(min(measured_ms), max(measured_ms)) AS measured_ms,
-        array(min(begin_ms), max(begin_ms), max({times.END_MS})) AS open_ms
-    FROM (
-        SELECT *, {times.BEGIN_MS} AS begin_ms, {times.TWO_CLOCK_LATENCY_MS} AS two_clock_ms,
-            {_DECIDED_MS} AS decided_ms, {_MEASURED_MS} AS measured_ms
-        FROM {times.WITH_LATENCY}
-    ) GROUP BY transaction_version
-    """,
-    needs=("transaction",),
-)
 
 
 class _Group(NamedTuple):
@@ -77,7 +40,7 @@ _GROUPS = Query(
     _Group,
     f"""
     WITH histogram AS (
-        SELECT ({_DECIDED_MS}) div :bar_ms * :bar_ms AS bar, {_OUTCOME} AS outcome,
+        SELECT ({times.DECIDED_MS}) div :bar_ms * :bar_ms AS bar, {times.OUTCOME} AS outcome,
             {_MEASURED_MS} div :point_ms * :point_ms AS point, latency_ms, count(*) AS transactions
         FROM {times.WITH_LATENCY} GROUP BY 1, 2, 3, 4
     ), keyed AS (
@@ -124,20 +87,25 @@ _STRETCHES = Query(
 
 def measure_transactions(select: Select) -> figures.Transactions:
     """A first pass finds the spans of time, from which the buckets are chosen."""
-    totals = sorted(select(_TOTALS), key=lambda row: row.transaction_version or 0)
+    totals = sorted(select(TRANSACTION_TOTALS), key=lambda row: row.transaction_version or 0)
+    versions: Counter[int] = Counter()
+    for row in totals:
+        versions[row.transaction_version] += row.transaction_count
     bar_ms = choose_bucket_ms(_measure_span(row.decided_ms for row in totals))
     point_ms = choose_bucket_ms(_measure_span(row.measured_ms for row in totals))
     stretch_ms = _measure_span(row.open_ms for row in totals) // _STRETCH_COUNT + 1
     groups = list(select(_GROUPS, bar_ms=bar_ms, point_ms=point_ms))
     stretches = select(_STRETCHES, stretch_ms=stretch_ms)
     return figures.Transactions(
-        versions=[figures.Version(row.transaction_version, row.transactions) for row in totals],
-        longest_timeout_ms=max(filter(None, (row.timeout_ms for row in totals)), default=None),
+        versions=[figures.Version(*counted) for counted in versions.items()],
+        longest_timeout_ms=max(
+            filter(None, (row.longest_timeout_ms for row in totals)), default=None
+        ),
         timed_out=sum(row.timed_out for row in totals),
         waiting=sum(row.waiting for row in totals),
         not_ended=sum(row.not_ended for row in totals),
         two_clocks=sum(row.two_clocks for row in totals),
-        longest_two_clock_ms=max((row.two_clock_ms or 0 for row in totals), default=0),
+        longest_two_clock_ms=max((row.longest_two_clock_ms or 0 for row in totals), default=0),
         bar_ms=bar_ms,
         outcomes=sorted(
             Outcome(row.start_ms, row.outcome, row.transactions)

@@ -8,6 +8,7 @@ Source: `TransactionMetadata`, `TransactionMarkerChannelManager`; KIP-98.
 
 from __future__ import annotations
 
+from pipeline.model.query import format_list
 from schemas.codes import TXN_TOPIC
 
 MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
@@ -24,6 +25,14 @@ STEPS = f"stack(2, {BEGIN_MS}, 1, {END_MS}, -1) AS (time_ms, change)"
 """A row for the begin and one for the end, with the change in the number of open transactions."""
 IS_WAITING = "(NOT is_ended AND prepare_ms IS NOT NULL)"
 """The transaction is decided, and Prepare* is the last that its coordinator wrote of it."""
+_CAUSES = format_list(("client_commit", "client_abort", "timeout", "fence", "unknown_abort"))
+OUTCOME = f"CASE WHEN {IS_WAITING} THEN 'waiting' WHEN cause IN {_CAUSES} THEN cause END"
+DECIDED_MS = f"""CASE WHEN coalesce(prepare_ms, complete_ms) >= 0 AND ({IS_WAITING} OR cause IN {_CAUSES})
+    THEN coalesce(prepare_ms, complete_ms) END"""
+UNTIL_PREPARE_MS = (
+    "if(ongoing_leader_epoch <=> prepare_leader_epoch, try_subtract(prepare_ms, ongoing_ms), NULL)"
+)
+"""How long a transaction was open, if one coordinator wrote both Ongoing and Prepare*."""
 _COMPLETION_MS = "try_subtract(complete_ms, prepare_ms)"
 _IS_ONE_CLOCK = "coalesce(prepare_leader_epoch, -1) = coalesce(complete_leader_epoch, -1)"
 """One coordinator wrote Prepare* and Complete*. An input without leader epochs counts as one coordinator."""

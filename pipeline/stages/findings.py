@@ -51,7 +51,7 @@ def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
     unmet_needs = find_unmet_needs(facts)
     with ThreadPoolExecutor(_QUERIES_AT_ONCE) as pool:
         writing = pool.submit(metrics.write_metrics, run)
-        drawing = pool.submit(write_figures, run)
+        drawing = pool.submit(write_figures, run, pool.map)
         findings = finding_rows.detect(facts, unmet_needs, pool.map)
         writing.result()
         drawing.result()

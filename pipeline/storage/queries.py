@@ -12,7 +12,7 @@ from typing import Any
 
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql.types import ArrayType, StructType
+from pyspark.sql.types import ArrayType, DataType, StructType
 
 from pipeline.model.query import Argument, Query, RowT, build_row, format_list
 from pipeline.spark_compat import collect_arrow, make_nullable
@@ -120,7 +120,7 @@ def fetch_rows(
         }
         columns = ", ".join(f"`{name}`" for name in query.columns)
         rows = spark.sql(f"SELECT {columns} FROM ({sql.format(**views, **inputs)}\n)")
-        if any(isinstance(field.dataType, (StructType, ArrayType)) for field in rows.schema):
+        if any(_holds_struct(field.dataType) for field in rows.schema):
             # Arrow refuses a null struct whose fields are declared not null.
             rows = rows.select(
                 *(rows[field.name].cast(make_nullable(field.dataType)) for field in rows.schema)
@@ -128,6 +128,10 @@ def fetch_rows(
         if query.keep is not None:
             rows = rows.mapInArrow(partial(_filter_batches, query), rows.schema)
         return collect_arrow(rows)
+
+
+def _holds_struct(kind: DataType) -> bool:
+    return isinstance(kind.elementType if isinstance(kind, ArrayType) else kind, StructType)
 
 
 def _format_argument(query: Query[Any], name: str, arguments: Arguments) -> str:

@@ -23,6 +23,8 @@ from pipeline.storage.search import Search
 from schemas.table import Table
 
 _ROWS_PER_TASK = 500_000
+_FEW_ROWS = 20_000
+"""A smaller table is read as one partition, which Spark aggregates and sorts without a shuffle."""
 
 
 def replace(
@@ -127,6 +129,8 @@ def read(
             rows = source.parquet(
                 *(_escape_glob(to_hadoop_address(file.address)) for file in files)
             )
+            if sum(file.row_count or _FEW_ROWS for file in files) < _FEW_ROWS:
+                rows = rows.coalesce(1)
             # Spark appends the columns of the partitions.
             return rows.selectExpr(*(f"`{name}`" for name in declared.names))
     search = Search(build_arrow_schema(declared), declared.names)

@@ -11,10 +11,9 @@ from pipeline.model.finding import Finding, Place, Statement
 from pipeline.model.query import Query, format_list
 from pipeline.replay.coordinator.transaction_state import ONGOING, PREPARE
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
+from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
-UNJUDGED_ALIGNMENTS = ("other_clock", "ambiguous")
-"""One wrong clock can leave all markers unjudged, so these rows are counted and never fetched."""
 _PLAIN_ALIGNMENTS = ("none", "aligned", "context", "in_flight", "not_copied", "unreadable")
 
 
@@ -183,6 +182,37 @@ ONGOING_TRANSACTIONS = Query(
     f"SELECT * FROM {{transaction}} WHERE state = {ONGOING:d} AND NOT is_ended",
     needs=("transaction",),
 )
+
+
+class Owner(NamedTuple):
+    """A row of `silver.owner`.
+
+    Attributes:
+        id_count: How many transactional ids had this producer id.
+        producer_count: How many producer ids this transactional id had.
+        rank: The place of this producer id among those, from 1 for the oldest.
+    """
+
+    copy: int
+    transactional_id: str
+    producer_id: int
+    coordinator_partition: int
+    id_count: int
+    producer_count: int
+    rank: int
+
+
+UNUSUAL_OWNERS = Query(
+    Owner,
+    """SELECT * FROM (
+        SELECT *, count(*) OVER (PARTITION BY producer_id, copy) AS id_count,
+            count(*) OVER (PARTITION BY transactional_id, copy) AS producer_count,
+            row_number() OVER (PARTITION BY transactional_id, copy ORDER BY is_current, append_ms, producer_id) AS rank
+        FROM {owner}
+    ) WHERE id_count > 1 OR producer_count > 1""",
+    needs=("owner",),
+)
+"""The producer ids and transactional ids that do not belong to each other alone."""
 
 
 class Repeated(NamedTuple):

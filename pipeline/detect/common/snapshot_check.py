@@ -115,12 +115,12 @@ _WRONG_ENTRIES = Query(
     SnapshotCheck,
     f"""
     WITH last_batch AS (
-        SELECT /*+ BROADCAST(stretches) */ replica_id, producer_id, end_offset, is_control, {_LAST_BATCH}
-        FROM {{batch}} JOIN {{stretches}} AS stretches USING (replica_id, segment_id)
+        SELECT /*+ BROADCAST(stretches) */ stretches.replica_id, producer_id, end_offset, is_control, {_LAST_BATCH}
+        FROM {{batch}} JOIN {{stretches}} AS stretches USING (segment_id)
         WHERE base_offset >= start_offset AND base_offset < end_offset AND producer_id >= 0
             -- A control batch that the cleaner emptied does not change the producer's state.
             AND (NOT is_control OR (control_type IN ({CONTROL_ABORT:d}, {CONTROL_COMMIT:d}) AND coordinator_epoch >= 0))
-        GROUP BY replica_id, producer_id, end_offset, is_control
+        GROUP BY stretches.replica_id, producer_id, end_offset, is_control
     ), event AS (
         SELECT replica_id, producer_id, end_offset, NULL AS history_start_offset, NULL AS entry,
             if(is_control, NULL, struct({", ".join(_Batch._fields)})) AS data,

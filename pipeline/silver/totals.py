@@ -1,0 +1,144 @@
+"""One aggregate over each large silver table, which the detectors and the figures share.
+
+Every query costs time even if it selects nothing. So a detector looks at these totals first, and asks for its rows
+only if the run can have any.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from pipeline.model.query import Query, format_list
+from pipeline.silver import times
+from schemas.codes import TWO_PHASE_TIMEOUT_MS, ControlType
+
+UNJUDGED_ALIGNMENTS = ("other_clock", "ambiguous")
+"""One wrong clock can leave all markers unjudged, so these rows are counted and never fetched."""
+HAS_DATA = "is_transactional AND first_offset >= 0"
+LENGTH = "if(marker_ms >= 0, try_subtract(marker_offset, first_offset), NULL)"
+"""The lag that a transaction causes just before its marker. The longest one makes the peak of its partition."""
+
+
+class TransactionTotals(NamedTuple):
+    """The transactions of one copy and version. `pipeline.silver.times` defines the times.
+
+    Attributes:
+        longest_timeout_ms: Transactions of a two-phase commit have no timeout.
+        waiting: The transactions that are decided but not complete.
+        two_clocks: The transactions whose coordinator changed between Prepare* and Complete*.
+        decided_ms: The first and the last time of a decision. `measured_ms` has those with a latency.
+        open_ms: The first and the last begin, and the last end.
+    """
+
+    copy: int
+    transaction_version: int
+    transaction_count: int
+    shortest_timeout_ms: int | None
+    longest_timeout_ms: int | None
+    timed_out: int
+    waiting: int
+    not_ended: int
+    two_clocks: int
+    longest_two_clock_ms: int | None
+    longest_latency_ms: int | None
+    longest_until_prepare_ms: int | None
+    decided_ms: list[int | None]
+    measured_ms: list[int | None]
+    open_ms: list[int | None]
+
+
+TRANSACTION_TOTALS = Query(
+    TransactionTotals,
+    f"""
+    SELECT copy, transaction_version, count(*) AS transaction_count,
+        min(timeout_ms) AS shortest_timeout_ms, max(timeout_ms) AS longest_timeout_ms,
+        count_if(cause = 'timeout') AS timed_out, count_if({times.IS_WAITING}) AS waiting,
+        count_if(begin_ms IS NOT NULL AND NOT is_ended) AS not_ended,
+        count(two_clock_ms) AS two_clocks, max(two_clock_ms) AS longest_two_clock_ms,
+        max(latency_ms) AS longest_latency_ms, max({times.UNTIL_PREPARE_MS}) AS longest_until_prepare_ms,
+        array(min(decided_ms), max(decided_ms)) AS decided_ms, array(min(measured_ms), max(measured_ms)) AS measured_ms,
+        array(min(begin_ms), max(begin_ms), max({times.END_MS})) AS open_ms
+    FROM (
+        SELECT *, if(latency_ms IS NOT NULL OR {times.IS_WAITING}, prepare_ms, NULL) AS measured_ms FROM (
+            SELECT *, {times.BEGIN_MS} AS begin_ms, {times.DECIDED_MS} AS decided_ms,
+                {times.ONE_CLOCK_LATENCY_MS} AS latency_ms, {times.TWO_CLOCK_LATENCY_MS} AS two_clock_ms,
+                if(txn_timeout_ms > 0 AND txn_timeout_ms <> {TWO_PHASE_TIMEOUT_MS}, txn_timeout_ms, NULL) AS timeout_ms
+            FROM {{transaction}}
+        )
+    ) GROUP BY copy, transaction_version
+    """,
+    needs=("transaction",),
+)
+
+
+class IdTotals(NamedTuple):
+    """The transactions of one transactional id in one copy."""
+
+    copy: int
+    transactional_id: str
+    transaction_count: int
+
+
+ID_TOTALS = Query(
+    IdTotals,
+    "SELECT copy, transactional_id, count(*) AS transaction_count FROM {transaction} GROUP BY copy, transactional_id",
+    needs=("transaction",),
+)
+
+
+class StepTotals(NamedTuple):
+    """The unusual steps of the coordinators with one cause. `epoch_count` is how many epochs they used up."""
+
+    copy: int
+    cause: str | None
+    step_count: int
+    violation_count: int
+    epoch_count: int
+
+
+NEW_EPOCH_CAUSES = ("fence", "init_again", "epoch_exhausted")
+STEP_TOTALS = Query(
+    StepTotals,
+    f"""SELECT copy, cause, count(*) AS step_count, count(violation) AS violation_count,
+        sum(greatest(producer_epoch - previous_producer_epoch, 0)) AS epoch_count
+    FROM {{coordinator_step}}
+    WHERE violation IS NOT NULL OR cause IN {format_list((*NEW_EPOCH_CAUSES, "expiry"))} GROUP BY copy, cause""",
+    needs=("coordinator_step",),
+)
+
+
+class PartitionTotals(NamedTuple):
+    """The totals of a partition in one copy. From `transactions` on, they are about transactions with data."""
+
+    copy: int
+    topic: str
+    partition: int
+    records: int | None
+    is_transactional: bool
+    aborted_records: int | None
+    has_unjudged_markers: bool
+    transactions: int
+    lso: int | None
+    longest: int | None
+    first_marker_offset: int | None
+    last_marker_offset: int | None
+
+    @property
+    def name(self) -> str:
+        return f"{self.topic}-{self.partition}"
+
+
+PARTITION_TOTALS = Query(
+    PartitionTotals,
+    f"""
+    SELECT copy, topic, partition, sum(if(record_count > 0, record_count, NULL)) AS records,
+        any(is_transactional) AS is_transactional,
+        sum(if(is_transactional AND marker_type = {ControlType.ABORT:d}, record_count, NULL)) AS aborted_records,
+        any(alignment IN {format_list(UNJUDGED_ALIGNMENTS)}) AS has_unjudged_markers,
+        count_if(has_data) AS transactions, min(if(has_data AND is_open, first_offset, NULL)) AS lso,
+        max(if(has_data, {LENGTH}, NULL)) AS longest, min(if(has_data, marker_offset, NULL)) AS first_marker_offset,
+        max(if(has_data, marker_offset, NULL)) AS last_marker_offset
+    FROM (SELECT *, {HAS_DATA} AS has_data FROM {{partition_txn}}) GROUP BY copy, topic, partition
+    """,
+    needs=("partition_txn",),
+)
