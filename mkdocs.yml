@@ -42,6 +42,7 @@ nav:
   - Lost or doubled records: records.md
   - A test with a gate: examples/eos-test/README.md
   - Every night: nightly.md
+  - Steps in a scheduler: steps.md
   - What became of my data: my-data.md
   - Questions of operators: faq.md
   - Exceptions of clients: client-errors.md

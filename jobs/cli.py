@@ -32,9 +32,15 @@ from pipeline.model.version import VERSION
 
 SPARK = "--spark"
 _AUDIT_JOBS = {
-    "ingest": "Read the files into the bronze tables, then stop.",
-    "replay": "Replay producers, coordinators and offsets, then stop.",
-    "detect": "Read and replay the logs, and look for faults.",
+    "ingest": "Step 1: read the logs into the bronze tables.",
+    "replay": """Step 2: replay producers, coordinators and offsets.
+
+    It continues from the tables that ingest wrote to --output. With --input or --bootstrap-server, it ingests first.
+    """,
+    "detect": """Step 3: look for faults, and give a verdict.
+
+    It continues from the tables that replay wrote to --output. With --input or --bootstrap-server, it runs all steps.
+    """,
     "audit": "Run all steps and give a verdict (the default).",
 }
 _OUTPUT = click.option(
@@ -128,7 +134,8 @@ def _add_job(name: str, description: str, options: Options) -> None:
         overrides = _name_settings(values)
         spark = click.get_current_context().obj
         if name in _AUDIT_JOBS:
-            return job.run(job.load_config(overrides | {"stage": name}, conf), style, wait, spark)
+            config = job.load_config(overrides | {"stage": name}, conf)
+            return job.run(config, style, wait, spark, given_options=None if conf else overrides)
         return job.revisit(name, job.load_config(overrides, conf), style, wait, spark)
 
     for option in reversed(options + PAGE + COMMON):

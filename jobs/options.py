@@ -231,7 +231,9 @@ RUN: Options = (
     ),
     _NOW,
     click.option(
-        "--run-id", metavar="ID", help="Name of the run. An audit replaces a run of that name."
+        "--run-id",
+        metavar="ID",
+        help="Name of the run. An audit replaces a run of that name, and a step continues it.",
     ),
 )
 

@@ -10,7 +10,7 @@ import tempfile
 import threading
 import time
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from importlib import import_module
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
     from pipeline.audit import AuditResult
+    from pipeline.run.handover import StepRecord
 
 DEFAULTS = CONF / "audit.yaml"
 LOG = "spark.log"
@@ -57,18 +58,60 @@ def load_config(overrides: dict[str, Any], conf: str | None, *, are_options: boo
     return config
 
 
-def run(config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
-    """Audits the inputs, or the bundled sample if there are none, and returns the exit code.
+def run(
+    config: Config,
+    style: str,
+    wait_s: float,
+    spark: Sequence[str],
+    given_options: Collection[str] | None = None,
+) -> int:
+    """Runs an audit or one of its steps, and returns the exit code.
+
+    Without an input, `replay` and `detect` continue a run of the output. The other jobs read the bundled sample then.
 
     Args:
         style: `text` or `json`.
         wait_s: How long to wait for another run on the same output.
         spark: Options for spark-submit.
+        given_options: The settings that the command line sets, or None if it names a file of settings too.
     """
     is_sample = not config.inputs and config.cluster.bootstrap_server is None
-    result = execute(config, wait_s, spark, is_sample=is_sample)
+    if is_sample and _has_run_to_continue(config):
+        result, is_sample = _continue_run(config, wait_s, spark, given_options), False
+    else:
+        result = execute(config, wait_s, spark, is_sample=is_sample)
     _show(result, style)
-    return self_check.compute_exit_code(result) if is_sample else result.exit_code
+    if is_sample and config.stage in ("detect", "audit"):
+        return self_check.compute_exit_code(result)
+    return result.exit_code
+
+
+def _has_run_to_continue(config: Config) -> bool:
+    """A step that names a run or an output must never fall back on the sample, because it would exit with 0."""
+    if config.stage not in ("replay", "detect"):
+        return False
+
+    from pipeline.run import handover  # It imports Arrow, which --help should not wait for.
+
+    is_named = config.run_id is not None or "output" in config.model_fields_set
+    return is_named or handover.has_steps(config.output)
+
+
+def _continue_run(
+    own: Config, wait_s: float, spark: Sequence[str], given_options: Collection[str] | None
+) -> AuditResult:
+    """Runs `replay` or `detect` on the tables of the step before it. What is missing is found before Spark starts."""
+    from pipeline.run import handover
+
+    _check_spark(spark)
+    _check_output(own)
+    if not _has_spark():
+        java.find()
+    with lock.hold(own.output, wait_s):
+        config, earlier, changed = handover.take_over(own, given_options)
+        if changed:
+            print(f"note: changed since the step before: {', '.join(changed)}", file=sys.stderr)
+        return _audit(config, spark, earlier)
 
 
 def execute(
@@ -203,17 +246,23 @@ def _place_log(output: str) -> Path:
 
 
 def _show(result: AuditResult, style: str) -> None:
-    from pipeline.report import terminal
+    from pipeline.report import screen, terminal
+    from pipeline.run.step_text import StepResult, print_step
 
     try:
-        terminal.show(result, style)
+        if isinstance(result, StepResult) and style == "text":
+            print_step(result, screen.make_console())
+        else:
+            terminal.show(result, style)
         sys.stdout.flush()
     except BrokenPipeError:
         # The reader closed the pipe, as `head -1` does. The exit code is still the verdict.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def _audit(config: Config, spark: SparkSession | Sequence[str]) -> AuditResult:
+def _audit(
+    config: Config, spark: SparkSession | Sequence[str], earlier: StepRecord | None = None
+) -> AuditResult:
     log = _place_log(config.output)
     log.unlink(missing_ok=True)
     interrupted = threading.Event()
@@ -222,7 +271,9 @@ def _audit(config: Config, spark: SparkSession | Sequence[str]) -> AuditResult:
             unfinished.mark(config.output, config.run_id)
         with show_progress() as begin_stage:
             begin_stage("starting Spark")
-            result = _with_spark(config, spark, log, begin_stage, interrupted)
+            result = _with_spark(
+                config, spark, earlier, log=log, begin_stage=begin_stage, interrupted=interrupted
+            )
         if log.exists():  # A Spark that ran already keeps its own log.
             store.move_in(log, store.join(result.output_dir, LOG))
         if store.is_remote(config.output):
@@ -259,6 +310,8 @@ def _find_root_cause(error: Exception) -> str:
 def _with_spark(
     config: Config,
     spark: SparkSession | Sequence[str],
+    earlier: StepRecord | None,
+    *,
     log: Path,
     begin_stage: StageCallback,
     interrupted: threading.Event,
@@ -270,7 +323,9 @@ def _with_spark(
     from pipeline.spark import session
 
     input_bytes = _measure_inputs(config.inputs, session.FIRST_TIER_BYTES)
-    if config.cluster.bootstrap_server:  # Its size is not known before the fetch.
+    if earlier is not None:
+        input_bytes = earlier.input_bytes
+    elif config.cluster.bootstrap_server:  # Its size is not known before the fetch.
         input_bytes = session.PLANNED_ONCE_BYTES
     is_shared = session.has_context()
     with ThreadPoolExecutor(1) as pool:
@@ -294,7 +349,7 @@ def _with_spark(
                     running, config.inputs, output, is_shared=is_shared
                 )
                 stack.enter_context(access)
-            return audit.run(running, config, begin_stage)
+            return audit.run(running, config, begin_stage, earlier)
 
 
 @contextmanager

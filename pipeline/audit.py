@@ -8,7 +8,9 @@ from pyspark.sql import SparkSession
 
 from pipeline.model.version import VERSION
 from pipeline.run.finish import finish_run, stop_early
+from pipeline.run.handover import StepRecord, write_ingest, write_record
 from pipeline.run.publish import AuditResult
+from pipeline.run.resume import extract_state, resume_run
 from pipeline.run.start import start_run
 from pipeline.run.step import Progress, Step, ignore_progress, open_step
 from pipeline.settings.config import Config
@@ -26,34 +28,47 @@ from pipeline.stages.verdict import reach_verdict
 __all__ = ["VERSION", "AuditResult", "run"]
 
 
-def run(spark: SparkSession, config: Config, progress: Progress = ignore_progress) -> AuditResult:
-    """Audits the input up to `config.stage`, and writes the tables and files.
+def run(
+    spark: SparkSession,
+    config: Config,
+    progress: Progress = ignore_progress,
+    earlier: StepRecord | None = None,
+) -> AuditResult:
+    """Audits the input up to `config.stage`. With the record of an `earlier` step, it continues that step's run.
 
     Raises:
         UsageError: The input cannot be used, or the output belongs to another cluster.
     """
     with open_step(spark, config, progress) as step:
-        origin, config, plan, names, cache = start_run(step)
-        run_id = origin.run_id
-        ingested = ingest_logs(spark, plan, config.output, run_id, names=names, cache=cache)
-
-        step.begin_stage("replaying coordinators and offsets")
-        select, earlier_runs = step.open_queries(run_id), step.list_earlier_runs(origin)
-        current = measure_coverage(
-            spark, plan, ingested, config, run_id=run_id, select=select, earlier_runs=earlier_runs
-        )
+        current, record = _ingest(step) if earlier is None else resume_run(step, earlier)
         if config.stage == "ingest":
-            return stop_early(current, origin, step)
-        _replay(current, step)
+            return stop_early(current, record, step)
+        if earlier is None or config.stage == "replay":
+            _replay(current, step)
+            record = write_record("replay", record, config.output)
         if config.stage == "replay":
-            return stop_early(current, origin, step)
+            return stop_early(current, record, step)
         detected = detect_findings(current, step.begin_stage)
         step.begin_stage("judging")
-        return finish_run(current, reach_verdict(current, origin, detected), step)
+        return finish_run(current, reach_verdict(current, record.origin, detected), step)
+
+
+def _ingest(step: Step) -> tuple[Run, StepRecord]:
+    """Writes the bronze tables, and what later steps need to know of the input."""
+    origin, config, plan, names, cache = start_run(step)
+    spark, run_id = step.spark, origin.run_id
+    ingested = ingest_logs(spark, plan, config.output, run_id, names=names, cache=cache)
+    step.begin_stage("finding how far each log was read")
+    select, earlier_runs = step.open_queries(run_id), step.list_earlier_runs(origin)
+    run = measure_coverage(
+        spark, plan, ingested, config, run_id=run_id, select=select, earlier_runs=earlier_runs
+    )
+    return run, write_ingest(origin, config, extract_state(run))
 
 
 def _replay(run: Run, step: Step) -> None:
     """Writes the silver tables. Independent stages overlap, so that Spark plans one while it runs another."""
+    step.begin_stage("replaying coordinators and offsets")
     write_replicas(run)
     independent = (replay_offsets, compare_replicas, write_cluster_tables)
     with ThreadPoolExecutor(len(independent)) as pool:

@@ -38,6 +38,7 @@ class DoubtKind(StrEnum):
     LOST_PROOF = "lost_proof"
     UNMET_REQUIREMENT = "unmet_requirement"
     UNFINISHED_AUDIT = "unfinished_audit"
+    NOT_READ_AGAIN = "not_read_again"
     NO_DETECTOR_RAN = "no_detector_ran"
     UNSPECIFIED = "unspecified"
     """An earlier release stored only the message, or a later one has a kind that this one does not know."""

@@ -153,8 +153,11 @@ def redact_policy_for_rejudge(config: Config, summary: Summary) -> Config:
         ConfigError: Selection or suppressions name ids, and the key differs from that of the run.
     """
     stored_redaction = summary.get("redaction")
-    if stored_redaction is None:
-        return config
+    return config if stored_redaction is None else redact_later_policy(config, stored_redaction)
+
+
+def redact_later_policy(config: Config, stored_redaction: Mapping[str, Any]) -> Config:
+    """Does what `redact_policy` does with the key of a stored run. It raises like `redact_policy_for_rejudge`."""
     key = secret.read(config.redact_key_file)
     names = Pseudonyms(
         key or secret.generate_key(), config.health.application_pattern, stored_redaction[COUNTS]

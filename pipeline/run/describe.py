@@ -12,14 +12,15 @@ from pipeline.detect import extents
 from pipeline.model.summary import RunFacts
 from pipeline.model.text import sanitise_command_line
 from pipeline.model.version import VERSION
-from pipeline.run.step import Origin
+from pipeline.run.handover import Origin
+from pipeline.run.second_read import list_lost_logs
 from pipeline.silver.run import Run
 
 
 def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -> RunFacts:
     """Says what the run read and what it could check. `unmet_needs` says why each detector did not run, if so."""
     facts, topics = run.to_facts(), run.config.selection.topics
-    doubts = store_doubts(extents.list_doubts(facts))
+    doubts = store_doubts([*list_lost_logs(run, origin), *extents.list_doubts(facts)])
     states = extents.describe_detectors(facts, unmet_needs)
     described: RunFacts = {
         "run_id": run.run_id,

@@ -13,13 +13,17 @@ from pipeline.coverage.doubts import (
 from pipeline.detect import DETECTORS
 from pipeline.model.summary import Policy, Summary, count_findings
 from pipeline.model.verdict import Verdict
+from pipeline.run import expiry
 from pipeline.run.describe import describe_run
+from pipeline.run.handover import TABLES, StepRecord, name_table
 from pipeline.run.latest import update_latest
 from pipeline.run.publish import AuditResult, write_files, write_result, write_summary
+from pipeline.run.second_read import describe_needs
 from pipeline.run.start import open_segment_cache
-from pipeline.run.step import Origin, Step
+from pipeline.run.step import Step
+from pipeline.run.step_text import StepResult
 from pipeline.silver.run import Run
-from pipeline.storage import expiry, store, unfinished
+from pipeline.storage import store, unfinished
 
 
 def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
@@ -42,11 +46,11 @@ def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
     return result
 
 
-def stop_early(run: Run, origin: Origin, step: Step) -> AuditResult:
+def stop_early(run: Run, record: StepRecord, step: Step) -> StepResult:
     """Ends a step that stops before the detectors. Its summary says that it judged nothing."""
     reason = f"only {run.config.stage} was asked for: no detector ran"
     unmet_needs: dict[str, str | None] = {detector.code: reason for detector in DETECTORS}
-    described = describe_run(run._replace(earlier_runs=()), origin, unmet_needs)
+    described = describe_run(run._replace(earlier_runs=()), record.origin, unmet_needs)
     summary: Summary = {
         **described,
         "verdict": Verdict.UNKNOWN.value,
@@ -58,7 +62,17 @@ def stop_early(run: Run, origin: Origin, step: Step) -> AuditResult:
         "suppressions": [],
         "timing": step.summarise_timing(),
     }
-    directory = store.join(run.output, "runs", run.run_id)
-    result = AuditResult(run.run_id, Verdict.UNKNOWN, 0, summary, [], directory)
+    names = map(name_table, TABLES[run.config.stage])
+    result = StepResult(
+        run_id=run.run_id,
+        verdict=Verdict.UNKNOWN,
+        exit_code=0,
+        summary=summary,
+        findings=[],
+        output_dir=store.join(run.output, "runs", run.run_id),
+        step=run.config.stage,
+        written_rows={name: record.rows[name] for name in names},
+        notes=describe_needs(run),
+    )
     write_summary(result)
     return result

@@ -10,10 +10,13 @@ from pipeline.ingest import redaction, segment_cache
 from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
 from pipeline.model.errors import UsageError
+from pipeline.model.summary import parse_summary
 from pipeline.replay.pseudonyms import Pseudonyms
+from pipeline.run import expiry, handover
+from pipeline.run.handover import Origin
 from pipeline.run.run_name import run_name
 from pipeline.run.selection import check_topics
-from pipeline.run.step import Origin, Step
+from pipeline.run.step import Step
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
 from pipeline.storage import unfinished
@@ -44,7 +47,7 @@ def start_run(step: Step) -> StartedRun:
         config = redaction.redact_settings(config, redacting.names, plan)
         plan = redaction.redact_plan(plan, redacting.names)
     if plan.replicas:
-        _check_same_cluster(step.history, plan.cluster_id)
+        check_same_cluster(step.history, plan.cluster_id)
     redaction.claim(config.output, config.redact)
     origin = Origin(
         run_id=config.run_id or run_name(plan, config),
@@ -54,10 +57,30 @@ def start_run(step: Step) -> StartedRun:
     )
     size = sum(file.size for file in plan.files)
     step.begin_stage(f"reading {len(plan.files)} files, {size >> 20} MiB", size)
-    if config.stage in ("detect", "audit"):
-        unfinished.mark(config.output, origin.run_id)
+    handover.forget_ingest(config.output, origin.run_id)
+    withdraw_result(step, origin)
     cache = open_segment_cache(config, step.history)
     return StartedRun(origin, config, plan, redacting and redacting.names, cache)
+
+
+def withdraw_result(step: Step, origin: Origin) -> None:
+    """Makes sure that nobody takes an earlier result of the run for that of the tables which are about to be written.
+
+    A step with a verdict replaces that result, so the output only counts as unfinished until then. Any other step
+    removes it, unless the run was completed from the same input and settings.
+    """
+    output, run_id = step.config.output, origin.run_id
+    if step.config.stage in ("detect", "audit"):
+        unfinished.mark(output, run_id)
+        return
+    for row in step.history:
+        if row["run_id"] == run_id:
+            summary = parse_summary(row["summary"])
+            is_same_input = summary["input"]["fingerprint"] == origin.input_fingerprint
+            if is_same_input and summary["configuration"] == origin.settings_hash:
+                return
+            unfinished.mark(output, run_id)
+    expiry.remove_results(output, run_id)
 
 
 def _find_input(step: Step) -> Plan:
@@ -69,7 +92,7 @@ def _find_input(step: Step) -> Plan:
 
     from pipeline.cluster import fetch_input  # Kafka's protocol is slow to import.
 
-    _check_same_cluster(step.history, fetch_input.check_cluster(config))
+    check_same_cluster(step.history, fetch_input.check_cluster(config))
     redaction.claim(config.output, config.redact)
     fetching = fetch_input.fetch_input(config, count_cores(step.spark), step.begin_stage)
     return step.cleanup.enter_context(fetching)
@@ -104,7 +127,7 @@ def open_segment_cache(
     return segment_cache.open_cache(config.output, turn, config.now_ms)
 
 
-def _check_same_cluster(history: list[dict[str, Any]], cluster_id: str) -> None:
+def check_same_cluster(history: list[dict[str, Any]], cluster_id: str) -> None:
     """Refuses an input of another cluster. Runs without a cluster id, such as pasted texts, bind no output.
 
     Raises:

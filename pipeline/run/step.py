@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
 from pyspark.sql import SparkSession
 
@@ -14,6 +14,7 @@ from pipeline.model.errors import InputReadError
 from pipeline.model.query import Select
 from pipeline.model.summary import Timing
 from pipeline.records.formats import load_decoder
+from pipeline.run.handover import Origin
 from pipeline.settings.config import Config
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import commits, stored, workers
@@ -29,19 +30,6 @@ class Progress(Protocol):
 
 def ignore_progress(stage: str, size_bytes: int = 0, /) -> None:
     """Reports no progress."""
-
-
-class Origin(NamedTuple):
-    """What a run was made from, as its summary states it.
-
-    Attributes:
-        redaction: The summary's entry about pseudonyms, or None if names are written as they are.
-    """
-
-    run_id: str
-    input_fingerprint: str
-    settings_hash: str
-    redaction: Mapping[str, Any] | None
 
 
 class Step:

@@ -22,14 +22,16 @@ from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.result import Validation
 from pipeline.records.measure import measure_records
 from pipeline.report.examples import format_reference
+from pipeline.run import expiry
 from pipeline.run.describe import describe_run
+from pipeline.run.handover import Origin
 from pipeline.run.publish import AuditResult, build_run_row, conclude
-from pipeline.run.step import Origin
+from pipeline.run.second_read import hide_payloads
 from pipeline.settings.config import Config
 from pipeline.silver import views
 from pipeline.silver.run import Run
 from pipeline.stages.findings import Detected
-from pipeline.storage import expiry, stored, tables
+from pipeline.storage import stored, tables
 from schemas import gold
 from schemas.table import Table
 
@@ -40,7 +42,7 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
     summary = describe_run(run, origin, detected.unmet_needs)
     summary["duplicate_keys"] = count_duplicate_keys(run.select, run.output, run.run_id)
     if config.gate.records.rules:
-        summary["records"] = measure_records(run)
+        summary["records"] = measure_records(hide_payloads(run, origin.lost_for_rules))
     retained_ids = expiry.list_retained_runs(run.output, run.run_id, config.keep_runs)
     retained_runs = [row for row in run.earlier_runs if row["run_id"] in retained_ids]
     facts = run.to_facts()

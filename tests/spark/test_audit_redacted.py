@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -44,6 +45,8 @@ def read_everything(output: Path) -> str:
     for file in sorted(output.glob("**/*")):
         if file.suffix == ".parquet":
             texts.append(str(pq.ParquetFile(file).read().to_pydict()))
+        elif file.suffix == ".gz":
+            texts.append(gzip.decompress(file.read_bytes()).decode())
         elif file.is_file():
             texts.append(file.read_bytes().decode("utf-8", "replace"))
         texts.append(file.name)

@@ -10,8 +10,8 @@ import pyarrow as pa
 import pytest
 from deltalake import DeltaTable, write_deltalake
 
+from pipeline.run.expiry import expire_runs
 from pipeline.storage import commits, store, stored
-from pipeline.storage.expiry import expire_runs
 from schemas import gold
 from schemas.table import Column, Table
 

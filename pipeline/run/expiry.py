@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from pipeline.model.errors import OutputConflict
+from pipeline.run import handover
 from pipeline.storage import commits, store, stored
 from pipeline.storage.parquet import RUN
 from schemas import gold
@@ -29,6 +30,9 @@ def expire_runs(output: str, keep_runs: int) -> set[str]:
         # `ingest` and `replay` end with a summary, but without a row in `gold.run`.
         unjudged -= set(_sort_by_summary_time(output, {*unjudged, *completed})[-keep_runs:])
     expired = {*completed[:-keep_runs], *unjudged}
+    kept = {*completed, *set().union(*runs_by_table.values())} - expired
+    for run_id in set(handover.list_runs(output)) - kept:
+        store.remove_folder(store.join(output, handover.FOLDER, run_id))
     if not expired:
         return expired
     commits.remove_runs(stored.locate(gold.RUN, output), expired)
@@ -41,10 +45,19 @@ def expire_runs(output: str, keep_runs: int) -> set[str]:
     return expired
 
 
-def _list_runs_by_table(output: str) -> dict[str, set[str]]:
+def remove_results(output: str, run_id: str) -> None:
+    """Removes the silver and gold rows of a run, and its reports if it was complete. The caller holds the lock."""
+    if run_id in stored.list_runs(gold.RUN, output):
+        commits.remove_runs(stored.locate(gold.RUN, output), [run_id])
+        store.remove_folder(store.join(output, "runs", run_id))
+    for folder in _list_runs_by_table(output, ("gold", "silver")):
+        commits.remove_runs(folder, [run_id])
+
+
+def _list_runs_by_table(output: str, layers: Collection[str] = ("bronze", "silver", "gold")) -> dict[str, set[str]]:
     """Lists the tables that the output holds, which includes those that only earlier versions wrote."""
     runs_by_table = {}
-    for layer in ("bronze", "silver", "gold"):
+    for layer in layers:
         for entry in store.list_folder(store.join(output, layer)):
             folder = store.join(output, layer, entry.name)
             try:

@@ -1,0 +1,252 @@
+"""What `ingest` and `replay` leave for the next step in the folder `steps` of the output. docs/steps.md has the format.
+
+A step removes its record and that of the later step before it changes a table, and writes its record last. So a record
+always describes tables that belong together. None of this needs Spark.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+from dataclasses import asdict, dataclass, replace
+from typing import Any, NamedTuple
+
+from pydantic import TypeAdapter
+
+from pipeline.ingest.redaction import redact_later_policy
+from pipeline.model.errors import OutputChanged, UsageError
+from pipeline.model.text import sanitise, suggest_nearest
+from pipeline.model.version import VERSION
+from pipeline.run import step_settings
+from pipeline.run.run_state import RunState, decode_state, encode_state, list_fields
+from pipeline.settings.config import Config
+from pipeline.storage import store, stored
+from schemas import bronze, silver
+from schemas.table import Table
+
+FOLDER = "steps"
+FORMAT = 1
+TABLES = {"ingest": bronze.TABLES, "replay": silver.TABLES}
+"""The tables that each step writes."""
+_STATE = "state.json.gz"
+_NEWEST = "_newest"
+"""This file names the run whose ingest began last. No run id begins with an underscore."""
+
+
+@dataclass(frozen=True)
+class Origin:
+    """What a run was made from, as its summary states it.
+
+    Attributes:
+        redaction: The summary's entry about pseudonyms, or None if names are written as they are.
+        lost_for_deep: The replicas whose logs `replay` could not read again.
+        lost_for_rules: The replicas whose logs `detect` could not read again.
+    """
+
+    run_id: str
+    input_fingerprint: str
+    settings_hash: str
+    redaction: dict[str, Any] | None
+    lost_for_deep: tuple[int, ...] = ()
+    lost_for_rules: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True)
+class StepRecord:
+    """The content of `ingest.json` and `replay.json`, beside the keys of `_describe_format`.
+
+    Attributes:
+        rows: The number of the run's rows in each table that this step or an earlier one wrote.
+        settings: See `step_settings.dump_settings`.
+        withheld: The settings that `detect` has to be given again.
+    """
+
+    origin: Origin
+    input_bytes: int
+    rows: dict[str, int]
+    settings: dict[str, Any]
+    withheld: list[str]
+
+
+class Handover(NamedTuple):
+    """What a step needs to continue a run. `changed` names the settings in which it differs from the step before."""
+
+    config: Config
+    record: StepRecord
+    changed: list[str]
+
+
+def forget_ingest(output: str, run_id: str) -> None:
+    """Notes that an ingest begins, so that no step continues from what the run had before."""
+    forget_replay(output, run_id)
+    store.remove(store.join(output, FOLDER, run_id, "ingest.json"))
+    store.write_bytes(store.join(output, FOLDER, _NEWEST), run_id.encode())
+
+
+def forget_replay(output: str, run_id: str) -> None:
+    """Notes that the silver tables of a run are about to change."""
+    store.remove(store.join(output, FOLDER, run_id, "replay.json"))
+
+
+def write_ingest(origin: Origin, config: Config, state: RunState) -> StepRecord:
+    """Stores the state of a run, and then the record of its ingest."""
+    content = encode_state(state, is_redacted=config.redact)
+    store.write_bytes(store.join(config.output, FOLDER, origin.run_id, _STATE), content)
+    record = StepRecord(
+        origin=origin,
+        input_bytes=sum(state.plan.input_bytes),
+        rows={},
+        settings=step_settings.dump_settings(config),
+        withheld=step_settings.list_withheld(config),
+    )
+    return write_record("ingest", record, config.output)
+
+
+def write_record(step: str, record: StepRecord, output: str) -> StepRecord:
+    """Stores that a step is complete. Returns its record, to which the rows of its tables are added."""
+    run_id = record.origin.run_id
+    rows = {name_table(table): _count_rows(table, output, run_id) for table in TABLES[step]}
+    record = replace(record, rows=record.rows | rows)
+    text = json.dumps(_describe_format() | asdict(record))
+    store.write_bytes(store.join(output, FOLDER, run_id, f"{step}.json"), text.encode())
+    return record
+
+
+def read_state(output: str, run_id: str) -> RunState:
+    """Reads what `write_ingest` stored."""
+    address = store.join(output, FOLDER, run_id, _STATE)
+    try:
+        return decode_state(store.read_bytes(address))
+    except (FileNotFoundError, ValueError):
+        raise _describe_damage(address) from None
+
+
+def has_steps(output: str) -> bool:
+    """Whether an ingest has begun in an output."""
+    return store.exists(store.join(output, FOLDER, _NEWEST))
+
+
+def list_runs(output: str) -> list[str]:
+    """Returns the runs that have a folder in `steps`."""
+    entries = store.list_folder(store.join(output, FOLDER))
+    return [entry.name for entry in entries if entry.is_folder]
+
+
+def take_over(own: Config, options: Collection[str] | None = None) -> Handover:
+    """Finds the step before `own.stage`, and checks that its run can be continued. The caller holds the lock.
+
+    Args:
+        own: The settings that the step was called with. Without a run id, they mean the run whose ingest began last.
+        options: See `step_settings.select_given`.
+
+    Raises:
+        UsageError: The earlier step is missing, unfinished or of another version, or the settings contradict it.
+        OutputChanged: What it stored was changed or removed.
+    """
+    output, run_id = own.output, own.run_id or _read_newest(own.output)
+    own = own.model_copy(update={"run_id": run_id})
+    record = _read_record("ingest", output, run_id)
+    if own.stage != "replay":
+        record = _read_record("replay", output, run_id)
+    _check_rows(record, output)
+    try:
+        earlier = step_settings.load_settings(record.settings, own)
+    except ValueError:
+        raise _describe_damage(store.join(output, FOLDER, run_id)) from None
+    given, names = step_settings.select_given(own, options)
+    if record.origin.redaction is not None:
+        given = redact_later_policy(given, record.origin.redaction)
+        # The pattern has made the pseudonyms, and is not stored.
+        names = [name for name in names if name != "health.application_pattern"]
+    config, changed = step_settings.apply_changes(earlier, given, names)
+    missing = [name for name in record.withheld if name not in names]
+    if missing and own.stage != "replay":
+        raise UsageError(
+            f"run {run_id} is redacted, so its settings were stored without {' and '.join(missing)}. "
+            "Give the file of settings again with --conf."
+        )
+    changed = [name for name in changed if name not in record.withheld]
+    record = replace(
+        record,
+        origin=replace(record.origin, settings_hash=config.fingerprint())
+        if changed
+        else record.origin,
+        settings=step_settings.dump_settings(config),
+        withheld=[*missing, *step_settings.list_withheld(config)],
+    )
+    return Handover(config, record, changed)
+
+
+def name_table(table: Table) -> str:
+    """Returns a name such as `bronze.batch`."""
+    return f"{table.layer}.{table.name}"
+
+
+def _describe_format() -> dict[str, Any]:
+    return {"format": FORMAT, "version": VERSION, "state_fields": list_fields()}
+
+
+def _read_newest(output: str) -> str:
+    if not has_steps(output):
+        raise UsageError(
+            f"{output} holds no ingest to continue from. Run ingest with this --output first, or give --input."
+        )
+    return store.read_text(store.join(output, FOLDER, _NEWEST)).strip()
+
+
+def _read_record(step: str, output: str, run_id: str) -> StepRecord:
+    address = store.join(output, FOLDER, run_id, f"{step}.json")
+    if not store.exists(address):
+        raise UsageError(sanitise(_explain_absence(step, output, run_id)))
+    try:
+        values = TypeAdapter(dict[str, Any]).validate_python(json.loads(store.read_bytes(address)))
+        if any(values.get(key) != value for key, value in _describe_format().items()):
+            raise UsageError(
+                f"another version of the audit ran {step} for run {run_id}. "
+                "All steps of a run need the same version, so begin again with ingest."
+            )
+        return TypeAdapter(StepRecord).validate_python(values)
+    except ValueError:
+        raise _describe_damage(address) from None
+
+
+def _explain_absence(step: str, output: str, run_id: str) -> str:
+    if step == "replay":
+        return f"run {run_id} has no finished replay since its last ingest. Run replay first."
+    runs = list_runs(output)
+    if run_id in runs or (has_steps(output) and _read_newest(output) == run_id):
+        return f"the ingest of run {run_id} did not finish. Repeat ingest."
+    if store.exists(store.join(output, "runs", run_id, "summary.json")):
+        return (
+            f"run {run_id} has nothing in {store.join(output, FOLDER)}, as with a run of an earlier version. "
+            "Repeat ingest, or give --input."
+        )
+    return (
+        f"{output} holds no ingest of run {run_id}{suggest_nearest(run_id, runs)}. "
+        "It never finished, or it has expired (--keep-runs). Run ingest first, or give --input."
+    )
+
+
+def _check_rows(record: StepRecord, output: str) -> None:
+    """Refuses tables that have lost rows, because missing rows would look like missing records or like no fault."""
+    run_id = record.origin.run_id
+    for step, tables in TABLES.items():
+        for table in tables:
+            count = record.rows.get(name_table(table))
+            if count is not None and count != (found := _count_rows(table, output, run_id)):
+                raise OutputChanged(
+                    f"{name_table(table)} has {found:,} rows of run {run_id}, but {step} wrote {count:,}. "
+                    f"Restore the table, or repeat {step}."
+                )
+
+
+def _count_rows(table: Table, output: str, run_id: str) -> int:
+    """Counts from Delta's log. `OPTIMIZE` and `VACUUM` do not change the result."""
+    return sum(
+        file.row_count - (0 if file.live_rows is None else file.live_rows.false_count)
+        for file in stored.list_files(table, output, run_id)
+    )
+
+
+def _describe_damage(address: str) -> OutputChanged:
+    return OutputChanged(f"{address} was removed or changed after it was written. Repeat ingest.")

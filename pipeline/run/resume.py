@@ -1,0 +1,64 @@
+"""Makes a `Run` of what an earlier step stored, and the stored state of a `Run`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from pipeline.run import handover
+from pipeline.run.handover import StepRecord
+from pipeline.run.run_state import RunState
+from pipeline.run.second_read import find_lost_logs, hide_payloads
+from pipeline.run.selection import check_topics
+from pipeline.run.start import check_same_cluster, withdraw_result
+from pipeline.run.step import Step
+from pipeline.settings.sections import Selection
+from pipeline.silver.run import Run
+
+
+def extract_state(run: Run) -> RunState:
+    """Returns what a later step cannot get from the tables."""
+    return RunState(
+        plan=run.plan,
+        ingested=run.ingested,
+        replicas=run.replicas,
+        coverage=run.coverage,
+        newest=run.newest,
+        counts=run.counts,
+        copy_started_ms=run.config.copy_started_ms,
+    )
+
+
+def resume_run(step: Step, earlier: StepRecord) -> tuple[Run, StepRecord]:
+    """Returns the run of an earlier step, and its record with the logs that this step cannot read again.
+
+    Raises:
+        UsageError: A rule of the gate names no topic of the run, or another cluster has taken the output meanwhile.
+    """
+    config, origin = step.config, earlier.origin
+    step.begin_stage(f"continuing run {origin.run_id}")
+    state = handover.read_state(config.output, origin.run_id)
+    if state.plan.replicas:
+        check_same_cluster(step.history, state.plan.cluster_id)
+    if not config.redact:  # A rule may name a topic that has a pseudonym in the plan.
+        check_topics(Selection(), config.gate, {replica.topic for replica in state.plan.replicas})
+    run = Run(
+        spark=step.spark,
+        plan=state.plan,
+        ingested=state.ingested,
+        output=config.output,
+        run_id=origin.run_id,
+        config=config.model_copy(update={"copy_started_ms": state.copy_started_ms}),
+        replicas=state.replicas,
+        coverage=state.coverage,
+        newest=state.newest,
+        counts=state.counts,
+        select=step.open_queries(origin.run_id),
+        earlier_runs=step.list_earlier_runs(origin),
+    )
+    if config.stage == "replay":
+        handover.forget_replay(config.output, origin.run_id)
+        origin = replace(origin, lost_for_deep=find_lost_logs(run, ["*"] if config.deep else []))
+    else:
+        origin = replace(origin, lost_for_rules=find_lost_logs(run, config.gate.records.topics))
+    withdraw_result(step, origin)
+    return hide_payloads(run, origin.lost_for_deep), replace(earlier, origin=origin)

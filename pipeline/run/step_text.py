@@ -1,0 +1,62 @@
+"""The screen at the end of `ingest` and `replay`: what the step wrote, and which command comes next."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from rich.console import Console
+
+from pipeline.coverage.doubts import DoubtKind, list_messages, read_doubts
+from pipeline.model.installation import get_launcher
+from pipeline.report import run_text
+from pipeline.report.screen import print_labelled, print_line, print_whole
+from pipeline.report.terminal import MAX_SHOWN
+from pipeline.report.words import Line, shorten
+from pipeline.run.publish import AuditResult
+from pipeline.storage import store
+
+_NEXT_STEPS = {"ingest": "replay", "replay": "detect"}
+
+
+@dataclass(frozen=True)
+class StepResult(AuditResult):
+    """The result of a step that reaches no verdict.
+
+    Attributes:
+        written_rows: The number of rows in each table that the step wrote.
+        notes: What the later steps need.
+    """
+
+    step: str
+    written_rows: Mapping[str, int]
+    notes: Sequence[str]
+
+
+def print_step(result: StepResult, target: Console) -> None:
+    """Prints the screen."""
+    headline = f"{result.step} has finished. The verdict comes from detect."
+    print_line(target, headline, "bold")
+    tables = [f"{name} {count:,}" for name, count in result.written_rows.items() if count]
+    doubts = [
+        doubt
+        for doubt in read_doubts(result.summary)
+        if doubt.kind is not DoubtKind.NO_DETECTOR_RAN
+    ]
+    unchecked = shorten(list_messages(doubts), MAX_SHOWN, "summary.json")
+    print_labelled(
+        target,
+        [
+            *run_text.describe_coverage(result.summary),
+            Line("Wrote", f"rows of {', '.join(tables)}" if tables else "no rows"),
+            *(Line("Unchecked", text) for text in unchecked),
+            *(Line("Note", text) for text in result.notes),
+            Line("Run", f"{result.run_id}, {run_text.describe_timing(result.summary)}"),
+        ],
+    )
+    output = shlex.quote(store.parent(store.parent(result.output_dir)))
+    command = (
+        f"{get_launcher()} {_NEXT_STEPS[result.step]} --output {output} --run-id {result.run_id}"
+    )
+    print_whole(target, f"{'Next':9} {command}")
