@@ -18,7 +18,7 @@ from pipeline.silver.facts import Facts
 from pipeline.stages.coverage import measure_coverage
 from schemas import bronze, silver
 from tests.harness_tables import Tables
-from tests.shared_spark import cached_answer, get_spark
+from tests.shared_spark import cached_answer, get_spark, map_together
 
 
 def find(root, config=None):
@@ -32,6 +32,11 @@ def find_faults(root, config=None):
     return [
         row for row in find(root, config) if row["severity"] != "info" or row["code"] not in notes
     ]
+
+
+def detect_together(*audits):
+    """Returns the findings of each audit. One after the other, they would need each query once more."""
+    return map_together(lambda audit: audit.findings, audits)
 
 
 def read(root, config=None):

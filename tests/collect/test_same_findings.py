@@ -56,8 +56,7 @@ def test_a_recording(whole_and_collected):
 @shared_fixture
 def collected_and_whole_summary(root, name):
     plant(name, recording(PLANTS[name].recording) / "logs", root / "logs")
-    collected = summarise(run(root / "logs", root / "copy"))
-    return collected, summarise(root / "logs")
+    return map_together(summarise, (run(root / "logs", root / "copy"), root / "logs"))
 
 
 @pytest.mark.parametrize("name", mark_full(sorted(PLANTS.keys() - NEED_PAYLOADS)))
@@ -69,7 +68,7 @@ def test_a_planted_fault(collected_and_whole_summary):
 @shared_fixture
 def stored_copy():
     stored = harness.read(Path(__file__).with_name("copy-version-1.tar.gz"))
-    return stored, harness.find(recording("06") / "logs"), stored.findings
+    return stored, *harness.detect_together(harness.read(recording("06") / "logs"), stored)
 
 
 def test_a_stored_copy_of_version_1(stored_copy):
@@ -88,8 +87,7 @@ def mixed_copy(root):
     for name in ("broker-1", "broker-2"):
         run(logs / name, root)
     shutil.copytree(logs / "broker-3", root / "broker-3")
-    mixed = harness.find(root)
-    whole = harness.find(logs)
+    mixed, whole = map_together(harness.find, (root, logs))
     gaps = find_gaps(str(root))
     states_of_mixed = _describe_detectors(harness.read(root, Config(deep=True)))
     return mixed, whole, gaps, states_of_mixed

@@ -16,6 +16,7 @@ from schemas.codes import TXN_TOPIC
 from tests import builders, harness
 from tests.doubts import list_doubts
 from tests.fetch.served import Log, Served
+from tests.shared_fixtures import shared_fixture
 
 pytestmark = pytest.mark.spark
 
@@ -93,21 +94,27 @@ def test_payloads_are_not_cut_short(served, tmp_path, monkeypatch):
         list(read_payloads())
 
 
-@pytest.mark.parametrize("removed", [3, 10])
-@pytest.mark.parametrize("refusal", [None, Refusal("TOPIC_AUTHORIZATION_FAILED", False)])
-@pytest.mark.parametrize("topic", ["orders", TXN_TOPIC])
-def test_a_tail_that_the_cleaner_removed_is_no_failure(tmp_path, removed, refusal, topic):
+@shared_fixture
+def fetches_of_cleaned_log(root, removed, refusal, topic):
     log = Log(settings={"cleanup.policy": "compact"})
     for offset in range(10):
         log.append(builders.txn_entry(offset, f"id-{offset}", None))
     _remove_tail(log, removed)
     served = Served({(topic, 0): log})
     served.settings_refusal = refusal
-    for _ in range(2):
-        result = served.fetch_into(tmp_path)
+    results = [served.fetch_into(root) for _ in range(2)]
+    audit = harness.read(root)
+    return results, audit, list_doubts(audit)
+
+
+@pytest.mark.parametrize("removed", [3, 10])
+@pytest.mark.parametrize("refusal", [None, Refusal("TOPIC_AUTHORIZATION_FAILED", False)])
+@pytest.mark.parametrize("topic", ["orders", TXN_TOPIC])
+def test_a_tail_that_the_cleaner_removed_is_no_failure(fetches_of_cleaned_log):
+    results, audit, doubts = fetches_of_cleaned_log
+    for result in results:
         assert (result.notes[0].failures, result.logs[0].change) == ([], None)
-    audit = harness.read(tmp_path)
-    assert list_doubts(audit) == []
+    assert doubts == []
     assert (audit.replicas[0].history_start_offset, audit.replicas[0].is_complete) == (10, False)
 
 

@@ -18,9 +18,7 @@ MIN, MAX = -(2**63), 2**63 - 1
 def audit_of_largest_id(root):
     logs = start(MAX)
     logs.transaction(0, MAX)
-    alarms = logs.audit(root)
-    transactions = harness.read(root).tables["partition_txn"]
-    return alarms, transactions
+    return logs.audit(root), harness.read(root).tables["partition_txn"]
 
 
 def test_the_largest_producer_id_is_an_id_like_any_other(audit_of_largest_id):

@@ -10,6 +10,7 @@ from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
 from tests.builders import EMPTY, NOW_MS, ONGOING
 from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.unit.detect.small import (
     HOUR_MS,
     OTHER,
@@ -77,9 +78,9 @@ def test_the_last_epoch_is_named_as_the_reason(transaction_of_high_epoch, epoch)
 @shared_fixture
 def alarms_of_two_days(root, unacknowledged):
     monday = late_write(until_ms=60_000)
-    first = monday.audit(root / "monday", is_clean=False, unacknowledged=unacknowledged)
+    monday.write_to(root / "monday", is_clean=False, unacknowledged=unacknowledged)
     late_write().write_to(root / "tuesday", is_clean=False)
-    return first, find_alarms(root)
+    return map_together(find_alarms, (root / "monday", root))
 
 
 @pytest.mark.parametrize("unacknowledged", [0, 2])

@@ -1,11 +1,14 @@
 """Markers that are missing, were sent again, end another transaction, or follow a downgrade."""
 
+from functools import partial
+
 import pytest
 
 from pipeline.replay.markers.reasons import Reason
 from tests import harness
 from tests.builders import ABORT, COMMIT, COMPLETE_COMMIT, EMPTY, ONGOING, PREPARE_COMMIT
 from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together, run_together
 from tests.unit.detect.small import (
     COMPLETE,
     HERE,
@@ -70,10 +73,11 @@ def make_slow_marker(*, has_late_data=False):
 @shared_fixture
 def alarms_of_slow_markers(root):
     logs = make_slow_marker()
-    first = logs.audit(root / "first")
+    logs.write_to(root / "first")
     logs.mark(61_500)
     logs.transaction(70_000, OTHER)
-    return first, logs.audit(root / "later")
+    logs.write_to(root / "later")
+    return map_together(find_alarms, (root / "first", root / "later"))
 
 
 def test_a_cleaned_prepare_explains_only_the_first_marker(alarms_of_slow_markers):
@@ -91,9 +95,8 @@ def test_a_cleaned_prepare_does_not_explain_later_data(alarms_of_late_data):
     assert UNEXPECTED in alarms_of_late_data
 
 
-def continue_and_audit(logs, root):
+def continue_and_write(logs, root):
     logs.commit_regularly(60_000, 180_000, OTHER).write_one_broker(root).finish()
-    return find_alarms(root)
 
 
 @shared_fixture
@@ -102,7 +105,8 @@ def audit_without_marker(root, has_marker, goes_on):
     logs.transaction(0, version=2, has_marker=has_marker)
     if goes_on:
         logs.transaction(30_000, version=2, epoch=1)
-    return continue_and_audit(logs, root), harness.read(root).runs
+    continue_and_write(logs, root)
+    return run_together([partial(find_alarms, root), lambda: harness.read(root).runs])
 
 
 @pytest.mark.parametrize("has_marker", [True, False])
@@ -125,7 +129,8 @@ def alarms_of_data_after_marker(root):
     logs.transaction(0, version=2)
     logs.write(25_000)
     logs.transaction(30_000, version=2, epoch=1)
-    return continue_and_audit(logs, root)
+    continue_and_write(logs, root)
+    return find_alarms(root)
 
 
 def test_data_after_its_marker_is_a_zombie_write(alarms_of_data_after_marker):
@@ -137,9 +142,9 @@ def test_data_after_its_marker_is_a_zombie_write(alarms_of_data_after_marker):
 def first_transaction(root, kind):
     logs = start(1)
     logs.transaction(0, kind=kind, has_marker=False)
-    alarms = continue_and_audit(logs, root)
-    outcomes = list_findings(root, "hanging_transaction", "record_outcome")
-    return alarms, outcomes
+    continue_and_write(logs, root)
+    list_outcomes = partial(list_findings, root, "hanging_transaction", "record_outcome")
+    return run_together([partial(find_alarms, root), list_outcomes])
 
 
 @pytest.mark.parametrize(("kind", "outcome"), [(COMMIT, "committed"), (ABORT, "not_committed")])
@@ -180,9 +185,8 @@ def second_marker(root, kind, at, has_data):
     for epoch in range(1, 4):
         logs.transaction(20_000 * epoch, version=2, epoch=epoch)
     logs.write_to(root)
-    faults = list_faults(root)
-    resent = list_findings(root, "marker_audit", "class", "first_offset")
-    return faults, resent
+    list_resent = partial(list_findings, root, "marker_audit", "class", "first_offset")
+    return run_together([partial(list_faults, root), list_resent])
 
 
 @pytest.mark.parametrize(

@@ -53,15 +53,19 @@ def select_hangs(audit):
 
 @shared_fixture
 def hang_without_first_offset(root, has_batch):
-    (hang,) = select_hangs(write_cut(root / "open", has_second_batch=has_batch))
+    first = write_cut(root / "open", has_second_batch=has_batch)
+    later = [
+        write_cut(root / str(is_aborted), has_second_batch=has_batch, is_aborted=is_aborted)
+        for is_aborted in (False, True)
+    ]
+    harness.detect_together(first, *later)
+    (hang,) = select_hangs(first)
 
-    def audit_later(is_aborted):
-        later = write_cut(root / str(is_aborted), has_second_batch=has_batch, is_aborted=is_aborted)
-        hangs = select_hangs(later)
-        return hangs, find_resolved(later, {hang["code"]: None}, [Finding.from_row(hang)])
+    def follow_up(audit):
+        resolved = find_resolved(audit, {hang["code"]: None}, [Finding.from_row(hang)])
+        return select_hangs(audit), resolved
 
-    later_audits = map_together(audit_later, (False, True))
-    return hang, later_audits
+    return hang, map_together(follow_up, later)
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ import pytest
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 from tests import builders
 from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.unit.detect.small import HERE, HOUR_MS, OTHER, TOPIC, find_alarms, list_findings, start
 
 pytestmark = pytest.mark.spark
@@ -67,8 +68,9 @@ def alarms_of_lagging_log(root, fault):
         logs.write(60_000)
     else:
         logs.data.pop()
-    followers = logs.audit(root / "followers", unacknowledged=1)
-    return followers, logs.audit(root / "stopped last")
+    logs.write_to(root / "followers", unacknowledged=1)
+    logs.write_to(root / "stopped last")
+    return map_together(find_alarms, (root / "followers", root / "stopped last"))
 
 
 @pytest.mark.parametrize("fault", [MISSING, HANGING])

@@ -13,6 +13,7 @@ from tests.builders import NOW_MS
 from tests.doubts import list_doubts
 from tests.recordings import recording
 from tests.shared_fixtures import shared_fixture
+from tests.shared_spark import map_together
 from tests.unit.detect.small import HOUR_MS, STATE_TOPIC, TOPIC, find_alarms, start
 
 pytestmark = pytest.mark.spark
@@ -140,10 +141,12 @@ def test_a_log_cannot_start_after_its_end_unless_it_went_on(missing_before_log_s
 
 @shared_fixture
 def alarms_by_checkpoint(root):
-    folder = _copy(root, is_clean=True)
-    log = folder / f"{TOPIC}-0" / SECOND
-    log.write_bytes(log.read_bytes()[:-78])
-    return find_alarms(_move_checkpoints(root, 23)), find_alarms(_move_checkpoints(root, 12))
+    def audit(offset):
+        log = _copy(root / str(offset), is_clean=True) / f"{TOPIC}-0" / SECOND
+        log.write_bytes(log.read_bytes()[:-78])
+        return find_alarms(_move_checkpoints(root / str(offset), offset))
+
+    return map_together(audit, (23, 12))
 
 
 def test_the_file_of_an_earlier_clean_stop_says_nothing(alarms_by_checkpoint):

@@ -254,10 +254,11 @@ def test_a_lost_commit_in_a_misleading_history_is_not_accused(findings_of_mislea
 
 def list_statuses(before, audit):
     """Returns the status of each finding above info in a second audit into the same output."""
-    previous = [Finding.from_row(row) for row in before]
+    earlier, later = harness.detect_together(before, audit)
+    previous = [Finding.from_row(row) for row in earlier]
     attempts = find_unmet_needs(audit)
     findings = assign_statuses(
-        [Finding.from_row(row) for row in audit.findings],
+        [Finding.from_row(row) for row in later],
         previous,
         lambda absent: lifecycle.find_resolved(audit, attempts, absent),
     )
@@ -289,7 +290,7 @@ def restart(logs):
 def statuses_after_action(root, history, action):
     logs = begin()
     history(logs)
-    before = finish(logs, root / "before").findings
+    before = finish(logs, root / "before")
     action(logs)
     logs.commit_regularly(220_000, 300_000, OTHER).write_one_broker(root / "after").finish()
     return list_statuses(before, harness.read(root / "after"))
@@ -331,8 +332,8 @@ def test_an_abort_against_the_advice_tears_the_transaction(findings_after_wrong_
 def statuses_after_retention(root, is_aborted, has_snapshot):
     logs = begin()
     lost_abort(logs)
-    before = finish(logs, root / "before").findings
-    offset = select_hangs(before)[0]["first_offset"]
+    before = finish(logs, root / "before")
+    (offset,) = (row["first_offset"] for row in before.runs if row["is_open"])
     if is_aborted:
         abort_by_hand(logs)
     cut = len(logs.data)
@@ -422,11 +423,11 @@ def test_kafka_2_8_gets_a_check_that_it_can_answer(findings_of_kafka_2_8):
 def nights_of_real_zombie(root):
     first = read_fault("abort-makes-new-critical", root, "night-1")
     second = read_fault("abort-makes-new-critical", root, "night-2")
-    return first.findings, list_statuses(first.findings, second)
+    return list_statuses(first, second), first.findings
 
 
 def test_a_real_zombie_keeps_its_finding_after_the_abort(nights_of_real_zombie):
-    findings, statuses = nights_of_real_zombie
+    statuses, findings = nights_of_real_zombie
     (hang,) = select_hangs(findings)
     assert (hang["record_outcome"], list_actions(hang)) == ("not_committed", ["describe", "abort"])
     assert statuses == RESOLVED | {("zombie_write", "open")}

@@ -76,20 +76,21 @@ def export_and_original(root, name):
     logs = recording(name) / "logs" / "broker-1"
     write_export(root / "export", exported(logs, TXN_TOPIC) + exported(logs, OFFSETS_TOPIC))
     export, original = harness.read(root), harness.read(logs)
-    return export, export.steps, original.steps, original.findings, export.findings
+    harness.detect_together(export, original)
+    return export, original
 
 
 @pytest.mark.parametrize("name", ["01", "02", "06", "10a", "19", "13a", "05c", "20a", "15a", "16a"])
 def test_an_export_gives_the_states_of_its_logs_and_no_further_finding(export_and_original):
-    export, export_steps, original_steps, original_findings, export_findings = export_and_original
+    export, original = export_and_original
     get_state = itemgetter("transactional_id", "offset", "state", "producer_id", "producer_epoch")
-    assert set(map(get_state, export_steps)) == set(map(get_state, original_steps)) != set()
+    assert set(map(get_state, export.steps)) == set(map(get_state, original.steps)) != set()
     assert certainty_limits.max_certainty_by_copy(export.plan) == {0: "proven_if_complete"}
     assert {replica.source for replica in export.plan.replicas} == {"export"}
-    expected = identify_findings(original_findings)
+    expected = identify_findings(original.findings)
     # An export does not say who committed an offset. A rewind is then only info, and names no producer.
     anonymous = {(*key[:4], None, key[5]) for key in expected if key[1] == "regressed"}
-    for row in export_findings:
+    for row in export.findings:
         (key,) = identify_findings([row])
         assert key in expected or (row["severity"] == "info" and key in anonymous)
 

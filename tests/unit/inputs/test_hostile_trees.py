@@ -78,19 +78,19 @@ def test_odd_entries_are_named_and_the_rest_is_read_unchanged(tmp_path, add, unr
 @shared_fixture
 def logs_with_backups(root, is_packed):
     logs = shutil.copytree(recording("01") / "logs", root / "logs")
-    expected = identify_findings(harness.find(logs))
+    before = harness.read(logs)
     backups = {"payments-0.bak", "payments-0 (copy)", "old"}
     for name in backups:
         shutil.copytree(logs / "broker-1/payments-0", logs / "broker-1" / name)
     audit = harness.read(shutil.make_archive(logs, "tar", logs) if is_packed else logs)
-    return logs, backups, audit.plan, audit.findings, expected
+    return logs, backups, audit.plan, harness.detect_together(audit, before)
 
 
 @pytest.mark.parametrize("is_packed", [False, True])
 def test_a_backup_beside_its_partition_is_not_a_topic(logs_with_backups):
-    logs, backups, plan, findings, expected = logs_with_backups
+    logs, backups, plan, (findings, expected) = logs_with_backups
     assert {file.name.partition("broker-1/")[2] for file in plan.unread} == backups
-    assert identify_findings(findings) == expected
+    assert identify_findings(findings) == identify_findings(expected)
     assert [replica.topic for replica in plan_inputs(logs / "broker-1/old").replicas] == ["old"]
 
 

@@ -57,26 +57,18 @@ def plain_and_redacted(root, name):
     tree = root / "of-host-7" / "logs"
     tree.parent.mkdir()
     plant(name, recording(PLANTS[name].recording) / "logs", tree)
-    plain = harness.read(tree)
-    other = read_redacted(tree)
-    return (
-        other,
-        count_alarms(other),
-        count_alarms(plain),
-        plain.steps,
-        plain.offsets,
-        other.findings,
-    )
+    plain, other = harness.read(tree), read_redacted(tree)
+    harness.detect_together(plain, other)
+    ids = {step["transactional_id"] for step in plain.steps}
+    return plain, other, ids | {row["group_id"] for row in plain.offsets}
 
 
 @pytest.mark.parametrize("name", PLANTED)
 def test_the_findings_are_the_same_without_names(plain_and_redacted):
-    other, redacted_alarms, plain_alarms, steps, offsets, findings = plain_and_redacted
-    assert redacted_alarms == plain_alarms
-    ids = {step["transactional_id"] for step in steps}
-    ids |= {row["group_id"] for row in offsets}
+    plain, other, ids = plain_and_redacted
+    assert count_alarms(other) == count_alarms(plain)
     tables = [rows.to_pylist() for rows in other.tables.rows.values()]
-    all_text = str([tables, other.replicas, other.segments, other.unreadable, findings])
+    all_text = str([tables, other.replicas, other.segments, other.unreadable, other.findings])
     assert len(ids) > 4
     assert [
         name for name in [*sorted(ids), "of-host-7", "broker-1"] if f"'{name}" in all_text

@@ -8,6 +8,7 @@ lists transactions whose data were removed.
 from __future__ import annotations
 
 import struct
+from operator import attrgetter
 from types import SimpleNamespace
 from typing import NamedTuple
 
@@ -166,14 +167,16 @@ def replay_pass(left: Left, is_offsets: bool) -> SimpleNamespace:
     start = find_history_start(left.batches)
     history = History(left.batches, is_offsets=is_offsets, history_start_offset=start)
     later = [
-        data(99, sequence + 2, producer_id=producer_id)
+        History([*left.batches, data(99, sequence + 2, producer_id=producer_id)])
         for producer_id, sequence in (left.last or {}).items()
     ]
+    repeated = [History([*left.batches, batch]) for batch in left.repeated]
+    map_together(attrgetter("events"), [history, *later, *repeated])
     return SimpleNamespace(
         history=history,
         events=history.events,
-        later=[History([*left.batches, batch]).events[-1] for batch in later],
-        repeated=[History([*left.batches, batch]).list_steps()[-1] for batch in left.repeated],
+        later=[other.events[-1] for other in later],
+        repeated=[other.list_steps()[-1] for other in repeated],
         titles=judge_index(left, history, start),
     )
 

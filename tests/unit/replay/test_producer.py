@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -137,44 +139,74 @@ def test_events(steps: list[tuple[str, int]], name: str) -> None:
     assert steps == expected
 
 
-def test_history_that_was_cut_has_no_steps_and_is_not_compared_with() -> None:
-    batches = (data(0, 0), data(1, 5), data(2, 6), data(3, 0))
-    assert list_steps(*batches) == [("gap", 1), ("exact", 3)]
-    assert list_steps(*batches, start=2) == [("reset", 3)]
-    assert list_steps(*batches, start=4) == []
+def list_steps_from(starts: Iterable[int], *batches: Batch) -> list[list[tuple[str, int]]]:
+    """Returns the steps for each offset at which the history may start."""
+    return map_together(lambda start: list_steps(*batches, start=start), starts)
 
 
-def test_a_hole_may_hold_what_seems_to_be_missing() -> None:
-    gap = (data(0, 0), data(9, 5), data(10, 8))
-    assert list_steps(*gap) == [("gap", 9), ("gap", 10)]
-    assert list_steps(*gap, start=9) == [("gap", 10)]
-    bump = (data(0, 0), data(9, 5, epoch=1), data(10, 8, epoch=2))
-    assert list_steps(*bump, start=9) == [("bump_not_zero", 10)]
+@shared_fixture
+def steps_by_start() -> list[list[tuple[str, int]]]:
+    return list_steps_from((0, 2, 4), data(0, 0), data(1, 5), data(2, 6), data(3, 0))
 
 
-def test_sequences_mean_nothing_in_the_offsets_topic() -> None:
-    batches = (data(0, 0, epoch=1), data(1, 0, epoch=1), data(2, 0))
-    assert list_steps(*batches, is_offsets=True) == [("epoch_regressed", 2)]
+def test_history_that_was_cut_has_no_steps_and_is_not_compared_with(steps_by_start) -> None:
+    assert steps_by_start == [[("gap", 1), ("exact", 3)], [("reset", 3)], []]
 
 
-def test_sequences_unwrap() -> None:
-    batches = [data(0, MAX_SEQUENCE - 1, records=3), data(3, 1), marker(4), data(5, 3)]
-    sequences = [(row["first_sequence"], row["last_sequence"]) for row in History(batches).events]
+@shared_fixture
+def steps_of_gap() -> list[list[tuple[str, int]]]:
+    return list_steps_from((0, 9), data(0, 0), data(9, 5), data(10, 8))
+
+
+@shared_fixture
+def steps_of_bump() -> list[tuple[str, int]]:
+    return list_steps(data(0, 0), data(9, 5, epoch=1), data(10, 8, epoch=2), start=9)
+
+
+def test_a_hole_may_hold_what_seems_to_be_missing(steps_of_gap, steps_of_bump) -> None:
+    assert steps_of_gap == [[("gap", 9), ("gap", 10)], [("gap", 10)]]
+    assert steps_of_bump == [("bump_not_zero", 10)]
+
+
+@shared_fixture
+def steps_in_offsets_topic() -> list[tuple[str, int]]:
+    return list_steps(data(0, 0, epoch=1), data(1, 0, epoch=1), data(2, 0), is_offsets=True)
+
+
+def test_sequences_mean_nothing_in_the_offsets_topic(steps_in_offsets_topic) -> None:
+    assert steps_in_offsets_topic == [("epoch_regressed", 2)]
+
+
+@shared_fixture
+def events_of_wrap() -> list[dict]:
+    return History([data(0, MAX_SEQUENCE - 1, records=3), data(3, 1), marker(4), data(5, 3)]).events
+
+
+def test_sequences_unwrap(events_of_wrap) -> None:
+    sequences = [(row["first_sequence"], row["last_sequence"]) for row in events_of_wrap]
     assert sequences == [(2**31 - 2, 2**31), (2**31 + 3, 2**31 + 3)]
 
 
-def test_a_step_sees_only_what_came_before() -> None:
-    first, second = History(
-        [data(0, 5, epoch=3, leader_epoch=8), marker(1, epoch=4), data(2, 9, epoch=5)]
-    ).events
+@shared_fixture
+def events_of_two_epochs() -> list[dict]:
+    batches = [data(0, 5, epoch=3, leader_epoch=8), marker(1, epoch=4), data(2, 9, epoch=5)]
+    return History(batches).events
+
+
+def test_a_step_sees_only_what_came_before(events_of_two_epochs) -> None:
+    first, second = events_of_two_epochs
     names = ("previous_epoch", "previous_sequence", "previous_offset", "previous_leader_epoch")
     assert [first[name] for name in names] == [None] * 4
     assert [second[name] for name in names] == [4, 5, 0, 8]
 
 
-def test_an_overlap_names_each_earlier_batch_once() -> None:
-    batches = [data(0, 0, records=2), data(2, 2), data(3, 2), data(4, 1, records=4)]
-    assert History(batches).events[-1]["repeated"] == [
+@shared_fixture
+def events_of_overlap() -> list[dict]:
+    return History([data(0, 0, records=2), data(2, 2), data(3, 2), data(4, 1, records=4)]).events
+
+
+def test_an_overlap_names_each_earlier_batch_once(events_of_overlap) -> None:
+    assert events_of_overlap[-1]["repeated"] == [
         {"first_offset": 4, "last_offset": 4, "other_offset": 0},
         {"first_offset": 5, "last_offset": 5, "other_offset": 2},
     ]
