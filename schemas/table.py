@@ -40,9 +40,9 @@ class Table(NamedTuple):
         doc: One paragraph: what a row is.
         columns: In the order in which they are stored; Arrow batches are read by position.
         key: Names of the columns that identify a row within a run.
-        parts: Where rows of several kinds are made together: kind -> columns that its rows use. Such a table has a
+        parts: Where rows of several kinds are stored together: kind -> columns that its rows use. Such a table has a
             column `kind`.
-        members: The tables that store those kinds. Without any, this table stores them, partitioned by `kind`.
+        members: For a `union`, the tables that now store those kinds.
     """
 
     layer: str
@@ -117,7 +117,7 @@ def check(table: Table) -> None:
 
 
 def union(name: str, doc: str, *tables: Table) -> Table:
-    """The rows of several tables that one job makes: their columns by name, told apart by `kind`.
+    """One table for the rows of several, told apart by `kind`, as output formats 1 and 2 store them.
 
     Raises:
         ValueError: Two of them declare one name with different types.

@@ -191,7 +191,11 @@ def write(
 
 
 def write_table(root: Path | str, table: Table, rows: list[Row], run_id: str) -> None:
-    """Replaces a run's rows of a physical table in one commit."""
+    """Replaces a run's rows of a physical table in one commit. The rows of a union go to its members."""
+    if table.members:
+        for member in table.members:
+            write_table(root, member, [row for row in rows if row["kind"] == member.name], run_id)
+        return
     folder = stored.locate(table, str(root))
     by_kind: dict[str | None, list[Row]] = defaultdict(list)
     for row in rows:

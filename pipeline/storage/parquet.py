@@ -147,10 +147,7 @@ def write(
 
 
 def _open_part(table: Table, kind: str, folder: str, partition: str) -> _Part:
-    if table.members:
-        (table,) = (member for member in table.members if member.name == kind)
-        folder = store.join(store.parent(folder), kind)
-    elif table.parts:
+    if table.parts:
         partition = os.path.join(partition, f"{KIND}={kind}")
     names = dict(table.parts).get(kind, table.names)
     columns = tuple(column for column in table.columns if column.name in set(names) - {RUN})

@@ -231,12 +231,7 @@ def replace_rows(rows: Sequence[Sequence[Any]], table: Table, output: str, run_i
 
 
 def commit_files(files: Sequence[parquet.File], table: Table, output: str, run_id: str) -> None:
-    """Makes written files the rows of a run: in their table, or in each member of a union."""
-    if not table.members:
-        if union := MADE_TOGETHER.get(table):  # An earlier version may have used the id.
-            commits.remove_runs(locate(union, output), [run_id])
-        commits.commit(table, locate(table, output), run_id, files)
-        return
-    for member in table.members:
-        commits.call_hook("before", member)
-        commit_files([file for file in files if file.kind == member.name], member, output, run_id)
+    """Makes written files the rows of a run in their table."""
+    if union := MADE_TOGETHER.get(table):  # An earlier version may have used the id.
+        commits.remove_runs(locate(union, output), [run_id])
+    commits.commit(table, locate(table, output), run_id, files)

@@ -159,5 +159,5 @@ def test_the_catalog_opens_it_and_the_next_night_goes_on(spark: SparkSession, ou
 
 @OF_FORMATS_1_AND_2
 def test_a_run_that_is_repeated_leaves_the_shared_tables(output: str) -> None:
-    stored.replace_rows([], silver.COORDINATOR, output, "monday")
+    stored.replace_rows([], silver.OWNER, output, "monday")
     assert stored.list_runs(silver.OWNER, output) == {"tuesday", "wednesday"}
