@@ -288,6 +288,12 @@ UNREADABLE = Table(
         Column("after_offset", "long", "Last offset that was readable before it.", True),
         Column("next_offset", "long", "First offset that was readable behind it.", True),
         Column("is_tail", "boolean", "Nothing readable follows in this file."),
+        Column(
+            "batch_offset",
+            "long",
+            "For offset_regression, the base offset of the first skipped batch.",
+            True,
+        ),
     ),
     ("segment_id", "position"),
 )

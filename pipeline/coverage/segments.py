@@ -59,3 +59,4 @@ class Unreadable(NamedTuple):
     after_offset: int | None
     next_offset: int | None
     is_tail: bool
+    batch_offset: int | None = None

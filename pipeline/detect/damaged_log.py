@@ -245,7 +245,7 @@ def list_damage(facts: Facts) -> Iterator[Damage]:
 
 def _explain_cause(row: Unreadable) -> str:
     """Names a known cause if the damage is an offset that occurs twice."""
-    is_twice = row.explanation == f"base offset {row.after_offset} out of order"
+    is_twice = row.batch_offset is not None and row.batch_offset == row.after_offset
     return (
         ": the offset occurs twice. Brokers before 2.2.1 do this after an ABORT marker when the transaction index "
         "cannot be written (KAFKA-7866)"

@@ -86,6 +86,7 @@ def build_unreadable_row(file: str, reason: str, explanation: str, **columns: in
         "after_offset": None,
         "next_offset": None,
         "is_tail": False,
+        "batch_offset": None,
         **columns,
     }
 

@@ -150,6 +150,7 @@ def _build_damage_row(task: Task, damage: Damage, stats: SegmentStats) -> Row:
         after_offset=stats.find_offset_before(damage.position),
         next_offset=damage.next_offset_hint,
         is_tail=damage.next_offset_hint is None,
+        batch_offset=damage.batch_offset,
     )
 
 

@@ -101,7 +101,15 @@ def _decode_batches(block: Block, last_offset: int) -> tuple[Chunk, list[Damage]
     for batch in _find_regressions(positions, headers, last_offset):
         is_valid[np.searchsorted(positions, batch.position)] = False
         detail = f"base offset {batch.header.base_offset} out of order"
-        damages.append(Damage(batch.position, batch.size_bytes, "offset_regression", detail))
+        damages.append(
+            Damage(
+                batch.position,
+                batch.size_bytes,
+                "offset_regression",
+                detail,
+                batch_offset=batch.header.base_offset,
+            )
+        )
     columns = build_arrays(positions, headers, markers)
     arrays = BatchArrays._make(column[is_valid] for column in columns)
     return Chunk(arrays, data, block.position, (starts[is_valid], kept_sizes[is_valid])), damages

@@ -109,6 +109,7 @@ class Damage(NamedTuple):
             `altered`: the file was converted, packed or replaced after it left the broker.
         detail: A short explanation that never holds user data.
         next_offset_hint: The base offset of the next readable batch, if there is one.
+        batch_offset: For `offset_regression`, the base offset of the first skipped batch.
     """
 
     position: int
@@ -116,6 +117,7 @@ class Damage(NamedTuple):
     reason: str
     detail: str
     next_offset_hint: int | None = None
+    batch_offset: int | None = None
 
 
 def increment_sequence(sequence: int, increment: int) -> int:

@@ -195,7 +195,15 @@ class _Scanner:
             yield self._build_chunk(kept)
         for batch in regressed:
             detail = f"base offset {batch.header.base_offset} out of order"
-            damages.append(Damage(batch.position, batch.size_bytes, "offset_regression", detail))
+            damages.append(
+                Damage(
+                    batch.position,
+                    batch.size_bytes,
+                    "offset_regression",
+                    detail,
+                    batch_offset=batch.header.base_offset,
+                )
+            )
         yield from merge_damage(damages)
 
     def _build_chunk(self, batches: list[Verified]) -> Chunk:
