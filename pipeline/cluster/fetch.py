@@ -8,7 +8,6 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -26,7 +25,7 @@ from pipeline.model.text import format_count, format_size, format_span
 from pipeline.settings.config import Config
 from pipeline.storage import store, workers
 from pipeline.wire.limits import MIB
-from pipeline.wire.sidecars.visit_file import Visit
+from pipeline.wire.sidecars.visit_file import Visit, VisitDoubt
 from schemas.codes import TXN_TOPIC
 
 QUIET_S = 2.0
@@ -134,7 +133,7 @@ def fetch_cluster(config: Config, root: str, progress: FetchProgress | None = No
         planner.ask_for_topics(filter(planner.is_wanted, named_topics))
     _share_refusals(logs)
     if visit.may_miss_denied_topics and not _name_every_topic(logs):
-        visit = replace(visit, doubts=(*visit.doubts, _MAY_HIDE_TOPICS))
+        visit = visit.with_doubts([*visit.list_doubts(), VisitDoubt(_MAY_HIDE_TOPICS)])
     notes = _note_cluster(config, planner, logs)
     # If this machine's clock is ahead, markers that came after the noted ends would look as if they never came.
     started_ms = min([started_ms, *(log.first_new_ms for log in logs if log.first_new_ms)])

@@ -42,6 +42,7 @@ from pipeline.wire.sidecars.visit_file import (
     OpenTransaction,
     Owner,
     Visit,
+    VisitDoubt,
     describe_follower_transactions,
 )
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -92,7 +93,7 @@ def visit_cluster(
         for key, partition in visitor.metadata.partitions.items()
         if key.topic == TXN_TOPIC and partition.leader is None
     }
-    return Visit(
+    visit = Visit(
         cluster_id=visitor.metadata.cluster_id,
         brokers=tuple(sorted(visitor.metadata.brokers)),
         transaction_version=client.read_features().get("transaction.version", 0),
@@ -100,27 +101,31 @@ def visit_cluster(
         open_transactions=tuple(
             transaction for key in keys for transaction in visitor.open.get(key, ())
         ),
-        doubts=(
-            *describe_follower_transactions(followers.transactions),
-            *_describe_unexamined(visitor.unexamined | dead_coordinators),
-            *_describe_unexamined(followers.unexamined),
-            *hidden.doubts,
-        ),
         notes=(*hidden.notes, *followers.notes),
         may_miss_denied_topics=hidden.may_miss_denied_topics,
         follower_transactions=followers.transactions,
         sasl_mechanism=client.connection.sasl.mechanism if client.connection.sasl else None,
     )
+    return visit.with_doubts(
+        [
+            *describe_follower_transactions(followers.transactions),
+            *_describe_unexamined(visitor.unexamined | dead_coordinators),
+            *_describe_unexamined(followers.unexamined),
+            *map(VisitDoubt, hidden.doubts),
+        ]
+    )
 
 
-def _describe_unexamined(causes: Mapping[TopicPartition, str]) -> Iterator[str]:
+def _describe_unexamined(causes: Mapping[TopicPartition, str]) -> Iterator[VisitDoubt]:
     by_cause = defaultdict(list)
     for key in sorted(causes, key=lambda key: (key.topic.startswith("__"), key)):
-        by_cause[causes[key]].append(str(key))
-    for cause, names in by_cause.items():
-        more = len(names) - _NAMED_PARTITIONS
+        by_cause[causes[key]].append(key)
+    for cause, keys in by_cause.items():
+        more = len(keys) - _NAMED_PARTITIONS
         rest = f" and {more:,} more" if more > 0 else ""
-        yield f"{', '.join(names[:_NAMED_PARTITIONS])}{rest}: {cause}"
+        yield VisitDoubt(
+            f"{', '.join(map(str, keys[:_NAMED_PARTITIONS]))}{rest}: {cause}", tuple(keys)
+        )
 
 
 class _Visitor:

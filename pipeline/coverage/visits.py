@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from pipeline.coverage.doubts import Doubt, DoubtKind, flatten_partitions
+from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.coverage.log_coverage import Coverage, PartitionVisit, ProducerState
 from pipeline.inputs.inventory import Plan
-from pipeline.model.earlier_formats import find_named_partitions
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit
 
@@ -50,6 +49,6 @@ def build_snapshot_entry(txn: OpenTransaction) -> SnapshotEntry:
 def list_unanswered(visit: Visit) -> list[Doubt]:
     """Returns the doubts of a visit that are not about one of its open transactions."""
     return [
-        Doubt(DoubtKind.NO_ANSWER, text, flatten_partitions(find_named_partitions(text)))
-        for text in visit.doubts
+        Doubt(DoubtKind.NO_ANSWER, doubt.message, frozenset(doubt.partitions))
+        for doubt in visit.list_doubts()
     ]

@@ -26,7 +26,12 @@ from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits, split
 from pipeline.settings.record_rules import is_pattern
 from pipeline.storage import store
-from pipeline.wire.sidecars.visit_file import OpenTransaction, Visit, describe_follower_transactions
+from pipeline.wire.sidecars.visit_file import (
+    OpenTransaction,
+    Visit,
+    VisitDoubt,
+    describe_follower_transactions,
+)
 from schemas.codes import TXN_TOPIC
 
 NOTE = "bronze/_names"
@@ -291,13 +296,15 @@ def redact_visit(visit: Visit, names: Pseudonyms) -> Visit:
         )
         for txn in visit.follower_transactions
     )
-    rewritten = set(describe_follower_transactions(visit.follower_transactions))
-    others = dict.fromkeys(redact_doubt(text) for text in visit.doubts if text not in rewritten)
+    others = dict.fromkeys(
+        VisitDoubt(redact_doubt(doubt.message))
+        for doubt in visit.list_doubts()
+        if not doubt.is_about_followers
+    )
     return replace(
-        visit,
+        visit.with_doubts([*describe_follower_transactions(on_followers), *others]),
         examined={names.topic(topic): ends for topic, ends in visit.examined.items()},
         open_transactions=tuple(map(redact_transaction, visit.open_transactions)),
-        doubts=(*describe_follower_transactions(on_followers), *others),
         follower_transactions=on_followers,
     )
 

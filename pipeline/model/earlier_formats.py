@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import Any
 
 from pipeline.model.advice import ANY_CLUSTER, Advice, Step
@@ -71,7 +72,7 @@ def add_typed_values(summary: Any) -> None:
         {
             "kind": kinds.get(text) or infer_doubt_kind(text),
             "message": text.removeprefix(_MAY_HANG),
-            "partitions": find_named_partitions(text),
+            "partitions": _group_by_topic(find_named_partitions(text)),
         }
         for text in summary.get("could_not_judge", ())
     ]
@@ -92,12 +93,16 @@ def infer_doubt_kind(text: str) -> str:
     return "tool_table" if _TOOL_TABLE.search(text) else "unspecified"
 
 
-def find_named_partitions(text: str) -> dict[str, list[int]]:
-    """Returns by topic the numbers of the partitions that a sentence names."""
-    partitions = defaultdict(list)
-    for topic, number in _PARTITION.findall(text):
-        partitions[topic].append(int(number))
-    return dict(partitions)
+def find_named_partitions(text: str) -> tuple[tuple[str, int], ...]:
+    """Returns the topic and number of each partition that a sentence names."""
+    return tuple((topic, int(number)) for topic, number in _PARTITION.findall(text))
+
+
+def _group_by_topic(partitions: Iterable[tuple[str, int]]) -> dict[str, list[int]]:
+    numbers = defaultdict(list)
+    for topic, partition in partitions:
+        numbers[topic].append(partition)
+    return dict(numbers)
 
 
 def recover_steps(text: str) -> Advice:

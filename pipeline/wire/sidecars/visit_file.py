@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from dataclasses import asdict, dataclass, field
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import asdict, dataclass, field, replace
 from typing import Literal
 
+from pipeline.model.earlier_formats import find_named_partitions
 from pipeline.wire.errors import WireError
 
 VISIT_FILE = "visit.json"
@@ -79,7 +80,23 @@ class FollowerTransaction:
     is_deleted: bool
 
 
-def describe_follower_transactions(transactions: Iterable[FollowerTransaction]) -> Iterator[str]:
+@dataclass(frozen=True)
+class VisitDoubt:
+    """Something that a visit could not check.
+
+    Attributes:
+        partitions: The topic and number of every partition that it is about. The message may name only the first.
+        is_about_followers: `describe_follower_transactions` made it.
+    """
+
+    message: str
+    partitions: tuple[tuple[str, int], ...] = ()
+    is_about_followers: bool = False
+
+
+def describe_follower_transactions(
+    transactions: Sequence[FollowerTransaction],
+) -> Iterator[VisitDoubt]:
     """Yields the doubts of a visit about such transactions. Those that need the same steps share one."""
     places = defaultdict(list)
     for txn in transactions:
@@ -89,12 +106,14 @@ def describe_follower_transactions(transactions: Iterable[FollowerTransaction]) 
             f"(producer {txn.producer_id}{owner})"
         )
     for is_deleted, names in places.items():
-        yield (
+        message = (
             f"a transaction hangs on an in-sync follower, but not on the leader: {'; '.join(names)}. "
             "It blocks read_committed consumers that read from that broker, and all of them if that broker "
             "becomes the leader. Do not abort it: an abort goes to the leader, where it is not open. "
             + (_REBUILD_REPLICA if is_deleted else _COMPARE_REPLICAS)
         )
+        keys = {(txn.topic, txn.partition) for txn in transactions if txn.is_deleted == is_deleted}
+        yield VisitDoubt(message, tuple(sorted(keys)), is_about_followers=True)
 
 
 @dataclass(frozen=True)
@@ -106,6 +125,7 @@ class Visit:
         examined: Topic -> partition -> an offset that it had reached before the visit. A transaction that began below
             that offset has ended or is among `open_transactions`.
         doubts: Why partitions were not examined, or may be hidden, and the text about `follower_transactions`.
+        typed_doubts: The same doubts with their values. Earlier releases stored and read only `doubts`.
         notes: Limits of the visit. They name no topic, id or host, so redaction keeps them.
         sasl_mechanism: How the visit logged in, if it used SASL. Some logins cannot abort a transaction.
         may_miss_denied_topics: Whether a DENY rule could hide a selected topic without the visit noticing. `notes`
@@ -122,7 +142,18 @@ class Visit:
     sasl_mechanism: str | None = None
     may_miss_denied_topics: bool = False
     follower_transactions: tuple[FollowerTransaction, ...] = ()
+    typed_doubts: tuple[VisitDoubt, ...] = ()
     version: Literal[1] = 1
+
+    def list_doubts(self) -> tuple[VisitDoubt, ...]:
+        return self.typed_doubts or tuple(
+            VisitDoubt(text, find_named_partitions(text)) for text in self.doubts
+        )
+
+    def with_doubts(self, doubts: Iterable[VisitDoubt]) -> Visit:
+        """Returns the visit with other doubts, in both of their forms."""
+        typed = tuple(doubts)
+        return replace(self, doubts=tuple(doubt.message for doubt in typed), typed_doubts=typed)
 
     def encode(self) -> bytes:
         return json.dumps(asdict(self), separators=(",", ":")).encode()

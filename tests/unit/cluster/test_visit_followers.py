@@ -1,5 +1,6 @@
 """A transaction that only an in-sync follower holds open is named, and a follower that merely lags is not."""
 
+from dataclasses import replace
 from itertools import count
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from pipeline.cluster import visit
 from pipeline.cluster.connection import Address
 from pipeline.cluster.messages import EARLIEST, ActiveProducer, EpochOffset, Metadata, Refusal
+from pipeline.coverage.visits import list_unanswered
 from pipeline.ingest.redaction import redact_visit
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.wire.sidecars.visit_file import FollowerTransaction, read_visit
@@ -128,3 +130,13 @@ def test_redaction_keeps_the_advice():
     assert f"{names.topic('orders')}-0@10 on broker 2" in doubt
     assert "rebuild the replica" in doubt
     assert "payments" not in repr(redacted)
+
+
+def test_a_stored_doubt_keeps_its_partitions_in_other_words():
+    result = visit.visit_cluster(ReplicatedClient())
+    (doubt,) = result.list_doubts()
+    stored = read_visit(result.with_doubts([replace(doubt, message="reworded")]).encode())
+    assert [doubt.partitions for doubt in list_unanswered(stored)] == [{("orders", 0)}]
+    assert len(redact_visit(stored, Pseudonyms(b"k" * 16, None, [])).doubts) == 1
+    earlier = replace(result, typed_doubts=())
+    assert [doubt.partitions for doubt in list_unanswered(earlier)] == [{("orders", 0)}]
