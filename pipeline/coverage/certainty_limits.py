@@ -19,8 +19,7 @@ from pipeline.coverage.doubts import (
 )
 from pipeline.coverage.segments import Unreadable
 from pipeline.inputs.input_check import describe_missing_logs
-from pipeline.inputs.inventory import LOG, TEXT, Plan, Skipped
-from pipeline.model.earlier_formats import infer_doubt_kind
+from pipeline.inputs.inventory import LOG, TEXT, Plan, Skipped, TextKind
 from pipeline.model.text import format_count
 from pipeline.wire.altered import is_altered
 from pipeline.wire.batch import is_not_judged, is_read_failure
@@ -32,6 +31,10 @@ TEXT_REASONS = (EDITED, ELIDED, OTHER_TOOL, "bad_record", "no_offsets", NO_LOG)
 """With these reasons, the detail in `Plan.unread` completes the sentence "The file holds ..."."""
 NAMED = 5
 """So many unjudged files are named for each reason."""
+_KINDS: dict[TextKind | None, DoubtKind] = {
+    TextKind.FLAWED_DUMP: DoubtKind.NEEDS_DUMP,
+    TextKind.TOOL_TABLE: DoubtKind.TOOL_TABLE,
+}
 
 
 def list_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[Doubt]:
@@ -61,7 +64,7 @@ def list_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[Doubt
             altered[skipped.detail].add(skipped.name)
         else:
             verb = "holds" if skipped.reason in TEXT_REASONS else "could not be read:"
-            kind = _choose_kind([skipped], DoubtKind.UNREAD_FILE)
+            kind = _KINDS.get(skipped.text_kind, DoubtKind.UNREAD_FILE)
             others.append((kind, f"{skipped.name} {verb} {skipped.detail}", [skipped.name]))
     shared = [
         *(_describe_altered(cause, sorted(names)) for cause, names in sorted(altered.items())),
@@ -75,14 +78,8 @@ def list_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[Doubt
 
 def explain_missing_logs(plan: Plan) -> Doubt:
     """Returns the doubt about an input without any log."""
-    lone_file = plan.skipped if len(plan.skipped) == 1 else ()
-    return Doubt(_choose_kind(lone_file, DoubtKind.NO_LOG), describe_missing_logs(plan))
-
-
-def _choose_kind(files: Iterable[Skipped], default: DoubtKind) -> DoubtKind:
-    """Recognises a text for which reports can name the next command."""
-    kinds = (DoubtKind(infer_doubt_kind(file.detail)) for file in files)
-    return next((kind for kind in kinds if kind is not DoubtKind.UNSPECIFIED), default)
+    text_kind = plan.skipped[0].text_kind if len(plan.skipped) == 1 else None
+    return Doubt(_KINDS.get(text_kind, DoubtKind.NO_LOG), describe_missing_logs(plan))
 
 
 def _locate(file: Skipped, plan: Plan, known: set[tuple[str, int]]) -> list[tuple[str, int]]:

@@ -266,14 +266,19 @@ class InputScanner:
             if sections is None:
                 return False
             if not sections.dumps and not sections.doubts:
-                self._skip(file, sections.instead)
+                self.skipped.append(
+                    Skipped(file.name, "foreign", sections.instead, file.size, sections.text_kind)
+                )
             self._texts.add(file.name)
             for dump in sections.dumps:
                 name = f"{file.name}: {dump.partition}/{dump.base_name}"
                 files = {dump.base_name: ListedFile(dump.path, name, dump.size)}
                 path = f"{file.path}!{dump.number}/{dump.partition}"
                 self._add_partition(path, files, self._make_relative(file.path), TEXT)
-            self.unread += [Skipped(file.name, *doubt, file.size) for doubt in sections.doubts]
+            self.unread += [
+                Skipped(file.name, reason, detail, file.size, kind)
+                for reason, detail, kind in sections.doubts
+            ]
         return True
 
     def _scan_parquet_export(self, path: str, files: dict[str, ListedFile]) -> bool:

@@ -9,6 +9,7 @@ import hashlib
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from enum import StrEnum
 from functools import cached_property
 from typing import NamedTuple
 
@@ -129,6 +130,13 @@ class SourceFile:
     is_stripped: bool = False
 
 
+class TextKind(StrEnum):
+    """A text that was given in place of a whole dump."""
+
+    FLAWED_DUMP = "flawed_dump"
+    TOOL_TABLE = "tool_table"
+
+
 @dataclass(frozen=True)
 class Skipped:
     """A file or folder that is not read.
@@ -136,12 +144,14 @@ class Skipped:
     Attributes:
         reason: foreign, not_replayed, io, too_deep, or the reason why its bytes cannot be decoded.
         detail: The reason in words.
+        text_kind: What a text holds, if reports can name a next command for it.
     """
 
     name: str
     reason: str
     detail: str
     size: int = 0
+    text_kind: TextKind | None = None
 
 
 @dataclass(frozen=True)

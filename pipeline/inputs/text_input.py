@@ -12,10 +12,11 @@ from io import BufferedIOBase
 from typing import NamedTuple
 
 from pipeline.inputs.input_check import WANTED, join_first
+from pipeline.inputs.inventory import TextKind
 from pipeline.model.text import format_count, sanitise
 from pipeline.storage.files import TEXT, encode_place
 from pipeline.wire.dump_text.encoding import detect_encoding, measure_stored_size, to_utf8
-from pipeline.wire.dump_text.lines import is_continuation
+from pipeline.wire.dump_text.lines import KLOG, is_continuation
 from pipeline.wire.dump_text.reader import (
     EDITED,
     ELIDED,
@@ -26,7 +27,7 @@ from pipeline.wire.dump_text.reader import (
     parse,
 )
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND, describe_transactions
-from pipeline.wire.dump_text.tools import describe_non_dump, parse_tool_output
+from pipeline.wire.dump_text.tools import CONSUMER_GROUPS, describe_non_dump, parse_tool_output
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import MIB
 from pipeline.wire.log_dir import parse_file, parse_name
@@ -48,8 +49,13 @@ _WRAPPED = "lines that seem to be wrapped by a terminal or a mail program: paste
 _ADVICE = f"to have it judged, give {WANTED}"
 _DECODERS = {TXN_TOPIC: "--transaction-log-decoder", OFFSETS_TOPIC: "--offsets-decoder"}
 
-Doubt = tuple[str, str]
-"""The reason and the description of something that prevents a verdict on a text."""
+
+class Flaw(NamedTuple):
+    """Something that prevents a verdict on a text. The fields are those of `Skipped`."""
+
+    reason: str
+    detail: str
+    text_kind: TextKind | None = None
 
 
 class Dump(NamedTuple):
@@ -69,8 +75,9 @@ class Sections(NamedTuple):
     """The content of a text. If it has neither dumps nor doubts, `instead` says what it is."""
 
     dumps: list[Dump]
-    doubts: list[Doubt]
+    doubts: list[Flaw]
     instead: str = "a dump without any batch"
+    text_kind: TextKind | None = None
 
 
 @contextmanager
@@ -99,7 +106,10 @@ def read_sections(path: str, size: int) -> Sections | None:
         beginning = to_utf8(head, encoding)
         if not is_dump(beginning):
             instead = describe_non_dump(_read_line_starts(beginning))
-            return None if instead is None else Sections([], [], instead)
+            if instead is None:
+                return None
+            kind = TextKind.TOOL_TABLE if instead.tool == CONSUMER_GROUPS else None
+            return Sections([], [], instead.description, kind)
         content = b"" if size > MAX_TEXT_BYTES else head + stream.read(MAX_TEXT_BYTES)
         if max(size, len(content)) > MAX_TEXT_BYTES:
             raise WireError(
@@ -139,7 +149,7 @@ def _scan_text(text: bytes, encoding: str, path: str) -> Sections:
         doubts.append(_describe_other_tool(text, flawed_lines[OTHER_TOOL], bool(dumps)))
     if unjudged := [txn for partition, txn in open_txns if partition not in logged_partitions]:
         detail = f"a producer snapshot without its log; {_format_transactions(unjudged)}; {_ADVICE}"
-        doubts.append((NO_LOG, detail))
+        doubts.append(Flaw(NO_LOG, detail))
     if dumps or not doubts:
         doubts = [*_describe_flaws(text, flawed_lines), *doubts]
     return Sections(dumps, doubts)
@@ -162,16 +172,18 @@ def _read_line_starts(text: bytes) -> Iterator[str]:
     return (line[:_LINE_START_BYTES].decode("utf-8", "replace") for line in text.split(b"\n"))
 
 
-def _describe_flaws(text: bytes, flawed_lines: dict[str, list[int]]) -> Iterator[Doubt]:
+def _describe_flaws(text: bytes, flawed_lines: dict[str, list[int]]) -> Iterator[Flaw]:
     for reason, numbers in flawed_lines.items():
         where = f"(line {join_first(numbers, _SHOWN_LINES)})"
         if reason == _BROKEN and _is_wrapped(text, set(numbers)):
-            yield reason, f"{_WRAPPED} {where}"
+            yield Flaw(reason, f"{_WRAPPED} {where}")
         elif reason in _FLAWS:
             detail = f"{format_count(len(numbers), 'line')} {_FLAWS[reason]} {where}"
             if reason == _BROKEN and (shown := describe_transactions(_read_line_starts(text))):
                 detail += f"; transactions in the text: {join_first(shown, _SHOWN_TRANSACTIONS)}"
-            yield reason, f"{detail}; give the whole output of {DUMP_COMMAND}"
+            yield Flaw(
+                reason, f"{detail}; give the whole output of {DUMP_COMMAND}", TextKind.FLAWED_DUMP
+            )
 
 
 def _is_wrapped(text: bytes, broken_lines: set[int]) -> bool:
@@ -180,13 +192,13 @@ def _is_wrapped(text: bytes, broken_lines: set[int]) -> bool:
     return any(number - 1 in broken_lines and is_continuation(line) for number, line in lines)
 
 
-def _describe_console_output(topic: str, count: int) -> Doubt:
+def _describe_console_output(topic: str, count: int) -> Flaw:
     lines = f"{format_count(count, 'line')} of a console consumer, without offsets"
     advice = f"give what kafka-dump-log.sh {_DECODERS[topic]} --files prints for {topic} instead"
-    return "no_offsets", f"{lines}: {advice}"
+    return Flaw("no_offsets", f"{lines}: {advice}")
 
 
-def _describe_other_tool(text: bytes, line_numbers: list[int], has_dump: bool) -> Doubt:
+def _describe_other_tool(text: bytes, line_numbers: list[int], has_dump: bool) -> Flaw:
     """Says which other tools printed a text, and names the open transactions that they list."""
     output = parse_tool_output(_read_line_starts(text))
     tools, content = " and ".join(output.tools), ""
@@ -194,10 +206,13 @@ def _describe_other_tool(text: bytes, line_numbers: list[int], has_dump: bool) -
         content = f"; {_format_transactions(output.open_txns)}"
     elif output.idle:
         content = f"; it lists {format_count(output.idle, 'producer')}, none in a transaction"
+    kind = TextKind.TOOL_TABLE if set(output.tools) - {KLOG} else None
     if has_dump:
         lines = join_first(line_numbers, _SHOWN_LINES)
-        return OTHER_TOOL, f"output of {tools}, not judged (line {lines}){content}"
-    return OTHER_TOOL, f"the output of {tools}, not of kafka-dump-log.sh{content}; {_ADVICE}"
+        return Flaw(OTHER_TOOL, f"output of {tools}, not judged (line {lines}){content}", kind)
+    return Flaw(
+        OTHER_TOOL, f"the output of {tools}, not of kafka-dump-log.sh{content}; {_ADVICE}", kind
+    )
 
 
 def _format_transactions(transactions: list[str]) -> str:

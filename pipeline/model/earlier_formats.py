@@ -70,7 +70,7 @@ def add_typed_values(summary: Any) -> None:
             kinds[f"{code} is required: {text}"] = "unmet_requirement"
     summary["doubts"] = [
         {
-            "kind": kinds.get(text) or infer_doubt_kind(text),
+            "kind": kinds.get(text) or _infer_doubt_kind(text),
             "message": text.removeprefix(_MAY_HANG),
             "partitions": _group_by_topic(find_named_partitions(text)),
         }
@@ -84,7 +84,7 @@ def _infer_extent(text: str) -> str:
     return "not_attempted" if text.startswith("not attempted") else "part"
 
 
-def infer_doubt_kind(text: str) -> str:
+def _infer_doubt_kind(text: str) -> str:
     """Recognises the kinds of doubt that reports treat in a special way."""
     if text.startswith(_MAY_HANG):
         return "may_hang"

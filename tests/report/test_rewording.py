@@ -7,7 +7,7 @@ import pytest
 
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.questions import answer
-from pipeline.coverage.certainty_limits import list_unread
+from pipeline.coverage.certainty_limits import explain_missing_logs, list_unread
 from pipeline.coverage.doubts import (
     MAX_LISTED,
     UNFINISHED_AUDIT,
@@ -115,6 +115,24 @@ def test_only_the_list_for_people_is_shortened():
 def test_an_unread_file_is_a_doubt_about_the_partition_of_its_folder(tmp_path, name, partitions):
     plan = replace(build_plan([str(tmp_path)]), unread=(Skipped(name, "io", "denied"),))
     assert [doubt.partitions for doubt in list_unread(plan)] == [partitions]
+
+
+@pytest.mark.parametrize(
+    ("text", "kind"),
+    [
+        ("GROUP TOPIC PARTITION CURRENT-OFFSET LAG\n", DoubtKind.TOOL_TABLE),
+        ("ProducerId ProducerEpoch LatestCoordinatorEpoch\n7 0 0\n", DoubtKind.TOOL_TABLE),
+        (
+            "Dumping t-0/00000000000000000000.log\nbaseOffset: 0 lastOffset: 0\n",
+            DoubtKind.NEEDS_DUMP,
+        ),
+        ("Querying brokers for log directories information\n", DoubtKind.NO_LOG),
+    ],
+)
+def test_the_content_of_a_text_decides_the_kind_of_its_doubt(tmp_path, text, kind):
+    (tmp_path / "ticket.txt").write_text(text)
+    plan = build_plan([str(tmp_path)])
+    assert [doubt.kind for doubt in list_unread(plan) or [explain_missing_logs(plan)]] == [kind]
 
 
 def test_the_sentences_of_earlier_releases_are_translated():

@@ -14,12 +14,13 @@ from typing import NamedTuple
 
 from pipeline.wire.dump_text.lines import DUMPING, KLOG, detect_tool, read_line, strip_decoration
 
+CONSUMER_GROUPS = "kafka-consumer-groups.sh"
 _KLOG_OPEN = re.compile(r"open_txn: .*?\bproducerId=(\d+).*?\bbaseOffset=(\d+)")
 _START_OFFSETS = ("CurrentTransactionStartOffset", "StartOffset")
 _PENDING = ("Ongoing", "PrepareCommit", "PrepareAbort")
 _WITHOUT_TXNS = (
     (
-        "kafka-consumer-groups.sh",
+        CONSUMER_GROUPS,
         r"(?:GROUP\s+)?TOPIC\s+PARTITION\s|GROUP\s+(?:CONSUMER-ID|COORDINATOR)\s",
     ),
     ("kafka-topics.sh", r"Topic: ?\S+\s+(?:TopicId: ?\S+\s+)?PartitionCount: ?\d"),
@@ -50,7 +51,14 @@ class ToolOutput(NamedTuple):
     idle: int
 
 
-def describe_non_dump(lines: Iterable[str]) -> str | None:
+class NonDump(NamedTuple):
+    """What a text is instead of a dump, and the tool that printed it, if that is known."""
+
+    description: str
+    tool: str | None = None
+
+
+def describe_non_dump(lines: Iterable[str]) -> NonDump | None:
     """Says what a text is, if its first lines show something that people mistake for a dump."""
     is_logged = False
     folders: dict[str, None] = {}
@@ -58,15 +66,15 @@ def describe_non_dump(lines: Iterable[str]) -> str | None:
         line = strip_decoration(raw)
         for tool, beginning in _WITHOUT_TXNS:
             if re.match(beginning, line):
-                return f"the output of {tool}, not of kafka-dump-log.sh"
+                return NonDump(f"the output of {tool}, not of kafka-dump-log.sh", tool)
         if read_line(raw).kind == DUMPING:
-            return "a dump without any batch"
+            return NonDump("a dump without any batch")
         is_logged = is_logged or _LOGGED.match(raw) is not None
         folders |= dict.fromkeys(_LOGGED_PARTITION.findall(line))
     if not is_logged:
         return None
     hint = f" (copy {', '.join(list(folders)[:FOLDERS_NAMED])}, which it names)" if folders else ""
-    return f"the text log of a program, not a Kafka log{hint}"
+    return NonDump(f"the text log of a program, not a Kafka log{hint}")
 
 
 def parse_tool_output(lines: Iterable[str]) -> ToolOutput:
