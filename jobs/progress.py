@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Protocol, TextIO
 
-from pipeline.model.text import sanitise
+from pipeline.model.text import AnnouncedStage, sanitise
 
 EVERY_S = 0.5
 LEAST_TASKS = 4
@@ -48,7 +48,7 @@ def show_progress(
 
 def _announce_fetch(stage: str, size_bytes: int = 0) -> None:
     """A fetch can take hours and costs the brokers, so a scheduler's log gets its size too."""
-    if stage.startswith("fetching"):
+    if isinstance(stage, AnnouncedStage):
         print(sanitise(stage), file=sys.stderr, flush=True)
 
 

@@ -21,7 +21,7 @@ from pipeline.cluster.messages import LATEST, TopicPartition
 from pipeline.collect import MANIFEST
 from pipeline.inputs.fetch_notes import Cut, FetchedLog, FetchNotes
 from pipeline.model.errors import StorageError
-from pipeline.model.text import format_count, format_size, format_span
+from pipeline.model.text import AnnouncedStage, format_count, format_size, format_span
 from pipeline.settings.config import Config
 from pipeline.storage import store, workers
 from pipeline.wire.limits import MIB
@@ -164,17 +164,21 @@ def _announce_size(
     keys = [task.partition.key for task in tasks]
     extent = f"{format_count(sum(counts), 'offset')} of {format_count(len(set(keys)), 'partition')}"
     if not any(counts):
-        progress.begin_stage("fetching: no partition has grown", 0)
+        progress.begin_stage(AnnouncedStage("fetching: no partition has grown"), 0)
         return dict.fromkeys(keys, _LOG_COST_BYTES)
     if (sizes := planner.estimate_bytes(logs)) is None:
-        progress.begin_stage(f"fetching {extent} (their size needs Describe on the cluster)", 0)
+        progress.begin_stage(
+            AnnouncedStage(f"fetching {extent} (their size needs Describe on the cluster)"), 0
+        )
         sizes = [count * _GUESSED_RECORD_BYTES for count in counts]
     else:
         if source.bytes_per_second:
             extent += (
                 f", {format_span(1000 * sum(sizes) / source.bytes_per_second)} at the given rate"
             )
-        progress.begin_stage(f"fetching about {format_size(sum(sizes))}: {extent}", sum(sizes))
+        progress.begin_stage(
+            AnnouncedStage(f"fetching about {format_size(sum(sizes))}: {extent}"), sum(sizes)
+        )
     return {key: size + _LOG_COST_BYTES for key, size in zip(keys, sizes, strict=True)}
 
 

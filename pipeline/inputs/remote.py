@@ -15,6 +15,7 @@ from pipeline.model.errors import StorageError, UsageError
 from pipeline.model.text import redact, sanitise
 from pipeline.storage import store
 from pipeline.storage.files import REMOTE, encode_place, open_file_system
+from pipeline.storage.store import FailureCause
 from pipeline.storage.store import is_remote as is_remote
 
 MAX_FILES = 1_000_000
@@ -49,8 +50,8 @@ def list_files(url: str) -> list[RemoteFile]:
             entries = [system.get_file_info(root)]
     except (ArrowException, OSError) as error:
         cause = store.find_cause(str(error))
-        if cause in (store.THROTTLED, store.SERVER_ERROR, store.TIMED_OUT):
-            raise StorageError(f"input {address}: {cause}") from None
+        if cause in (FailureCause.THROTTLED, FailureCause.SERVER_ERROR, FailureCause.TIMED_OUT):
+            raise StorageError(f"input {address}: {cause.value}") from None
         raise UsageError(f"input {address}: {_explain_error(str(error))}") from None
     files = [entry for entry in entries if entry.type == fs.FileType.File]
     if not files:
@@ -69,8 +70,8 @@ def _describe_file(url: str, root: str, info: fs.FileInfo) -> RemoteFile:
 
 def _explain_error(message: str) -> str:
     """Returns advice for an error of the storage. The error's own text is not shown, because it may hold secrets."""
-    if store.find_cause(message) == store.UNTRUSTED:
-        return store.UNTRUSTED
+    if store.find_cause(message) is FailureCause.UNTRUSTED:
+        return FailureCause.UNTRUSTED.value
     if re.search("NO_SUCH_BUCKET|NoSuchBucket|404", message):
         return "there is no such bucket or folder"
     if re.search("(?i)access.?key|denied|forbidden|credential|signature|token", message):

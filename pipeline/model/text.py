@@ -122,3 +122,7 @@ def suggest_nearest(word: str, candidates: list[str]) -> str:
     """Returns ` (did you mean 'x'?)` for a mistyped name, or nothing if no candidate is close."""
     close = difflib.get_close_matches(word, candidates, n=1, cutoff=0.5)
     return f" (did you mean {close[0]!r}?)" if close else ""
+
+
+class AnnouncedStage(str):
+    """The name of a stage that is printed even where no terminal shows the progress."""

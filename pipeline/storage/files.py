@@ -247,7 +247,8 @@ def _request(send: Callable[[], _Result], key: str) -> _Result:
         except FileNotFoundError:
             raise OSError(errno.ENOENT, os.strerror(errno.ENOENT)) from None
         except (ArrowException, OSError) as error:
-            cause = store.find_cause(str(error)) or "the request to the remote storage failed"
-        if not pauses_s or cause == store.TIMED_OUT:
-            raise InputReadError(cause, sanitise(key))
+            cause = store.find_cause(str(error))
+        if not pauses_s or cause is store.FailureCause.TIMED_OUT:
+            message = cause.value if cause else "the request to the remote storage failed"
+            raise InputReadError(message, sanitise(key))
         time.sleep(pauses_s.pop(0))

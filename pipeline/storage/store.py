@@ -15,6 +15,7 @@ import shutil
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from enum import Enum
 from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -30,26 +31,36 @@ SCHEMES = ("s3", "gs", "abfs", "abfss", "hdfs")
 ATTEMPTS = 5
 """How often a request to S3 is sent before the run gives up."""
 _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]+://")
-THROTTLED = "the storage is throttling requests or unavailable (503 SlowDown): try again later"
-SERVER_ERROR = "the storage answers with a server error: try again later"
-TIMED_OUT = "the storage does not answer before the timeout: check AWS_ENDPOINT_URL and the network"
-UNTRUSTED = (
-    "the storage's certificate was refused: check its host name and dates; for a private authority set "
-    "SSL_CERT_FILE (AWS_CA_BUNDLE is not read)"
-)
-_CAUSES = {
-    r"curlCode: (51|60|77)\b|invalid peer certificate": UNTRUSTED,
-    r"NO_SUCH_BUCKET|NoSuchBucket": "there is no such bucket: create it, or check its name",
-    r"ACCESS_DENIED|AccessDenied|ACCESS_KEY|AccessKey|SIGNATURE_|SignatureDoes|ExpiredToken|403 Forbidden": (
-        "access was refused: check the credentials (AWS_ACCESS_KEY_ID, AWS_PROFILE) and their rights"
-    ),
-    r"SLOW_DOWN|SlowDown|THROTTLING|SERVICE_UNAVAILABLE|status (429|503)|503 Service": THROTTLED,
-    r"INTERNAL_FAILURE|InternalError|status 5\d\d": SERVER_ERROR,
-    r"REQUEST_TIMEOUT|curlCode: 28": TIMED_OUT,
-    r"NETWORK_CONNECTION|error sending request": (
-        "the storage does not answer: check AWS_ENDPOINT_URL, AWS_REGION and the network"
-    ),
-    r"Kernel error: Json error": "a file in _delta_log is damaged: restore it, or use another --output",
+
+
+class FailureCause(Enum):
+    """A known error of a storage library. The value says what to check."""
+
+    UNTRUSTED = (
+        "the storage's certificate was refused: check its host name and dates; for a private authority set "
+        "SSL_CERT_FILE (AWS_CA_BUNDLE is not read)"
+    )
+    NO_BUCKET = "there is no such bucket: create it, or check its name"
+    DENIED = "access was refused: check the credentials (AWS_ACCESS_KEY_ID, AWS_PROFILE) and their rights"
+    THROTTLED = "the storage is throttling requests or unavailable (503 SlowDown): try again later"
+    SERVER_ERROR = "the storage answers with a server error: try again later"
+    TIMED_OUT = (
+        "the storage does not answer before the timeout: check AWS_ENDPOINT_URL and the network"
+    )
+    UNREACHABLE = "the storage does not answer: check AWS_ENDPOINT_URL, AWS_REGION and the network"
+    DAMAGED_LOG = "a file in _delta_log is damaged: restore it, or use another --output"
+
+
+_SIGNS = {
+    FailureCause.UNTRUSTED: r"curlCode: (51|60|77)\b|invalid peer certificate",
+    FailureCause.NO_BUCKET: r"NO_SUCH_BUCKET|NoSuchBucket",
+    FailureCause.DENIED: r"ACCESS_DENIED|AccessDenied|ACCESS_KEY|AccessKey|SIGNATURE_|SignatureDoes|ExpiredToken"
+    r"|403 Forbidden",
+    FailureCause.THROTTLED: r"SLOW_DOWN|SlowDown|THROTTLING|SERVICE_UNAVAILABLE|status (429|503)|503 Service",
+    FailureCause.SERVER_ERROR: r"INTERNAL_FAILURE|InternalError|status 5\d\d",
+    FailureCause.TIMED_OUT: r"REQUEST_TIMEOUT|curlCode: 28",
+    FailureCause.UNREACHABLE: r"NETWORK_CONNECTION|error sending request",
+    FailureCause.DAMAGED_LOG: r"Kernel error: Json error",
 }
 
 write_guards: list[Callable[[], None]] = []
@@ -164,12 +175,13 @@ def make_delta_options(address: str) -> dict[str, str]:
 def describe_failure(address: str, error: Exception) -> StorageError:
     """Turns an error of a storage library into one line that says what to check."""
     text = " ".join(re.sub(r"\x1b\[[0-9;]*m", "", str(error)).split())
-    return StorageError(sanitise(f"{address}: {find_cause(text) or text[:400]}"))
+    cause = find_cause(text)
+    return StorageError(sanitise(f"{address}: {cause.value if cause else text[:400]}"))
 
 
-def find_cause(text: str) -> str | None:
-    """Explains a known error of a storage library, without repeating any of its text."""
-    return next((cause for sign, cause in _CAUSES.items() if re.search(sign, text)), None)
+def find_cause(text: str) -> FailureCause | None:
+    """Recognises an error of a storage library by its text."""
+    return next((cause for cause, sign in _SIGNS.items() if re.search(sign, text)), None)
 
 
 @contextmanager

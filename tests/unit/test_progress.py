@@ -7,6 +7,7 @@ import io
 import pytest
 
 from jobs import progress
+from pipeline.model.text import AnnouncedStage
 
 
 @pytest.mark.parametrize(
@@ -46,3 +47,10 @@ def test_a_terminal_keeps_a_line_for_each_stage(monkeypatch: pytest.MonkeyPatch)
     assert lines[0].endswith("MiB/s")
     assert "judging" in lines[1]
     assert all(len(line) < 60 for line in lines)
+
+
+def test_a_log_gets_only_the_announced_stages(capsys):
+    with progress.show_progress() as begin_stage:
+        begin_stage("fetching in other words")
+        begin_stage(AnnouncedStage("copying 3 MiB"))
+    assert capsys.readouterr().err == "copying 3 MiB\n"
