@@ -24,7 +24,7 @@ from pipeline.gate.profile import Profile, build_profile
 from pipeline.gate.result import EVIDENCE_SHOWN, Checked, Outcome, Validation
 from pipeline.gate.suites import Expected, build_suites
 from pipeline.model.text import sanitise
-from pipeline.records.suite import NumberExpectation, build_suite, describe_promise
+from pipeline.records.suite import Example, NumberExpectation, build_suite, describe_promise
 from pipeline.settings.record_rules import Count, RecordRule
 from pipeline.settings.sections import Gate
 
@@ -116,9 +116,18 @@ def _recall(expected: Expected, run: Judged) -> Checked:
 def _check_records(source: BatchDefinition[Any], rule: RecordRule, run: Judged) -> Checked:
     """Judges one rule of `gate.records`; the first line of its evidence is the answer in one sentence."""
 
-    def answer(outcome: Outcome, offences: int, *lines: str) -> Checked:
-        evidence = tuple(map(sanitise, dict.fromkeys(lines)))
-        return Checked(rule.name, describe_promise(rule), outcome, offences, evidence)
+    def answer(outcome: Outcome, offences: int, *lines: str | Example) -> Checked:
+        texts = (line.text if isinstance(line, Example) else line for line in lines)
+        places = (sanitise(line.place) for line in lines if isinstance(line, Example))
+        evidence = tuple(map(sanitise, dict.fromkeys(texts)))
+        return Checked(
+            rule.name,
+            describe_promise(rule),
+            outcome,
+            offences,
+            evidence,
+            first_place=next(places, None),
+        )
 
     suite = build_suite(rule, run.records or {})
     try:

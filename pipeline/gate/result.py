@@ -23,6 +23,7 @@ class Checked(NamedTuple):
         offences: How many rows or records do not meet it.
         evidence: The first of them, in words.
         validation: The result of an expectation of the team's own suite.
+        first_place: The first record that a rule of `gate.records` names, as `topic-partition@offset`.
     """
 
     name: str
@@ -31,16 +32,20 @@ class Checked(NamedTuple):
     offences: int = 0
     evidence: tuple[str, ...] = ()
     validation: Validation | None = None
+    first_place: str | None = None
 
     def to_dict(self) -> Check:
         """Returns its entry in `summary.json`."""
-        return Check(
+        check = Check(
             name=self.name,
             promise=self.promise,
             outcome=self.outcome,
             offences=self.offences,
             evidence=list(self.evidence),
         )
+        if self.first_place:
+            check["first_place"] = self.first_place
+        return check
 
 
 def combine_outcomes(outcomes: Iterable[str]) -> Verdict:

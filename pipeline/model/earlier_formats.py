@@ -29,6 +29,7 @@ LATER_TABLES = frozenset({gold.FIGURE})
 """The tables that an output may lack although its runs are complete."""
 
 _PARTITION = re.compile(r"(?<![\w.-])([\w.-]+)-(\d{1,9})(?![\w-])")
+_PLACE = re.compile(r"[\w.-]+-\d+@\d+")
 _MAY_HANG = "may hang: "
 _UNFINISHED = "the newest audit did not finish: run it again, or name an earlier run with --run-id"
 _DUMP_COMMAND = "kafka-dump-log.sh --deep-iteration --files <segment.log>"
@@ -62,6 +63,10 @@ def add_typed_values(summary: Any) -> None:
         }
     if "doubts" in summary:
         return
+    for check in summary.get("expectations", ()):
+        is_rule = check["name"].startswith(("records.", "suites."))
+        if is_rule and (place := _PLACE.search(" ".join(check["evidence"]))):
+            check["first_place"] = place[0]
     kinds = dict.fromkeys(summary.get("lost_proofs", {}).values(), "lost_proof")
     kinds[_UNFINISHED] = "unfinished_audit"
     for code in summary.get("gate", {}).get("require") or ():

@@ -108,6 +108,7 @@ class Check(TypedDict):
     outcome: Outcome
     offences: int
     evidence: list[str]
+    first_place: NotRequired[str]
 
 
 class SuppressionUsage(TypedDict):

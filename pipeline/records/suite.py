@@ -31,6 +31,13 @@ _ONLY_EQUAL_BYTES = (
 )
 
 
+class Example(NamedTuple):
+    """A line about records that break a rule, and the first of them as `topic-partition@offset`."""
+
+    text: str
+    place: str
+
+
 class NumberExpectation(NamedTuple):
     """A measured number and its inclusive bounds.
 
@@ -42,7 +49,7 @@ class NumberExpectation(NamedTuple):
 
     value: int
     failure: str
-    examples: Sequence[str] = ()
+    examples: Sequence[Example] = ()
     doubts: Sequence[str] = ()
     min_value: int = 0
     max_value: int | None = 0
@@ -60,7 +67,7 @@ class RecordSuite(NamedTuple):
     bounds: Sequence[NumberExpectation]
     doubts: Sequence[str]
     success: str = ""
-    examples: Sequence[str] = ()
+    examples: Sequence[Example] = ()
 
 
 def describe_promise(rule: RecordRule) -> str:
@@ -155,7 +162,10 @@ class _Compared:
             topics = " or ".join(side.topic for side in sides)
             doubts = [f"no committed record with a value is in {topics}, so nothing was compared"]
         examples = [
-            f"no id: {_describe_place(row['place'])}: {row['remark']}"
+            Example(
+                f"no id: {_describe_place(row['place'])}: {row['remark']}",
+                _name_place(row["place"]),
+            )
             for _, undecoded in sorted(self.offences.get("undecoded", {}).items())
             for row in undecoded["examples"]
         ]
@@ -172,9 +182,12 @@ class _Compared:
     def _count_values(self, sides: Sequence[Side]) -> int:
         return self._sum(sides, "records") - self._sum(sides, "tombstones")
 
-    def _list_examples(self, kind: str, label: str) -> list[str]:
+    def _list_examples(self, kind: str, label: str) -> list[Example]:
         return [
-            f"{label}: {' and '.join(map(_describe_place, filter(None, (row['other'], row['place']))))}"
+            Example(
+                f"{label}: {' and '.join(map(_describe_place, filter(None, (row['other'], row['place']))))}",
+                _name_place(row["other"] or row["place"]),
+            )
             for row in self.offences.get(kind, {}).get("examples", ())
         ]
 

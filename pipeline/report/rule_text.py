@@ -13,8 +13,6 @@ from pipeline.report import run_text
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.words import MAX_NAMED
 
-_PLACE = re.compile(r"[\w.-]+-\d+@\d+")
-
 
 def format_question(question: str, output: str) -> str:
     """Returns the shell command that asks `show`."""
@@ -26,8 +24,8 @@ def print_named_rule(target: Console, summary: PartialSummary, name: str, output
     for check in run_text.select_rules(summary, "failed", "unknown", "passed"):
         if check["name"] == name:
             _print_rule(target, check, check["evidence"][1:])
-            if place := _PLACE.search(" ".join(check["evidence"])):
-                print_whole(target, f"Next      {format_question(place[0], output)}")
+            if place := check.get("first_place"):
+                print_whole(target, f"Next      {format_question(place, output)}")
             return True
     return False
 
