@@ -274,6 +274,8 @@ def test_reports_lead_with_a_broken_rule(run, capsys):
     ):
         assert cli.run(arguments) == 0
         assert capsys.readouterr().out.startswith(f"FAILED    {broken}")
+    assert cli.run(command) == 0
+    assert re.search(r"^Next .* show more-0@\d+ ", capsys.readouterr().out, re.M)
 
 
 def test_a_teams_suite_is_in_junit_and_data_docs(run):

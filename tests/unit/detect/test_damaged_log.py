@@ -194,3 +194,20 @@ def test_only_a_segment_that_was_lost_is_a_gap(name):
     assert [
         (gap.last_offset, gap.segment.base_offset, gap.is_running_copy) for gap in gaps
     ] == wanted
+
+
+@shared_fixture
+def explanations_of_regression(root, batch_offset):
+    log = log_layout.LogDir(root)
+    offsets = (0, 1, 2, batch_offset, 3, 4)
+    log.segment("t", 0, [builders.batch(offset, 1) for offset in offsets])
+    log.finish()
+    return [finding.explanation for finding in damaged_log.find(harness.read(root))]
+
+
+@pytest.mark.parametrize(("batch_offset", "is_twice"), [(2, True), (0, False)])
+def test_a_known_defect_is_named_for_an_offset_that_occurs_twice(
+    explanations_of_regression, is_twice
+):
+    (explanation,) = explanations_of_regression
+    assert ("KAFKA-7866" in explanation) == is_twice
