@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from pipeline.model.errors import UnsupportedEnvironment
 
@@ -121,12 +121,12 @@ def collect_arrow(rows: DataFrame) -> pa.Table:
     from pyspark.sql import DataFrame
     from pyspark.sql.pandas.types import to_arrow_schema
 
-    # These are the private calls behind `toPandas` of Spark 3.5.
-    frame: Any = rows
-    if not isinstance(rows, DataFrame):  # It belongs to a session of Spark Connect.
-        client = frame.sparkSession.client
-        return client.to_table(frame._plan.to_proto(client))[0]
-    batches = frame._collect_as_arrow()
+    if not isinstance(rows, DataFrame):
+        # Its `spark.sql` takes no DataFrames. Every use of a session collects rows early, so it is refused here.
+        raise UnsupportedEnvironment(
+            "the audit needs Spark 4.0 or newer for Spark Connect: on Spark 3.5, use a classic session"
+        )
+    batches = cast(Any, rows)._collect_as_arrow()  # This is what `toPandas` calls.
     return pa.Table.from_batches(batches, None if batches else to_arrow_schema(rows.schema))
 
 
