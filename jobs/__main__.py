@@ -12,6 +12,7 @@ from pipeline.spark.allocator import ALLOCATOR_SETTINGS, FETCH_SETTINGS
 
 UNFORESEEN = 4
 _OBJECTS_PER_COLLECTION = 100_000
+_SWITCH_INTERVAL_S = 0.0005
 
 
 def start_installed() -> int:
@@ -29,6 +30,8 @@ def start() -> int:
         os.execve(sys.executable, command, {**settings, **os.environ})
     # Imports make a million objects that stay. Searching them for cycles took seconds, also at the exit.
     gc.set_threshold(_OBJECTS_PER_COLLECTION)
+    # After each of its many calls to the JVM, a thread waits this long for another one that is importing.
+    sys.setswitchinterval(_SWITCH_INTERVAL_S)
     code = main()
     gc.freeze()
     return code

@@ -1,7 +1,8 @@
-"""One small run whose classes the JVM keeps in an archive (class data sharing)."""
+"""Lets later runs start sooner: compiles the project, and has the JVM archive the classes of one small run."""
 
 from __future__ import annotations
 
+import compileall
 import sys
 import tempfile
 from pathlib import Path
@@ -9,11 +10,15 @@ from pathlib import Path
 from pyspark.sql import SparkSession
 
 from jobs import run
+from pipeline.model.installation import ROOT
 from pipeline.spark import session
 
 
 def main(archive: Path) -> None:
     """Audits the sample, so that the archive holds the classes that an audit loads."""
+    # pip does this for a wheel. A checkout would be compiled at every start if PYTHONDONTWRITEBYTECODE is set.
+    for package in ("jobs", "pipeline", "schemas"):
+        compileall.compile_dir(ROOT / package, quiet=1)
     written = archive.with_suffix(".new")
     spark = session.build(
         options=["--master", "local[*]", "--deploy-mode", "client"],
