@@ -31,6 +31,7 @@ from pipeline.model.text import sanitise
 from pipeline.spark import java, versions
 from pipeline.spark.allocator import ALLOCATOR_SETTINGS
 from pipeline.spark.options import find_conf_folder, find_master, find_setting, is_submitted
+from pipeline.spark.tuning import PLANNED_ONCE_BYTES, choose_settings
 from pipeline.spark_compat import check_pyspark
 
 JARS_VARIABLE = "AUDIT_JARS"
@@ -39,8 +40,6 @@ JARS_VARIABLE = "AUDIT_JARS"
 CLASS_ARCHIVE = Path(sys.prefix, "classes.jsa")
 """The archive for class data sharing, which the set-up makes. A JVM ignores an archive that does not fit."""
 
-INTERPRETED_BYTES = 8 << 20
-PLANNED_ONCE_BYTES = 64 << 20
 FIRST_TIER_BYTES = 2 << 30
 """The optimising compiler does not pay off at 340 MB (`benchmarks/`)."""
 
@@ -53,15 +52,10 @@ _SETTINGS = {
     "spark.sql.ui.explainMode": "simple",
     "spark.python.sql.dataFrameDebugging.enabled": "false",
     "spark.sql.session.timeZone": "UTC",
-    "spark.sql.execution.arrow.pyspark.enabled": "true",
-    "spark.sql.execution.arrow.maxBytesPerBatch": str(16 << 20),
     "spark.sql.maxConcurrentOutputFileWriters": "16",
     "spark.databricks.delta.snapshotPartitions": "2",
     "spark.databricks.delta.stats.collect": "false",
     "spark.databricks.delta.writeChecksumFile.enabled": "false",
-    "spark.sql.sources.parallelPartitionDiscovery.threshold": "10000",
-    "spark.sql.sources.parallelPartitionDiscovery.parallelism": "4",
-    "spark.sql.adaptive.coalescePartitions.parallelismFirst": "false",
     "spark.sql.codegen.cache.maxEntries": "500",
     "spark.sql.debug.maxToStringFields": "200",
     "spark.sql.parquet.compression.codec": "snappy",
@@ -96,8 +90,7 @@ def build(
         log: file that takes everything that Spark and its workers print; None leaves it on standard
             error.
         input_bytes: size of the input, if it is known. The JVM compiles with its first tier only below
-            `FIRST_TIER_BYTES`. Spark plans once below `PLANNED_ONCE_BYTES`, and generates no code below
-            `INTERPRETED_BYTES`. Each begins faster and runs slower.
+            `FIRST_TIER_BYTES`, which begins faster and runs slower. See also `tuning.choose_settings`.
         java_flags: more flags for the JVM of the driver.
         with_delta: offer Delta's format and SQL commands where its JARs are installed. An audit needs neither.
 
@@ -134,13 +127,6 @@ def build(
         if not conf.contains("spark.driver.memory"):
             # Each small join takes a whole page, which burdens a small heap. A task may have only 8,192 pages.
             settings["spark.buffer.pageSize"] = "1m"
-    if input_bytes < PLANNED_ONCE_BYTES:
-        # Planning again after every shuffle would take much of the time of a small run.
-        settings["spark.sql.adaptive.enabled"] = "false"
-    if input_bytes < INTERPRETED_BYTES:
-        settings["spark.sql.codegen.wholeStage"] = "false"
-        settings["spark.sql.codegen.factoryMode"] = "NO_CODEGEN"
-        settings["spark.sql.constraintPropagation.enabled"] = "false"
     # The user's settings are not repeated: at DEBUG, Spark logs the settings of a session, including secrets.
     own: dict[str, Any] = {k: v for k, v in settings.items() if not conf.contains(k)}
     if jars:
@@ -148,6 +134,8 @@ def build(
         if not has_local_master:
             own["spark.jars"] = _extend(conf.get("spark.jars"), jars)
     spark = SparkSession.builder.config(map=own).getOrCreate()
+    for name, value in choose_settings(spark, input_bytes).items():
+        spark.conf.set(name, value)
     if not has_local_master:
         spark.sparkContext.addPyFile(_build_code_archive())
     return spark

@@ -3,11 +3,56 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
+
+INTERPRETED_BYTES = 8 << 20
+"""For a smaller input, generating code takes longer than running without it."""
+PLANNED_ONCE_BYTES = 64 << 20
+"""For a smaller input, planning again after every shuffle would take much of the time."""
+
+_PARTITIONS = "spark.sql.shuffle.partitions"
+_PARTITION_BYTES = 8 << 20
+_MAX_PARTITIONS_IF_SMALL = 16
+
+
+def choose_settings(spark: SparkSession, input_bytes: int) -> dict[str, str]:
+    """Returns the settings that an audit of this size wants, except those that the session sets itself.
+
+    The number of shuffle partitions is the exception. A platform sets it for large jobs, and Spark's default is 200.
+    With that many, a small input takes thousands of tasks that have nothing to do.
+    """
+    wanted = {
+        "spark.sql.execution.arrow.pyspark.enabled": "true",
+        "spark.sql.execution.arrow.maxBytesPerBatch": str(16 << 20),
+        "spark.sql.sources.parallelPartitionDiscovery.threshold": "10000",
+        "spark.sql.sources.parallelPartitionDiscovery.parallelism": "4",
+        "spark.sql.adaptive.coalescePartitions.parallelismFirst": "false",
+    }
+    if input_bytes < PLANNED_ONCE_BYTES:
+        wanted["spark.sql.adaptive.enabled"] = "false"
+    if input_bytes < INTERPRETED_BYTES:
+        wanted["spark.sql.codegen.wholeStage"] = "false"
+        wanted["spark.sql.codegen.factoryMode"] = "NO_CODEGEN"
+        wanted["spark.sql.constraintPropagation.enabled"] = "false"
+    settings = {
+        name: value
+        for name, value in wanted.items()
+        if spark.conf.isModifiable(name) and spark.conf.get(name, None) is None
+    }
+    partitions = spark.conf.get(_PARTITIONS) or ""  # Databricks also takes `auto`.
+    are_few = partitions.isdecimal() and int(partitions) <= _MAX_PARTITIONS_IF_SMALL
+    if input_bytes < PLANNED_ONCE_BYTES and not are_few:
+        settings[_PARTITIONS] = str(1 + input_bytes // _PARTITION_BYTES)
+    return settings
+
+
+def tune_session(spark: SparkSession, input_bytes: int) -> AbstractContextManager[None]:
+    """Inside the block, the session has the settings of `choose_settings`. Afterwards it has its own again."""
+    return override_settings(spark, choose_settings(spark, input_bytes))
 
 
 @contextmanager

@@ -1,0 +1,155 @@
+"""The wheel on the Spark of a platform: pip leaves that Spark alone, and every release gives the same results.
+
+Each older Spark gets a virtual environment. If `AUDIT_PLATFORMS` names a folder, they are kept there for the next run.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sys
+import venv
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from pipeline.model.installation import ROOT
+from tests.e2e.processes import QUICK_JVM, run_command
+from tests.recordings import recording
+
+pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
+
+PLATFORMS = {
+    "3.5": ("pyspark==3.5.10", "delta-spark==3.3.3"),
+    "4.0": ("pyspark==4.0.5", "delta-spark==4.0.1"),
+}
+CASES = {
+    "06": {},  # Hanging transactions.
+    "16a": {},  # Healthy, with consumer groups.
+    "09a": {},  # Gaps in sequences.
+    "23": {},  # Replicas that differ.
+    "41a": {"deep": True, "gate.records.unique": "s-out"},  # The checks that read records.
+}
+MOST_TASKS = 20
+"""No stage of these small audits needs more. Spark's default would give each shuffle 200."""
+
+
+class Platform(NamedTuple):
+    """A Python with PySpark and the audit."""
+
+    python: Path
+    release: str
+    variables: dict[str, str]
+
+    def run(self, folder: Path, *command: str | Path) -> str:
+        """Runs a command that has to succeed. Only the speed of the JVM's start differs from Spark's defaults."""
+        done = run_command(
+            *command,
+            cwd=folder,
+            PYSPARK_PYTHON=str(self.python),
+            SPARK_LOCAL_IP="127.0.0.1",
+            SPARK_SUBMIT_OPTS=QUICK_JVM,
+            **self.variables,
+        )
+        assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
+        return done.stdout
+
+    def audit_in_session(self, folder: Path) -> dict[str, Any]:
+        cases = {name: (str(recording(name) / "logs"), own) for name, own in CASES.items()}
+        (folder / "cases.json").write_text(json.dumps(cases))
+        program = shutil.copy(Path(__file__).with_name("audit_in_session.py"), folder)
+        self.run(folder, self.python, program, "cases.json", "results.json")
+        return json.loads((folder / "results.json").read_text())
+
+
+TESTED = Platform(Path(sys.executable), "4.2", {"PYTHONPATH": str(ROOT)})
+
+
+@pytest.fixture(scope="module", params=PLATFORMS)
+def platform(
+    request: pytest.FixtureRequest, wheel: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Platform:
+    """Installs the platform's Spark first, and then the wheel as a user would."""
+    root = Path(
+        os.environ.get("AUDIT_PLATFORMS") or tmp_path_factory.mktemp("platforms")
+    ).absolute()
+    platform = Platform(root / request.param / "bin" / "python", request.param, {})
+    if not platform.python.exists():
+        venv.create(root / request.param, symlinks=True, with_pip=True)
+    install = (platform.python, "-m", "pip", "install", "--quiet")
+    packages = list(PLATFORMS[request.param])
+    if sys.version_info >= (3, 12):
+        packages.append("setuptools")  # Spark 3.5 needs its distutils.
+    platform.run(root, *install, *packages)
+    platform.run(
+        root, platform.python, "-m", "pip", "uninstall", "--yes", "kafka-transaction-audit"
+    )
+    platform.run(root, *install, wheel)
+    return platform
+
+
+@pytest.fixture(scope="module")
+def expected(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+    """The results on the Spark that all other tests use."""
+    return TESTED.audit_in_session(tmp_path_factory.mktemp("expected"))
+
+
+def _check_session(results: dict[str, Any], release: str) -> None:
+    assert results["spark"].startswith(release)
+    assert results["most_tasks"] <= MOST_TASKS
+    assert results["changed_settings"] == []
+
+
+def test_the_tested_spark_finds_the_faults(expected: dict[str, Any]) -> None:
+    _check_session(expected, TESTED.release)
+    runs = expected["runs"]
+    assert [runs[name]["exit_code"] for name in ("06", "16a", "23")] == [1, 0, 1]
+    assert all(runs[name]["findings"] for name in ("06", "09a", "23"))
+    assert expected["source_batches"] == expected["batches"] > 0
+
+
+def test_pip_keeps_the_spark_and_doctor_accepts_it(platform: Platform, tmp_path: Path) -> None:
+    installed = platform.run(tmp_path, platform.python, "-m", "pip", "freeze").replace("_", "-")
+    assert set(PLATFORMS[platform.release]) <= set(installed.split())
+    command = platform.python.with_name("kafka-transaction-audit")
+    assert f"ok     Spark {platform.release}." in platform.run(tmp_path, command, "doctor")
+
+
+def test_the_command_passes_its_self_check(platform: Platform, tmp_path: Path) -> None:
+    command = platform.python.with_name("kafka-transaction-audit")
+    assert "8 critical" in platform.run(tmp_path, command)
+
+
+def test_a_running_session_gives_the_same_results(
+    platform: Platform, expected: dict[str, Any], tmp_path: Path
+) -> None:
+    results = platform.audit_in_session(tmp_path)
+    _check_session(results, platform.release)
+    for name in CASES:
+        for part, value in expected["runs"][name].items():
+            assert results["runs"][name][part] == value, f"{part} of recording {name}"
+    assert results["batches"] == expected["batches"]
+    if platform.release == "3.5":
+        assert "kafka_segments needs Spark 4.0 or newer" in results["source_batches"]
+    else:
+        assert results["source_batches"] == expected["batches"]
+
+
+def test_its_spark_submit_needs_few_tasks(platform: Platform, tmp_path: Path) -> None:
+    (home,) = platform.python.parents[1].glob("lib/*/site-packages/pyspark")
+    events = tmp_path / "events"
+    events.mkdir()
+    platform._replace(variables={"SPARK_HOME": str(home)}).run(
+        tmp_path, home / "bin" / "spark-submit", "--master", "local[2]",
+        "--conf", "spark.eventLog.enabled=true", "--conf", f"spark.eventLog.dir={events}",
+        "--conf", "spark.eventLog.compress=false", "--conf", "spark.eventLog.rolling.enabled=false",
+        shutil.copy(ROOT / "jobs" / "main.py", tmp_path),
+        "--input", recording("16a") / "logs", "--output", tmp_path / "out",
+    )  # fmt: skip
+    (log,) = events.glob("local-*")
+    stages = [
+        line for line in log.read_text().splitlines() if "SparkListenerStageCompleted" in line
+    ]
+    assert max(json.loads(line)["Stage Info"]["Number of Tasks"] for line in stages) <= MOST_TASKS
