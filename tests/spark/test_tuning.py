@@ -1,0 +1,55 @@
+"""An audit changes the settings of a running session only while it runs."""
+
+from __future__ import annotations
+
+import pytest
+from pyspark.sql import SparkSession
+
+from pipeline.spark.tuning import PLANNED_ONCE_BYTES, choose_settings, override_settings
+
+pytestmark = pytest.mark.spark
+
+PARTITIONS = "spark.sql.shuffle.partitions"
+ADAPTIVE = "spark.sql.adaptive.enabled"
+
+
+@pytest.fixture
+def session(spark: SparkSession) -> SparkSession:
+    """A session whose settings no other test sees."""
+    return spark.newSession()
+
+
+@pytest.mark.parametrize(
+    ("partitions", "input_bytes", "chosen"),
+    [
+        ("200", 13_000, "1"),
+        ("200", 60 << 20, "8"),
+        ("7", 13_000, None),
+        ("200", PLANNED_ONCE_BYTES, None),
+    ],
+)
+def test_only_a_small_input_gets_fewer_partitions(
+    session: SparkSession, partitions: str, input_bytes: int, chosen: str | None
+) -> None:
+    session.conf.set(PARTITIONS, partitions)
+    assert choose_settings(session, input_bytes).get(PARTITIONS) == chosen
+
+
+def test_a_setting_of_the_user_is_kept(session: SparkSession) -> None:
+    session.conf.unset(ADAPTIVE)
+    assert choose_settings(session, 0)[ADAPTIVE] == "false"
+    session.conf.set(ADAPTIVE, "true")
+    assert ADAPTIVE not in choose_settings(session, 0)
+
+
+def test_the_settings_come_back_after_an_error(session: SparkSession) -> None:
+    session.conf.set(PARTITIONS, "200")
+    session.conf.unset(ADAPTIVE)
+
+    def fail() -> None:
+        with override_settings(session, {PARTITIONS: "1", ADAPTIVE: "false"}):
+            raise RuntimeError(f"{session.conf.get(PARTITIONS)} {session.conf.get(ADAPTIVE)}")
+
+    with pytest.raises(RuntimeError, match="1 false"):
+        fail()
+    assert (session.conf.get(PARTITIONS), session.conf.get(ADAPTIVE, None)) == ("200", None)
