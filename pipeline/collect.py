@@ -531,7 +531,8 @@ class Stripper:
         if attributes & _CODEC > 4:
             raise Unreadable("bad_version", f"compression {attributes & _CODEC}")
         if delta < 0 or not 0 <= count <= delta + 1:
-            raise Unreadable("bad_record", f"{count} records, last offset delta {delta}")
+            noun = "record" if count == 1 else "records"
+            raise Unreadable("bad_record", f"{count} {noun}, last offset delta {delta}")
         if not count or not self.needs_records(attributes):
             return batch[: _HEADER.size]
         records = self._decompress(attributes & _CODEC, batch[_HEADER.size :])
