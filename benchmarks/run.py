@@ -20,6 +20,9 @@ from pathlib import Path
 from benchmarks import peer
 
 REPOSITORY = Path(__file__).resolve().parent.parent
+_PARTS = ("peer", "all-cores", "scan", "audit", "sample", "cluster")
+_PARTS_HELP = """\
+peer and all-cores run kafka-dump-log on one core and on all; sample and cluster are the two audits of --beside"""
 
 
 def list_segments(cluster: Path) -> list[Path]:
@@ -96,26 +99,25 @@ def main() -> None:
         "--beside", type=Path, help="another checkout, which audits the sample and the cluster too"
     )
     parser.add_argument("--peer-folder", type=Path, default=Path.home() / ".cache" / "kafka-peer")
-    parser.add_argument("--only", choices=["peer", "scan", "audit"], action="append")
+    parser.add_argument("--only", choices=_PARTS, action="append", help=_PARTS_HELP)
     parser.add_argument("--option", action="append", default=[], help="passed to spark-submit.sh")
     args = parser.parse_args()
-    wanted = set(args.only or ["peer", "scan", "audit"])
+    wanted = set(args.only or _PARTS)
     files = list_segments(args.cluster)
     if not files:
         parser.error(f"no segments below {args.cluster}")
     result: dict[str, object] = {"files": len(files), "bytes": sum(f.stat().st_size for f in files)}
     printed = headers = on_all_cores = 0.0
-    if wanted & {"peer"}:
+    if "peer" in wanted:
         jars = peer.fetch_jars(args.peer_folder)
         headers = peer.print_files(jars, files, headers_only=True)
         printed = peer.print_files(jars, files)
-        on_all_cores = peer.print_files(jars, files, at_once=os.cpu_count() or 1)
-        result["peer"] = {
-            "headers_seconds": headers,
-            "printed_seconds": printed,
-            "all_cores_seconds": on_all_cores,
-        }
+        result["peer"] = {"headers_seconds": headers, "printed_seconds": printed}
         print(f"peer     headers {headers:.2f} s, with decoded coordinator records {printed:.2f} s")
+    if "all-cores" in wanted:
+        jars = peer.fetch_jars(args.peer_folder)
+        on_all_cores = peer.print_files(jars, files, at_once=os.cpu_count() or 1)
+        result["all_cores_seconds"] = on_all_cores
     if "scan" in wanted:
         figures = scan(files)
         result["scan"] = figures
@@ -129,13 +131,14 @@ def main() -> None:
         print(f"audit    {whole}")
         if printed:
             print("audit   ", _format_ratio(whole["seconds"], printed))
+        if on_all_cores:
             print("all cores", _format_ratio(whole["seconds"], on_all_cores))
         if args.tenth:
             marginal = whole["seconds"] - audit(args.tenth, args.option)["seconds"]
             result["marginal_seconds"] = marginal
             print("marginal", _format_ratio(marginal, printed or marginal))
-    if args.beside:
-        for name, source in (("sample", None), ("cluster", args.cluster)):
+    for name, source in (("sample", None), ("cluster", args.cluster)):
+        if args.beside and name in wanted:
             ours, other = (
                 audit(source, args.option, checkout)["seconds"]
                 for checkout in (REPOSITORY, args.beside)

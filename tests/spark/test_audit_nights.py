@@ -22,7 +22,7 @@ from tests.spark.audits import kill_at, list_findings, run_audit
 from tests.unit.detect.small import HOUR_MS, late_write
 
 pytestmark = pytest.mark.spark
-SOME = ["after bronze.entry", "before silver.partition_history", "after gold.finding"]
+SOME = ["after bronze.entry", "before silver.partition_txn", "after gold.finding"]
 POINTS = kills.POINTS if os.environ.get("AUDIT_FULL") == "1" else SOME
 
 
