@@ -202,7 +202,11 @@ REPLAYS = (
         _start_coordinators,
     ),
     ((silver.COMMITTED_OFFSET,), offset_rows.SOURCES, _start_offsets),
-    ((silver.PARTITION_TXN, silver.TRANSACTION_PARTITION), partitions.SOURCES, _start_partitions),
+    (
+        (silver.PARTITION_TXN, silver.TRANSACTION_PARTITION, silver.LSO, silver.PRODUCER_EPOCH),
+        partitions.SOURCES,
+        _start_partitions,
+    ),
 )
 """The tables of each replay, its sources, and a function that starts it for each replica."""
 

@@ -48,10 +48,7 @@ from schemas.table import Table
 
 _OUTPUT_ROWS = 1 << 15
 """Rows that are put together at a time. A busy partition has millions."""
-_SCHEMAS = {
-    table.name: build_arrow_schema(table)
-    for table in (silver.PARTITION_TXN, silver.TRANSACTION_PARTITION)
-}
+_SCHEMAS = {table.name: build_arrow_schema(table) for table in silver.TABLES}
 
 
 def judge_partition(
@@ -61,12 +58,12 @@ def judge_partition(
     has_markers = txns["marker_offset"].null_count < len(txns)
     if not (len(expected) or has_markers or pc.any(txns["is_transactional"]).as_py()):
         # Most partitions of a cluster see no transaction, and matching has a fixed cost.
-        yield from _build_rows(silver.PARTITION_TXN, key, txns, {"alignment": ["none"] * len(txns)})
+        yield from build_rows(silver.PARTITION_TXN, key, txns, {"alignment": ["none"] * len(txns)})
         return
     partition = _align(key, txns, expected, coverage)
     if len(txns):
         judged = _TxnJudge(partition, txns).judge(expected["transactional_id"])
-        yield from _build_rows(silver.PARTITION_TXN, key, txns, judged)
+        yield from build_rows(silver.PARTITION_TXN, key, txns, judged)
     markers, first_marker = partition.markers, partition.alignment.first_marker
     columns = {
         "marker_offset": _to_nullable(take_or_none(markers.offset, first_marker)),
@@ -77,7 +74,7 @@ def judge_partition(
         "status": partition.statuses,
         "reason": partition.reasons,
     }
-    yield from _build_rows(silver.TRANSACTION_PARTITION, key, expected, columns)
+    yield from build_rows(silver.TRANSACTION_PARTITION, key, expected, columns)
 
 
 def describe_open_transaction(
@@ -111,9 +108,10 @@ def _to_nullable(values: Longs) -> pa.Array:
     return pa.array(values, mask=values == NONE)
 
 
-def _build_rows(
+def build_rows(
     table: Table, key: Key, rows: pa.Table, computed: Mapping[str, Any]
 ) -> Iterator[TableRows]:
+    """Yields the rows of one partition in the schema of a table, with some computed columns."""
     schema = _SCHEMAS[table.name]
     for start in range(0, len(rows), _OUTPUT_ROWS):
         part = rows.slice(start, _OUTPUT_ROWS)

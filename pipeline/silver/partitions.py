@@ -1,4 +1,4 @@
-"""Replays one data partition into `silver.partition_txn` and `transaction_partition`.
+"""Replays one data partition into `silver.partition_txn`, `transaction_partition`, `lso` and `producer_epoch`.
 
 Its batches, the owners of its producer ids and the transactions that list it meet in one task, which matches them.
 """
@@ -17,10 +17,11 @@ from pipeline.coverage.log_coverage import NOT_COPIED, Coverage
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import INPUT, PartitionTransactionBuilder, SavedProducer
 from pipeline.silver import expected_markers
-from pipeline.silver.alignment import judge_partition
+from pipeline.silver.alignment import build_rows, judge_partition
 from pipeline.silver.facts import Facts
 from pipeline.silver.open_at_snapshot import read_producer_states
 from pipeline.silver.partition_txns import add_batches, finish_partition_txns
+from pipeline.silver.producer_state import DERIVED
 from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import parse_ddl
 from pipeline.storage.arrow_arrays import to_batch
@@ -141,4 +142,7 @@ class PartitionReplay:
         owners = owners.take(pc.index_in(txns["producer_id"], owners["producer_id"]))
         txns |= {name: owners[name] for name in _OWNER.values()}
         txns["replica_id"] = pa.repeat(self._replica_id, len(owners))
-        yield from judge_partition(self._key, pa.table(txns), self._expected, self._coverage)
+        rows = pa.table(txns)
+        yield from judge_partition(self._key, rows, self._expected, self._coverage)
+        for table, derive in DERIVED.items() if len(rows) else ():
+            yield from build_rows(table, self._key, derive(rows), {})

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from pyspark.sql import DataFrame
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.silver import content_repeats, expected_markers, sequence_events
-from pipeline.silver.lso import derive_lso
 from pipeline.silver.partitions import (
     PRODUCERS,
     REPLICAS,
@@ -18,7 +15,6 @@ from pipeline.silver.partitions import (
     Partitions,
     find_owners,
 )
-from pipeline.silver.producer_epoch import derive_producer_epoch
 from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, map_pieces, read_logs
@@ -33,16 +29,8 @@ _MAX_BROADCAST_ROWS = 500_000
 def replay_producers(run: Run) -> None:
     """Replays `bronze.batch`. This needs the tables of the coordinators, and `silver.replica`."""
     replay_partitions(run)
-    txns = run.read(silver.PARTITION_TXN)
-    with ThreadPoolExecutor() as pool:
-        jobs = [
-            pool.submit(run.write, derive_lso(txns), silver.LSO),
-            pool.submit(run.write, derive_producer_epoch(txns), silver.PRODUCER_EPOCH),
-            pool.submit(_find_sequence_events, run, txns),
-            pool.submit(_find_repeated_contents, run),
-        ]
-    for job in jobs:
-        job.result()
+    _find_sequence_events(run)
+    _find_repeated_contents(run)
 
 
 def replay_partitions(run: Run) -> None:
@@ -68,10 +56,16 @@ def replay_partitions(run: Run) -> None:
         partial(PartitionReplay, partitions),
         attached=expected.unionByName(owners, allowMissingColumns=True),
     )
-    run.write_all(replayed, silver.PARTITION_TXN, silver.TRANSACTION_PARTITION)
+    run.write_all(
+        replayed,
+        silver.PARTITION_TXN,
+        silver.TRANSACTION_PARTITION,
+        silver.LSO,
+        silver.PRODUCER_EPOCH,
+    )
 
 
-def _find_sequence_events(run: Run, txns: DataFrame) -> None:
+def _find_sequence_events(run: Run) -> None:
     """Runs the window functions for sequences and epochs, on the producers that have an irregular step."""
     if not (counts := sequence_events.count_irregular_txns(run.select)):
         stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id)
@@ -79,7 +73,7 @@ def _find_sequence_events(run: Run, txns: DataFrame) -> None:
     overlaps = list(run.ingested.keep_from.items())
     events = sequence_events.derive_sequence_event(
         batch=run.read(bronze.BATCH).where(format_replica_filter(counts)),
-        partition_txn=txns,
+        partition_txn=run.read(silver.PARTITION_TXN),
         replica=run.read(silver.REPLICA),
         overlaps=make_local_frame(run.spark, overlaps, sequence_events.OVERLAPS),
         join_hint="broadcast" if sum(counts.values()) <= _MAX_BROADCAST_ROWS else "merge",

@@ -7,7 +7,8 @@ import pyarrow as pa
 import pytest
 
 from pipeline.replay.producer.arrays import INPUT
-from pipeline.silver import partition_txns, views
+from pipeline.silver import partition_txns
+from pipeline.silver.producer_state import derive_lso
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.wire.batch import MAX_SEQUENCE
 from schemas import bronze, silver
@@ -105,20 +106,15 @@ def test_after_retention_the_first_batch_of_each_producer_is_a_step(tmp_path):
     assert sorted(steps) == [("first", 30), ("first", 31), ("first", 32)]
 
 
-def test_the_lso_view_gives_the_last_stable_offset_at_every_offset(spark):
-    logs = generate(20)
-    rows = [
-        txn._asdict() | {"replica_id": number}
-        for number, log in enumerate(logs)
-        for txn in log.runs
-    ]
-    txns = spark.createDataFrame(
-        pa.Table.from_pylist(rows, build_arrow_schema(silver.PARTITION_TXN))
-    )
+def test_the_lso_table_gives_the_last_stable_offset_at_every_offset():
+    logs, schema = generate(20), build_arrow_schema(silver.PARTITION_TXN)
     pinned = [
-        (pin.replica_id, offset, pin.last_stable_offset)
-        for pin in views.derive_lso(txns).collect()
-        for offset in range(pin.pinned_from_offset, pin.pinned_to_offset or 300)
+        (number, offset, pin["last_stable_offset"])
+        for number, log in enumerate(logs)
+        for pin in derive_lso(
+            pa.Table.from_pylist([txn._asdict() for txn in log.runs], schema)
+        ).to_pylist()
+        for offset in range(pin["pinned_from_offset"], pin["pinned_to_offset"] or 300)
     ]
     assert sorted(pinned) == [
         (number, offset, stable_offset)
