@@ -69,7 +69,8 @@ There every table has `run_id`, which is part of its key.
 Offsets are inclusive unless a name says otherwise, times are milliseconds since 1970 in UTC, and null
 means "does not apply" or "not known".
 
-On Spark 4.0 or newer, files can also be looked at without an audit; every action reads them again, and nothing is written:
+On Spark 4.0 or newer, you can also look at files without an audit.
+Every action reads them again, and nothing is written:
 
 ```python
 from pipeline.spark import source
