@@ -25,7 +25,7 @@ from pipeline.model.installation import CONF
 from pipeline.model.summary import describe_loss
 from pipeline.model.text import sanitise
 from pipeline.settings.config import Config, load
-from pipeline.spark import java, options
+from pipeline.spark import java, options, tuning
 from pipeline.storage import store, unfinished
 
 if TYPE_CHECKING:
@@ -326,7 +326,7 @@ def _with_spark(
     if earlier is not None:
         input_bytes = earlier.input_bytes
     elif config.cluster.bootstrap_server:  # Its size is not known before the fetch.
-        input_bytes = session.PLANNED_ONCE_BYTES
+        input_bytes = tuning.PLANNED_ONCE_BYTES
     is_shared = session.has_context()
     with ThreadPoolExecutor(1) as pool:
         imported = pool.submit(import_module, "pipeline.audit")
@@ -349,6 +349,7 @@ def _with_spark(
                     running, config.inputs, output, is_shared=is_shared
                 )
                 stack.enter_context(access)
+            stack.enter_context(tuning.tune_session(running, input_bytes))
             return audit.run(running, config, begin_stage, earlier)
 
 
