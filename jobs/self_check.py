@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from pipeline.model.errors import SelfCheckFailed
 from pipeline.model.installation import SAMPLE, get_launcher
 from pipeline.model.text import sanitise
+from pipeline.model.verdict import BROKEN_TABLES
 from pipeline.report.expectation import find_mismatches
 from pipeline.settings.config import Config
 from pipeline.storage import store
@@ -25,6 +26,8 @@ def configure(config: Config) -> Config:
 
 def compute_exit_code(result: AuditResult) -> int:
     """Returns 0 if the findings are exactly the expected ones, and raises `SelfCheckFailed` otherwise."""
+    if result.exit_code == BROKEN_TABLES:
+        raise SelfCheckFailed("self-check failed: the audit's own tables fail their checks")
     expected = json.loads((SAMPLE / "expect.json").read_text(encoding="utf-8"))
     wrong = find_mismatches(result.examples, expected)
     if wrong:

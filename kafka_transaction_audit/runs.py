@@ -70,7 +70,7 @@ class Run:
             raise UsageError(sanitise(f"run {run_id} in {output} has no summary.json"))
         self.summary = summary
         self.verdict = Verdict(self.summary["verdict"])
-        self.exit_code = self.verdict.exit_code
+        self.exit_code = summary.get("exit_code") or self.verdict.exit_code
         self.report = store.join(output, "runs", run_id, "report.html")
 
     @cached_property

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pipeline.model.summary import Check
 from pipeline.model.summary import Outcome as Outcome
-from pipeline.model.verdict import Verdict
+from pipeline.model.verdict import BROKEN_TABLES, Verdict
 
 EVIDENCE_SHOWN = 20
 Validation = Mapping[str, Any]
@@ -34,6 +34,11 @@ class Checked(NamedTuple):
     validation: Validation | None = None
     first_place: str | None = None
 
+    @property
+    def is_of_own_tables(self) -> bool:
+        """Whether it checks the audit's work, as `silver.keys` does, and not Kafka or a rule of the user."""
+        return self.name.partition(".")[0] in ("bronze", "silver", "gold")
+
     def to_dict(self) -> Check:
         """Returns its entry in `summary.json`."""
         check = Check(
@@ -57,3 +62,14 @@ def combine_outcomes(outcomes: Iterable[str]) -> Verdict:
     if judged and all(outcome == "passed" for outcome in judged):
         return Verdict.PASSED
     return Verdict.UNKNOWN
+
+
+def decide(checks: Sequence[Checked]) -> tuple[Verdict, int]:
+    """Returns the verdict and the exit code.
+
+    If the audit's own tables fail their checks, that says nothing about Kafka, and no finding can be trusted.
+    """
+    if any(check.is_of_own_tables and check.outcome == "failed" for check in checks):
+        return Verdict.UNKNOWN, BROKEN_TABLES
+    verdict = combine_outcomes(check.outcome for check in checks)
+    return verdict, verdict.exit_code

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+BROKEN_TABLES = 4
+"""The exit code of a run whose own tables fail their checks. Its verdict is unknown."""
+
 
 class Verdict(StrEnum):
     """What a run concludes about its input."""

@@ -17,6 +17,7 @@ from pipeline.coverage.doubts import (
 from pipeline.model.detector_state import Extent
 from pipeline.model.summary import Check, PartialSummary, Summary, read_detector_states
 from pipeline.model.text import format_count, plural
+from pipeline.model.verdict import BROKEN_TABLES
 from pipeline.report.words import (
     MAX_NAMED,
     Line,
@@ -40,6 +41,10 @@ def has_no_log(summary: Summary) -> bool:
 
 def describe_verdict(summary: Summary) -> str:
     """Returns the reason for the verdict in one sentence, which holds no name from the logs."""
+    if summary["exit_code"] == BROKEN_TABLES:
+        return (
+            "The audit's own tables fail their checks, so do not act on its findings: audit again"
+        )
     if has_no_log(summary):
         has_files = summary["coverage"].get("segments")
         return "No log of the input could be read" if has_files else "The input holds no Kafka log"

@@ -20,7 +20,7 @@ from pipeline.coverage.doubts import (
 )
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
-from pipeline.gate.result import combine_outcomes
+from pipeline.gate.result import decide
 from pipeline.gold import findings as finding_rows
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.errors import LostTable
@@ -153,12 +153,12 @@ def conclude(
 
     checks = checkpoint.judge(judged, config.gate)
     checks += own_suites.judge_suites(config.gate.suites, facts.get("suites", ()))
-    verdict = combine_outcomes(check.outcome for check in checks)
+    verdict, exit_code = decide(checks)
     summary: Summary = {
         **facts,
         "selection": config.selection.model_dump(exclude_none=True),
         "verdict": verdict.value,
-        "exit_code": verdict.exit_code,
+        "exit_code": exit_code,
         "gate": _summarise_policy(judged, config.gate),
         "counts": count_findings(shown),
         "findings_digest": digest_findings(findings),
@@ -172,7 +172,7 @@ def conclude(
         summary["data_docs"] = data_docs.write_data_docs(
             checks, directory, facts["run_id"], judged.as_of_ms or 0
         )
-    return AuditResult(facts["run_id"], verdict, verdict.exit_code, summary, shown, directory)
+    return AuditResult(facts["run_id"], verdict, exit_code, summary, shown, directory)
 
 
 def _summarise_policy(run: Judged, gate: Gate) -> Policy:

@@ -32,7 +32,7 @@ CASES = {
     "23": {},  # Replicas that differ.
     "41a": {"deep": True, "gate.records.unique": "s-out"},  # The checks that read records.
 }
-MOST_TASKS = 20
+MOST_TASKS = 100
 """No stage of these small audits needs more. Spark's default would give each shuffle 200."""
 
 

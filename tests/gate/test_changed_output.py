@@ -5,6 +5,7 @@ from deltalake import DeltaTable
 
 from pipeline.model.summary import count_findings
 from pipeline.storage import unfinished
+from tests.gate.test_checkpoint import remove
 from tests.stored_output import RUN_ID, finding, make_finding
 
 
@@ -38,7 +39,7 @@ def test_a_row_that_cannot_be_shown_is_named_as_changed(output, job, change):
 def test_judging_does_not_hide_a_null(output, column):
     output.write(finding(severity="info", **{column: None}))
     for _ in range(2):
-        assert output.run("gate") == 1
+        assert output.run("gate") == 4
         assert f"gold.finding.{column}" in output.text
 
 
@@ -65,3 +66,14 @@ def test_an_earlier_run_does_not_stand_in_for_a_deleted_one(output):
     DeltaTable(output.root / "gold/run").delete("run_id = 'later'")
     assert output.run("gate") == 4
     assert "later" in output.stderr
+
+
+@pytest.mark.parametrize("findings", [(), (finding(),)])
+def test_broken_tables_are_no_finding_about_kafka(output, findings):
+    remove("batch")(output.tables)
+    output.write(*findings)
+    assert output.run("gate") == 4
+    summary = output.read("summary.json")
+    assert (summary["verdict"], summary["exit_code"]) == ("unknown", 4)
+    assert "own tables fail their checks" in output.text
+    assert "bronze.row_counts" in output.text
