@@ -176,7 +176,8 @@ def map_groups_with_state(
     # Spark's Arrow writer takes quadratic time over a run of null lists.
     lists = [field.name for field in rows.schema if isinstance(field.dataType, ArrayType)]
     rows = rows.sortWithinPartitions("replica_id", "part")
-    rows = rows.withColumns({name: F.coalesce(name, F.array()) for name in lists})
+    if lists:  # Spark Connect refuses an empty mapping.
+        rows = rows.withColumns({name: F.coalesce(name, F.array()) for name in lists})
     return tables.TaskRows(rows, make)
 
 
