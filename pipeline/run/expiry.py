@@ -54,7 +54,9 @@ def remove_results(output: str, run_id: str) -> None:
         commits.remove_runs(folder, [run_id])
 
 
-def _list_runs_by_table(output: str, layers: Collection[str] = ("bronze", "silver", "gold")) -> dict[str, set[str]]:
+def _list_runs_by_table(
+    output: str, layers: Collection[str] = ("bronze", "silver", "gold")
+) -> dict[str, set[str]]:
     """Lists the tables that the output holds, which includes those that only earlier versions wrote."""
     runs_by_table = {}
     for layer in layers:
