@@ -242,12 +242,17 @@ def _choose_encodings(schema: pa.Schema) -> dict[str, Any]:
     """Offsets, positions and times as differences, for they hardly repeat: no dictionary is tried first.
 
     On 500,000 batches that takes a third of the processor time and a quarter of the bytes of Parquet's defaults.
+    Ids and counts do repeat, and Spark reads a dictionary faster than differences.
     """
     sink = pa.BufferOutputStream()
     pq.ParquetWriter(sink, schema).close()
     leaves = pq.ParquetFile(pa.BufferReader(sink.getvalue())).schema
     columns = [leaves.column(index) for index in range(len(leaves))]
-    numbers = [leaf.path for leaf in columns if leaf.physical_type == "INT64"]
+    numbers = [
+        leaf.path
+        for leaf in columns
+        if leaf.physical_type == "INT64" and not leaf.path.endswith(("_id", "_count"))
+    ]
     return {
         "use_dictionary": [leaf.path for leaf in columns if leaf.path not in numbers],
         "column_encoding": dict.fromkeys(numbers, "DELTA_BINARY_PACKED"),
