@@ -29,7 +29,7 @@ from pipeline.model.errors import AuditError, UnsupportedEnvironment
 from pipeline.model.installation import CONF, ROOT
 from pipeline.model.text import sanitise
 from pipeline.spark import java, versions
-from pipeline.spark.allocator import ALLOCATOR_SETTINGS
+from pipeline.spark.allocator import choose_worker_settings
 from pipeline.spark.options import find_conf_folder, find_master, find_setting, is_submitted
 from pipeline.spark.tuning import PLANNED_ONCE_BYTES, choose_settings
 from pipeline.spark_compat import check_pyspark
@@ -42,6 +42,8 @@ CLASS_ARCHIVE = Path(sys.prefix, "classes.jsa")
 
 FIRST_TIER_BYTES = 2 << 30
 """The optimising compiler does not pay off at 340 MB (`benchmarks/`)."""
+
+_DIRECTIVES = Path(__file__).with_name("compiler_directives.json")
 
 TEMP_BYTES = 16 << 20
 """Spark unpacks native libraries into the temporary folder. Without room, it fails with a misleading error."""
@@ -110,8 +112,8 @@ def build(
     conf = SparkConf()
     has_local_master = not is_submitted() and conf.get("spark.master", "").startswith("local")
     settings = _SETTINGS | {"spark.sql.warehouse.dir": _make_scratch_folder("warehouse").as_uri()}
-    for name, value in ALLOCATOR_SETTINGS.items():
-        settings[f"spark.executorEnv.{name}"] = os.environ.get(name, value)
+    for name, value in choose_worker_settings(os.environ).items():
+        settings[f"spark.executorEnv.{name}"] = value
     if jars:
         settings["spark.sql.catalog.spark_catalog"] = _DELTA_CATALOG
     if has_local_master:
@@ -242,7 +244,7 @@ def _build_start_settings(
     tier = (
         ("-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=160m")
         if input_bytes < FIRST_TIER_BYTES
-        else ()
+        else ("-XX:+UnlockDiagnosticVMOptions", f"-XX:CompilerDirectivesFile={_DIRECTIVES}")
     )
     sharing = (f"-XX:SharedArchiveFile={CLASS_ARCHIVE}",) if CLASS_ARCHIVE.exists() else ()
     logging = find_conf_folder() / "log4j2.properties"
