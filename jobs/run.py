@@ -147,7 +147,10 @@ def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence
     if job == "gate":
         _check_spark(spark)
     if not store.list_folder(store.join(config.output, "gold")):
-        raise UsageError(f"--output {config.output}: no finished run in it; audit something first")
+        raise UsageError(
+            unfinished.describe_next_step(config.output, config.run_id)
+            or f"--output {config.output}: no finished run in it; audit something first"
+        )
     with lock.hold(config.output, wait_s):
         try:
             from pipeline.run import rejudge

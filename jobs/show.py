@@ -96,7 +96,10 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     if not runs:
         _show_errors(question)
         if unfinished.is_marked(output):
-            raise UsageError(f"no run in {sanitise(output)}: its first audit has not finished")
+            raise UsageError(
+                unfinished.describe_next_step(output)
+                or f"no run in {sanitise(output)}: its first audit has not finished"
+            )
         advice = find_mentions(question).advise_copy()
         return _show_text_alone(
             question,

@@ -14,8 +14,8 @@ from pipeline.run.resume import extract_state, resume_run
 from pipeline.run.start import start_run
 from pipeline.run.step import Progress, Step, ignore_progress, open_step
 from pipeline.settings.config import Config
-from pipeline.silver.cluster_tables import write_cluster_tables
 from pipeline.silver.run import Run
+from pipeline.stages.cluster import write_cluster_tables
 from pipeline.stages.coordinators import replay_coordinators
 from pipeline.stages.coverage import measure_coverage, write_replicas
 from pipeline.stages.findings import detect_findings

@@ -74,5 +74,6 @@ def stop_early(run: Run, record: StepRecord, step: Step) -> StepResult:
         written_rows={name: record.rows[name] for name in names},
         notes=describe_needs(run),
     )
-    write_summary(result)
+    if run.run_id in unfinished.list_runs(run.output):  # Otherwise its earlier verdict still holds.
+        write_summary(result)
     return result

@@ -20,11 +20,11 @@ from pipeline.model.version import VERSION
 from pipeline.run import step_settings
 from pipeline.run.run_state import RunState, decode_state, encode_state, list_fields
 from pipeline.settings.config import Config
-from pipeline.storage import store, stored
+from pipeline.storage import store, stored, unfinished
 from schemas import bronze, silver
 from schemas.table import Table
 
-FOLDER = "steps"
+FOLDER = unfinished.STEPS
 FORMAT = 1
 TABLES = {"ingest": bronze.TABLES, "replay": silver.TABLES}
 """The tables that each step writes."""
@@ -189,7 +189,7 @@ def _describe_format() -> dict[str, Any]:
 def _read_newest(output: str) -> str:
     if not has_steps(output):
         raise UsageError(
-            f"{output} holds no ingest to continue from. Run ingest with this --output first, or give --input."
+            f"{output} holds no ingest to continue from. Give the --output of ingest, or run ingest first."
         )
     return store.read_text(store.join(output, FOLDER, _NEWEST)).strip()
 
@@ -212,7 +212,8 @@ def _read_record(step: str, output: str, run_id: str) -> StepRecord:
 
 def _explain_absence(step: str, output: str, run_id: str) -> str:
     if step == "replay":
-        return f"run {run_id} has no finished replay since its last ingest. Run replay first."
+        command = unfinished.format_step_command(step, output, run_id)
+        return f"run {run_id} has no finished replay since its last ingest. Run replay first: {command}"
     runs = list_runs(output)
     if run_id in runs or (has_steps(output) and _read_newest(output) == run_id):
         return f"the ingest of run {run_id} did not finish. Repeat ingest."
@@ -223,7 +224,7 @@ def _explain_absence(step: str, output: str, run_id: str) -> str:
         )
     return (
         f"{output} holds no ingest of run {run_id}{suggest_nearest(run_id, runs)}. "
-        "It never finished, or it has expired (--keep-runs). Run ingest first, or give --input."
+        "If the id is right, the run has expired (--keep-runs) or never began. Run ingest first, or give --input."
     )
 
 

@@ -60,7 +60,10 @@ def load(output: str, run_id: str | None) -> CompletedRun:
     chosen = [row for row in rows if run_id is None or row["run_id"] == run_id]
     if not chosen:
         what = "no completed run" if run_id is None else f"no completed run {run_id}"
-        raise UsageError(f"{output} holds {what}: audit something first")
+        raise UsageError(
+            unfinished.describe_next_step(output, run_id)
+            or f"{output} holds {what}: audit something first"
+        )
     row = chosen[-1]
     lost = find_lost_tables(output, row["run_id"])
     if gold.FINDING in lost:

@@ -66,8 +66,8 @@ def start_run(step: Step) -> StartedRun:
 def withdraw_result(step: Step, origin: Origin) -> None:
     """Makes sure that nobody takes an earlier result of the run for that of the tables which are about to be written.
 
-    A step with a verdict replaces that result, so the output only counts as unfinished until then. Any other step
-    removes it, unless the run was completed from the same input and settings.
+    The output counts as unfinished until a step reaches a verdict, so that `gate` does not pass on an older run.
+    Such a step replaces the result. Any other step removes it, unless the run was completed from the same input and settings.
     """
     output, run_id = step.config.output, origin.run_id
     if step.config.stage in ("detect", "audit"):
@@ -79,7 +79,7 @@ def withdraw_result(step: Step, origin: Origin) -> None:
             is_same_input = summary["input"]["fingerprint"] == origin.input_fingerprint
             if is_same_input and summary["configuration"] == origin.settings_hash:
                 return
-            unfinished.mark(output, run_id)
+    unfinished.mark(output, run_id)
     expiry.remove_results(output, run_id)
 
 

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from rich.console import Console
 
 from pipeline.coverage.doubts import DoubtKind, list_messages, read_doubts
-from pipeline.model.installation import get_launcher
 from pipeline.report import run_text
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.terminal import MAX_SHOWN
 from pipeline.report.words import Line, shorten
 from pipeline.run.publish import AuditResult
-from pipeline.storage import store
+from pipeline.storage import store, unfinished
 
 _NEXT_STEPS = {"ingest": "replay", "replay": "detect"}
 
@@ -38,7 +36,11 @@ def print_step(result: StepResult, target: Console) -> None:
     """Prints the screen."""
     headline = f"{result.step} has finished. The verdict comes from detect."
     print_line(target, headline, "bold")
-    tables = [f"{name} {count:,}" for name, count in result.written_rows.items() if count]
+    tables = [
+        f"{name}: {count:,} {'row' if count == 1 else 'rows'}"
+        for name, count in result.written_rows.items()
+        if count
+    ]
     doubts = [
         doubt
         for doubt in read_doubts(result.summary)
@@ -49,14 +51,12 @@ def print_step(result: StepResult, target: Console) -> None:
         target,
         [
             *run_text.describe_coverage(result.summary),
-            Line("Wrote", f"rows of {', '.join(tables)}" if tables else "no rows"),
+            *(Line("Wrote", text) for text in tables or ["no rows"]),
             *(Line("Unchecked", text) for text in unchecked),
             *(Line("Note", text) for text in result.notes),
             Line("Run", f"{result.run_id}, {run_text.describe_timing(result.summary)}"),
         ],
     )
-    output = shlex.quote(store.parent(store.parent(result.output_dir)))
-    command = (
-        f"{get_launcher()} {_NEXT_STEPS[result.step]} --output {output} --run-id {result.run_id}"
-    )
+    output = store.parent(store.parent(result.output_dir))
+    command = unfinished.format_step_command(_NEXT_STEPS[result.step], output, result.run_id)
     print_whole(target, f"{'Next':9} {command}")

@@ -1,4 +1,4 @@
-"""Stores the history of the cluster, which planning has read from `__cluster_metadata`, or what a fetch was told."""
+"""Makes rows of the history of the cluster, which planning has read from `__cluster_metadata`, or what a fetch was told."""
 
 from __future__ import annotations
 
@@ -8,18 +8,11 @@ from operator import attrgetter
 from pipeline.coverage.fetched_state import build_fetched_states
 from pipeline.inputs.inventory import Plan
 from pipeline.replay.cluster_history import ClusterHistory
-from pipeline.silver.run import Run
-from pipeline.storage import stored
 from pipeline.wire.internal_topics.metadata_records import MIN_ISR, UNCLEAN_ELECTION
 from schemas import cluster
 from schemas.table import Table
 
 Values = tuple[object, ...]
-
-
-def write_cluster_tables(run: Run) -> None:
-    for table in cluster.TABLES:
-        stored.replace_rows(list_rows(run.plan, table), table, run.output, run.run_id)
 
 
 def list_rows(plan: Plan, table: Table) -> list[Values]:

@@ -154,7 +154,9 @@ def map_groups_with_state(
     initial_state: DataFrame | None = None,
     state_table: Table | None = None,
 ) -> tables.TaskRows:
-    """Replays each log that has stored rows, attached rows or a state.
+    """Replays each log that has stored rows, attached rows or a state. Like a DataFrame, the result is lazy.
+
+    Nothing runs until it is given to `Run.write_all`.
 
     Args:
         logs: The groups.

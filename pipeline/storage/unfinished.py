@@ -1,9 +1,15 @@
-"""A file that stays in an output root from the start of an audit until an audit finishes."""
+"""A file that stays in an output root from the start of an audit, or of its first step, until an audit finishes."""
 
 from __future__ import annotations
 
+import shlex
+
+from pipeline.model.installation import get_launcher
+from pipeline.model.text import sanitise
 from pipeline.storage import store
 
+STEPS = "steps"
+"""The folder in which a step leaves what the next one needs."""
 _NAME = ".unfinished"
 
 
@@ -27,3 +33,21 @@ def clear(output: str) -> None:
 def is_marked(output: str) -> bool:
     """Whether an audit started after the newest completed run."""
     return store.exists(store.join(output, _NAME))
+
+
+def format_step_command(step: str, output: str, run_id: str) -> str:
+    """Returns the command that continues a run."""
+    return f"{get_launcher()} {step} --output {shlex.quote(output)} --run-id {shlex.quote(run_id)}"
+
+
+def describe_next_step(output: str, run_id: str | None = None) -> str | None:
+    """Says how to continue an unfinished run, or the last one by name. None if no step of it has finished."""
+    for name in reversed(list_runs(output)):
+        for step, next_step in (("replay", "detect"), ("ingest", "replay")):
+            is_done = store.exists(store.join(output, STEPS, name, f"{step}.json"))
+            if is_done and run_id in (None, name):
+                command = format_step_command(next_step, output, name)
+                return sanitise(
+                    f"run {name} has no verdict yet, because its last finished step is {step}. Next: {command}"
+                )
+    return None

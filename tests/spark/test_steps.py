@@ -25,7 +25,7 @@ from pipeline.run import handover, run_state
 from pipeline.run.expiry import expire_runs
 from pipeline.settings import secret
 from pipeline.settings.config import Config
-from pipeline.storage import stored
+from pipeline.storage import stored, unfinished
 from pipeline.storage.files import REMOTE, encode_place
 from schemas import bronze, gold, silver
 from tests import builders, s3_server
@@ -134,6 +134,21 @@ def test_a_missing_step_is_named(outputs, tmp_path, capsys):
     assert "holds no ingest to continue from" in read_message(capsys)
     assert run_step("replay", released.unpack(tmp_path), "--run-id", released.RUNS[-1]) == 2
     assert "earlier version" in read_message(capsys)
+
+
+def test_between_steps_the_next_one_is_named(outputs, capsys):
+    output = outputs / "ingested"
+    for job in (["gate"], ["report", "--run-id", RUN], ["show"]):
+        assert cli.run([*job, "--output", str(output)]) == 2
+        assert f"replay --output {output} --run-id {RUN}" in read_message(capsys)
+
+
+def test_the_gate_does_not_repeat_an_older_verdict_between_steps(spark, outputs, tmp_path):
+    output, logs = shutil.copytree(outputs / "whole", tmp_path / "output"), recording("06") / "logs"
+    run_audit(spark, logs, output, stage="ingest", run_id="later")
+    assert unfinished.list_runs(str(output)) == ["later"]
+    assert cli.run(["gate", "--output", str(output)]) != 0
+    assert "unfinished_audit" in [doubt["kind"] for doubt in read_summary(output)["doubts"]]
 
 
 def test_a_killed_ingest_withdraws_the_result_of_another_input(spark, outputs, tmp_path, capsys):

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
+import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from pipeline import spark_compat
 from pipeline.model.errors import UsageError
-from pipeline.spark import options, versions
+from pipeline.spark import allocator, java, options, session, versions
 
 
 @pytest.mark.parametrize(
@@ -114,3 +117,21 @@ def test_refuses_an_old_spark(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyspark.__version__", "3.4.4")
     with pytest.raises(UsageError, match=r"3\.5 or newer is needed, and this is Spark 3\.4\.4"):
         spark_compat.check_pyspark()
+
+
+def test_workers_keep_their_arrays_unless_the_user_says_otherwise() -> None:
+    name = "MALLOC_MMAP_THRESHOLD_"
+    ours = allocator.choose_worker_settings(allocator.ALLOCATOR_SETTINGS)
+    assert int(ours[name]) > int(allocator.ALLOCATOR_SETTINGS[name])
+    assert allocator.choose_worker_settings({name: "1"}) == ours | {name: "1"}
+
+
+@pytest.mark.slow
+def test_the_jvm_accepts_the_flags_for_a_large_input() -> None:
+    settings = session._build_start_settings((), session.FIRST_TIER_BYTES, ())
+    flags = shlex.split(settings["spark.driver.extraJavaOptions"])
+    environment = os.environ | java.build_environment()
+    home = environment.get("JAVA_HOME")
+    command = [f"{home}/bin/java" if home else "java", *flags, "-version"]
+    started = subprocess.run(command, env=environment, capture_output=True, text=True, check=True)
+    assert started.stdout == "2 compiler directives added\n"

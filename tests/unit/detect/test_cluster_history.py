@@ -10,7 +10,7 @@ from pipeline.coverage.missing_brokers import find_missing_brokers
 from pipeline.coverage.open_questions import list_questions
 from pipeline.inputs.plan import build_plan
 from pipeline.report.topic_health import TopicHealth
-from pipeline.silver.cluster_tables import write_cluster_tables
+from pipeline.stages.cluster import write_cluster_tables
 from tests import builders, harness
 from tests import metadata_records as records
 from tests.planting.copied import CopiedLogs

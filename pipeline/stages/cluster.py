@@ -1,0 +1,14 @@
+"""Stores the topics, partitions, brokers and settings of the cluster. The driver holds these few rows already."""
+
+from __future__ import annotations
+
+from pipeline.silver.cluster_tables import list_rows
+from pipeline.silver.run import Run
+from pipeline.storage import stored
+from schemas import cluster
+
+
+def write_cluster_tables(run: Run) -> None:
+    """Writes the `cluster_*` tables and `producer_id_block`."""
+    for table in cluster.TABLES:
+        stored.replace_rows(list_rows(run.plan, table), table, run.output, run.run_id)
