@@ -38,7 +38,9 @@ DEFAULTS = CONF / "audit.yaml"
 LOG = "spark.log"
 CLOCKS_DIFFER_MS = 60_000
 """How far the clock of the machine that took the copy may be ahead of this one."""
-_CAUSE = re.compile(r"(?:Caused by: )?(?:[\w$]+\.)*([\w$]*(?:Error|Exception)): (?!Traceback)(.+)")
+_CAUSE = re.compile(
+    r"(?:Caused by: )?(?:[\w$]+\.)*([\w$]*(?:Error|Exception|Invalid)): (?!Traceback)(.+)"
+)
 """Matches the line of a Java or Python trace that names an exception."""
 
 

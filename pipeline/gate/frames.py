@@ -77,6 +77,8 @@ def tabulate_bronze_counts(profile: Profile, run: Judged) -> Iterator[Row]:
     batches, states = profile.tables[bronze.BATCH], profile.tables[bronze.TXN_STATE]
     damaged_ids = {row["segment_id"] for row in profile.damage}
     for segment in profile.segments:
+        if segment["topic"] is None:  # Its folder mixes two logs, so it is no replica of any topic.
+            continue
         comparisons = []
         if segment["topic"] not in _PARTLY_STORED:
             comparisons.append(("batches", batches, "rows", "batch_count"))
@@ -117,7 +119,7 @@ def tabulate_offsets(profile: Profile, run: Judged) -> Iterator[Row]:
     yield {"what": "no segment", "missing": 0}
     for segment in profile.segments:
         counts = by_segment.get(segment["segment_id"])
-        if counts and segment["topic"] not in _PARTLY_STORED:
+        if counts and segment["topic"] not in (None, *_PARTLY_STORED):
             missing = counts["last_offset"] - counts["first_offset"] + 1 - counts["offsets"]
             is_reported = segment["hole_end_offset"] is not None and missing > 0
             yield {"what": segment["file"], "missing": 0 if is_reported else missing}

@@ -10,6 +10,7 @@ from collections.abc import Collection
 
 from pipeline.model.errors import OutputConflict
 from pipeline.run import handover
+from pipeline.run.latest import withdraw_latest
 from pipeline.storage import commits, store, stored
 from pipeline.storage.parquet import RUN
 from schemas import gold
@@ -49,6 +50,7 @@ def remove_results(output: str, run_id: str) -> None:
     """Removes the silver and gold rows of a run, and its reports if it was complete. The caller holds the lock."""
     if run_id in stored.list_runs(gold.RUN, output):
         commits.remove_runs(stored.locate(gold.RUN, output), [run_id])
+        withdraw_latest(output, run_id)
         store.remove_folder(store.join(output, "runs", run_id))
     for folder in _list_runs_by_table(output, ("gold", "silver")):
         commits.remove_runs(folder, [run_id])

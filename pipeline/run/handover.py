@@ -191,7 +191,7 @@ def _read_newest(output: str) -> str:
         raise UsageError(
             f"{output} holds no ingest to continue from. Give the --output of ingest, or run ingest first."
         )
-    return store.read_text(store.join(output, FOLDER, _NEWEST)).strip()
+    return store.read_bytes(store.join(output, FOLDER, _NEWEST)).decode(errors="replace").strip()
 
 
 def _read_record(step: str, output: str, run_id: str) -> StepRecord:

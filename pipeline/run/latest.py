@@ -48,3 +48,9 @@ def update_latest(output: str, run_id: str) -> None:
             entry.name: entry.modified_ns for entry in store.list_folder(store.parent(folder))
         }
         store.touch(folder, times_ns[run_id] // 1_000_000 - 2_000)
+
+
+def withdraw_latest(output: str, run_id: str) -> None:
+    """Removes `runs/latest` if it points at a run whose result no longer holds."""
+    if read_latest(output) == run_id:
+        store.remove_folder(store.join(output, "runs", _FOLDER))

@@ -57,7 +57,7 @@ def decode_state(content: bytes) -> RunState:
     """Undoes `encode_state`. Raises `ValueError` for any other content."""
     try:
         parts = json.loads(gzip.decompress(content), object_hook=_restore_keys)
-    except (gzip.BadGzipFile, EOFError, zlib.error) as error:
+    except (gzip.BadGzipFile, EOFError, zlib.error, TypeError, RecursionError) as error:
         raise ValueError(error) from error
     return TypeAdapter(RunState).validate_python(parts)
 

@@ -67,7 +67,8 @@ def withdraw_result(step: Step, origin: Origin) -> None:
     """Makes sure that nobody takes an earlier result of the run for that of the tables which are about to be written.
 
     The output counts as unfinished until a step reaches a verdict, so that `gate` does not pass on an older run.
-    Such a step replaces the result. Any other step removes it, unless the run was completed from the same input and settings.
+    Such a step replaces the result. Any other step removes it, unless the run was completed from the same input and
+    settings.
     """
     output, run_id = step.config.output, origin.run_id
     if step.config.stage in ("detect", "audit"):

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from rich.console import Console
 
 from pipeline.coverage.doubts import DoubtKind, list_messages, read_doubts
+from pipeline.model.text import format_count
 from pipeline.report import run_text
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.terminal import MAX_SHOWN
@@ -37,7 +38,7 @@ def print_step(result: StepResult, target: Console) -> None:
     headline = f"{result.step} has finished. The verdict comes from detect."
     print_line(target, headline, "bold")
     tables = [
-        f"{name}: {count:,} {'row' if count == 1 else 'rows'}"
+        f"{name}: {format_count(count, 'row')}"
         for name, count in result.written_rows.items()
         if count
     ]

@@ -1,4 +1,4 @@
-"""Makes rows of the history of the cluster, which planning has read from `__cluster_metadata`, or what a fetch was told."""
+"""Makes rows of the cluster's history, from `__cluster_metadata` or from what a fetch was told."""
 
 from __future__ import annotations
 

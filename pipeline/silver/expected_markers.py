@@ -1,12 +1,13 @@
 """Brings each transaction to the data partitions that it lists.
 
-There is about one expected marker for every five batches, which is too many to shuffle one by one. So the task that
-reads `silver.transaction` combines those of each partition into a few rows, and the task of the partition unpacks them.
+There may be nearly as many expected markers as batches, which is too many to shuffle one by one. So the task that
+reads `silver.transaction` combines those of each partition into a few rows, which the task of the partition unpacks.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 
 import numpy as np
 import pyarrow as pa
@@ -40,6 +41,7 @@ _INHERITED = (
 _NUMBERS = (*_INHERITED, "transaction_offset", "leader_epoch", "added_ms")
 _NEVER_NULL = ("producer_id", "transaction_offset")
 _MARKERS_PER_ROW = 4096
+_MARKERS_AT_ONCE = 1 << 18
 PARTITION_KEY = ["copy", "topic", "partition"]
 
 TRANSACTION_COLUMNS = (
@@ -56,7 +58,7 @@ COMBINED = "copy int, topic string, partition int, numbers binary, transactional
 
 def combine_by_partition(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
     """Turns the `TRANSACTION_COLUMNS` of transactions into `COMBINED` rows."""
-    for transactions in map(to_batch, pieces):
+    for transactions in _cut_by_markers(pieces):
         listed = transactions["partitions"].flatten()
         if not len(listed):
             continue
@@ -90,6 +92,15 @@ def combine_by_partition(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]
             ],
             schema=parse_ddl(COMBINED),
         )
+
+
+def _cut_by_markers(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
+    """A transaction may list thousands of partitions, so the number of rows does not limit the memory."""
+    for transactions in map(to_batch, pieces):
+        totals = np.cumsum(to_longs(transactions["partition_count"], 0))
+        cuts = np.flatnonzero(np.diff(totals // _MARKERS_AT_ONCE)) + 1
+        for start, end in pairwise([0, *cuts.tolist(), len(transactions)]):
+            yield transactions.slice(start, end - start)
 
 
 def address_to_replicas(combined: DataFrame, replicas: DataFrame) -> DataFrame:

@@ -162,9 +162,10 @@ def join_into_steps(pieces: Iterable[pa.Table]) -> Iterator[pa.Table]:
     step: list[pa.Table] = []
     row_count = size_bytes = 0
     for piece in pieces:
-        for start in range(0, len(piece), STEP_ROWS):
-            rows = piece.slice(start, STEP_ROWS)
-            if step and (row_count + len(rows) > STEP_ROWS or size_bytes > _STEP_BYTES):
+        size = max(min(STEP_ROWS, len(piece) * _STEP_BYTES // max(piece.nbytes, 1)), 1)
+        for start in range(0, len(piece), size):
+            rows = piece.slice(start, size)
+            if step and (row_count + len(rows) > STEP_ROWS or size_bytes > _STEP_BYTES // 2):
                 yield _concatenate(step)
                 step, row_count, size_bytes = [], 0, 0
             step.append(rows)

@@ -107,7 +107,7 @@ def test_three_steps_give_what_one_audit_gives(outputs, replayed):
 def test_a_step_says_what_it_wrote_and_what_comes_next(tmp_path, capsys):
     assert cli.run(["ingest", "--output", str(tmp_path)]) == 0
     message = read_message(capsys)
-    assert "rows of bronze.batch" in message
+    assert "bronze.batch: 110 rows" in message
     assert f"replay --output {tmp_path}/self-check --run-id 2026" in message
     assert "UNKNOWN" not in message
 
@@ -160,6 +160,7 @@ def test_a_killed_ingest_withdraws_the_result_of_another_input(spark, outputs, t
     for table in (*silver.TABLES, *gold.TABLES):
         assert stored.list_runs(table, str(output)) == set()
     assert not (output / "runs" / RUN).exists()
+    assert not (output / "runs" / "latest").exists()
     for step in ("replay", "detect"):
         assert cli.run([step, "--output", str(output)]) == 2
         assert "did not finish. Repeat ingest" in read_message(capsys)

@@ -35,7 +35,7 @@ Caused by: java.io.IOException: {FULL}
 def fail_audit(error: Exception, output: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     """The message of an audit in which an error was raised."""
 
-    def fail(*_: object) -> None:
+    def fail(*_: object, **__: object) -> None:
         raise error
 
     monkeypatch.setattr(run, "_with_spark", fail)
@@ -53,6 +53,7 @@ def fail_audit(error: Exception, output: Path, monkeypatch: pytest.MonkeyPatch) 
         (RuntimeError(WORKER), f"OSError: [Errno 28] Error writing bytes to file. Detail: [errno 28] {FULL} ("),
         (RuntimeError(JAVA), f"IOException: {FULL} ("),
         (OSError(errno.ENOSPC, FULL), f"OSError: [Errno 28] {FULL} ("),
+        (RuntimeError("from a worker\npyarrow.lib.ArrowInvalid: bad offsets"), "ArrowInvalid: bad offsets ("),
         (MemoryError(), "MemoryError:  ("),
         (ValueError("one\x1b[31m\nand more"), "ValueError: one\\x1b[31m ("),
     ],

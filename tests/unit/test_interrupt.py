@@ -25,8 +25,8 @@ def test_the_interrupt_is_noted_and_the_handler_put_back() -> None:
 def test_an_error_after_ctrl_c_is_reported_as_the_interrupt(
     is_pressed: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def cancelled(*arguments: object) -> None:
-        pressed = arguments[-1]
+    def cancelled(*_: object, **arguments: object) -> None:
+        pressed = arguments["interrupted"]
         assert isinstance(pressed, threading.Event)
         if is_pressed:
             pressed.set()

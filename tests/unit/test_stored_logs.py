@@ -7,11 +7,13 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from pipeline.silver import stored_logs
+from pipeline.silver import expected_markers, stored_logs
 from pipeline.silver.stateful import divide_replicas, group_sorted
 from pipeline.silver.stored_logs import BronzeFile, LogReader
+from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from pipeline.storage.search import Search
+from schemas import silver
 
 ROWS = [
     {"replica_id": replica_id, "segment_id": replica_id * 10 + segment, "base_offset": offset}
@@ -76,3 +78,27 @@ def test_a_group_goes_on_in_the_next_batch():
     batches = (pa.record_batch({"key": keys}) for keys in ([-(2**63), 1], [], [1], [1, 2**63 - 1]))
     sizes = [(key, list(map(len, slices))) for key, slices in group_sorted(batches, "key")]
     assert sizes == [(-(2**63), [1]), (1, [1, 1, 1]), (2**63 - 1, [1])]
+
+
+def test_wide_rows_come_in_short_steps(monkeypatch):
+    monkeypatch.setattr(stored_logs, "_STEP_BYTES", 10_000)
+    steps = list(stored_logs.join_into_steps([pa.table({"partitions": ["p" * 996] * 95})]))
+    assert sum(map(len, steps)) == 95
+    assert max(map(len, steps)) <= 10
+
+
+def test_wide_transactions_are_combined_a_few_at_a_time(monkeypatch):
+    monkeypatch.setattr(expected_markers, "_MARKERS_AT_ONCE", 100)
+    transactions = [
+        {"copy": 0, "transactional_id": f"id-{offset}", "first_step_offset": offset}
+        | {"coordinator_partition": 0, "partition_count": 50}
+        | {"partitions": [{"topic": "t", "partition": n, "added_ms": offset} for n in range(50)]}
+        for offset in range(20)
+    ]
+    rows = pa.Table.from_pylist(transactions, build_arrow_schema(silver.TRANSACTION))
+    batches = list(expected_markers.combine_by_partition([rows]))
+    assert max(len(batch["transactional_ids"].flatten()) for batch in batches) <= 150
+    combined = pa.Table.from_batches(batches)
+    markers = expected_markers.unpack(combined.filter(combined["partition"].to_numpy() == 7))
+    assert markers["added_ms"].to_pylist() == list(range(20))
+    assert markers["transactional_id"].to_pylist() == [f"id-{offset}" for offset in range(20)]
