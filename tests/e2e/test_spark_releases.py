@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from pipeline.model.installation import ROOT
-from tests.e2e.processes import QUICK_JVM, run_command
+from tests.e2e.processes import run_command
 from tests.recordings import recording
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
@@ -50,7 +50,7 @@ class Platform(NamedTuple):
             cwd=folder,
             PYSPARK_PYTHON=str(self.python),
             SPARK_LOCAL_IP="127.0.0.1",
-            SPARK_SUBMIT_OPTS=QUICK_JVM,
+            SPARK_SUBMIT_OPTS="-XX:TieredStopAtLevel=1",
             **self.variables,
         )
         assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
@@ -107,7 +107,8 @@ def test_the_tested_spark_finds_the_faults(expected: dict[str, Any]) -> None:
     runs = expected["runs"]
     assert [runs[name]["exit_code"] for name in ("06", "16a", "23")] == [1, 0, 1]
     assert all(runs[name]["findings"] for name in ("06", "09a", "23"))
-    assert expected["source_batches"] == expected["batches"] > 0
+    # The data source also has the batches of `__transaction_state`, which bronze stores as records.
+    assert expected["source_batches"] > expected["batches"] > 0
 
 
 def test_pip_keeps_the_spark_and_doctor_accepts_it(platform: Platform, tmp_path: Path) -> None:
@@ -134,7 +135,7 @@ def test_a_running_session_gives_the_same_results(
     if platform.release == "3.5":
         assert "kafka_segments needs Spark 4.0 or newer" in results["source_batches"]
     else:
-        assert results["source_batches"] == expected["batches"]
+        assert results["source_batches"] == expected["source_batches"]
 
 
 def test_its_spark_submit_needs_few_tasks(platform: Platform, tmp_path: Path) -> None:
