@@ -173,23 +173,25 @@ def _start_offsets(tables):
 
 
 def _start_partitions(tables):
-    known = partitions.Partitions(tables.run.to_facts())
+    replayed = partitions.Partitions(tables.run.to_facts())
     inputs = {
-        "replicas": (known.list_replicas(), partitions.REPLICAS),
-        "restored": (known.list_restored_producers(), partitions.PRODUCERS),
+        "replicas": (replayed.list_replicas(), partitions.REPLICAS),
+        "restored": (replayed.list_restored_producers(), partitions.PRODUCERS),
     }
     owners = tables._run(partitions.find_owners, ("batch", "owner"), inputs)
     combined = pa.Table.from_batches(
         expected_markers.combine_by_partition([tables["transaction"]]),
         parse_ddl(expected_markers.COMBINED),
     )
-    ids = defaultdict(lambda: len(ids), {key: replica_id for replica_id, key in known.keys.items()})
+    ids = defaultdict(
+        lambda: len(ids), {key: replica_id for replica_id, key in replayed.keys.items()}
+    )
     keys = zip(*combined.select(expected_markers.PARTITION_KEY).to_pydict().values())
     combined = combined.append_column("replica_id", pa.array(map(ids.__getitem__, keys), "int64"))
     attached = pa.concat_tables([combined, owners], promote_options="default")
     return {
         replica_id: partitions.PartitionReplay(
-            known, replica_id, attached.filter(pc.equal(attached["replica_id"], replica_id))
+            replayed, replica_id, attached.filter(pc.equal(attached["replica_id"], replica_id))
         )
         for replica_id in ids.values()
     }

@@ -57,9 +57,9 @@ def list_unread(plan: Plan, unreadable: Iterable[Unreadable] = ()) -> list[Doubt
         elif is_read_failure(row.reason):
             failures[f"{row.file} could not be read: {row.explanation}"] = row.file
     others = [(DoubtKind.UNREAD_FILE, text, [file]) for text, file in sorted(failures.items())]
-    known = set(keys.values())
+    input_partitions = set(keys.values())
     for skipped in plan.unread:
-        partitions[skipped.name].update(_locate(skipped, plan, known))
+        partitions[skipped.name].update(_locate(skipped, plan, input_partitions))
         if is_altered(skipped.reason):
             altered[skipped.detail].add(skipped.name)
         else:
@@ -82,7 +82,9 @@ def explain_missing_logs(plan: Plan) -> Doubt:
     return Doubt(_KINDS.get(text_kind, DoubtKind.NO_LOG), describe_missing_logs(plan))
 
 
-def _locate(file: Skipped, plan: Plan, known: set[tuple[str, int]]) -> list[tuple[str, int]]:
+def _locate(
+    file: Skipped, plan: Plan, input_partitions: set[tuple[str, int]]
+) -> list[tuple[str, int]]:
     """Returns the partitions of a flawed dump text, or the partition in whose folder a file lies."""
     if file.reason in (EDITED, ELIDED, "bad_record") and (
         shown := [log for log in plan.replicas if (log.source, log.name) == (TEXT, file.name)]
@@ -93,7 +95,7 @@ def _locate(file: Skipped, plan: Plan, known: set[tuple[str, int]]) -> list[tupl
         return [(folder.topic, folder.partition)]
     # The name of a log directory, such as `broker-1`, can look like that of a partition.
     folder = parse_name(path.parent.name)
-    if folder and (parse_file(path.name) or (folder.topic, folder.partition) in known):
+    if folder and (parse_file(path.name) or (folder.topic, folder.partition) in input_partitions):
         return [(folder.topic, folder.partition)]
     return []
 

@@ -19,6 +19,6 @@ def _import_on_first_use(package: str, name: str) -> None:
 
 _import_on_first_use("scipy", "stats")
 
-import great_expectations as gx  # noqa: E402
+import great_expectations as gx  # noqa: E402 - it imports scipy.stats, which has to be lazy by then
 
 __all__ = ["gx"]

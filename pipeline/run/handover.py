@@ -153,12 +153,12 @@ def take_over(own: Config, options: Collection[str] | None = None) -> Handover:
         earlier = step_settings.load_settings(record.settings, own)
     except ValueError:
         raise _describe_damage(store.join(output, FOLDER, run_id)) from None
-    given, names = step_settings.select_given(own, options)
+    requested, names = step_settings.select_given(own, options)
     if record.origin.redaction is not None:
-        given = redact_later_policy(given, record.origin.redaction)
+        requested = redact_later_policy(requested, record.origin.redaction)
         # The pattern has made the pseudonyms, and is not stored.
         names = [name for name in names if name != "health.application_pattern"]
-    config, changed = step_settings.apply_changes(earlier, given, names)
+    config, changed = step_settings.apply_changes(earlier, requested, names)
     missing = [name for name in record.withheld if name not in names]
     if missing and own.stage != "replay":
         raise UsageError(
@@ -234,10 +234,10 @@ def _check_rows(record: StepRecord, output: str) -> None:
     for step, tables in TABLES.items():
         for table in tables:
             count = record.rows.get(name_table(table))
-            if count is not None and count != (found := _count_rows(table, output, run_id)):
+            if count is not None and count != (stored_count := _count_rows(table, output, run_id)):
                 raise OutputChanged(
-                    f"{name_table(table)} has {found:,} rows of run {run_id}, but {step} wrote {count:,}. "
-                    f"Restore the table, or repeat {step}."
+                    f"{name_table(table)} has {stored_count:,} rows of run {run_id}, "
+                    f"but {step} wrote {count:,}. Restore the table, or repeat {step}."
                 )
 
 

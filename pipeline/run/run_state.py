@@ -79,8 +79,8 @@ def _drop_unknown_notes(log_dir: LogDir) -> LogDir:
     """A manifest may have further keys, which nothing reads and redaction does not know."""
     if (manifest := log_dir.manifest) is None:
         return log_dir
-    known = {name: getattr(manifest, name) for name in type(manifest).model_fields}
-    return replace(log_dir, manifest=type(manifest)(**known))
+    declared_fields = {name: getattr(manifest, name) for name in type(manifest).model_fields}
+    return replace(log_dir, manifest=type(manifest)(**declared_fields))
 
 
 @cache

@@ -91,29 +91,29 @@ def select_given(own: Config, options: Collection[str] | None) -> tuple[Config, 
             name for name in _list_names() if _find_step(name) == "detect" or _is_set(own, name)
         ]
         return make_portable(own), names
-    given = Config(stage=own.stage, redact_key_file=own.redact_key_file)
+    requested = Config(stage=own.stage, redact_key_file=own.redact_key_file)
     names = [name for name in _list_names() if name in options]
     for name in names:
-        given = _set(given, name, attrgetter(name)(own))
-    return given, names
+        requested = _set(requested, name, attrgetter(name)(own))
+    return requested, names
 
 
 def apply_changes(
-    stored: Config, given: Config, names: Collection[str]
+    stored: Config, requested: Config, names: Collection[str]
 ) -> tuple[Config, list[str]]:
     """Returns the settings of a later step, and the names of those that differ from the stored ones.
 
     Raises:
         ConfigError: The tables of an earlier step were made with another value.
     """
-    changed = [name for name in names if attrgetter(name)(given) != attrgetter(name)(stored)]
+    changed = [name for name in names if attrgetter(name)(requested) != attrgetter(name)(stored)]
     for name in changed:
-        if (step := _find_step(name)) not in (given.stage, "detect"):
+        if (step := _find_step(name)) not in (requested.stage, "detect"):
             raise ConfigError(
                 f"{name} differs from the value that {step} used, and the tables depend on it. "
                 f"Leave it out here, or repeat {step} with the new value."
             )
-        stored = _set(stored, name, attrgetter(name)(given))
+        stored = _set(stored, name, attrgetter(name)(requested))
     return stored, changed
 
 

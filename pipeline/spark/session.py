@@ -41,7 +41,7 @@ CLASS_ARCHIVE = Path(sys.prefix, "classes.jsa")
 """The archive for class data sharing, which the set-up makes. A JVM ignores an archive that does not fit."""
 
 FIRST_TIER_BYTES = 2 << 30
-"""The optimising compiler does not pay off at 340 MB (`benchmarks/`)."""
+"""The optimising compiler does not pay off for a smaller input."""
 
 _DIRECTIVES = Path(__file__).with_name("compiler_directives.json")
 

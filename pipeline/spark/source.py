@@ -40,6 +40,7 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.table import Table
 
 check_data_sources()
+# Spark 3.5 lacks this module. The check comes first, so that users get its message and no ImportError.
 from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition  # noqa: E402
 
 FORMAT = "kafka_segments"
