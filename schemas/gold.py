@@ -61,6 +61,13 @@ FINDING = Table(
             "or unknown. Null while a coordinator may still end the transaction, or if none was asked or read.",
             True,
         ),
+        Column(
+            "record_count",
+            "long",
+            "How many records a finding about an application affects; `explanation` says in which way. It is 0 for an "
+            "unsafe design that has done no harm yet, and null if the number is not known.",
+            True,
+        ),
     ),
     ("run_id", "finding_id"),
 )

@@ -122,6 +122,7 @@ class Finding:
     first_timestamp_ms: int | None = None
     last_timestamp_ms: int | None = None
     record_outcome: str | None = None
+    record_count: int | None = None
     evidence: tuple[Evidence, ...] = ()
     copy: int = 0
     places: Sequence[Place] = ()

@@ -79,6 +79,7 @@ class Detector(NamedTuple):
         after_lost_tail: Classes that an unclean leader election can cause.
         affects_reads: A finding above `info` means that consumers may get something else than the replayed log holds.
         is_about_health: Its minor findings are remarks on the use of transactions, which a healthy cluster can have.
+        is_about_applications: Its findings are about what an application did, not a broker. They set `group_id`.
         second_instance: For each class that shows two instances of one id, what the health checklist says.
         ending: How a finding is resolved; None for faults that stay in the log.
         not_in_id: Fields that may change from run to run while the fault stays the same.
@@ -107,6 +108,7 @@ class Detector(NamedTuple):
     after_lost_tail: tuple[str, ...] = ()
     affects_reads: bool = False
     is_about_health: bool = False
+    is_about_applications: bool = False
     second_instance: Mapping[str, str] = MappingProxyType({})
     ending: Ending | None = None
     not_in_id: tuple[str, ...] = ()
