@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from schemas import cluster
+from schemas import applications, cluster
 from schemas.bronze import BATCH
 from schemas.table import Column, Table, union
 
@@ -597,5 +597,6 @@ TABLES = (
     CONTENT_REPEAT,
     LSO,
     PRODUCER_EPOCH,
+    *applications.TABLES,
     *cluster.TABLES,
 )
