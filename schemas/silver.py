@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from schemas import applications, cluster
+from schemas import applications, cluster, streams
 from schemas.bronze import BATCH
 from schemas.table import Column, Table, union
 
@@ -598,5 +598,6 @@ TABLES = (
     LSO,
     PRODUCER_EPOCH,
     *applications.TABLES,
+    *streams.TABLES,
     *cluster.TABLES,
 )

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from pipeline.model.advice import ANY_CLUSTER, Advice, Step
-from schemas import applications, gold, silver
+from schemas import applications, gold, silver, streams
 from schemas.table import Table
 
 MADE_TOGETHER = {
@@ -25,7 +25,7 @@ MADE_TOGETHER = {
 UNSTORED_TABLES = dict.fromkeys((silver.LSO, silver.PRODUCER_EPOCH), silver.PARTITION_HISTORY)
 """Output formats 1 and 2 do not store these tables, but only the union from whose rows they are computed."""
 
-LATER_TABLES = frozenset({gold.FIGURE, *applications.TABLES})
+LATER_TABLES = frozenset({gold.FIGURE, *applications.TABLES, *streams.TABLES})
 """The tables that an output may lack although its runs are complete."""
 
 _PARTITION = re.compile(r"(?<![\w.-])([\w.-]+)-(\d{1,9})(?![\w-])")

@@ -1,0 +1,237 @@
+"""Silver: the changelogs of Kafka Streams applications, and the stores in their state directories."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from schemas.table import Column, Table
+
+
+class StoreKind(StrEnum):
+    """How a store keeps its entries. Window and session stores are segmented, and their entries expire."""
+
+    KEY_VALUE = "key_value"
+    PROBABLY_KEY_VALUE = "probably_key_value"
+    SEGMENTED = "segmented"
+    UNKNOWN = "unknown"
+
+
+class ChangelogStatus(StrEnum):
+    """Whether a changelog still has what its store needs."""
+
+    WHOLE = "whole"
+    EXPIRING = "expiring"
+    TRIMMED = "trimmed"
+    RECREATED = "recreated"
+    START_MOVED = "start_moved"
+    INCOMPLETE = "incomplete"
+    UNKNOWN_APPLICATION = "unknown_application"
+
+
+class StoreStatus(StrEnum):
+    """The result of checking a store. The three mappings below explain each value."""
+
+    AGREES = "agrees"
+    OFFSET_VALID = "offset_valid"
+    OUTLIVED_CRASH = "outlived_crash"
+    ABORTED_WRITES = "aborted_writes"
+    BEYOND_END = "beyond_end"
+    DIFFERS = "differs"
+
+    WILL_BE_RESTORED = "will_be_restored"
+    NO_CHANGELOG = "no_changelog"
+    SEGMENTED = "segmented"
+    SOURCE_TOPIC = "source_topic"
+    GLOBAL_STORE = "global_store"
+    UNKNOWN_FORMAT = "unknown_format"
+    AT_LEAST_ONCE = "at_least_once"
+    NOT_SELECTED = "not_selected"
+
+    LOCKED = "locked"
+    UNREADABLE = "unreadable"
+    DAMAGED = "damaged"
+    HALF_COPIED = "half_copied"
+    DAMAGED_CHECKPOINT = "damaged_checkpoint"
+    CHANGED = "changed"
+    NOT_READ_AGAIN = "not_read_again"
+    UNKNOWN_INSTANCE = "unknown_instance"
+    NEWER_THAN_LOGS = "newer_than_logs"
+    CHANGELOG_NOT_COPIED = "changelog_not_copied"
+    CHANGELOG_INCOMPLETE = "changelog_incomplete"
+    NO_PAYLOADS = "no_payloads"
+    OPEN_TRANSACTION = "open_transaction"
+    BEHIND_COMPACTION = "behind_compaction"
+
+
+CHECKED = {
+    StoreStatus.AGREES: "its contents agree with the committed changelog",
+    StoreStatus.OFFSET_VALID: "its offset lies within the changelog, and its contents are compared only with deep: true",
+    StoreStatus.OUTLIVED_CRASH: "its checkpoint outlived a crash",
+    StoreStatus.ABORTED_WRITES: "it holds writes of an aborted transaction",
+    StoreStatus.BEYOND_END: "its offset lies beyond the end of the changelog",
+    StoreStatus.DIFFERS: "its contents differ from the committed changelog",
+}
+"""What the audit found out about a store."""
+
+NOT_COMPARED = {
+    StoreStatus.WILL_BE_RESTORED: "it has no valid offset, so Kafka Streams will restore it from its changelog",
+    StoreStatus.NO_CHANGELOG: "it has no offset, and the copy has no changelog of its name",
+    StoreStatus.SEGMENTED: "it is a window or session store, of which only the offset is checked",
+    StoreStatus.SOURCE_TOPIC: "a source topic serves as its changelog",
+    StoreStatus.GLOBAL_STORE: "it is a global store",
+    StoreStatus.UNKNOWN_FORMAT: "it does not keep entries as its changelog does, so only its offset is checked",
+    StoreStatus.AT_LEAST_ONCE: "it differs from its changelog, which is possible after a crash without exactly-once",
+    StoreStatus.NOT_SELECTED: "--topics leaves out its changelog",
+}
+"""Why the contents of a store are not judged, although nothing is wrong with the input."""
+
+NOT_CHECKED = {
+    StoreStatus.LOCKED: "a running process has locked its state directory",
+    StoreStatus.UNREADABLE: "its files could not be opened or copied",
+    StoreStatus.DAMAGED: "RocksDB cannot read it, because files are damaged or missing",
+    StoreStatus.HALF_COPIED: "its files do not belong together, as in a copy that is incomplete or was taken during a write",
+    StoreStatus.DAMAGED_CHECKPOINT: "its checkpoint is damaged",
+    StoreStatus.CHANGED: "its files changed during the audit",
+    StoreStatus.NOT_READ_AGAIN: "a later step of a redacted run cannot read it",
+    StoreStatus.UNKNOWN_INSTANCE: "the logs do not name its process id, so it may belong to another cluster",
+    StoreStatus.NEWER_THAN_LOGS: "it may be newer than the copy of the logs",
+    StoreStatus.CHANGELOG_NOT_COPIED: "its changelog is not in the copy",
+    StoreStatus.CHANGELOG_INCOMPLETE: "its changelog could not be read completely",
+    StoreStatus.NO_PAYLOADS: "the payloads of its changelog are not available",
+    StoreStatus.OPEN_TRANSACTION: "it holds writes of a transaction that has not ended in the copy",
+    StoreStatus.BEHIND_COMPACTION: "it is so far behind that compaction may have removed the records to compare it with",
+}
+"""Why a store could not be checked. A run with such a store cannot pass."""
+
+STATUS_TEXTS = CHECKED | NOT_COMPARED | NOT_CHECKED
+
+CHANGELOG = Table(
+    "silver",
+    "changelog",
+    "One partition of a topic whose name ends in `-changelog`, and whether it can still rebuild its "
+    "Kafka Streams store.",
+    (
+        Column("copy", "int", "Copy of the cluster."),
+        Column("group_id", "string", "The `application.id`; null if it is not known.", True),
+        Column("store", "string", "The store, if the name of the topic tells it.", True),
+        Column("topic", "string", "Changelog topic."),
+        Column("partition", "int", "Partition, which is also that of the task."),
+        Column(
+            "store_kind",
+            "string",
+            "key_value, probably_key_value, segmented (a window or session store) or unknown.",
+        ),
+        Column("log_start_offset", "long", "First offset that a restore can read."),
+        Column("log_end_offset", "long", "Offset behind the last batch (exclusive)."),
+        Column(
+            "restore_bytes",
+            "long",
+            "Bytes of the batches that a restore into an empty store reads; null if the copy lacks some.",
+            True,
+        ),
+        Column("cleanup_policy", "string", "`cleanup.policy`, where the input tells it.", True),
+        Column(
+            "unsafe_settings",
+            "array<string>",
+            "The names of the topic's settings that endanger the store.",
+        ),
+        Column(
+            "status",
+            "string",
+            "whole, expiring (old windows were deleted, as intended), trimmed or recreated. Not checked: start_moved "
+            "(its start was deleted, and the store may be a window store), incomplete (the copy lacks a part) or "
+            "unknown_application.",
+        ),
+        Column(
+            "recreated_ms", "long", "When an earlier topic of this name was last deleted.", True
+        ),
+        Column(
+            "has_unread_aborts",
+            "boolean",
+            "An aborted transaction was followed by a committed one, and their records were not compared.",
+        ),
+        Column(
+            "abort_offset",
+            "long",
+            "With `deep: true`: the first offset of an aborted transaction whose keys the same process then wrote "
+            "with other values.",
+            True,
+        ),
+        Column("abort_ms", "long", "The time of that transaction's marker.", True),
+        Column("rewritten_key_count", "long", "Its keys that the process wrote again.", True),
+        Column("changed_key_count", "long", "Those of them that got another value.", True),
+        Column(
+            "is_end_repeated",
+            "boolean",
+            "The key that this transaction wrote last got the same value again.",
+            True,
+        ),
+    ),
+    ("copy", "topic", "partition"),
+)
+
+_KEY_COUNTS = tuple(
+    Column(f"{name}_count", "long", doc, True)
+    for name, doc in {
+        "key": "Keys in the store. This and the next counts are null unless the contents were compared.",
+        "equal_key": "Keys with the value that the committed changelog has at the stored offset.",
+        "aborted_key": "Keys that an aborted transaction wrote or deleted, and that a restore would not correct.",
+        "overwritten_aborted_key": "Keys that an aborted transaction wrote, and that a restore would correct.",
+        "undecided_key": "Keys that a transaction wrote which has not ended in the copy.",
+        "extra_key": "Other keys of the store for which the changelog has no committed record.",
+        "missing_key": "Other keys of the changelog that the store lacks.",
+        "different_key": "Other keys with another value than in the changelog.",
+    }.items()
+)
+
+STATE_STORE = Table(
+    "silver",
+    "state_store",
+    "One store of one task in a state directory of `--state-dir`. No key or value is stored.",
+    (
+        Column("copy", "int", "The copy of the cluster with which it was compared."),
+        Column("group_id", "string", "The `application.id`."),
+        Column("instance", "string", "The folder that holds the application's state directory."),
+        Column("process_id", "string", "The process id of the instance.", True),
+        Column("task", "string", "The task's folder, such as `0_1` or `global`."),
+        Column("store", "string", "The store; null if the task could not be listed.", True),
+        Column("store_kind", "string", "key_value, segmented or unknown."),
+        Column("topic", "string", "Its changelog topic.", True),
+        Column("partition", "int", "Its partition of the changelog.", True),
+        Column(
+            "stored_offset",
+            "long",
+            "The last changelog offset that it has applied, by `.checkpoint` or by RocksDB; null if it names none.",
+            True,
+        ),
+        Column("written_ms", "long", "When RocksDB wrote its newest file, to the second.", True),
+        Column(
+            "restore_bytes",
+            "long",
+            "Bytes of the changelog that a start on this directory would read.",
+            True,
+        ),
+        Column(
+            "status",
+            "string",
+            f"Checked: {', '.join(CHECKED)}. Not compared: {', '.join(NOT_COMPARED)}. "
+            f"Not checked: {', '.join(NOT_CHECKED)}.",
+        ),
+        Column(
+            "abort_offset",
+            "long",
+            "The first offset of a transaction of this process that was aborted after its `.checkpoint`.",
+            True,
+        ),
+        Column("abort_ms", "long", "The time of that transaction's marker.", True),
+        *_KEY_COUNTS,
+        Column(
+            "can_rebuild",
+            "boolean",
+            "The comparison proves that the changelog has every committed entry of the store.",
+        ),
+    ),
+    ("instance", "group_id", "task", "store"),
+)
+
+TABLES = (CHANGELOG, STATE_STORE)
