@@ -15,6 +15,7 @@ from pipeline.run.start import start_run
 from pipeline.run.step import Progress, Step, ignore_progress, open_step
 from pipeline.settings.config import Config
 from pipeline.silver.run import Run
+from pipeline.stages.applications import write_ledger
 from pipeline.stages.cluster import write_cluster_tables
 from pipeline.stages.coordinators import replay_coordinators
 from pipeline.stages.coverage import measure_coverage, write_replicas
@@ -78,3 +79,4 @@ def _replay(run: Run, step: Step) -> None:
         replay_producers(run)
         for stage in others:
             stage.result()
+    write_ledger(run, step.begin_stage)

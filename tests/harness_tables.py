@@ -14,6 +14,11 @@ from pipeline.silver import (
     content_repeats,
     coordinator_rows,
     expected_markers,
+    ledger_commits,
+    ledger_inputs,
+    ledger_logs,
+    ledger_outputs,
+    ledger_totals,
     offset_rows,
     partitions,
     replica_comparison,
@@ -25,7 +30,7 @@ from pipeline.storage import queries
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.derived_columns import derive_columns
 from pipeline.storage.tables import make_local_frame
-from schemas import cluster, silver
+from schemas import applications, cluster, silver
 from schemas.codes import OFFSETS_TOPIC
 from tests.shared_spark import Asker, get_spark
 
@@ -71,6 +76,17 @@ class Tables(Asker):
             self.rows[table.name] = to_arrow(rows, build_arrow_schema(table))
         elif table is silver.CONTENT_REPEAT:
             self.put(table, _compare_contents(run, self))
+        elif table in applications.TABLES and not len(self["committed_offset"]):
+            self.put(table, ())
+        elif table is applications.TRANSACTION_OUTPUT:
+            self.put(table, _list_outputs(self))
+        elif table is applications.TRANSACTION_LEDGER:
+            has_rows = pc.any(self["committed_offset"]["is_transactional"]).as_py()
+            names = ("transaction_input", "transaction_output")
+            self._derive(table, has_rows, ledger_totals.derive_transaction_ledger, names)
+        elif table is applications.GROUP_TOPIC:
+            names = ("transaction_input", "transaction_output", "replica")
+            self._derive(table, True, ledger_totals.derive_group_topic, names)
         else:
             written, sources, start = next(stage for stage in REPLAYS if table in stage[0])
             rows = [
@@ -197,6 +213,35 @@ def _start_partitions(tables):
     }
 
 
+def _cut(rows):
+    """Returns the rows of a table as a task reads them, in pieces that end anywhere."""
+    size = max(len(rows) // 3, 20)
+    return [rows.slice(start, size) for start in range(0, len(rows), size)]
+
+
+def _list_outputs(tables):
+    builder = ledger_outputs.OutputBuilder(ledger_logs.describe_logs(tables.run.to_facts()))
+    yield from builder.convert(_cut(ledger_outputs.WRITTEN.apply(tables["partition_txn"])))
+    unseen = ledger_outputs.UNSEEN.apply(tables["transaction_partition"])
+    yield from ledger_outputs.convert_unseen(_cut(unseen))
+
+
+def _start_inputs(tables):
+    logs = ledger_logs.describe_logs(tables.run.to_facts())
+    combined = ledger_commits.combine_commits(
+        logs,
+        lambda replica_id: ledger_commits.search_txns(replica_id).apply(tables["partition_txn"]),
+        _cut(ledger_commits.COMMITS.apply(tables["committed_offset"])),
+    )
+    attached = pa.Table.from_batches(combined, parse_ddl(ledger_commits.COMBINED))
+    return {
+        replica_id: ledger_inputs.InputReplay(
+            logs, replica_id, attached.filter(pc.equal(attached["replica_id"], replica_id))
+        )
+        for replica_id in attached["replica_id"].unique().to_pylist()
+    }
+
+
 REPLAYS = (
     (
         (silver.COORDINATOR_STEP, silver.TRANSACTION, silver.OWNER),
@@ -209,6 +254,7 @@ REPLAYS = (
         partitions.SOURCES,
         _start_partitions,
     ),
+    ((applications.TRANSACTION_INPUT,), ledger_inputs.SOURCES, _start_inputs),
 )
 """The tables of each replay, its sources, and a function that starts it for each replica."""
 

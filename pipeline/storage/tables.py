@@ -97,8 +97,12 @@ def map_files(
         numbers = (number for batch in batches for number in batch.column(0).to_pylist())
         yield from function((number, files[number]) for number in numbers)
 
-    task_count = min(len(files), sum(file.row_count for file in files) // _ROWS_PER_TASK + 1)
-    return spark.range(0, len(files), 1, max(task_count, 1)).mapInArrow(run_task, ddl)
+    return spark.range(0, len(files), 1, count_file_tasks(files)).mapInArrow(run_task, ddl)
+
+
+def count_file_tasks(files: Sequence[commits.DataFile]) -> int:
+    """Returns how many tasks should read some files."""
+    return max(min(len(files), sum(file.row_count for file in files) // _ROWS_PER_TASK + 1), 1)
 
 
 def read(

@@ -1,0 +1,223 @@
+"""Sums the inputs and outputs of the ledger by transaction, and by group and topic.
+
+Reasons and outcomes are aggregated as their positions in a list. With a text among the aggregates, Spark would sort.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pyspark.sql import Column, DataFrame, Window
+from pyspark.sql import functions as F
+
+from pipeline.model.query import format_list
+from schemas.applications import SHARED_PRODUCER, InputReason, LedgerOutcome, Link, OutputReason
+from schemas.codes import OFFSETS_TOPIC
+
+_TRANSACTION = ["copy", "producer_id", "transaction_key"]
+_INPUT_REASONS = tuple(InputReason)
+_OUTPUT_REASONS = (*OutputReason, SHARED_PRODUCER)
+_OUTCOMES = tuple(LedgerOutcome)
+_IS_OFFSETS = f"topic = '{OFFSETS_TOPIC}'"
+_IS_FIRST = f"count_reason <=> '{InputReason.FIRST_COMMIT}'"
+_IS_COMMITTED = f"outcome = '{LedgerOutcome.COMMITTED}'"
+
+
+def _rank(column: str, codes: Sequence[str]) -> str:
+    """Returns SQL for the position of a column's code, from 1 on; null stays null."""
+    cases = " ".join(f"WHEN '{code}' THEN {number}" for number, code in enumerate(codes, 1))
+    return f"if({column} IS NULL, NULL, CASE {column} {cases} END)"
+
+
+def _rank_if(condition: str, code: str, codes: Sequence[str]) -> str:
+    return f"if({condition}, {codes.index(code) + 1}, NULL)"
+
+
+def _name(rank: str, codes: Sequence[str]) -> str:
+    """Undoes `_rank`."""
+    return f"element_at(array{format_list(codes)}, {rank})"
+
+
+def _parse(*expressions: str) -> list[Column]:
+    return list(map(F.expr, expressions))
+
+
+def derive_transaction_ledger(
+    *, transaction_input: DataFrame, transaction_output: DataFrame
+) -> DataFrame:
+    """Returns `silver.transaction_ledger`. Each side is shuffled once, for its aggregate and the join together."""
+    inputs = _sum_inputs(transaction_input.where("is_transactional"))
+    outputs = _sum_outputs(transaction_output.where("transaction_key IS NOT NULL"))
+    is_by_epoch = "transaction_key < 0"
+    input_ranks = (
+        "input_rank",
+        "offsets_rank",
+        _rank_if(
+            f"{is_by_epoch} AND group_id IS NULL", InputReason.COMMITS_MISSING, _INPUT_REASONS
+        ),
+    )
+    is_undecided = f"outcome_rank = {_OUTCOMES.index(LedgerOutcome.UNDECIDED) + 1}"
+    output_ranks = (
+        "output_rank",
+        _rank_if(is_undecided, OutputReason.UNDECIDED, _OUTPUT_REASONS),
+        _rank_if("transaction_key IS NULL", OutputReason.NOT_LINKED, _OUTPUT_REASONS),
+        _rank_if(is_by_epoch, OutputReason.PARTITIONS_UNKNOWN, _OUTPUT_REASONS),
+    )
+    committed_rank = _OUTCOMES.index(LedgerOutcome.COMMITTED) + 1
+    counts = ("group_count", "range_count", "first_commit_count", "new_owner_count")
+    joined = inputs.join(outputs.hint("shuffle_hash"), _TRANSACTION, "full").selectExpr(
+        "*",
+        f"least({', '.join(input_ranks)}) AS any_input_rank",
+        f"least({', '.join(output_ranks)}) AS any_output_rank",
+    )
+    return joined.selectExpr(
+        *_TRANSACTION,
+        "coalesce(producer_epoch, output_epoch) AS producer_epoch",
+        "coalesce(transactional_id, output_id) AS transactional_id",
+        "if(transaction_key >= 0, transaction_key, NULL) AS transaction_offset",
+        f"""CASE WHEN transaction_key >= 0 THEN '{Link.COORDINATOR}' WHEN {is_by_epoch} THEN '{Link.EPOCH}'
+            ELSE '{Link.UNKNOWN}' END AS link""",
+        "group_id",
+        f"{_name(f'least(outcome_rank, output_outcome_rank, {committed_rank})', _OUTCOMES)} AS outcome",
+        "record_offset",
+        "append_ms",
+        "greatest(marker_ms, output_marker_ms) AS marker_ms",
+        "coalesce(marker_epoch, output_marker_epoch) AS marker_epoch",
+        *(f"coalesce({name}, 0) AS {name}" for name in (*counts, "deleted_offset_count")),
+        "if(any_input_rank IS NULL, coalesce(input_records, 0), NULL) AS input_records",
+        f"{_name('any_input_rank', _INPUT_REASONS)} AS input_reason",
+        """CASE WHEN any_input_rank IS NULL THEN coalesce(input_records, 0)
+            WHEN offsets_rank IS NULL THEN retained_input_records END AS retained_input_records""",
+        "if(any_output_rank IS NULL, coalesce(output_records, 0), NULL) AS output_records",
+        f"{_name('any_output_rank', _OUTPUT_REASONS)} AS output_reason",
+        "coalesce(output_records, 0) AS found_output_records",
+        "any_input_rank IS NULL AND any_output_rank IS NULL AS is_exact",
+    )
+
+
+def _sum_inputs(commits: DataFrame) -> DataFrame:
+    """Commits that are not linked to a transaction belong together if one marker ended them."""
+    marker = F.expr("if(transaction_key IS NULL, marker_offset, NULL)").alias("unlinked_marker")
+    sums = _parse(
+        *(f"max({name}) AS {name}" for name in ("producer_epoch", "marker_ms", "marker_epoch")),
+        *(f"min({name}) AS {name}" for name in ("record_offset", "append_ms")),
+        f"min({_rank('outcome', _OUTCOMES)}) AS outcome_rank",
+        f"min({_rank('count_reason', _INPUT_REASONS)}) AS input_rank",
+        "count(*) AS range_count",
+        f"count_if({_IS_FIRST}) AS first_commit_count",
+        "count_if(is_new_owner) AS new_owner_count",
+        "sum(record_count) AS input_records",
+        "if(count(retained_count) = count(*), sum(retained_count), NULL) AS retained_input_records",
+        "try_sum(deleted_offset_count) AS deleted_offset_count",
+    )
+    groups = F.count("*").over(Window.partitionBy(*_TRANSACTION, "unlinked_marker"))
+    return (
+        commits.repartition(*_TRANSACTION)
+        .groupBy(*_TRANSACTION, marker, "transactional_id", "group_id")
+        .agg(*sums)
+        .withColumn("group_count", groups.cast("int"))
+    )
+
+
+def _sum_outputs(outputs: DataFrame) -> DataFrame:
+    """A row of `__consumer_offsets` says that some of the transaction's commits may not have been read."""
+    offsets_reason = f"""if(count_reason = '{OutputReason.HISTORY_CUT}',
+        {_INPUT_REASONS.index(InputReason.COMMITS_COMPACTED) + 1},
+        {_INPUT_REASONS.index(InputReason.COMMITS_MISSING) + 1})"""
+    sums = _parse(
+        "max(producer_epoch) AS output_epoch",
+        "max(marker_ms) AS output_marker_ms",
+        "max(marker_epoch) AS output_marker_epoch",
+        "sum(record_count) AS output_records",
+        f"min({_rank('outcome', _OUTCOMES)}) AS output_outcome_rank",
+        f"min(if({_IS_OFFSETS}, NULL, {_rank('count_reason', _OUTPUT_REASONS)})) AS output_rank",
+        f"min(if({_IS_OFFSETS}, {offsets_reason}, NULL)) AS offsets_rank",
+    )
+    return (
+        outputs.repartition(*_TRANSACTION)
+        .groupBy(*_TRANSACTION, F.col("transactional_id").alias("output_id"))
+        .agg(*sums)
+    )
+
+
+def derive_group_topic(
+    *, transaction_input: DataFrame, transaction_output: DataFrame, replica: DataFrame
+) -> DataFrame:
+    """Returns `silver.group_topic`. Spark reduces both sides before it shuffles them."""
+    inputs = _sum_input_topics(transaction_input)
+    outputs = _sum_output_topics(transaction_input, transaction_output, replica)
+    return inputs.unionByName(outputs, allowMissingColumns=True).withColumn(
+        "is_exact", F.col("count_reason").isNull()
+    )
+
+
+def _sum_input_topics(commits: DataFrame) -> DataFrame:
+    rank = f"min(if({_IS_FIRST}, NULL, {_rank('count_reason', _INPUT_REASONS)}))"
+    initial = f"if({_IS_FIRST}, retained_count, NULL)"
+    sums = _parse(
+        "'input' AS role",
+        "count(DISTINCT partition) AS partition_count",
+        f"coalesce(sum(record_count), if({rank} IS NULL, 0, NULL)) AS record_count",
+        f"""if(count({initial}) >= greatest(count_if({_IS_FIRST}), count(DISTINCT partition)),
+            sum({initial}), NULL) AS initial_count""",
+        "count_if(is_transactional) AS transaction_count",
+        "count_if(NOT is_transactional) AS plain_commit_count",
+        "min(append_ms) AS first_ms",
+        "max(append_ms) AS last_ms",
+        f"{_name(rank, _INPUT_REASONS)} AS count_reason",
+        "if(count(lag_count) = count_if(is_latest), sum(lag_count), NULL) AS lag_count",
+    )
+    return commits.where(_IS_COMMITTED).groupBy("copy", "group_id", "topic").agg(*sums)
+
+
+def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFrame) -> DataFrame:
+    producer = ["copy", "producer_id"]
+    groups = (
+        commits.where("is_transactional")
+        .select(*producer, "group_id")
+        .distinct()
+        .withColumn("is_shared", F.count("*").over(Window.partitionBy(*producer)) > 1)
+    )
+    unlisted = _rank_if(
+        "transaction_offset IS NULL", OutputReason.PARTITIONS_UNKNOWN, _OUTPUT_REASONS
+    )
+    written = (
+        outputs.where(f"{_IS_COMMITTED} AND NOT {_IS_OFFSETS}")
+        .groupBy(*producer, "topic", "partition")
+        .agg(
+            *_parse(
+                "sum(record_count) AS record_count",
+                "count(*) AS transaction_count",
+                "min(marker_ms) AS first_ms",
+                "max(marker_ms) AS last_ms",
+                f"min(least({_rank('count_reason', _OUTPUT_REASONS)}, {unlisted})) AS reason_rank",
+            )
+        )
+    )
+    cut_topics = (
+        replica.where("is_replayed AND history_start_offset > 0")
+        .selectExpr("copy", "topic", "true AS is_cut")
+        .distinct()
+    )
+    ranks = (
+        "reason_rank",
+        _rank_if("is_cut", OutputReason.HISTORY_CUT, _OUTPUT_REASONS),
+        _rank_if("is_shared", SHARED_PRODUCER, _OUTPUT_REASONS),
+    )
+    rank = f"min(least({', '.join(ranks)}))"
+    sums = _parse(
+        "'output' AS role",
+        "count(DISTINCT partition) AS partition_count",
+        "sum(record_count) AS record_count",
+        "sum(transaction_count) AS transaction_count",
+        "0L AS plain_commit_count",
+        "min(first_ms) AS first_ms",
+        "max(last_ms) AS last_ms",
+        f"{_name(rank, _OUTPUT_REASONS)} AS count_reason",
+    )
+    return (
+        written.join(groups, producer)
+        .join(cut_topics, ["copy", "topic"], "left")
+        .groupBy("copy", "group_id", "topic")
+        .agg(*sums)
+    )
