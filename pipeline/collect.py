@@ -31,7 +31,7 @@ from typing import Any, NamedTuple, NoReturn
 
 # The format
 
-FORMAT, VERSION = "kafka-transaction-audit copy", 1
+FORMAT, VERSION = "kafka-transaction-audit copy", 2
 MANIFEST = "copy.json"
 HEADERS_SUFFIX = ".headers"
 MAGIC = b"KTAH"
@@ -48,7 +48,7 @@ _PREFIX = struct.Struct(">qi4xB")  # offset, length and magic of every message f
 _LOG_OVERHEAD, _MAGIC_AT, _CRC_FROM, _LEGACY_MIN_BYTES = 12, 16, 21, 26
 _CODEC, _APPEND_TIME, _TRANSACTIONAL, _CONTROL = 0x07, 0x08, 0x10, 0x20
 _MAX_OFFSET, _MAX_TIME_MS, _MAX_PRODUCER_ID = 1 << 53, 1 << 44, 1 << 44
-TXN_TOPIC = "__transaction_state"
+TXN_TOPIC, OFFSETS_TOPIC = "__transaction_state", "__consumer_offsets"
 
 
 class Unreadable(Exception):
@@ -97,6 +97,11 @@ def read_blocks(read_at: Callable[[int, int], bytes], size: int) -> Iterator[Blo
             raise Unreadable("crc", f"the block at byte {at} is cut or damaged")
         yield Block._make((*_BLOCK_FIELDS.unpack_from(rest), rest[_BLOCK_FIELDS.size :]))
         at += len(start) + length
+
+
+def is_outdated(topic: str, version: int) -> bool:
+    """Whether a copy of an earlier format lacks something of a topic. Format 1 has emptied the assignments."""
+    return topic == OFFSETS_TOPIC and version < 2
 
 
 def format_manifest(
@@ -201,6 +206,39 @@ class _Cursor:
         self.read_field(width)
         return b"\1" if self.is_flexible else bytes(width)
 
+    def read_content(self, width: int = 2) -> bytes:
+        """Returns a string or byte array without its size. Null counts as empty."""
+        return self.take(max(self.read_size(width), 0))
+
+    def encode_field(self, content: bytes, width: int = 2) -> bytes:
+        size = len(content)
+        return (
+            _encode_uvarint(size + 1) if self.is_flexible else size.to_bytes(width, "big")
+        ) + content
+
+    def read_list(self, read_entry: Callable[[], bytes]) -> bytes:
+        """Returns an array with its size, and with what a function keeps of each entry."""
+        start, count = self.at, self.read_size(4)
+        if count < 0:
+            raise Unreadable("bad_record", "a list is null")
+        return self.data[start : self.at] + b"".join(read_entry() for _ in range(count))
+
+    def blank_list(self, read_entry: Callable[[], bytes]) -> bytes:
+        """Skips an array, and returns an empty one."""
+        self.read_list(read_entry)
+        return self.encode_field(b"", 4)
+
+    def blank_tags(self) -> bytes:
+        """Skips the tagged fields that end a flexible structure, and returns none."""
+        for _ in range(self.read_uvarint() if self.is_flexible else 0):
+            self.read_uvarint()
+            self.take(self.read_uvarint())
+        return bytes(self.is_flexible)
+
+    def expect_end(self) -> None:
+        if self.has_more():
+            raise Unreadable("bad_record", "bytes are left over")
+
     def read_varint_bytes(self) -> bytes | None:
         zigzag = self.read_uvarint()
         return None if zigzag & 1 else self.take(zigzag >> 1)
@@ -225,6 +263,9 @@ def _strip_control_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
 
 _EPOCH_FIRST = frozenset({3, 6, 8, 11, 12, 14, 17, 20, 22, 23})
 _REGULAR_EXPRESSION, _LAST_GROUP_RECORD = 16, 23
+_TOPIC_NAME = re.compile(rb"[a-zA-Z0-9._-]{1,249}")
+_UNKNOWN_ASSIGNMENT = b"\xff\xff"
+"""No assignment has this version. An empty one would mean that the member owns nothing."""
 
 
 def _strip_group_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
@@ -241,6 +282,9 @@ def _strip_group_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
         ):  # The audit reports the record, because only its version is left.
             fields = strip(_Cursor(value, 2, version == 4), version)
             return key, value[:2] + fields + bytes(version == 4)
+    if record_type in _NEWER_GROUP_RULES and version == 0:
+        with suppress(Unreadable):  # The audit does not know what the record says.
+            return key, value[:2] + _NEWER_GROUP_RULES[record_type](_Cursor(value, 2, True))
     return key, value[: 6 if version == 0 and record_type in _EPOCH_FIRST else 2]
 
 
@@ -250,16 +294,106 @@ def _strip_offset_commit(value: _Cursor, version: int) -> bytes:
 
 
 def _strip_classic_group(value: _Cursor, version: int) -> bytes:
-    """Keeps the protocol type, the generation and the time, and an empty member for each member."""
-    kept = value.read_field() + value.take(4) + value.blank_field() + value.blank_field()
-    kept += value.take(8 if version >= 2 else 0)
-    count_at, count = value.at, value.read_size(4)
-    member = (
-        b"\1\1\1\1" + bytes(8) + b"\1\1\0" if version == 4 else bytes((18, 22, 22, 24)[version])
-    )
-    kept += value.data[count_at : value.at]
-    value.take(count * len(member))
-    return kept + member * count
+    """Keeps the protocol type, the generation and the time, and of consumers their ids, processes and partitions."""
+
+    def strip_member() -> bytes:
+        kept = value.read_field() if is_consumer else value.blank_field()
+        kept += b"".join(value.blank_field() for _ in range(3 if version >= 3 else 2))
+        kept += bytes(len(value.take(8 if version else 4)))  # timeouts
+        subscription, assignment = value.read_content(4), value.read_content(4)
+        kept += value.encode_field(_strip_subscription(subscription) if is_streams else b"", 4)
+        kept += value.encode_field(_strip_assignment(assignment) if is_consumer else b"", 4)
+        return kept + value.blank_tags()
+
+    protocol_type, generation = value.read_content(), value.take(4)
+    is_consumer = protocol_type == b"consumer"
+    is_streams = value.read_content() == b"stream" and is_consumer
+    start = value.encode_field(protocol_type) + generation
+    start += value.encode_field(b"stream" if is_streams else b"") + value.blank_field()
+    return start + value.take(8 if version >= 2 else 0) + value.read_list(strip_member)
+
+
+def _strip_subscription(blob: bytes) -> bytes:
+    """Keeps the process id of a Kafka Streams member. The rest of its user data holds its endpoint and its tags."""
+    fields = _Cursor(blob, 2)
+    with suppress(Unreadable):
+        fields.read_list(fields.read_field)
+        user_data = _Cursor(fields.read_content(4))
+        version = user_data.read_int(4)
+        if 1 <= version <= 11:
+            user_data.take(20 if version >= 3 else 16)
+            return bytes(6) + fields.encode_field(user_data.data[: user_data.at], 4)
+    return b""
+
+
+def _strip_assignment(blob: bytes) -> bytes:
+    """Keeps the topics and partitions of a classic member, without the user data."""
+    fields = _Cursor(blob)
+    with suppress(Unreadable):
+        if fields.read_int(2) >= 0:
+            topics = fields.read_list(lambda: _read_topic(fields) + _read_partitions(fields))
+            return bytes(2) + topics + b"\xff" * 4
+    return blob and _UNKNOWN_ASSIGNMENT
+
+
+def _read_topic(fields: _Cursor) -> bytes:
+    topic = fields.read_content()
+    if not _TOPIC_NAME.fullmatch(topic):
+        raise Unreadable("bad_record", "an impossible topic name")
+    return fields.encode_field(topic)
+
+
+def _read_partitions(fields: _Cursor) -> bytes:
+    return fields.read_list(lambda: fields.take(4)) + fields.blank_tags()
+
+
+def _strip_current_assignment(value: _Cursor, read_name: Callable[[], bytes], count: int) -> bytes:
+    """Keeps the epochs, the state and the lists of partitions or tasks of a member."""
+    kept = value.take(9)
+    for _ in range(count):
+        kept += value.read_list(lambda: read_name() + _read_partitions(value))
+    kept += value.blank_tags()
+    value.expect_end()
+    return kept
+
+
+def _strip_streams_member(value: _Cursor) -> bytes:
+    """Keeps the process id. The instance id, rack, client id, host, endpoint and tags are emptied."""
+    kept = b"".join(value.blank_field() for _ in range(4)) + bytes(len(value.take(8)))
+    return kept + value.read_field() + b"\xff\1\0"
+
+
+def _strip_topology(value: _Cursor) -> bytes:
+    """Keeps the source, changelog and repartition topics of each subtopology, without patterns and settings."""
+
+    def read_setting() -> bytes:
+        return value.read_field() + value.read_field() + value.blank_tags()
+
+    def strip_internal_topic() -> bytes:
+        kept = _read_topic(value) + value.take(6)
+        return kept + value.blank_list(read_setting) + value.blank_tags()
+
+    def read_copartition_group() -> bytes:
+        lists = [value.read_list(lambda: value.take(2)) for _ in range(3)]
+        return b"".join(lists) + value.blank_tags()
+
+    def strip_subtopology() -> bytes:
+        kept = value.read_field() + value.read_list(lambda: _read_topic(value))
+        for _ in range(2):  # patterns and changelogs, then repartition sinks and sources
+            kept += value.blank_list(value.read_field) + value.read_list(strip_internal_topic)
+        return kept + value.blank_list(read_copartition_group) + value.blank_tags()
+
+    topology = value.take(4) + value.read_list(strip_subtopology) + value.blank_tags()
+    value.expect_end()
+    return topology
+
+
+_NEWER_GROUP_RULES: dict[int, Callable[[_Cursor], bytes]] = {
+    8: lambda value: _strip_current_assignment(value, lambda: value.take(16), 2),
+    19: _strip_streams_member,
+    22: lambda value: _strip_current_assignment(value, value.read_field, 6),
+    23: _strip_topology,
+}
 
 
 METADATA_VERSIONS = {0: 4, 3: 2, 5: 2, 17: 3}
@@ -299,7 +433,7 @@ def _strip_metadata_record(key: bytes, value: bytes) -> tuple[bytes, bytes]:
         return b"", start + _strip_registration(fields, version)
     if record_type == _CONFIG:
         resource_type = fields.read_int(1)
-        _, name, setting = (fields.take(max(fields.read_size(2), 0)) for _ in range(3))
+        _, name, setting = (fields.read_content() for _ in range(3))
         is_kept = resource_type in (2, 4) and name.decode("latin-1") in HARMLESS_SETTINGS
         is_kept &= bool(HARMLESS_VALUE.fullmatch(setting.strip()))
         return b"", value[: fields.at] + b"\0" if is_kept else _NO_OP
@@ -314,15 +448,13 @@ def _strip_registration(fields: _Cursor, version: int) -> bytes:
             for _ in range(string_count):
                 fields.read_field()
             fields.take(4)
-            for _ in range(fields.read_uvarint()):  # tagged fields
-                fields.read_uvarint()
-                fields.take(fields.read_uvarint())
+            fields.blank_tags()
     return ids + b"\1\1" + fields.blank_field() + fields.take(1 + (version >= 1)) + b"\0"
 
 
 _RECORD_RULES: dict[str, Callable[[bytes, bytes], tuple[bytes, bytes]] | None] = {
     TXN_TOPIC: None,  # It holds only ids, topic names and times.
-    "__consumer_offsets": _strip_group_record,
+    OFFSETS_TOPIC: _strip_group_record,
     "__cluster_metadata": _strip_metadata_record,
 }
 
@@ -1135,7 +1267,9 @@ class _Collection:
 
     def _strip_segment(self, file: _SourceFile, topic: str, target: str) -> tuple[bytes, _Extent]:
         name = f"{self.name}/{target}"
-        blocks = _find_reusable_blocks(self._output.read(name) or b"", file)
+        stored = self._output.read(name) or b""
+        version = int.from_bytes(stored[len(MAGIC) : len(MAGIC) + 1], "big")
+        blocks = [] if is_outdated(topic, version) else _find_reusable_blocks(stored, file)
         is_complete = bool(blocks) and blocks[-1].end == file.size
         if is_complete and self._output.read_unchanged(name, file.status) is None:
             blocks, is_complete = [], False  # It was written to, but has not grown.

@@ -213,6 +213,23 @@ GROUP_METADATA = Table(
         Column("generation_or_epoch", "int", "Generation (classic) or group epoch.", True),
         Column("member_count", "int", "Members of a classic group.", True),
         Column("protocol_type", "string", "Protocol type of a classic group.", True),
+        Column(
+            "members",
+            "array<struct<member_id:string,process_id:string,assignment:array<struct<"
+            "partitions:array<int>,topic:string,topic_id:string,subtopology_id:string>>>>",
+            "All members of a classic consumer group (record type 2), or one member with its assignment (8, 22) or "
+            "its Kafka Streams process id (19). An assignment names a topic (2), a topic id (8) or a subtopology "
+            "(22), and includes what the member still has to give up. Null means unknown.",
+            True,
+        ),
+        Column(
+            "subtopologies",
+            "array<struct<subtopology_id:string,source_topics:array<string>>>",
+            "The topics that each subtopology of a streams group reads, without patterns (record type 23).",
+            True,
+        ),
+        Column("changelog_topics", "array<string>", "Changelog topics of that topology.", True),
+        Column("repartition_topics", "array<string>", "Repartition topics of that topology.", True),
     ),
     ("replica_id", "base_offset"),
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 
 
 class TransactionState(IntEnum):
@@ -61,6 +61,35 @@ TWO_PHASE_TIMEOUT_MS = 2147483647
 """Timeout of two-phase-commit transactions (KIP-939): never late."""
 LONG_SCAN_MS = 60_000
 """By default, coordinators before Kafka 2.5 look this often for transactions that are past their timeout."""
+
+
+class GroupRecordType(IntEnum):
+    """The key types of `__consumer_offsets` that say who owns a partition (Kafka: `CoordinatorRecordType`)."""
+
+    CLASSIC_GROUP = 2
+    CONSUMER_GROUP = 3
+    CONSUMER_ASSIGNMENT = 8
+    STREAMS_GROUP = 17
+    STREAMS_MEMBER = 19
+    STREAMS_ASSIGNMENT = 22
+    STREAMS_TOPOLOGY = 23
+
+
+class GroupProtocol(StrEnum):
+    """The values of `group_protocol`, which are those of the clients' setting `group.protocol`."""
+
+    CLASSIC = "classic"
+    CONSUMER = "consumer"
+    STREAMS = "streams"
+
+
+class Ownership(StrEnum):
+    """Whether a member of the group owned a partition when an offset was committed for it."""
+
+    OWNED = "owned"
+    UNOWNED = "unowned"
+    UNKNOWN = "unknown"
+
 
 GROUP_RECORDS = (2, 3, 11, 17)
 """Key types of a group's own records: classic, consumer, share, streams (Kafka: `CoordinatorRecordType`)."""

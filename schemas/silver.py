@@ -522,6 +522,34 @@ COMMITTED_OFFSET = Table(
             True,
         ),
         Column("is_before_marker", "boolean", "Commit timestamp earlier than that marker."),
+        Column(
+            "ownership",
+            "string",
+            "Whether a member of the group owned the partition when the record was written: owned, unowned or unknown. "
+            "It is unknown if a group record may have been compacted away or cannot be decoded, if a copy of format 1 "
+            "has emptied it, or if the input does not say which topic an assignment means.",
+            True,
+        ),
+        Column(
+            "owner_member_id",
+            "string",
+            "The member that owned the partition. The log does not say whether it made the commit.",
+            True,
+        ),
+        Column("owner_process_id", "string", "Process id of that member in Kafka Streams.", True),
+        Column(
+            "group_protocol",
+            "string",
+            "classic, consumer (KIP-848) or streams (KIP-1071); null if it is unknown or no member has ever joined.",
+            True,
+        ),
+        Column(
+            "group_member_count",
+            "int",
+            "Members of the group at that time; null if unknown. It is 0 when a tool resets offsets, and for "
+            "consumers that assign partitions themselves.",
+            True,
+        ),
     ),
     ("copy", "offsets_partition", "record_offset"),
 )

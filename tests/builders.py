@@ -5,6 +5,7 @@ of the project are never checked against themselves. Layouts: `DefaultRecordBatc
 `EndTransactionMarker`, `TransactionLogKey`/`TransactionLogValue`, `OffsetCommitKey`/
 `OffsetCommitValue` of Apache Kafka. All integers are big-endian; times are ms since the epoch.
 The files of a log directory and their sidecars are in `tests/log_layout.py`.
+The members and assignments of groups are in `tests/group_records.py`.
 """
 
 from __future__ import annotations

@@ -31,7 +31,6 @@ from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.derived_columns import derive_columns
 from pipeline.storage.tables import make_local_frame
 from schemas import applications, cluster, silver
-from schemas.codes import OFFSETS_TOPIC
 from tests.shared_spark import Asker, get_spark
 
 
@@ -181,10 +180,11 @@ def _start_coordinators(tables):
 
 
 def _start_offsets(tables):
+    logs = offset_rows.describe_offsets_logs(tables.run.plan, tables.run.replicas)
     return {
-        replica.replica_id: offset_rows.CommittedOffsetReplay(replica)
+        replica.replica_id: offset_rows.CommittedOffsetReplay(replica, logs[replica.replica_id])
         for replica in tables.run.replicas
-        if replica.is_replayed and replica.topic == OFFSETS_TOPIC
+        if replica.replica_id in logs
     }
 
 

@@ -25,7 +25,7 @@ from pipeline.cluster.fetch_batches import (
     ReadRefused,
 )
 from pipeline.cluster.messages import Partition
-from pipeline.collect import HEADERS_SUFFIX, Stripper, Unreadable
+from pipeline.collect import HEADERS_SUFFIX, VERSION, Stripper, Unreadable, is_outdated
 from pipeline.inputs.fetch_notes import LOG_STATE, Change, Failure
 from pipeline.inputs.metadata import PARTITION_METADATA
 from pipeline.inputs.named_topics import read_named_topics
@@ -86,6 +86,7 @@ class LogState(BaseModel):
         end_offset: Where the last fetch meant to end.
         named_topics: The topics that the records of an internal topic name, up to `searched_offset`.
         has_holes: Offsets were missing between the batches that were fetched.
+        version: The copy format of the oldest segment. Format 1 did not write it.
     """
 
     topic_id: str | None
@@ -96,6 +97,7 @@ class LogState(BaseModel):
     named_topics: list[str] = []
     searched_offset: int = 0
     has_holes: bool = False
+    version: int = 1
 
     def name_file(self, segment: Segment) -> str:
         return f"{segment.base_offset:020d}.log{'' if self.has_payloads else HEADERS_SUFFIX}"
@@ -128,7 +130,10 @@ class LogCopy:
 
 def _begin_state(task: LogTask) -> LogState:
     return LogState(
-        topic_id=task.topic_id, has_payloads=task.has_payloads, end_offset=task.end_offset
+        topic_id=task.topic_id,
+        has_payloads=task.has_payloads,
+        end_offset=task.end_offset,
+        version=VERSION,
     )
 
 
@@ -151,6 +156,7 @@ def read_log_copy(root: str, task: LogTask) -> LogCopy:
         and state.segments[0].base_offset <= task.start_offset <= state.segments[-1].end_offset
         and state.segments[-1].end_offset == state.last_batch.last_offset + 1
         and state.has_payloads == task.has_payloads
+        and not is_outdated(task.partition.topic, state.version)
         and state.list_files().items() <= sizes.items()
     )
     return LogCopy(task, state if is_usable else empty)

@@ -125,11 +125,22 @@ def build_group_rows(chunk: Chunk, records: Decoded[Entry]) -> list[Row]:
             "base_offset": offset,
             "partition_leader_epoch": int(chunk.arrays.partition_leader_epoch[index]),
             "max_timestamp_ms": int(times[index]) if times[index] >= 0 else None,
-            **entry._asdict(),
+            **_to_json(entry),
         }
         for index, offset, entry in records
         if not isinstance(entry, OffsetCommit)
     ]
+
+
+def _to_json(value: Any) -> Any:
+    """Turns named tuples into dicts at every depth. The fields of a topology become columns of the record."""
+    if not isinstance(value, tuple):
+        return value
+    if not hasattr(value, "_fields"):
+        return list(map(_to_json, value))
+    fields = dict(zip(value._fields, map(_to_json, value)))
+    topology = fields.pop("topology", None)
+    return fields | (topology or {})
 
 
 def _locate_records(chunk: Chunk, indices: Array, offsets: Sequence[int] | Array) -> Columns:

@@ -42,6 +42,7 @@ _PATTERN = re.compile(r"[*?\[]")
 _PSEUDONYM = re.compile(r"(?:connect-cluster-)?id[0-9a-f]{16}\S*")
 _ERROR_CODE = re.compile(r"\((?:TOPIC|TRANSACTIONAL_ID|CLUSTER)_AUTHORIZATION_FAILED\)")
 _DETAIL_NAMES = ("group_id", "member_id")
+_DETAIL_TOPICS = ("topic", "source_topics", "changelog_topics", "repartition_topics")
 _NAME_FIELD = re.compile("|".join(f'"{field}"' for field in (*_DETAIL_NAMES, "topic")))
 
 
@@ -354,10 +355,19 @@ def _map_column(column: pa.Array, name: Callable[[str], str]) -> pa.Array:
 def _redact_detail(text: str, names: Pseudonyms) -> str:
     if not _NAME_FIELD.search(text):
         return text  # Most rows are entries of sidecar files, and parsing them is slow.
-    row = json.loads(text)
-    for field in _DETAIL_NAMES:
-        if row.get(field):
-            row[field] = names.name(row[field])
-    if row.get("topic"):
-        row["topic"] = names.topic(row["topic"])
-    return json.dumps(row)
+    return json.dumps(_redact_value(json.loads(text), "", names))
+
+
+def _redact_value(value: Any, field: str, names: Pseudonyms) -> Any:
+    """Replaces the names in the value of a field of `detail`, at every depth."""
+    if isinstance(value, dict):
+        return {name: _redact_value(inner, name, names) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [_redact_value(inner, field, names) for inner in value]
+    if not isinstance(value, str):
+        return value
+    if field in _DETAIL_NAMES or (field == "subtopology_id" and not value.isdecimal()):
+        return names.name(value)
+    if field in _DETAIL_TOPICS:
+        return names.topic(value)
+    return names.process_id(value) if field == "process_id" else value

@@ -117,6 +117,11 @@ class Pseudonyms:
                 return candidate
         return pseudonym + alphabet[0] * _ENDING
 
+    def process_id(self, text: str) -> str:
+        """Hides the id of a Kafka Streams process in the same way as inside its transactional ids."""
+        part = _SHAPES.fullmatch(text)
+        return self._hide_part(part) if part and part.lastgroup == "uuid" else self.name(text)
+
     def topic(self, text: str) -> str:
         """Topics keep their names, except for those that Kafka Streams named after a group."""
         match = _STREAMS_TOPIC.fullmatch(text)

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from pydantic import TypeAdapter
 
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.inputs.inventory import LOG, Plan
 from pipeline.replay.offsets import CommitOutcome, CommitRecord, MarkerRecord, OffsetsReplay, Saved
+from pipeline.replay.ownership import GroupChange, OffsetsLog, OwnerReplay, PartitionOwner
 from pipeline.silver.stateful import select_columns
-from pipeline.storage.arrow import build_arrow_schema, to_arrow
+from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import to_batch, to_list
 from pipeline.storage.parquet import TableRows
 from schemas import bronze, silver
-from schemas.codes import GROUP_RECORDS
+from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
 
 _COMMIT = (
     "base_offset",
@@ -39,6 +44,9 @@ _MARKER = (
     "control_type",
 )
 _OUTPUT = build_arrow_schema(silver.COMMITTED_OFFSET)
+_CHANGES = TypeAdapter(list[GroupChange])
+_NO_RECORD = CommitRecord._make([None] * len(CommitRecord._fields))
+_UNKNOWN_LOG = OffsetsLog(has_group_records=False)
 _OBJECT_ROWS = 10_000
 """The number of records that are Python objects at the same time."""
 
@@ -47,13 +55,38 @@ SOURCES = {
     bronze.BATCH: select_columns(
         bronze.BATCH, _MARKER, pc.field("is_control") & (pc.field("producer_id") >= 0)
     ),
-    bronze.GROUP_METADATA: select_columns(
-        bronze.GROUP_METADATA,
-        ("group_id", "record_type", "value_version"),
-        pc.field("record_type").isin(list(GROUP_RECORDS)),
-    ),
+    bronze.GROUP_METADATA: select_columns(bronze.GROUP_METADATA, GroupChange._fields),
 }
-"""The commits, the markers and the groups' own records."""
+"""The commits, the markers and the group records, which together fill every offset of a log."""
+
+
+def describe_offsets_logs(plan: Plan, replicas: Iterable[ReplicaFacts]) -> dict[int, OffsetsLog]:
+    """Describes the replayed replicas of `__consumer_offsets`, by replica id."""
+    topic_ids: dict[int, dict[str, set[str]]] = defaultdict(dict)
+    topics = [(replica.copy, replica.topic, replica.topic_id) for replica in plan.replicas]
+    for copy, history in plan.histories.items():
+        topics += [(copy, topic.topic, topic.topic_id) for topic in history.topics]
+    for copy, topic, topic_id in topics:
+        if topic_id:
+            topic_ids[copy].setdefault(topic, set()).add(topic_id)
+    logs = {replica.replica_id for replica in plan.replicas if replica.source == LOG}
+    return {
+        replica.replica_id: OffsetsLog(
+            replica.history_start_offset
+            if replica.replica_id in logs and not _has_lost_records(replica)
+            else 0,
+            replica.replica_id in logs,
+            topic_ids[replica.copy],
+        )
+        for replica in replicas
+        if replica.is_replayed and replica.topic == OFFSETS_TOPIC
+    }
+
+
+def _has_lost_records(replica: ReplicaFacts) -> bool:
+    """Whether something other than the cleaner has removed records, which may have been the last of their keys."""
+    is_damaged = replica.is_damaged or replica.has_unread_records
+    return is_damaged or replica.lacks_segment or bool(replica.log_start_offset)
 
 
 class CommittedOffsetReplay:
@@ -61,14 +94,17 @@ class CommittedOffsetReplay:
 
     state_type: Any = Saved
 
-    def __init__(self, replica: ReplicaFacts) -> None:
-        self._replica, self._replay = replica, OffsetsReplay()
+    def __init__(self, replica: ReplicaFacts, log: OffsetsLog = _UNKNOWN_LOG) -> None:
+        self._replica, self._replay, self._owners = replica, OffsetsReplay(), OwnerReplay(log)
 
     def restore(self, state: Iterable[Saved]) -> None:
+        state = list(state)
         self._replay.restore(state)
+        self._owners.restore(saved.owners for saved in state if saved.owners)
 
     def save(self) -> Iterable[Saved]:
-        return self._replay.save()
+        yield from self._replay.save()
+        yield from (Saved(owners=owners) for owners in self._owners.save())
 
     def apply(self, rows: pa.Table) -> Iterator[TableRows]:
         for start in range(0, len(rows), _OBJECT_ROWS):
@@ -81,10 +117,12 @@ class CommittedOffsetReplay:
         def get_values(name: str) -> list[Any]:
             return to_list(rows[name]) if name in rows.schema.names else [None] * len(rows)
 
-        replay, outcomes = self._replay, []
-        records = map(CommitRecord._make, zip(*map(get_values, _COMMIT)))
-        others = map(get_values, ("is_control", "control_type", "value_version"))
-        for record, is_control, control_type, value_version in zip(records, *others, strict=True):
+        replay, outcomes, changes = self._replay, [], _read_group_changes(rows)
+        columns = list(map(get_values, _COMMIT))
+        owners = self._find_owners(zip(*columns[:4]), changes)
+        records = map(CommitRecord._make, zip(*columns, owners, strict=True))
+        others = map(get_values, ("is_control", "control_type"))
+        for record, is_control, control_type in zip(records, *others, strict=True):
             if is_control:
                 offset, producer_id = record.record_offset, record.producer_id
                 outcomes += replay.apply_marker(
@@ -92,31 +130,51 @@ class CommittedOffsetReplay:
                         offset, producer_id, control_type, record.append_ms, record.leader_epoch
                     )
                 )
-            elif record.topic is None:
-                outcomes += replay.apply_group(record.group_id, is_tombstone=value_version is None)
-            else:
+            elif record.topic is not None:
                 outcomes += replay.apply_commit(record)
+            elif (change := changes[record.record_offset]).record_type in GROUP_RECORDS:
+                is_tombstone = change.value_version is None
+                outcomes += replay.apply_group(record.group_id, is_tombstone=is_tombstone)
         return outcomes
 
+    def _find_owners(
+        self, rows: Iterable[tuple[Any, ...]], changes: Mapping[int, GroupChange]
+    ) -> Iterator[PartitionOwner | None]:
+        """Yields the owner for each commit, and None for each other row."""
+        owners = self._owners
+        for offset, group_id, topic, partition in rows:
+            if offset != owners.next_offset:
+                owners.skip_to(offset)
+            owners.next_offset = offset + 1
+            if topic is not None:
+                yield owners.find_owner(offset, group_id, topic, partition)
+                continue
+            if offset in changes:
+                owners.apply_change(changes[offset])
+            yield None
+
     def _build_rows(self, outcomes: list[CommitOutcome]) -> TableRows:
-        rows = [_build_row(self._replica, outcome) for outcome in outcomes]
-        return silver.COMMITTED_OFFSET, to_batch(to_arrow(rows, _OUTPUT))
+        columns = _transpose(outcomes, CommitOutcome._fields)
+        columns |= _transpose(columns["record"], CommitRecord._fields)
+        columns |= _transpose(columns["owner"], PartitionOwner._fields)
+        previous = [record or _NO_RECORD for record in columns["previous"]]
+        for name in ("committed_offset", "is_transactional", "record_offset"):
+            columns[f"previous_{name}"] = list(map(attrgetter(name), previous))
+        columns["copy"] = [self._replica.copy] * len(outcomes)
+        columns["offsets_partition"] = [self._replica.partition] * len(outcomes)
+        arrays = {field.name: pa.array(columns[field.name], field.type) for field in _OUTPUT}
+        for name in ("producer_id", "producer_epoch"):
+            arrays[name] = pc.if_else(arrays["is_transactional"], arrays[name], None)
+        return silver.COMMITTED_OFFSET, pa.record_batch(list(arrays.values()), schema=_OUTPUT)
 
 
-def _build_row(replica: ReplicaFacts, commit: CommitOutcome) -> tuple[Any, ...]:
-    *fields, producer_id, producer_epoch = commit.record
-    previous = commit.previous
-    return (
-        replica.copy,
-        replica.partition,
-        *fields,
-        producer_id if commit.record.is_transactional else None,
-        producer_epoch if commit.record.is_transactional else None,
-        commit.outcome,
-        commit.marker_offset,
-        previous.committed_offset if previous else None,
-        previous.is_transactional if previous else None,
-        previous.record_offset if previous else None,
-        commit.race_ms,
-        commit.is_before_marker,
-    )
+def _transpose(rows: Sequence[Sequence[Any]], names: Sequence[str]) -> dict[str, Sequence[Any]]:
+    return dict(zip(names, zip(*rows) if rows else [()] * len(names), strict=True))
+
+
+def _read_group_changes(rows: pa.RecordBatch) -> dict[int, GroupChange]:
+    """Returns the group records among the rows, by offset."""
+    if "record_type" not in rows.schema.names:
+        return {}
+    records = rows.select(GroupChange._fields).filter(rows["record_type"].is_valid())
+    return {change.base_offset: change for change in _CHANGES.validate_python(records.to_pylist())}

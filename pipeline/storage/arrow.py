@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from functools import cache
 from typing import Any
@@ -31,7 +30,7 @@ def build_arrow_schema(table: Table) -> pa.Schema:
 @cache
 def parse_ddl(ddl: str) -> pa.Schema:
     """Arrow schema of a DDL string of scalars and of arrays at its end, as `Table.ddl` makes it."""
-    fields = [field.strip().split(" ", 1) for field in re.split(r",\s*(?![^<]*>)", ddl)]
+    fields = [field.strip().split(" ", 1) for field in _split_fields(ddl)]
     return pa.schema([pa.field(name, _parse_type(kind)) for name, kind in fields])
 
 
@@ -42,6 +41,17 @@ def to_arrow(rows: Sequence[Sequence[Any]], schema: pa.Schema) -> pa.Table:
     return pa.Table.from_arrays(arrays, schema=schema)
 
 
+def _split_fields(ddl: str) -> list[str]:
+    """Splits at the commas that are not inside a nested type."""
+    fields: list[str] = []
+    for part in ddl.split(","):
+        if fields and fields[-1].count("<") > fields[-1].count(">"):
+            fields[-1] += "," + part
+        else:
+            fields.append(part)
+    return fields
+
+
 def _parse_type(ddl: str) -> pa.DataType:
     """Arrow type of the DDL subset that the declarations use: scalars, arrays, arrays of structs."""
     if ddl in _SCALARS:
@@ -49,6 +59,6 @@ def _parse_type(ddl: str) -> pa.DataType:
     if ddl.startswith("array<") and ddl.endswith(">"):
         return pa.list_(_parse_type(ddl[6:-1]))
     if ddl.startswith("struct<") and ddl.endswith(">"):
-        fields = (field.split(":") for field in ddl[7:-1].split(","))
+        fields = (field.split(":", 1) for field in _split_fields(ddl[7:-1]))
         return pa.struct([pa.field(name, _parse_type(kind)) for name, kind in fields])
     raise ValueError(f"unknown type {ddl}")

@@ -87,6 +87,10 @@ class Cursor:
     def read_string(self) -> str:
         return decode_text(self.take(self._read_length(_INT16)))
 
+    def read_nullable_string(self) -> str | None:
+        size = self._read_length(_INT16)
+        return None if size == -1 else decode_text(self.take(size))
+
     def skip_string(self, *, is_nullable: bool = False) -> None:
         size = self._read_length(_INT16)
         if size and not (is_nullable and size == -1):

@@ -209,7 +209,7 @@ def test_wrong_usage_changes_nothing(arguments, message, tmp_path, monkeypatch, 
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
-        ('"version": 1', '"version": 2', "copy format 2"),
+        ('"version": 2', '"version": 3', "copy format 3"),
         ('"files"', '"fales"', "damaged copy.json"),
     ],
 )

@@ -11,7 +11,7 @@ from pipeline import collect
 from pipeline.wire.internal_topics import group_offsets, metadata_records
 from pipeline.wire.internal_topics.keyed import decode_each, find_data_batches
 from tests import builders
-from tests.builders import Rec, compact_string, string
+from tests.builders import Rec, compact_string
 from tests.collect.collecting import (
     collect_segment,
     copy_recording,
@@ -22,8 +22,10 @@ from tests.collect.collecting import (
     unpack,
     write_log_dir,
 )
+from tests.group_records import PRIVATE, Member, classic_assignment, classic_group
+from tests.owned_commits import PROCESS, THREE_PROTOCOLS
 
-TEXT = "PLANTED-SECRET"
+TEXT = PRIVATE
 SECRET = TEXT.encode()
 RECORD = Rec(SECRET, SECRET * 9, headers=((TEXT, SECRET),))
 CODECS = (builders.NONE, builders.GZIP, builders.SNAPPY, builders.LZ4)
@@ -72,14 +74,18 @@ def test_old_message_formats(magic, codec, tmp_path):
     assert scan(copy)[0].arrays.records_count.sum() == 4
 
 
-def build_classic_group(version):
-    is_flexible = version == 4
-    text, tags = (compact_string, builders.tags({9: SECRET})) if is_flexible else (string, b"")
-    data = text(TEXT) if is_flexible else bytes(2) + text(TEXT)
-    member = text(TEXT) * (4 if version >= 3 else 3) + bytes(8 if version else 4) + data * 2 + tags
-    start = struct.pack(">h", version) + text("consumer") + struct.pack(">i", 5) + text(TEXT) * 2
-    count = b"\3" if is_flexible else struct.pack(">i", 2)
-    return start + bytes(8 * (version >= 2)) + count + member * 2 + tags
+def build_groups(version):
+    members = [
+        Member("a", {"orders": [1, 2]}, PROCESS),
+        Member("b", b""),
+        Member("c", SECRET),
+        Member("d", classic_assignment({f"{TEXT}!": [0]})),
+    ]
+    return [
+        classic_group("g", members, version=version),
+        classic_group("g", [Member("a", {"orders": [1]})], version=version),
+        classic_group("g", [Member(TEXT, SECRET)], version=version, protocol_type="connect"),
+    ]
 
 
 @pytest.mark.parametrize("codec", CODECS)
@@ -87,7 +93,8 @@ def test_consumer_offsets(codec, tmp_path):
     key = builders.offset_key("g", "orders", 1)
     records = [
         *(Rec(key, builders.offset_value(9, version=v, metadata=TEXT)) for v in range(5)),
-        *(Rec(builders.group_key("g"), build_classic_group(version)) for version in range(5)),
+        *(record for version in range(5) for record in build_groups(version)),
+        *THREE_PROTOCOLS,
         Rec(key, None, headers=RECORD.headers),
         Rec(key, b"\0\x09" + SECRET),
         Rec(key, b"\0\3" + SECRET),

@@ -130,7 +130,7 @@ def damaged_copy(root, change):
         (lambda data: data[:70] + b"XX" + data[72:], "cut or damaged after it was made"),
         (lambda data: data + data, "cut or damaged after it was made"),
         (lambda data: b"", "the copy has 0"),
-        (lambda data: data[:4] + b"\2" + data[5:], "copy format 2; upgrade the audit"),
+        (lambda data: data[:4] + b"\3" + data[5:], "copy format 3; upgrade the audit"),
     ],
 )
 def test_a_damaged_copy_is_not_blamed_on_the_broker(damaged_copy, doubt):
@@ -150,7 +150,7 @@ def doubts_of_manifest(root, fields):
     ("fields", "doubt"),
     [
         ({"finished_ms": None}, "collect has not finished"),
-        ({"version": 2}, "copy format 2"),
+        ({"version": 3}, "copy format 3"),
         ({"started_ms": "then"}, "not what collect or fetch wrote"),
     ],
 )

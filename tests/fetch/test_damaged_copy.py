@@ -17,10 +17,10 @@ def served(tmp_path):
     return cluster
 
 
-@pytest.mark.parametrize(("version", "words"), [("2", "copy format 2; upgrade"), ("", "damaged")])
+@pytest.mark.parametrize(("version", "words"), [("3", "copy format 3; upgrade"), ("", "damaged")])
 def test_a_newer_or_garbled_manifest_is_named(served, tmp_path, version, words):
     manifest = tmp_path / "broker-1/copy.json"
-    manifest.write_text(manifest.read_text().replace('"version": 1', f'"version": {version}'))
+    manifest.write_text(manifest.read_text().replace('"version": 2', f'"version": {version}'))
     with pytest.raises(UsageError, match=f"copy.json: .*{words}"):
         served.fetch_into(tmp_path)
 

@@ -12,6 +12,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from pipeline.wire.dump_text.members import add_json_details, parse_listed_members
 from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics.group_offsets import (
     GroupRecord,
@@ -73,6 +74,8 @@ def parse_checked(parse: Callable[[str], Entry], text: str) -> Entry:
             is_valid = entry._field_defaults.get(name, "required") is None
         elif name == "partitions":
             is_valid = all(_is_text(topic) and _fits(number, 31) for topic, number in value)
+        elif name in ("members", "topology"):
+            continue  # Their parsers have checked them.
         elif name in _TEXTS:
             is_valid = _is_text(value)
         else:
@@ -122,7 +125,12 @@ def parse_console_txn(text: str) -> TxnEntry:
 def parse_group_entry(rest: str) -> Entry:
     """Parses the ` key: ... payload: ...` of a `__consumer_offsets` record."""
     if rest.startswith(' key: {"type"'):
-        return _parse_json_entry(*_parse_json_pair(rest), is_txn=False)
+        key, value = _parse_json_pair(rest)
+        entry = _parse_json_entry(key, value, is_txn=False)
+        # Only a dump gets members. The console consumer does not print where a record lies among the commits.
+        if value and isinstance(entry, GroupRecord):
+            return add_json_details(entry, value["data"])
+        return entry
     if unknown := UNKNOWN_TYPE.match(rest):
         return UnknownGroupRecord(int(unknown[1]))
     match = _OFFSET_KEY.fullmatch(rest)
@@ -137,8 +145,10 @@ def parse_group_entry(rest: str) -> Entry:
     match = _GROUP_KEY.fullmatch(rest)
     if match is None:
         raise WireError("a group record in an unknown notation")
-    is_tombstone = match["value"] is None or match["value"] in TOMBSTONES
-    return GroupRecord(2, match["group"], value_version=None if is_tombstone else 0)
+    if match["value"] is None or match["value"] in TOMBSTONES:
+        return GroupRecord(2, match["group"])
+    members = parse_listed_members(match["value"])
+    return GroupRecord(2, match["group"], value_version=0, members=members)
 
 
 def parse_console_offset(text: str) -> OffsetCommit:

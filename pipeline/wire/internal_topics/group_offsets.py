@@ -13,7 +13,10 @@ from typing import NamedTuple
 
 from pipeline.wire.cursor import Cursor
 from pipeline.wire.errors import WireError
+from pipeline.wire.internal_topics import group_members
+from pipeline.wire.internal_topics.group_members import Member, Topology, try_read
 from pipeline.wire.limits import DEFAULT_LIMITS
+from schemas.codes import GroupRecordType
 
 GROUP_METADATA_TYPE = 2
 HIGHEST_OFFSET_COMMIT_VERSION = 4
@@ -57,6 +60,7 @@ class GroupRecord(NamedTuple):
         value_version: None for a tombstone.
         generation_or_epoch: The generation of a classic group, or the epoch with which a newer record begins.
         member_count: Only a classic group has it, and `protocol_type`.
+        members: See `bronze.group_metadata`.
     """
 
     record_type: int
@@ -66,6 +70,8 @@ class GroupRecord(NamedTuple):
     generation_or_epoch: int | None = None
     member_count: int | None = None
     protocol_type: str | None = None
+    members: tuple[Member, ...] | None = None
+    topology: Topology | None = None
 
 
 class UnknownGroupRecord(NamedTuple):
@@ -138,24 +144,50 @@ def _decode_group_metadata(key: bytes, value: bytes | None) -> Entry:
         return UnknownGroupRecord(GROUP_METADATA_TYPE)
     cursor.is_flexible = version >= 4
     protocol_type, generation = cursor.read_string(), cursor.read_int32()
-    cursor.skip_string(is_nullable=True)  # protocol
+    is_streams = cursor.read_nullable_string() == group_members.STREAMS_ASSIGNOR
     cursor.skip_string(is_nullable=True)  # leader
     if version >= 2:
         cursor.read_int64()  # currentStateTimestamp
     member_count = cursor.read_count(10, DEFAULT_LIMITS.max_members)
-    for _ in range(member_count):
-        for _ in range(4 if version >= 3 else 3):  # memberId, groupInstanceId, clientId, clientHost
-            cursor.skip_string(is_nullable=True)
-        cursor.take(8 if version >= 1 else 4)  # timeouts
-        for field in ("subscription", "assignment"):
-            if cursor.read_nullable_bytes() is None and not cursor.is_flexible:
-                raise WireError(f"the {field} of a group member is null")
-        cursor.read_tagged_fields()
+    members = tuple(_read_member(cursor, version, is_streams) for _ in range(member_count))
     cursor.read_tagged_fields()
     cursor.expect_end()
     return GroupRecord(
-        GROUP_METADATA_TYPE, group_id, None, version, generation, member_count, protocol_type
+        GROUP_METADATA_TYPE,
+        group_id,
+        value_version=version,
+        generation_or_epoch=generation,
+        member_count=member_count,
+        protocol_type=protocol_type,
+        members=select_consumers(protocol_type, members),
     )
+
+
+def _read_member(cursor: Cursor, version: int, is_streams: bool) -> Member:
+    member_id = cursor.read_nullable_string() or ""
+    for _ in range(3 if version >= 3 else 2):  # groupInstanceId, clientId, clientHost
+        cursor.skip_string(is_nullable=True)
+    cursor.take(8 if version >= 1 else 4)  # timeouts
+    subscription, assignment = cursor.read_nullable_bytes(), cursor.read_nullable_bytes()
+    if None in (subscription, assignment) and not cursor.is_flexible:
+        raise WireError("the subscription or assignment of a group member is null")
+    cursor.read_tagged_fields()
+    return Member(
+        member_id,
+        group_members.decode_subscribed_process_id(subscription or b"") if is_streams else None,
+        group_members.decode_classic_assignment(assignment or b""),
+    )
+
+
+def select_consumers(
+    protocol_type: str | None, members: tuple[Member, ...]
+) -> tuple[Member, ...] | None:
+    """Returns the members of a classic group, unless they follow another protocol or a copy has emptied their ids.
+
+    The member ids of other protocols are not kept, because those of Kafka Connect hold the address of a worker.
+    """
+    is_consumer = protocol_type == group_members.CONSUMER_PROTOCOL_TYPE
+    return members if all(is_consumer and member.member_id for member in members) else None
 
 
 def _decode_newer_record(record_type: int, key: bytes, value: bytes | None) -> Entry:
@@ -174,4 +206,21 @@ def _decode_newer_record(record_type: int, key: bytes, value: bytes | None) -> E
     version = cursor.read_int16()
     # The fields of a newer version are unknown, but its key still shows that the group or member exists.
     epoch = cursor.read_int32() if version == 0 and record_type in _EPOCH_FIRST else None
-    return GroupRecord(record_type, group_id, member_id, version, epoch)
+    record = GroupRecord(record_type, group_id, member_id, version, epoch)
+    return _add_details(record, Cursor(value, 2, is_flexible=True)) if version == 0 else record
+
+
+def _add_details(record: GroupRecord, cursor: Cursor) -> GroupRecord:
+    """Adds the assignment, the process id or the topology that a newer record holds."""
+    process_id = assignment = None
+    if record.record_type == GroupRecordType.STREAMS_TOPOLOGY:
+        return record._replace(topology=try_read(group_members.read_topology, cursor))
+    if record.record_type == GroupRecordType.CONSUMER_ASSIGNMENT:
+        assignment = try_read(group_members.read_consumer_assignment, cursor)
+    elif record.record_type == GroupRecordType.STREAMS_ASSIGNMENT:
+        assignment = try_read(group_members.read_streams_assignment, cursor)
+    elif record.record_type == GroupRecordType.STREAMS_MEMBER:
+        process_id = try_read(group_members.read_streams_process_id, cursor)
+    if process_id is None and assignment is None:
+        return record
+    return record._replace(members=(Member(record.member_id or "", process_id, assignment),))

@@ -123,7 +123,8 @@ def test_group_metadata() -> None:
     value = struct.pack(">h", 3) + builders.string("consumer") + struct.pack(">i", 5)
     value += struct.pack(">hhq", -1, -1, 9) + struct.pack(">i", 2) + member * 2
     decoded = group_offsets.decode(builders.group_key("g"), value)
-    assert decoded == group_offsets.GroupRecord(2, "g", None, 3, 5, 2, "consumer")
+    members = (("m", None, ()),) * 2
+    assert decoded == group_offsets.GroupRecord(2, "g", None, 3, 5, 2, "consumer", members)
     with pytest.raises(WireError):
         group_offsets.decode(builders.group_key("g"), value + b"\0")
     tombstone = group_offsets.decode(builders.group_key("g"), None)
