@@ -271,7 +271,8 @@ GROUP_VALUES = {
 def test_group_values(name):
     protocol_type, member_count, version, options = GROUP_VALUES[name]
     value = encode_group(935, protocol_type, member_count, version, **options)
-    expected = GroupRecord(2, GROUP, None, version, 935, member_count, protocol_type)
+    members = None if protocol_type == "other" else (("member", None, ()),) * member_count
+    expected = GroupRecord(2, GROUP, None, version, 935, member_count, protocol_type, members)
     assert group_offsets.decode(GROUP_KEY, value) == expected
 
 
