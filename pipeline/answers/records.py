@@ -13,6 +13,7 @@ from pipeline.answers.partitions import (
     find_replicated_end,
     name_marker,
 )
+from pipeline.answers.record_ledger import describe_consumers, describe_inputs
 from pipeline.answers.transactions import (
     OUTCOMES,
     describe_end,
@@ -44,6 +45,7 @@ def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Line]
             "REMOVED",
             f"{place} was removed by retention or DeleteRecords: the log starts at offset {log_start}.",
         )
+        yield from describe_consumers(copy, replica, offset)
     elif batch is None:
         label, text = _explain_absence(copy, replica, offset)
         yield Line(label, f"{place} {text}")
@@ -64,6 +66,7 @@ def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Line]
             writer = "" if producer_id in (None, -1) else f" by producer {producer_id}"
             yield Line("WRITTEN", f"{place} was written{writer} without a transaction.")
             yield _describe_readers(copy, replica, batch, offset)
+            yield from describe_consumers(copy, replica, offset)
         if _is_compacted(batch):
             yield Line(
                 "Note",
@@ -178,6 +181,9 @@ def _describe_transactional(
         f"within {name_offsets(partition_txn)} "
         f"(producer {partition_txn['producer_id']}, epoch {partition_txn['max_epoch']}).",
     )
+    yield from describe_inputs(copy, partition_txn)
+    if marker_type == ControlType.COMMIT:
+        yield from describe_consumers(copy, replica, offset)
     yield from list_ways_out(copy, [partition_txn])
 
 

@@ -1,0 +1,217 @@
+"""Names the input that was committed with an output record, and the output that was committed with an input record.
+
+A run without a ledger has no rows in its tables, so nothing is said about it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from itertools import chain
+from operator import itemgetter
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.transactions import format_at, name_offsets, name_owner
+from pipeline.model.text import format_count
+from pipeline.report.words import Line, Row, name_partition
+from schemas.applications import (
+    INPUT_REASONS,
+    OUTPUT_REASONS,
+    TRANSACTION_INPUT,
+    TRANSACTION_OUTPUT,
+    InputReason,
+    LedgerOutcome,
+    Link,
+    OutputReason,
+)
+from schemas.codes import OFFSETS_TOPIC
+from schemas.table import Table
+
+_MAX_LINES = 10
+"""How many partitions of a transaction, or groups of a record, an answer names."""
+_MAX_COMMITS = 3
+"""How many commits of one group over the same record it names."""
+_NOT_LINKED = (
+    "The coordinator's records of this transaction were not read or do not fit, and its epoch does not identify it."
+)
+_WITHOUT_EFFECT = {
+    LedgerOutcome.ABORTED: "The abort discarded this commit.",
+    LedgerOutcome.UNDECIDED: "The commit has not taken effect, because no readable marker has ended the transaction.",
+    LedgerOutcome.SUPERSEDED: "A later commit or a deletion replaced this commit before it took effect.",
+}
+
+
+def _read(
+    copy: CopyTables, table: Table, where: pc.Expression | None = None, **only: Collection[Any]
+) -> list[Row]:
+    def select(pieces: Iterator[pa.Table]) -> list[Row]:
+        matching = (piece if where is None else piece.filter(where) for piece in pieces)
+        return [row for piece in matching for row in piece.to_pylist()]
+
+    return list(chain.from_iterable(copy.aggregate(select, table, table.names, **only)))
+
+
+def _read_transaction(copy: CopyTables, table: Table, row: Row) -> list[Row]:
+    """Returns a table's rows of the transaction that a row belongs to."""
+    key = {name: [row[name]] for name in ("producer_id", "transaction_key")}
+    return sorted(_read(copy, table, None, **key), key=itemgetter("topic", "partition"))
+
+
+def _explain(reason: str) -> str:
+    """Returns an input's reason as the end of a sentence."""
+    return INPUT_REASONS[InputReason(reason)].replace("`", "")
+
+
+def _count_rest(label: str, rows: Sequence[Any], noun: str, table: Table) -> Iterator[Line]:
+    if (rest := len(rows) - _MAX_LINES) > 0:
+        more = format_count(rest, f"more {noun}")
+        yield Line(label, f"See {table.layer}.{table.name} for {more}.")
+
+
+def describe_inputs(copy: CopyTables, partition_txn: Row) -> Iterator[Line]:
+    """Names the input ranges of the transaction that wrote to an output partition, and who owned them."""
+    if partition_txn["marker_offset"] is None:
+        return
+    names = ("topic", "partition", "producer_id", "marker_offset")
+    outputs = _read(copy, TRANSACTION_OUTPUT, None, **{name: [partition_txn[name]] for name in names})
+    if not outputs:
+        return
+    output = outputs[0]
+    is_linked = output["transaction_key"] is not None
+    commits = _read_transaction(copy, TRANSACTION_INPUT, output) if is_linked else []
+    if not commits and not copy.count_values(
+        TRANSACTION_INPUT, "group_id", producer_id=[output["producer_id"]]
+    ):
+        return  # Nothing shows that this producer has an input.
+    if not is_linked:
+        yield Line("Input", f"Its input is not known. {_NOT_LINKED}")
+        return
+    for commit in commits[:_MAX_LINES]:
+        yield Line("Input", _describe_range(commit) + _describe_owner(commit))
+    yield from _count_rest("Input", commits, "partition", TRANSACTION_INPUT)
+    others = _read_transaction(copy, TRANSACTION_OUTPUT, output)
+    is_unsure = any(row["topic"] == OFFSETS_TOPIC for row in others)
+    if is_unsure or (not commits and output["link"] != Link.COORDINATOR):
+        yield Line(
+            "Input", f"The transaction may hold commits that were not read from {OFFSETS_TOPIC}."
+        )
+    elif not commits:
+        yield Line("Input", "The transaction holds no offsets, although others of its producer do.")
+
+
+def _describe_range(commit: Row) -> str:
+    group, partition = commit["group_id"], name_partition(commit)
+    first, end, reason = commit["first_offset"], commit["committed_offset"], commit["count_reason"]
+    if commit["outcome"] != LedgerOutcome.COMMITTED:
+        return f"Offset {end} of {partition} for group {group}. {_WITHOUT_EFFECT[commit['outcome']]}"
+    if first == end:
+        return f"Group {group} committed offset {end} of {partition} again, so it consumed nothing there."
+    if reason == InputReason.REWIND:
+        return f"Group {group} went back from offset {first} to offset {end} of {partition}."
+    offsets = (
+        f"{partition} below offset {end}"
+        if first is None
+        else name_offsets(commit | {"last_offset": end - 1})
+    )
+    if reason is None:
+        count = format_count(commit["record_count"], "readable record")
+        return f"Group {group} committed {offsets} ({count})."
+    return f"Group {group} committed {offsets}. The records cannot be counted, because {_explain(reason)}."
+
+
+def _describe_owner(commit: Row) -> str:
+    """Returns a sentence that begins with a space."""
+    if commit["ownership"] == "unowned":
+        return " No member of the group owned the partition then."
+    if commit["owner_member_id"] is None:
+        return " The copy does not show which member owned the partition."
+    process = f" of process {commit['owner_process_id']}" if commit["owner_process_id"] else ""
+    return f" Member {commit['owner_member_id']}{process} owned the partition then."
+
+
+def describe_consumers(copy: CopyTables, replica: Row, offset: int) -> Iterator[Line]:
+    """Says for each group of a partition which commit passed an offset, and which output was committed with it."""
+    first, end = pc.field("first_offset"), pc.field("committed_offset")
+    may_pass = (end > offset) & (first.is_null() | (first <= offset))
+    commits = _read(
+        copy,
+        TRANSACTION_INPUT,
+        may_pass | pc.field("is_latest"),
+        topic=[replica["topic"]],
+        partition=[replica["partition"]],
+        outcome=[str(LedgerOutcome.COMMITTED)],
+    )
+    by_group = defaultdict(list)
+    for commit in sorted(commits, key=itemgetter("group_id", "record_offset")):
+        if commit["count_reason"] != InputReason.TOPIC_RECREATED:
+            by_group[commit["group_id"]].append(commit)
+    groups = list(by_group.values())
+    for own in groups[:_MAX_LINES]:
+        yield from _describe_group(copy, own, offset)
+    yield from _count_rest("Group", groups, "group", TRANSACTION_INPUT)
+
+
+def _describe_group(copy: CopyTables, commits: Sequence[Row], offset: int) -> Iterator[Line]:
+    group, latest = commits[0]["group_id"], commits[-1]
+    beyond = [commit for commit in commits if commit["committed_offset"] > offset]
+    passing = [
+        commit
+        for commit in beyond
+        if commit["count_reason"] == InputReason.FIRST_COMMIT
+        or (commit["first_offset"] is not None and commit["first_offset"] <= offset)
+    ]
+    if len(passing) > 1:
+        yield Line("Group", f"Group {group} committed past this offset {len(passing):,} times.")
+    for commit in passing[:_MAX_COMMITS]:
+        yield from _describe_passing(copy, commit)
+    if beyond and not passing:
+        reason = _explain(beyond[0]["count_reason"] or InputReason.COMMITS_MISSING)
+        yield Line(
+            "Group",
+            f"Group {group} has committed past this offset. Which commit passed it is not known, because {reason}.",
+        )
+    if latest["is_latest"] and latest["committed_offset"] <= offset:
+        state = "has gone back since" if beyond else "has not committed past this offset"
+        yield Line("Group", f"Group {group} {state}. It is at offset {latest['committed_offset']}.")
+
+
+def _describe_passing(copy: CopyTables, commit: Row) -> Iterator[Line]:
+    how = "outside a transaction"
+    if commit["is_transactional"]:
+        how = f"in a transaction of {name_owner(copy, commit)}"
+    yield Line(
+        "Group",
+        f"{_describe_range(commit)} It did so {how}{format_at(commit['append_ms'])}.{_describe_owner(commit)}",
+    )
+    if not commit["is_transactional"]:
+        return
+    if commit["transaction_key"] is None:
+        yield Line("Output", f"Its output is not known. {_NOT_LINKED}")
+        return
+    rows = _read_transaction(copy, TRANSACTION_OUTPUT, commit)
+    outputs = [row for row in rows if row["topic"] != OFFSETS_TOPIC]
+    for output in outputs[:_MAX_LINES]:
+        yield Line("Output", _describe_output(output))
+    yield from _count_rest("Output", outputs, "partition", TRANSACTION_OUTPUT)
+    if commit["link"] != Link.COORDINATOR:
+        yield Line(
+            "Output",
+            "The coordinator's list of its partitions was not read, so it may have written records that the copy lacks.",
+        )
+    elif not outputs:
+        yield Line("Output", "That transaction wrote no records.")
+
+
+def _describe_output(output: Row) -> str:
+    reason = output["count_reason"] and OUTPUT_REASONS[OutputReason(output["count_reason"])]
+    if output["record_count"] is None:
+        return f"What that transaction wrote to {name_partition(output)} is not known, because {reason}."
+    count = format_count(output["record_count"], "record")
+    text = f"That transaction wrote {count} within {name_offsets(output)}."
+    if output["outcome"] == LedgerOutcome.ABORTED:
+        text += " The marker in that partition is an ABORT."
+    return f"{text} The count is not certain, because {reason}." if reason else text
