@@ -122,7 +122,7 @@ def encode_indexes(positions: NDArray[np.int64], times: NDArray[np.int64]) -> tu
 def encode_producer_snapshot(events: plan.PartitionEvents) -> bytes:
     """Return the `.snapshot` at the log end (as brokers from 2.5 write it)."""
     entries: dict[int, tuple[int, ...]] = {}
-    last = {int(pid): row for row, pid in enumerate(events.producer_id)}
+    last = {int(pid): row for row, pid in enumerate(events.producer_id) if pid >= 0}
     is_data = events.kind == plan.DATA
     last_data = {int(events.producer_id[row]): int(row) for row in np.flatnonzero(is_data)}
     for pid, row in last.items():
@@ -157,7 +157,10 @@ def encode_aborted_index(events: plan.PartitionEvents) -> bytes:
 
 
 def encode_coordinator_log(
-    txns: plan.Transactions, owners: NDArray[np.int64], size: plan.Size
+    txns: plan.Transactions,
+    owners: NDArray[np.int64],
+    size: plan.Size,
+    topics: tuple[str, str] = plan.TOPICS,
 ) -> tuple[bytes, NDArray[np.int64], NDArray[np.int64]]:
     """Return a `__transaction_state` segment, the batches' positions and times."""
     owned_txns = np.flatnonzero(np.isin(txns.owner, owners))
@@ -175,7 +178,7 @@ def encode_coordinator_log(
     which = np.where(is_new, step + 4, step)
     layouts = [
         _build_coordinator_rows(txns, rows[which == number], updates[which == number],
-                          times[which == number], number, size)
+                          times[which == number], number, size, topics)
         for number in range(9)
     ]  # fmt: skip
     log, positions = merge(layouts, which)
@@ -189,6 +192,7 @@ def _build_coordinator_rows(
     times: NDArray[np.int64],
     layout: int,
     size: plan.Size,
+    topics: tuple[str, str],
 ) -> Rows:
     step, tag = (layout, None) if layout < 5 else (layout - 4, 2)
     pid, update, start = b"PPPPPPPP", b"UUUUUUUU", b"SSSSSSSS"
@@ -198,7 +202,7 @@ def _build_coordinator_rows(
         1, producer_id=numbers[0], producer_epoch=0, last_update_ms=numbers[1],
         start_ms=numbers[2] if step else -1, client_transaction_version=tag,
         version=0 if size.style == "tv0" else 1,
-        partitions=None if step == 0 else list(zip(plan.TOPICS, parts, strict=False)),
+        partitions=None if step == 0 else list(zip(topics, parts, strict=False)),
     )  # fmt: skip
     name = plan.format_transactional_id(0).encode()
     template = builders.txn_entry(0, name.decode(), value)

@@ -14,7 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import pairwise, product
 from pathlib import Path
@@ -62,14 +62,23 @@ def start_master(kind: str, folder: Path) -> Iterator[str]:
 
 
 def measure_audit(
-    logs: Path, output: Path, master: str, *options: str, checkout: Path = ROOT
+    logs: Path,
+    output: Path,
+    master: str,
+    *options: str,
+    checkout: Path = ROOT,
+    launcher: Sequence[str] = (),
 ) -> dict[str, float]:
     """Run the audit as a user does, with Spark's default heaps of 1 GiB, and return its figures.
+
+    Args:
+        launcher: A command to run in place of `spark-submit.sh`.
 
     Raises:
         RuntimeError: The audit came to no verdict.
     """
-    command = [checkout / "spark-submit.sh", "--input", logs, "--output", output, *options]
+    launcher = launcher or [str(checkout / "spark-submit.sh")]
+    command = [*launcher, "--input", str(logs), "--output", str(output), *options]
     started = time.monotonic()
     audit = subprocess.Popen(
         [*command, "--spark", "--master", master],

@@ -12,7 +12,7 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -42,9 +42,14 @@ def write_cluster(root: Path, size: plan.Size, *, seed: int = 1, faults: int = 0
 
     The same seed gives the same bytes. The planted faults are listed in `planted.json` beside the brokers.
     """
+    return write_logs(root, size, _encode_logs(root, size, np.random.default_rng(seed), faults))
+
+
+def write_logs(root: Path, size: plan.Size, logs: Iterable[Log]) -> dict[str, int]:
+    """Spread the replicas of some logs over the brokers, and count what they hold."""
     brokers = [log_layout.LogDir(root, number + 1, "benchmark") for number in range(size.brokers)]
     counts = {"replicas": 0, "batches": 0, "bytes": 0}
-    for number, log in enumerate(_encode_logs(root, size, np.random.default_rng(seed), faults)):
+    for number, log in enumerate(logs):
         holders = [brokers[(number + step) % size.brokers] for step in range(size.replicas)]
         folder = _write_replica(holders[0], log)
         for follower in holders[1:]:
@@ -72,14 +77,7 @@ def _encode_logs(
         planted = plant.plant(events, txns, faults, rng)
         (root / "planted.json").write_text(json.dumps(planted, indent=1))
     for (topic, partition), rows in events.items():
-        yield Log(
-            topic,
-            partition,
-            *encode.encode_data_log(rows, size.value_bytes, rng),
-            times_ms=rows.time_ms,
-            snapshot=encode.encode_producer_snapshot(rows),
-            aborted_index=encode.encode_aborted_index(rows),
-        )
+        yield encode_data_partition(topic, partition, rows, size, rng)
     names = [plan.format_transactional_id(owner) for owner in range(size.ids)]
     for topic, count, encode_log in (
         (TXN_TOPIC, size.coordinator_partitions, partial(encode.encode_coordinator_log, size=size)),
@@ -88,6 +86,24 @@ def _encode_logs(
         homes = np.array([plan.compute_coordinator_partition(name, count or 1) for name in names])
         for partition in range(count):
             yield Log(topic, partition, *encode_log(txns, np.flatnonzero(homes == partition)))
+
+
+def encode_data_partition(
+    topic: str,
+    partition: int,
+    events: plan.PartitionEvents,
+    size: plan.Size,
+    rng: np.random.Generator,
+) -> Log:
+    """Return the log of a partition to which transactions write."""
+    return Log(
+        topic,
+        partition,
+        *encode.encode_data_log(events, size.value_bytes, rng),
+        times_ms=events.time_ms,
+        snapshot=encode.encode_producer_snapshot(events),
+        aborted_index=encode.encode_aborted_index(events),
+    )
 
 
 def _write_replica(broker: log_layout.LogDir, log: Log) -> Path:

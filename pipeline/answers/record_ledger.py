@@ -35,9 +35,7 @@ _MAX_LINES = 10
 """How many partitions of a transaction, or groups of a record, an answer names."""
 _MAX_COMMITS = 3
 """How many commits of one group over the same record it names."""
-_NOT_LINKED = (
-    "The coordinator's records of this transaction were not read or do not fit, and its epoch does not identify it."
-)
+_NOT_LINKED = "The coordinator's records of this transaction were not read or do not fit its markers."
 _WITHOUT_EFFECT = {
     LedgerOutcome.ABORTED: "The abort discarded this commit.",
     LedgerOutcome.UNDECIDED: "The commit has not taken effect, because no readable marker has ended the transaction.",
@@ -77,7 +75,9 @@ def describe_inputs(copy: CopyTables, partition_txn: Row) -> Iterator[Line]:
     if partition_txn["marker_offset"] is None:
         return
     names = ("topic", "partition", "producer_id", "marker_offset")
-    outputs = _read(copy, TRANSACTION_OUTPUT, None, **{name: [partition_txn[name]] for name in names})
+    outputs = _read(
+        copy, TRANSACTION_OUTPUT, None, **{name: [partition_txn[name]] for name in names}
+    )
     if not outputs:
         return
     output = outputs[0]
@@ -107,14 +107,16 @@ def _describe_range(commit: Row) -> str:
     group, partition = commit["group_id"], name_partition(commit)
     first, end, reason = commit["first_offset"], commit["committed_offset"], commit["count_reason"]
     if commit["outcome"] != LedgerOutcome.COMMITTED:
-        return f"Offset {end} of {partition} for group {group}. {_WITHOUT_EFFECT[commit['outcome']]}"
+        return (
+            f"Offset {end} of {partition} for group {group}. {_WITHOUT_EFFECT[commit['outcome']]}"
+        )
     if first == end:
         return f"Group {group} committed offset {end} of {partition} again, so it consumed nothing there."
     if reason == InputReason.REWIND:
         return f"Group {group} went back from offset {first} to offset {end} of {partition}."
     offsets = (
         f"{partition} below offset {end}"
-        if first is None
+        if first is None or end < first
         else name_offsets(commit | {"last_offset": end - 1})
     )
     if reason is None:
@@ -200,7 +202,7 @@ def _describe_passing(copy: CopyTables, commit: Row) -> Iterator[Line]:
     if commit["link"] != Link.COORDINATOR:
         yield Line(
             "Output",
-            "The coordinator's list of its partitions was not read, so it may have written records that the copy lacks.",
+            "The coordinator's list of its partitions was not read, so it may have written to others too.",
         )
     elif not outputs:
         yield Line("Output", "That transaction wrote no records.")

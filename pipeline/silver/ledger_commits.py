@@ -71,11 +71,8 @@ COMMIT = pa.schema(
 )
 """What is known of a commit without its input partition. A tombstone has no `committed_offset`."""
 
-_STORED = pa.schema(
-    [*(COMMIT.field(name) for name in _COPIED), *build_arrow_schema(silver.COMMITTED_OFFSET)]
-)
 COMMITS = Search(
-    pa.schema({field.name: field.type for field in _STORED}),
+    build_arrow_schema(silver.COMMITTED_OFFSET),
     (
         *_COPIED,
         "producer_id",
