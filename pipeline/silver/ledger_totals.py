@@ -34,8 +34,8 @@ def _rank_if(condition: str, code: str, codes: Sequence[str]) -> str:
 
 
 def _name(rank: str, codes: Sequence[str]) -> str:
-    """Undoes `_rank`."""
-    return f"element_at(array{format_list(codes)}, {rank})"
+    """Undoes `_rank`. Spark takes the result of `element_at` for never null, even if the position is."""
+    return f"get(array{format_list(codes)}, {rank} - 1)"
 
 
 def _parse(*expressions: str) -> list[Column]:
@@ -65,7 +65,7 @@ def derive_transaction_ledger(
     )
     committed_rank = _OUTCOMES.index(LedgerOutcome.COMMITTED) + 1
     counts = ("group_count", "range_count", "first_commit_count", "new_owner_count")
-    joined = inputs.join(outputs.hint("shuffle_hash"), _TRANSACTION, "full").selectExpr(
+    joined = inputs.join(outputs, _TRANSACTION, "full").selectExpr(
         "*",
         f"least({', '.join(input_ranks)}) AS any_input_rank",
         f"least({', '.join(output_ranks)}) AS any_output_rank",
