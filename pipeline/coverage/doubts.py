@@ -6,10 +6,13 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Any
 
 from pipeline.model.detector_state import DetectorState, Extent
 from pipeline.model.finding import Finding
 from pipeline.model.summary import DoubtFacts, PartialSummary, StoredDoubt
+from pipeline.model.text import sanitise
+from pipeline.settings.applications import Application
 
 MAX_LISTED = 200
 """How many doubts of one kind `list_messages` lists. A large cluster can have one for each replica."""
@@ -37,6 +40,7 @@ class DoubtKind(StrEnum):
     MISSING_BROKER = "missing_broker"
     LOST_PROOF = "lost_proof"
     UNMET_REQUIREMENT = "unmet_requirement"
+    UNCOUNTED_APPLICATION = "uncounted_application"
     UNFINISHED_AUDIT = "unfinished_audit"
     NOT_READ_AGAIN = "not_read_again"
     NO_DETECTOR_RAN = "no_detector_ran"
@@ -114,6 +118,21 @@ def list_unmet_requirements(
         Doubt(DoubtKind.UNMET_REQUIREMENT, f"{code} is required: {state.text}")
         for code, state in required.items()
         if not state.is_judged
+    ]
+
+
+def list_uncounted(
+    applications: Iterable[Application], counted: Sequence[Mapping[str, Any]]
+) -> list[Doubt]:
+    """Returns a doubt for each declaration that the audit did not have. `gate` reads no log, so it cannot count."""
+    return [
+        Doubt(
+            DoubtKind.UNMET_REQUIREMENT,
+            f"the declared application {sanitise(entry.group)} was not checked: the audit did not have this "
+            "declaration. Audit again with these settings",
+        )
+        for entry in applications
+        if entry.model_dump(mode="json") not in counted
     ]
 
 

@@ -14,6 +14,8 @@ _MODULES = (
     "coordinator_state",
     "committed_offset",
     "offset_race",
+    "application_offsets",
+    "declared_application",
     "sequence_gap",
     "visibility",
     "lso_pinned",

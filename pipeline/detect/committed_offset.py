@@ -4,7 +4,8 @@ Promise: A group's committed offset moves forward with what it has processed (KI
 `OffsetMetadataManager`).
 
 Rule: The audit replays `__consumer_offsets` for each group and partition.
-* `regressed`: A commit took effect and is lower than the one that it replaces.
+* `regressed`: A commit took effect and is lower than the one that it replaces. If the plain commits of running members
+  do this again and again, `application_offsets` reports them as one finding instead.
 * `blocked`: A commit waits for the end of its transaction, so OffsetFetch with requireStable fails. It is as severe as
   that transaction.
 * `mixed`: Plain and transactional commits take turns.
@@ -42,6 +43,7 @@ from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
     CommittedOffset,
 )
+from pipeline.detect.services.rewinds import list_repeated_rewinds
 from pipeline.model.advice import Advice, format_option, make_command
 from pipeline.model.finding import (
     CONSISTENT_WITH,
@@ -192,6 +194,7 @@ def find(facts: Facts) -> Iterator[Finding]:
         (outlook.txn.copy, outlook.txn.partition, outlook.txn.producer_id): outlook
         for outlook in list_outlooks(facts, open_txns)
     }
+    repeated = {commit for commits in list_repeated_rewinds(facts) for commit in commits}
     for commit in facts.select(UNUSUAL_COMMITS):
         if commit.outcome == "pending":
             yield describe_blocked(
@@ -199,7 +202,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             )
         elif commit.outcome == "no_group":
             yield _describe_no_group(commit)
-        else:
+        elif commit.is_transactional or commit not in repeated:
             yield _describe_regressed(commit)
     histories = list(facts.select(_NOTABLE_HISTORIES, log_ends=_list_log_ends(facts)))
     if any(history.has_tombstone for history in histories):
@@ -246,12 +249,18 @@ def _describe_no_group(commit: CommittedOffset) -> Finding:
 def _describe_regressed(commit: CommittedOffset) -> Finding:
     """It is never major: `offset_race` reports the defect of the broker, and one cause would count twice."""
     higher, lower = commit.previous_committed_offset, commit.committed_offset
+    if commit.group_member_count:
+        author = " The group had members, so this was not a reset by a tool."
+    elif commit.group_member_count == 0 and not commit.is_transactional:
+        author = " The group had no members, as when a tool resets it or consumers assign their own partitions."
+    else:
+        author = ""
     return commit.describe(
         label="regressed",
         severity=MINOR if commit.is_transactional else INFO,
         title=f"{commit.group_id} went back on {commit.name}: {higher} -> {lower}",
         explanation=f"Group {commit.group_id} had committed {higher} for {commit.name}; the record at offset "
-        f"{commit.record_offset} of {OFFSETS_TOPIC}-{commit.offsets_partition} committed {lower}.",
+        f"{commit.record_offset} of {OFFSETS_TOPIC}-{commit.offsets_partition} committed {lower}.{author}",
         advice=Advice(
             "Ask the application whether it meant to go back. If a consumer started from the lower offset, what "
             "lies between the two was processed twice."

@@ -125,7 +125,7 @@ def redact_settings(config: Config, names: Pseudonyms, plan: Plan) -> Config:
 
 
 def redact_policy(config: Config, names: Pseudonyms) -> Config:
-    """Replaces the names in the selection, the suppressions and the rules on records with pseudonyms.
+    """Replaces the names in the selection, the suppressions, the applications and the rules on records with pseudonyms.
 
     Raises:
         ConfigError: Ids are given as a pattern, which cannot match pseudonyms.
@@ -144,7 +144,19 @@ def redact_policy(config: Config, names: Pseudonyms) -> Config:
         for suppression in config.suppressions
     )
     records = config.gate.records.rename_topics(names.topic)
+    applications = tuple(
+        entry.model_copy(
+            update={
+                "group": entry.group
+                if _PSEUDONYM.fullmatch(entry.group)
+                else names.name(entry.group),
+                "outputs": tuple(map(names.topic, entry.outputs)),
+            }
+        )
+        for entry in config.applications
+    )
     changes = {
+        "applications": applications,
         "gate": config.gate.model_copy(update={"records": records}),
         "selection": redact_ids(config.selection, "group"),
         "suppressions": suppressions,

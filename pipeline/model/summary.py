@@ -190,6 +190,7 @@ class RunFacts(DoubtFacts, _Additions):
     command_line: list[str]
     duplicate_keys: NotRequired[dict[str, int]]
     lost_proofs: NotRequired[dict[str, str]]
+    declared_applications: NotRequired[Sequence[Mapping[str, Any]]]
     redaction: NotRequired[Mapping[str, Any]]
     records: NotRequired[Mapping[str, Any]]
     suites: NotRequired[Sequence[Mapping[str, Any]]]

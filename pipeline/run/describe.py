@@ -44,6 +44,8 @@ def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -
         "previous_run": run.earlier_runs[-1]["run_id"] if run.earlier_runs else None,
         "command_line": sanitise_command_line(sys.argv[1:], is_private=run.config.redact),
     }
+    if declared := run.config.applications:
+        described["declared_applications"] = [entry.model_dump(mode="json") for entry in declared]
     if origin.redaction is not None:
         described["redaction"] = origin.redaction
     return described

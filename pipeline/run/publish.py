@@ -13,6 +13,7 @@ from pipeline.answers.overview import build_overview
 from pipeline.coverage.doubts import (
     Doubt,
     list_messages,
+    list_uncounted,
     list_unmet_requirements,
     make_lost_proof_doubt,
     read_doubts,
@@ -133,6 +134,7 @@ def conclude(
         *read_doubts(facts),
         *explain_unproved(shown, facts.get("lost_proofs", {}), config),
         *list_unmet_requirements(config.gate.require, read_detector_states(facts)),
+        *list_uncounted(config.applications, facts.get("declared_applications", ())),
     ]
     judged = Judged(
         output=config.output,

@@ -20,7 +20,7 @@ _OF_ONE_STEP = {"inputs", "cluster", "output", "stage", "run_id", "now_ms", "red
 _SECTIONS = ("gate", "report", "health", "selection")
 _OF_DETECT = (
     *(f"{section}.*" for section in _SECTIONS),
-    *("suppressions", "race_window_ms", "keep_runs", "max_examples", "read_all"),
+    *("applications", "suppressions", "race_window_ms", "keep_runs", "max_examples", "read_all"),
 )
 _OF_INGEST = ("selection.topics", "health.application_pattern")
 """The exceptions to `_OF_DETECT`. A setting that neither names belongs to `ingest` too, except for `deep`."""

@@ -14,6 +14,7 @@ from pydantic import Field, ValidationError
 from pipeline.model.errors import ConfigError
 from pipeline.model.text import sanitise
 from pipeline.settings import secret, suppressions, yaml_file
+from pipeline.settings.applications import Applications
 from pipeline.settings.sections import Cluster, Gate, Health, Report, Selection
 from pipeline.settings.suppressions import Suppression
 from pipeline.settings.validation import Strict, describe_mistake
@@ -79,6 +80,7 @@ class Config(Strict):
             they notice a timeout. None: Kafka's default, 10 seconds if the copy or `kafka_version` proves 2.5 or
             later, else the 60 seconds of older brokers.
         transaction_state_partitions: the number of partitions of `__transaction_state`. None: as the checkpoints show.
+        applications: [applications](declared-applications.md) whose output is counted against their input.
         suppressions: a file of findings that are accepted until a date. A relative path starts at the folder of the
             settings. The default `suppressions.yaml` may be missing; any other file must exist. None: no suppressions.
         keep_runs: how many runs stay in the output. Older ones are removed.
@@ -107,6 +109,7 @@ class Config(Strict):
     abort_scan_ms: Milliseconds | None = Field(default=None, ge=0)
     transaction_state_partitions: Whole | None = Field(default=None, ge=1)
     cluster: Cluster = Cluster()
+    applications: Applications = Field(default=(), exclude_if=lambda declared: not declared)
     gate: Gate = Gate()
     suppressions: tuple[Suppression, ...] = ()
     report: Report = Report()

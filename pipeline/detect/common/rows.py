@@ -302,6 +302,7 @@ class CommittedOffset(NamedTuple):
     previous_is_transactional: bool | None = None
     previous_record_offset: int | None = None
     race_ms: int | None = None
+    group_member_count: int | None = None
 
     @property
     def name(self) -> str:

@@ -7,8 +7,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from pipeline.detect import sequence_gap
-from pipeline.detect.pages import CLASSES
+from pipeline.detect import DETECTORS, sequence_gap
 from pipeline.detect.sequence_gap import CAUSES
 from pipeline.settings.config import Config
 from tests import builders, harness, log_layout
@@ -117,7 +116,9 @@ def test_each_class_has_a_plant(tmp_path):
         labels = must["class"] if isinstance(must["class"], list) else [must["class"]]
         has_plant |= {(must["code"], label) for label in labels}
         shutil.rmtree(tmp_path / name)
-    listed = {(code, entry.name) for code, every in CLASSES.items() for entry in every}
+    # The faults of applications are not planted: `tests/applications` has recordings of real ones.
+    of_brokers = [detector for detector in DETECTORS if not detector.is_about_applications]
+    listed = {(detector.code, entry.name) for detector in of_brokers for entry in detector.classes}
     assert has_plant == listed
 
 

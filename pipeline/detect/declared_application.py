@@ -1,0 +1,212 @@
+"""`declared_application`: a declared application wrote more or fewer records than its input has to give.
+
+Promise: The team has [declared](../declared-applications.md) how many output records each input record gives.
+
+Rule: The audit sums the input and the output of the group's committed transactions. An input record counts once, even
+if it was read again. Only transactions whose commits, input and output were read whole and are not compacted take part.
+The sums begin again at each reset by a tool.
+* `missing_output`: The output is below the declared minimum.
+* `extra_output`: The output is above the declared maximum.
+* `counted`: Neither is the case. The finding says what was counted, and what was not.
+
+An application that cannot be counted makes the verdict unknown.
+
+Normal: A group's first commit does not show where the group began, and old transactions lose their history to retention
+and compaction. These are listed as not checked. A right count does not exclude a loss and a duplicate that cancel out;
+the [record rules](../records.md) find those.
+
+Refuted by: A declaration that does not describe the application, such as one that leaves out a filter or an output
+topic.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.services.declared_counts import (
+    SEVERAL_GROUPS,
+    Count,
+    Reason,
+    Tally,
+    count_applications,
+)
+from pipeline.detect.services.deleted_input import find_deleted_input
+from pipeline.detect.services.profiles import Profile, read_profiles
+from pipeline.model.finding import INFO, MAJOR, PROVEN, Finding, FindingClass
+from pipeline.model.text import format_count, sanitise, suggest_nearest
+from pipeline.silver.facts import Facts
+from schemas.applications import INPUT_REASONS, OUTPUT_REASONS, InputReason, OutputReason
+from schemas.codes import OFFSETS_TOPIC
+
+CODE = "declared_application"
+CLASSES = (
+    FindingClass("missing_output", (MAJOR,), PROVEN, "fewer output records than declared"),
+    FindingClass("extra_output", (MAJOR,), PROVEN, "more output records than declared"),
+    FindingClass("counted", (INFO,), PROVEN, "the counted transactions have the declared output"),
+)
+FIXED_IN = "no defect of Kafka"
+_LASTING = {InputReason.NOT_COPIED, OutputReason.MARKER_DISPUTED, SEVERAL_GROUPS}
+"""These reasons come neither from the age of a transaction nor from the moment of the copy."""
+_FIND_RECORDS = "The rule `same_keys` of `gate.records` names the records."
+_ADVICE = {
+    "missing_output": "Look for code that commits the offset of a record without writing its output in the same "
+    "transaction: a caught exception, a buffer, or offsets taken from consumer.position(). Send the affected input "
+    f"again. {_FIND_RECORDS} If the application drops records on purpose, lower `outputs_per_input.min`.",
+    "extra_output": "Check that the application passes consumer.groupMetadata() to sendOffsetsToTransaction, and that "
+    "it commits the offset of its last record plus one. Remove the duplicates from the output, or let its consumers "
+    f"ignore them. {_FIND_RECORDS} If it writes more on purpose, raise or remove `outputs_per_input.max`.",
+    "counted": "A right count does not exclude a loss and a duplicate that cancel out. To exclude them, compare the "
+    "records themselves with the rule `same_keys` of `gate.records`.",
+}
+
+
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields the wrong counts of each declaration, or else a note on what was counted."""
+    for count in count_applications(facts):
+        profile, tally = count.profile, count.counted
+        if profile is None or tally is None or _list_absent_outputs(facts, count):
+            continue
+        missing = max((tally.missing_records or 0) - tally.loose_records, 0)
+        if missing:
+            yield _describe(count, profile, tally, "missing_output", missing)
+        if tally.extra_records:
+            yield _describe(count, profile, tally, "extra_output", tally.extra_records)
+        if not (tally.missing_records or tally.extra_records):
+            yield _describe(count, profile, tally, "counted", 0)
+
+
+def _describe(count: Count, profile: Profile, tally: Tally, label: str, records: int) -> Finding:
+    group, outputs = profile.group_id, ", ".join(count.application.outputs)
+    amount = format_count(records, "record")
+    title, record_offset = {
+        "missing_output": (
+            f"{group} wrote {amount} too few to {outputs}",
+            tally.short_record_offset,
+        ),
+        "extra_output": (f"{group} wrote {amount} too many to {outputs}", tally.long_record_offset),
+        "counted": (f"{group} wrote the declared number of records to {outputs}", None),
+    }[label]
+    sentences = [
+        f"In {format_count(tally.transaction_count, 'transaction')}, group {group} consumed "
+        f"{format_count(tally.input_records or 0, 'record')} and wrote {tally.output_records or 0:,} to {outputs}.",
+        f"Its declaration asks for {count.application.outputs_per_input} for each input.",
+    ]
+    if tally.reset_count:
+        sentences.append("The count began again where a tool had reset the group's offsets.")
+    if left_out := _list_left_out(count):
+        sentences.append(f"Not checked: {'; '.join(left_out)}.")
+    finding = profile.describe(
+        records,
+        label=label,
+        title=title,
+        explanation=" ".join(sentences),
+        places=[
+            profile.cite(record_offset, "last transaction with such a count")
+            if records
+            else profile.cite(profile.last_record_offset, "last commit")
+        ],
+    )
+    return replace(
+        finding,
+        topic=min(count.application.outputs),
+        first_timestamp_ms=tally.first_ms,
+        last_timestamp_ms=tally.last_ms,
+    )
+
+
+def _list_left_out(count: Count) -> list[str]:
+    parts = [
+        f"{format_count(number, 'transaction')}, because {_explain(reason)}"
+        for reason, number in sorted(count.left_out.items())
+    ]
+    if count.counted and (loose := count.counted.loose_records):
+        parts.append(f"{format_count(loose, 'output record')} in transactions without offsets")
+    return parts
+
+
+def _explain(reason: Reason) -> str:
+    if reason.code == SEVERAL_GROUPS:
+        return "the transaction also commits offsets of another group"
+    if reason.is_of_input:
+        return INPUT_REASONS[InputReason(reason.code)]
+    return OUTPUT_REASONS[OutputReason(reason.code)]
+
+
+def _list_absent_outputs(facts: Facts, count: Count) -> list[str]:
+    """A misspelt topic holds no output, which must not be taken for a loss."""
+    copy = count.profile and count.profile.copy
+    topics = {replica.topic for replica in facts.replicas if replica.copy == copy}
+    return [topic for topic in count.application.outputs if topic not in topics]
+
+
+def _explain_unchecked(facts: Facts, count: Count) -> str | None:
+    """Says why the count cannot show that the application is right."""
+    tally = count.counted
+    if count.profile is None:
+        groups = sorted({group for _, group in read_profiles(facts)})
+        hint = suggest_nearest(count.application.group, groups)
+        return f"the copy of {OFFSETS_TOPIC} holds no commit of this group{hint}"
+    if absent := _list_absent_outputs(facts, count):
+        hint = suggest_nearest(absent[0], sorted({replica.topic for replica in facts.replicas}))
+        return f"its output {absent[0]} is not in the copy{hint}"
+    if not count.profile.transactional_count:
+        return (
+            "it commits its offsets outside transactions, so nothing links its input to its output"
+        )
+    if tally is None:
+        return f"no transaction could be counted ({'; '.join(_list_left_out(count))})"
+    is_lasting = any(reason.code in _LASTING for reason in count.left_out)
+    if is_lasting or count.later_count > tally.transaction_count:
+        return f"only a part could be counted (not checked: {'; '.join(_list_left_out(count))})"
+    if tally.plain_records and count.application.outputs_per_input.min:
+        records = format_count(tally.plain_records, "record")
+        return f"its members committed the offsets of {records} outside transactions"
+    if 0 < (tally.missing_records or 0) <= tally.loose_records:
+        return (
+            f"its transactions lack {format_count(tally.missing_records or 0, 'output record')}, which may be among "
+            f"the {tally.loose_records:,} that it wrote in transactions without offsets"
+        )
+    return None
+
+
+def _list_doubts(facts: Facts) -> Iterator[Doubt]:
+    counts = count_applications(facts)
+    reasons = [(count.application.group, _explain_unchecked(facts, count)) for count in counts]
+    if groups := {count.application.group for count in counts}:
+        reasons += [
+            (finding.group_id, f"input of {finding.topic} may have been deleted before it was read")
+            for finding in find_deleted_input(facts, read_profiles(facts))
+            if finding.group_id in groups
+            and finding.certainty != PROVEN
+            and finding.severity != INFO
+        ]
+    for group, reason in dict.fromkeys(reasons):
+        if reason:
+            message = sanitise(f"the declared application {group} was not checked: {reason}")
+            yield Doubt(DoubtKind.UNCOUNTED_APPLICATION, message)
+
+
+def _list_exceptions(facts: Facts) -> Iterator[str]:
+    if total := sum(count.left_out.total() for count in count_applications(facts)):
+        yield f"{format_count(total, 'transaction')} that could not be counted (its findings say why)"
+
+
+DETECTOR = Detector(
+    CODE,
+    (Need.CONSUMER_OFFSETS,),
+    find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
+    advice=_ADVICE,
+    refuted_by="a declaration that does not describe the application",
+    classes=CLASSES,
+    is_about_applications=True,
+    explain_skip=lambda facts: (
+        None if facts.config.applications else "needs the setting applications"
+    ),
+    list_exceptions=_list_exceptions,
+    list_doubts=_list_doubts,
+)

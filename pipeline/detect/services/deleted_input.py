@@ -1,0 +1,299 @@
+"""Finds input that was deleted before its group had read it.
+
+The deleted offsets cannot be looked at any more. They were records only if the topic has neither markers, aborted
+records nor gaps from compaction. So the rest of the topic decides how certain a finding is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from operator import attrgetter
+from typing import NamedTuple
+
+from pipeline.coverage.replica_facts import has_stood_still
+from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
+from pipeline.model.advice import Advice, format_option, make_command
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    INFO,
+    MAJOR,
+    MINOR,
+    PROVEN,
+    SUSPICION,
+    Finding,
+)
+from pipeline.model.query import Query
+from pipeline.model.text import format_count
+from pipeline.silver.facts import Facts, group_rows
+from schemas.codes import OFFSETS_TOPIC
+
+_ACTIVE_MS = 300_000
+"""The default of `max.poll.interval.ms`. A running consumer commits at least this often if it has records."""
+_PLACES_CITED = 5
+_RESEND = (
+    "If the deleted records matter, have their producer send them again. To prevent this, keep retention.ms and "
+    "retention.bytes above the longest outage, alert on the group's lag, and set auto.offset.reset=none so that the "
+    "application stops and does not skip."
+)
+
+
+class _Behind(NamedTuple):
+    """A latest commit below the log start. `topic_commit_ms` is the group's last commit anywhere in the topic."""
+
+    copy: int
+    group_id: str
+    topic: str
+    partition: int
+    offsets_partition: int
+    record_offset: int
+    append_ms: int | None
+    topic_commit_ms: int | None
+    committed_offset: int
+    log_start_offset: int
+
+    @property
+    def gap(self) -> int:
+        return self.log_start_offset - self.committed_offset
+
+
+_BEHIND = Query(
+    _Behind,
+    """
+    SELECT * FROM (
+        SELECT *, max(append_ms) OVER (PARTITION BY copy, group_id, topic) AS topic_commit_ms
+        FROM {transaction_input} LEFT SEMI JOIN {groups} USING (copy, group_id) WHERE is_latest
+    )
+    WHERE committed_offset BETWEEN 0 AND log_start_offset - 1""",
+    needs=("groups",),
+    inputs=GROUPS,
+)
+
+
+class _Jump(NamedTuple):
+    """The transactions of a group that moved over deleted offsets of a topic, and wrote no output for them.
+
+    Attributes:
+        largest_gap: The most deleted offsets in one partition.
+        unwritten_count: Remaining records of the same ranges without output, as after auto.offset.reset=latest.
+    """
+
+    copy: int
+    group_id: str
+    topic: str
+    record_offset: int
+    first_ms: int | None
+    last_ms: int | None
+    deleted_count: int
+    largest_gap: int
+    retained_count: int
+    output_count: int
+    unwritten_count: int
+
+
+_JUMPS = Query(
+    _Jump,
+    """
+    WITH jump AS (
+        SELECT * FROM {transaction_ledger} JOIN {groups} USING (copy, group_id)
+        WHERE outcome = 'committed' AND input_reason = 'below_log_start' AND first_commit_count = 0
+            AND retained_input_records > 0 AND output_records <= retained_input_records * outputs_per_input
+    ), gap AS (
+        SELECT copy, group_id, producer_id, transaction_key, min(topic) AS topic, max(deleted_offset_count) AS size
+        FROM {transaction_input} LEFT SEMI JOIN jump USING (copy, group_id, producer_id, transaction_key)
+        WHERE deleted_offset_count > 0
+        GROUP BY copy, group_id, producer_id, transaction_key HAVING min(topic) = max(topic)
+    )
+    SELECT copy, group_id, topic, max(record_offset) AS record_offset, min(append_ms) AS first_ms,
+        max(append_ms) AS last_ms, sum(deleted_offset_count) AS deleted_count, max(size) AS largest_gap,
+        sum(retained_input_records) AS retained_count, sum(output_records) AS output_count,
+        sum(retained_input_records - output_records DIV outputs_per_input) AS unwritten_count
+    FROM jump JOIN gap USING (copy, group_id, producer_id, transaction_key)
+    GROUP BY copy, group_id, topic""",
+    needs=("groups", "transaction_ledger"),
+    inputs={"groups": GROUPS["groups"] + ", outputs_per_input bigint"},
+)
+
+
+class _Transactions(NamedTuple):
+    """What shows that a topic is written in transactions."""
+
+    copy: int
+    topic: str
+    producer_count: int
+    largest_abort: int
+
+
+_TRANSACTIONS = Query(
+    _Transactions,
+    """
+    SELECT copy, topic, count(DISTINCT producer_id) AS producer_count, max(aborted) AS largest_abort
+    FROM (
+        SELECT copy, topic, producer_id, if(marker_type = 0, record_count, 0) AS aborted
+        FROM {partition_txn} WHERE is_transactional OR marker_offset IS NOT NULL
+        UNION ALL SELECT copy, topic, producer_id, 0 FROM {transaction_partition}
+    ) LEFT SEMI JOIN {topics} USING (copy, topic)
+    GROUP BY copy, topic""",
+    needs=("topics",),
+    inputs={"topics": "copy int, topic string"},
+)
+
+
+class _Offsets(NamedTuple):
+    """What the offsets of a topic stand for.
+
+    Attributes:
+        are_records: Every offset that is left is a readable record.
+        unreadable_run: So many offsets in a row may well be markers and aborted records.
+    """
+
+    are_records: bool
+    unreadable_run: int
+
+
+def _classify_topics(
+    facts: Facts, rows: Sequence[_Behind | _Jump]
+) -> dict[tuple[int, str], _Offsets]:
+    topics = sorted({(row.copy, row.topic) for row in rows})
+    written = {(row.copy, row.topic): row for row in facts.select(_TRANSACTIONS, topics=topics)}
+    logs = group_rows(facts.replicas if topics else (), attrgetter("copy", "topic"))
+    kinds = {}
+    for key in topics:
+        if txns := written.get(key):
+            # Each producer may have ended a transaction there, and a failing one aborts several times in a row.
+            kinds[key] = _Offsets(False, txns.producer_count + 3 * (txns.largest_abort + 1))
+        else:
+            has_batches = any(log.last_timestamp_ms is not None for log in logs[key])
+            is_plain = has_batches and not any(log.cleaner_offset for log in logs[key])
+            kinds[key] = _Offsets(is_plain, 0 if is_plain else 1)
+    return kinds
+
+
+def find_deleted_input(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
+    """Yields one finding of each class for a group and topic."""
+    least_outputs = {
+        group: sum(entry.outputs_per_input.min for entry in entries)
+        for group, entries in group_rows(facts.config.applications, attrgetter("group")).items()
+    }
+    overtaken = index_profiles(profile for profile in profiles.values() if profile.is_overtaken)
+    behind = sorted(facts.select(_BEHIND, groups=overtaken))
+    ratios = (
+        (*key, least_outputs.get(key[1], int(profile.is_one_to_one and profile.jump_count > 0)))
+        for key, profile in profiles.items()
+    )
+    jumps = list(facts.select(_JUMPS, groups=[ratio for ratio in ratios if ratio[-1]]))
+    kinds = _classify_topics(facts, [*behind, *jumps])
+    for key, commits in group_rows(behind, attrgetter("copy", "group_id", "topic")).items():
+        offsets, profile = kinds[key[0], key[2]], profiles[key[:2]]
+        if max(commit.gap for commit in commits) > offsets.unreadable_run:
+            yield _describe_overtaken(facts, commits, profile, offsets, key[1] in least_outputs)
+    for jump in jumps:
+        offsets, profile = kinds[jump.copy, jump.topic], profiles[jump.copy, jump.group_id]
+        is_declared = jump.group_id in least_outputs
+        # A service that is not declared may filter: a single record, or as many as it did at other times.
+        filtered = 0 if is_declared else max(1, profile.largest_shortfall)
+        if jump.largest_gap > offsets.unreadable_run and jump.deleted_count > filtered:
+            yield _describe_jump(jump, profile, offsets, is_declared)
+
+
+def _rate_latest(facts: Facts, commit: _Behind) -> str:
+    """Returns how certain it is that the group made no later commit before the records were deleted.
+
+    A running group may have gone on after `__consumer_offsets` was copied. Kafka Streams deletes records of its
+    repartition topics within a minute of committing them.
+    """
+    key = commit.copy, OFFSETS_TOPIC, commit.offsets_partition
+    log = facts.coverage.partitions.get(key)
+    replicas = [row for row in facts.replicas if (row.copy, row.topic, row.partition) == key]
+    replayed = next((row for row in replicas if row.is_replayed), None)
+    if log is None or replayed is None or not log.is_current or log.may_end_early:
+        return SUSPICION
+    if replayed.is_damaged or replayed.lacks_segment or replayed.has_unread_records:
+        return SUSPICION
+    if log.is_one_instant or has_stood_still(facts.plan, replayed):
+        return PROVEN
+    patience_ms, read_ms = (
+        facts.coverage.tolerances.patience_ms,
+        max(log.read_until_ms, log.copied_ms),
+    )
+    if commit.append_ms is None or commit.append_ms + patience_ms > max(read_ms, log.seen_ms):
+        return SUSPICION
+    source = facts.coverage.partitions[commit.copy, commit.topic, commit.partition]
+    is_read_last = (
+        max(source.broker_until_ms - patience_ms, commit.append_ms + patience_ms) <= read_ms
+    )
+    return PROVEN if is_read_last else CONSISTENT_WITH
+
+
+def _is_left_out(commit: _Behind, facts: Facts) -> bool:
+    """Whether the group still reads the topic, but has long stopped committing this partition."""
+    if commit.append_ms is None or commit.topic_commit_ms is None:
+        return False
+    end_ms = facts.coverage.partitions[commit.copy, commit.topic, commit.partition].broker_until_ms
+    return max(commit.append_ms + _ACTIVE_MS, end_ms - _ACTIVE_MS) < commit.topic_commit_ms
+
+
+def _describe_overtaken(
+    facts: Facts, commits: list[_Behind], profile: Profile, offsets: _Offsets, is_declared: bool
+) -> Finding:
+    widest = max(commits, key=attrgetter("gap"))
+    group, topic, gap = profile.group_id, widest.topic, sum(commit.gap for commit in commits)
+    certainty = _rate_latest(facts, widest)
+    is_in_use = is_declared or any(_is_left_out(commit, facts) for commit in commits)
+    severity = INFO if certainty == SUSPICION else MAJOR if is_in_use else MINOR
+    remarks = {
+        PROVEN: "",
+        CONSISTENT_WITH: " The group may have gone on while the brokers were copied.",
+        SUSPICION: " The copy may lack the group's newest commits, so audit a later copy before you act.",
+    }[certainty]
+    if not offsets.are_records:
+        remarks += (
+            " Some of these offsets may have been markers, aborted records or gaps from compaction."
+        )
+    deleted = format_count(gap, "record" if offsets.are_records else "offset")
+    finding = profile.describe(
+        gap if offsets.are_records else None,
+        label="overtaken",
+        severity=severity,
+        certainty=certainty if offsets.are_records or certainty != PROVEN else CONSISTENT_WITH,
+        title=f"{deleted} of {topic} {'was' if gap == 1 else 'were'} deleted before {group} committed them as read",
+        explanation=f"Group {group} stands below the log start in {format_count(len(commits), 'partition')} of "
+        f"{topic}. In partition {widest.partition} it has committed offset {widest.committed_offset}, and the log "
+        f"starts at {widest.log_start_offset}. Retention or DeleteRecords removed what lies between, so the group "
+        f"cannot read it any more.{remarks}",
+        advice=Advice(
+            f"{_RESEND} To see whether the group is still in use: ",
+            make_command("kafka-consumer-groups.sh", "--describe", format_option("--group", group)),
+        ),
+        refuted_by="a later commit that is not in the copy, or an application that keeps its position elsewhere",
+        places=[
+            profile.cite(row.record_offset, "latest commit") for row in commits[:_PLACES_CITED]
+        ],
+    )
+    # The state lasts until the copy was taken, so a selection by time must not hide it.
+    return replace(finding, topic=topic, first_timestamp_ms=None, last_timestamp_ms=None)
+
+
+def _describe_jump(jump: _Jump, profile: Profile, offsets: _Offsets, is_declared: bool) -> Finding:
+    count = jump.deleted_count + jump.unwritten_count
+    basis = (
+        "By its declaration, every input has to give output."
+        if is_declared
+        else "At other times it writes one record for each that it reads."
+    )
+    finding = profile.describe(
+        count if offsets.are_records else None,
+        label="skipped_deleted_input",
+        certainty=PROVEN if is_declared and offsets.are_records else CONSISTENT_WITH,
+        title=f"{jump.group_id} skipped input of {jump.topic} that was deleted before it was read",
+        explanation=f"Group {jump.group_id} committed past {format_count(jump.deleted_count, 'deleted offset')} and "
+        f"{format_count(jump.retained_count, 'remaining record')}, but wrote only "
+        f"{format_count(jump.output_count, 'record')} with that commit. {basis} So "
+        f"{'' if offsets.are_records else 'up to '}{format_count(count, 'record')} got no output.",
+        advice=Advice(_RESEND),
+        refuted_by="the deleted offsets having held only markers, aborted records, or records that the service drops",
+        places=[profile.cite(jump.record_offset, "commit past the deleted offsets")],
+    )
+    return replace(
+        finding, topic=jump.topic, first_timestamp_ms=jump.first_ms, last_timestamp_ms=jump.last_ms
+    )

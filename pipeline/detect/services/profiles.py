@@ -1,0 +1,160 @@
+"""Sums up the ledger for each group. A rule asks for rows only of those groups whose sums leave room for its fault."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple, Unpack
+
+from pipeline.model.finding import Finding, Place, Statement
+from pipeline.model.query import Query
+from pipeline.silver.facts import Facts
+from schemas.codes import OFFSETS_TOPIC
+
+GROUPS = {"groups": "copy int, group_id string"}
+"""The input of a query that is about some groups only."""
+_MIN_TRANSACTIONS, _ONE_TO_ONE_SHARE = 5, 0.6
+
+
+class Profile(NamedTuple):
+    """The commits of one group that took effect, and its committed transactions.
+
+    Attributes:
+        topic: The first of its input topics in the alphabet.
+        plain_step_count: Plain commits that moved over readable records.
+        has_members: It had members at one of its commits.
+        has_shared_member: Several producers committed the partitions of one member.
+        is_streams: It is a Kafka Streams application, which may hold records back in its stores.
+        unknown_owner_count: Transactional commits whose owner is not known.
+        located_count: Commits that moved, and that point into a part of the log that was read.
+        batch_end_count: Those that point at the last record of a batch.
+        long_batch_end_count: Those whose batch holds more than one record.
+        min_lag: The lowest number of readable records after the latest commit of a partition.
+        uncounted_count: Transactions whose input or output is not known, other than by a first commit or a rewind.
+        consuming_count: Counted transactions that consumed records.
+        balanced_count: Those that wrote as many records as they consumed.
+        idle_count: Counted transactions that wrote records and consumed none.
+        jump_count: Transactions that moved over deleted input, and wrote no more than its remaining records.
+    """
+
+    copy: int
+    group_id: str
+    topic: str
+    offsets_partition: int
+    last_record_offset: int
+    first_ms: int | None
+    last_ms: int | None
+    transactional_count: int
+    plain_step_count: int
+    has_members: bool
+    has_shared_member: bool
+    is_streams: bool
+    unknown_owner_count: int
+    is_overtaken: bool
+    located_count: int
+    batch_end_count: int
+    long_batch_end_count: int
+    have_batch_sizes_varied: bool
+    min_lag: int | None
+    max_lag: int | None
+    uncounted_count: int
+    consuming_count: int
+    balanced_count: int
+    surplus_count: int
+    idle_count: int
+    largest_shortfall: int
+    jump_count: int
+
+    @property
+    def key(self) -> tuple[int, str]:
+        return self.copy, self.group_id
+
+    @property
+    def is_one_to_one(self) -> bool:
+        """Whether the service usually writes one record for each that it consumes."""
+        needed = max(_MIN_TRANSACTIONS, _ONE_TO_ONE_SHARE * self.consuming_count)
+        return not self.is_streams and self.balanced_count >= needed
+
+    def cite(self, record_offset: int | None, what: str) -> Place:
+        return Place(OFFSETS_TOPIC, self.offsets_partition, record_offset, what)
+
+    def describe(self, record_count: int | None, **statement: Unpack[Statement]) -> Finding:
+        """Makes a finding about the group as a whole. Its id names no offset, so retention does not change it."""
+        return Finding(
+            copy=self.copy,
+            group_id=self.group_id,
+            topic=self.topic,
+            first_timestamp_ms=self.first_ms,
+            last_timestamp_ms=self.last_ms,
+            record_count=record_count,
+            **statement,
+        )
+
+
+PROFILES = Query(
+    Profile,
+    """
+    WITH member AS (
+        SELECT copy, group_id, min(topic) AS topic, max(offsets_partition) AS offsets_partition,
+            max(record_offset) AS last_record_offset, min(append_ms) AS first_ms, max(append_ms) AS last_ms,
+            count_if(is_transactional) AS transactional_count,
+            count_if(NOT is_transactional AND record_count > 0) AS plain_step_count,
+            max(group_member_count) > 0 AS has_members,
+            owner_member_id IS NOT NULL AND min(producer_id) <> max(producer_id) AS is_shared,
+            max(owner_process_id) IS NOT NULL OR max(group_protocol) = 'streams'
+                -- Without assignments, the transactional id APPLICATION-PROCESS-THREAD shows it.
+                OR substring(max(transactional_id), length(group_id) + 1)
+                    RLIKE '^-[0-9a-f-]{{36}}-[0-9]+$' AS is_streams,
+            count_if(is_transactional AND NOT ownership <=> 'owned' AND NOT ownership <=> 'unowned')
+                AS unknown_owner_count,
+            bool_or(is_latest AND committed_offset BETWEEN 0 AND log_start_offset - 1) AS is_overtaken,
+            count(batch_size) AS located_count, count_if(batch_size > 0) AS batch_end_count,
+            count_if(batch_size > 1) AS long_batch_end_count,
+            min(if(batch_size > 1, batch_size, NULL)) AS min_batch_size, max(batch_size) AS max_batch_size,
+            min(lag_count) AS min_lag, max(lag_count) AS max_lag
+        FROM (
+            SELECT *, if(committed_offset <=> first_offset, NULL, ending_batch_size) AS batch_size
+            FROM {transaction_input} WHERE outcome IN ('committed', 'superseded')
+        )
+        GROUP BY copy, group_id, owner_member_id
+    ), commits AS (
+        SELECT copy, group_id, min(topic) AS topic, max(offsets_partition) AS offsets_partition,
+            max(last_record_offset) AS last_record_offset, min(first_ms) AS first_ms, max(last_ms) AS last_ms,
+            sum(transactional_count) AS transactional_count, sum(plain_step_count) AS plain_step_count,
+            count_if(has_members) > 0 AS has_members, count_if(is_shared) > 0 AS has_shared_member,
+            count_if(is_streams) > 0 AS is_streams, sum(unknown_owner_count) AS unknown_owner_count,
+            count_if(is_overtaken) > 0 AS is_overtaken, sum(located_count) AS located_count,
+            sum(batch_end_count) AS batch_end_count, sum(long_batch_end_count) AS long_batch_end_count,
+            coalesce(min(min_batch_size) < max(max_batch_size), false) AS have_batch_sizes_varied,
+            min(min_lag) AS min_lag, max(max_lag) AS max_lag
+        FROM member GROUP BY copy, group_id
+    ), transactions AS (
+        SELECT copy, group_id,
+            count_if(output_records IS NULL OR input_reason NOT IN ('first_commit', 'rewind')) AS uncounted,
+            count_if(surplus IS NOT NULL AND input_records > 0) AS consuming,
+            count_if(surplus = 0 AND input_records > 0) AS balanced, count_if(surplus > 0) AS in_surplus,
+            count_if(surplus > 0 AND input_records = 0) AS idle, min(surplus) AS min_surplus,
+            count_if(deleted_offset_count > 0 AND output_records <= retained_input_records) AS jumps
+        FROM (
+            SELECT *, if(group_count = 1, output_records - input_records, NULL) AS surplus
+            FROM {transaction_ledger} WHERE outcome = 'committed' AND group_id IS NOT NULL
+        )
+        GROUP BY copy, group_id
+    )
+    SELECT commits.*, coalesce(uncounted, 0) AS uncounted_count, coalesce(consuming, 0) AS consuming_count,
+        coalesce(balanced, 0) AS balanced_count, coalesce(in_surplus, 0) AS surplus_count,
+        coalesce(idle, 0) AS idle_count, greatest(-min_surplus, 0) AS largest_shortfall,
+        coalesce(jumps, 0) AS jump_count
+    FROM commits LEFT JOIN transactions USING (copy, group_id)""",
+    needs=("transaction_input",),
+)
+Profiles = dict[tuple[int, str], Profile]
+
+
+def read_profiles(facts: Facts) -> Profiles:
+    """Returns the profile of each copy and group that has committed an offset."""
+    return index_profiles(facts.select(PROFILES))
+
+
+def index_profiles(profiles: Iterable[Profile]) -> Profiles:
+    """Its keys, which are sorted, are the rows of the input `GROUPS`."""
+    return dict(sorted((profile.key, profile) for profile in profiles))

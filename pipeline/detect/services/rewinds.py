@@ -1,0 +1,76 @@
+"""Finds groups that go back again and again while they have members. A tool can reset only a group without members."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from operator import attrgetter
+
+from pipeline.detect.common.rows import UNUSUAL_COMMITS, CommittedOffset
+from pipeline.model.advice import Advice, format_option, make_command
+from pipeline.model.finding import Finding
+from pipeline.silver.facts import Facts, group_rows
+
+_MIN_REWINDS, _PLACES_CITED = 3, 5
+
+
+def list_repeated_rewinds(facts: Facts) -> list[list[CommittedOffset]]:
+    """Returns, for each such group and partition, the commits that went back in their order."""
+    rewinds = (
+        commit
+        for commit in sorted(facts.select(UNUSUAL_COMMITS), key=attrgetter("record_offset"))
+        if commit.outcome == "materialised" and commit.group_member_count
+    )
+    by_partition = group_rows(rewinds, attrgetter("copy", "group_id", "topic", "partition"))
+    return [commits for commits in by_partition.values() if len(commits) >= _MIN_REWINDS]
+
+
+def find_repeated_rewinds(facts: Facts) -> Iterator[Finding]:
+    """Yields one finding for each group and partition."""
+    log_starts = {
+        (log.copy, log.topic, log.partition): log.log_start_offset or 0
+        for log in facts.replicas
+        if log.is_replayed
+    }
+    for commits in list_repeated_rewinds(facts):
+        last = commits[-1]
+        yield _describe(commits, log_starts.get((last.copy, last.topic, last.partition), 0))
+
+
+def _describe(commits: list[CommittedOffset], log_start: int) -> Finding:
+    first, last = commits[0], commits[-1]
+    offset, higher = last.committed_offset or 0, last.previous_committed_offset
+    is_one_target = all(commit.committed_offset == offset for commit in commits)
+    title = f"{last.group_id} went back {len(commits):,} times on {last.name} while it had members"
+    effect = "A consumer that starts from such a commit processes records again."
+    if offset < log_start:
+        title += f", and offset {offset} is now below the log start"
+        effect = (
+            f"The log now starts at {log_start}. A consumer that starts from offset {offset} is out of range, and with "
+            "auto.offset.reset=latest it skips every record that the group has not read yet."
+        )
+    return Finding(
+        copy=last.copy,
+        label="repeated_rewind",
+        title=title,
+        explanation=f"Group {last.group_id} committed a lower offset for {last.name} {len(commits):,} times, the last "
+        f"time from {higher} to {offset}. It had members each time, and a tool cannot reset such a group. "
+        + "The offset was always the same, as if a leftover consumer kept committing its old position. "
+        * is_one_target
+        + effect,
+        advice=Advice(
+            "Commit only the partitions that a consumer owns at that moment, and drop its stored offsets when a "
+            "partition is revoked. Stop any member that should not be running. To list the members and their hosts: ",
+            make_command(
+                "kafka-consumer-groups.sh",
+                "--describe --members --verbose",
+                format_option("--group", last.group_id),
+            ),
+        ),
+        refuted_by="an application that goes back on purpose, for example to retry records",
+        places=[last.cite(row.record_offset, "lower commit") for row in commits[-_PLACES_CITED:]],
+        topic=last.topic,
+        partition=last.partition,
+        group_id=last.group_id,
+        first_timestamp_ms=first.append_ms,
+        last_timestamp_ms=last.append_ms,
+    )

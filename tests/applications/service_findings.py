@@ -1,0 +1,47 @@
+"""Runs only the detectors about services, which needs far fewer queries than a whole audit."""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from pipeline.detect import application_offsets, declared_application
+from pipeline.gate.policy import is_failing
+from pipeline.gold.findings import compute_finding_id, run_detector
+from pipeline.settings.config import Config
+
+DETECTORS = (application_offsets.DETECTOR, declared_application.DETECTOR)
+
+
+class Judged(NamedTuple):
+    """The findings of both detectors, the messages of their doubts, and what `application_offsets` left out."""
+
+    findings: list
+    doubts: list[str]
+    exceptions: list[str]
+
+    def list_alarms(self, group=None):
+        return [
+            row for row in self.findings if row.severity != "info" and group in (None, row.group_id)
+        ]
+
+    def summarise_alarms(self, group=None):
+        return sorted(
+            (row.label, row.certainty, row.record_count) for row in self.list_alarms(group)
+        )
+
+    def decide_exit_code(self, group):
+        """Returns what the default gate gives for this group alone."""
+        if any(is_failing(row, Config().gate) for row in self.list_alarms(group)):
+            return 1
+        return 3 if any(f" {group} " in doubt for doubt in self.doubts) else 0
+
+
+def judge(audit, applications=()):
+    """Judges an audit of `tests.harness` with these declarations."""
+    facts = replace(audit, config=Config(applications=applications))
+    findings = [
+        replace(finding, status="new", finding_id=compute_finding_id(finding))
+        for detector in DETECTORS
+        for finding in run_detector(detector, facts)
+    ]
+    doubts = [doubt.message for detector in DETECTORS for doubt in detector.list_doubts(facts)]
+    return Judged(findings, doubts, list(DETECTORS[0].list_exceptions(facts)))

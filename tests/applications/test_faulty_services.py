@@ -1,0 +1,330 @@
+"""Simulated faults in circumstances that the recordings lack, each beside a legal history that looks similar."""
+
+import random
+
+import pytest
+
+from tests import harness
+from tests.applications.service_findings import judge
+from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
+from tests.shared_spark import map_together
+
+pytestmark = [pytest.mark.full, pytest.mark.spark]
+
+CASES = {}
+DECLARATION = {"group": "app", "outputs": "app-out", "outputs_per_input": 1}
+
+
+def case(*alarms, exit_code=0, doubt="", declared=None, service=None, **copy):
+    """Registers a history with its alarms. `declared` changes `DECLARATION`; without it nothing is declared."""
+
+    def register(function):
+        applications = [] if declared is None else [DECLARATION | declared]
+        CASES[function.__name__] = (
+            function,
+            service or {},
+            copy,
+            applications,
+            (sorted(alarms), exit_code, doubt),
+        )
+        return function
+
+    return register
+
+
+def commit_as_former_owner(app, rounds=5):
+    """Instance a holds 4 records when b takes over and processes them too."""
+    app.run(rounds).feed(2)
+    held = app.poll("a")
+    app.start("b")
+    app.stop("a")
+    app.work("b")
+    app.process("a", *held)
+    app.run(rounds)
+
+
+@case(("stale_owner", "consistent_with", None), service={"count_outputs": lambda: 3})
+def stale_owner_of_a_fan_out(app):
+    commit_as_former_owner(app)
+
+
+@case(("stale_owner", "consistent_with", None), service={"count_outputs": lambda: 0})
+def stale_owner_without_output_after_a_long_history(app):
+    commit_as_former_owner(app, rounds=20)
+
+
+@case(("stale_owner", "consistent_with", 4))
+def stale_owner_after_compaction(app):
+    app.run(3).broker.compact(OFFSETS)
+    commit_as_former_owner(app)
+
+
+@case()
+def stale_owner_whose_history_was_compacted(app):
+    commit_as_former_owner(app)
+    app.broker.compact(OFFSETS)
+
+
+@case()
+def producer_that_is_started_again_by_the_new_owner(app):
+    """Before KIP-447, a transactional id moved with its partition."""
+    app.run(20).start("b")
+    app.stop("a")
+    app.run(20).feed()
+    app.pools["a"][0].start()
+    count, positions = app.poll("b")
+    app.process("a", count, positions)
+    app.positions |= positions
+    app.run(3)
+
+
+def commit_outside(app, instance, *groups):
+    count, positions = app.poll(instance)
+    app.process(instance, count, {})
+    app.positions |= positions
+    for group in groups:
+        app.broker.commit(group, positions)
+
+
+@case(("outside_transaction", "suspicion", None))
+def two_instances_commit_outside(app):
+    app.start("b")
+    for _ in range(20):
+        app.feed()
+        polled = {instance: app.poll(instance) for instance in "ab"}
+        for instance, (count, _) in polled.items():
+            app.process(instance, count, {})
+        for _, positions in polled.values():
+            app.broker.commit("app", positions)
+            app.positions |= positions
+
+
+@case(service={"has_members": False})
+def framework_that_keeps_its_own_offsets(app):
+    for _ in range(20):
+        app.feed()
+        commit_outside(app, "a", "app")
+
+
+@case()
+def monitor_that_keeps_step_with_another_group(app):
+    app.broker.assign("monitor", {"monitor": app.inputs})
+    for _ in range(20):
+        app.feed()
+        commit_outside(app, "a", "app", "monitor")
+
+
+@case(("without_plus_one", "consistent_with", None), service={"count_outputs": lambda: 2})
+def last_record_is_committed_without_a_restart(app):
+    for _ in range(10):
+        app.feed()
+        count, positions = app.poll("a")
+        app.process("a", count, {partition: offset - 1 for partition, offset in positions.items()})
+        app.positions |= positions
+
+
+def delete_unread_input(app):
+    app.run(8).feed(30)
+    app.broker.log_starts |= {partition: app.broker.get_end(partition) for partition in app.inputs}
+    app.feed(3)
+
+
+@case(("overtaken", "consistent_with", None), exit_code=3, doubt="may have been deleted", declared={},
+      service={"has_transactional_input": True})  # fmt: skip
+def overtaken_on_transactional_input(app):
+    app.run(8)
+    for _ in range(20):
+        app.feed(2)
+    app.broker.log_starts |= {partition: app.broker.get_end(partition) for partition in app.inputs}
+    app.feed(2)
+
+
+@case(is_running=True)
+def deleted_just_after_the_offsets_were_copied(app):
+    delete_unread_input(app)
+
+
+@case(("overtaken", "proven", 60), is_running=True)
+def overtaken_long_before_a_live_copy(app):
+    delete_unread_input(app)
+    app.broker.now_ms += 600_000
+    Service(app.broker, "other").run(3)
+
+
+@case(("overtaken", "proven", 30), exit_code=1)
+def one_partition_is_overtaken_while_the_group_runs(app):
+    app.run(3).feed(30)
+    stuck = app.inputs.pop()
+    app.broker.log_starts[stuck] = app.broker.get_end(stuck)
+    app.broker.now_ms += 600_000
+    app.run(3)
+
+
+@case(("skipped_deleted_input", "proven", 66), exit_code=1, declared={})
+def reset_to_latest_after_deletion(app):
+    delete_unread_input(app)
+    app.positions = {partition: app.broker.get_end(partition) for partition in app.inputs}
+    app.run(3)
+
+
+def lose_records(app, count):
+    app.feed(count)
+    consumed, positions = app.poll("a")
+    app.process("a", consumed - count, positions)
+    app.positions |= positions
+
+
+@case(("extra_output", "proven", 3), ("missing_output", "proven", 3), exit_code=1, declared={})
+def loss_and_duplicate_on_both_sides_of_a_reset(app):
+    lose_records(app.run(3), 3)
+    app.reset(-2)
+    app.run(3)
+    for _ in range(3):
+        app.tick("a", with_offsets=True)
+
+
+@case(declared={})
+def another_writer_of_the_output(app):
+    other = Producer(app.broker, "other")
+    for _ in range(3):
+        other.transact({app.run(2).output: 5})
+
+
+@case(("missing_output", "proven", 2), exit_code=1, declared={})
+def loss_after_both_internal_topics_were_compacted(app):
+    app.run(5)
+    app.broker.compact(OFFSETS)
+    app.broker.compact(STATES)
+    lose_records(app.run(5), 2)
+
+
+@case(declared={})
+def output_whose_beginning_was_deleted(app):
+    app.run(5)
+    app.broker.log_starts[app.output] = app.broker.get_end(app.output) - 2
+    app.run(5)
+
+
+@case(exit_code=3, doubt="no transaction could be counted", declared={})
+def all_commits_were_compacted(app):
+    app.run(5).broker.compact(OFFSETS)
+
+
+@case(exit_code=3, doubt="no transaction could be counted", declared={})
+def compacted_input(app):
+    app.run(5)
+    for partition in app.inputs:
+        del app.broker.logs[partition][1::2]
+    app.broker.cleaner_offsets |= {
+        partition: app.broker.get_end(partition) for partition in app.inputs
+    }
+
+
+@case(exit_code=3, doubt="the input partition is not in the copy", declared={}, without=["app-in"])
+def input_is_not_copied(app):
+    app.run(5)
+
+
+@case(exit_code=3, doubt="only a part could be counted", declared={})
+def one_output_partition_is_not_copied(app):
+    app.run(5).output = ("app-out", 1)
+    del app.run(1).broker.logs[app.output]
+    app.output = ("app-out", 0)
+    app.run(5)
+
+
+@case(exit_code=3, doubt="(did you mean 'app-out'?)", declared={"outputs": "app-uot"})
+def misspelt_output(app):
+    app.run(5)
+
+
+@case(doubt="no commit of this group (did you mean 'app'?)", declared={"group": "apq"})
+def misspelt_group(app):
+    app.run(5)
+
+
+@case(exit_code=3, doubt="offsets of 4 records outside transactions", declared={})
+def member_commits_some_offsets_outside(app):
+    app.run(5).feed(2)
+    commit_outside(app, "a", "app")
+    app.run(5)
+
+
+@case(exit_code=3, doubt="lack 2 output records", declared={})
+def timer_output_could_hide_a_loss(app):
+    lose_records(app.run(3), 2)
+    for _ in range(3):
+        app.tick("a", with_offsets=False)
+    app.run(3)
+
+
+def rewind(app, by_tool):
+    for _ in range(3):
+        app.run(2)
+        if by_tool:
+            app.reset(-2)
+        else:
+            app.broker.commit("app", {app.inputs[0]: 0})
+
+
+@case(("repeated_rewind", "proven", None))
+def member_rewinds_three_times(app):
+    rewind(app, by_tool=False)
+
+
+@case(declared={})
+def tool_rewinds_three_times(app):
+    rewind(app, by_tool=True)
+
+
+@pytest.fixture(scope="module")
+def results(tmp_path_factory):
+    def audit(name):
+        happen, service, copy, applications, _ = CASES[name]
+        broker = Broker(random.Random(name))
+        happen(Service(broker, "app", **service))
+        return judge(
+            harness.read(broker.write(tmp_path_factory.mktemp("case"), **copy)), applications
+        )
+
+    return dict(zip(CASES, map_together(audit, CASES)))
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_alarms_and_doubts(results, name):
+    judged, (alarms, exit_code, doubt) = results[name], CASES[name][-1]
+    assert judged.summarise_alarms() == alarms
+    assert bool(judged.doubts) == bool(doubt), judged.doubts
+    assert doubt in " ".join(judged.doubts)
+    assert judged.decide_exit_code("app") == exit_code
+
+
+def test_the_detector_says_what_compaction_hid(results):
+    owners, counts = results["stale_owner_whose_history_was_compacted"].exceptions
+    assert owners.startswith("the owners of")
+    assert counts.startswith("the counts of")
+    assert results["stale_owner_of_a_fan_out"].exceptions == []
+
+
+@pytest.mark.parametrize(
+    "name", ["framework_that_keeps_its_own_offsets", "monitor_that_keeps_step_with_another_group"]
+)
+def test_a_doubtful_link_is_a_note(results, name):
+    assert {(row.label, row.severity) for row in results[name].findings} == {
+        ("outside_transaction", "info")
+    }
+
+
+def test_ids_stay_when_the_history_grows_and_its_beginning_is_compacted(tmp_path):
+    def audit(night):
+        app = Service(Broker(random.Random(1)), "app").run(4)
+        if night == 2:
+            app.broker.compact(OFFSETS)
+        commit_as_former_owner(app)
+        app.run(5 * night)
+        judged = judge(harness.read(app.broker.write(tmp_path / str(night))), [DECLARATION])
+        return {finding.finding_id: finding.label for finding in judged.findings}
+
+    first, second = map_together(audit, (1, 2))
+    assert first == second
+    assert sorted(first.values()) == ["extra_output", "stale_owner"]

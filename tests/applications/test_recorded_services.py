@@ -1,0 +1,143 @@
+"""The findings about 59 real services agree with what was measured in their output."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests import harness
+from tests.applications.service_findings import DETECTORS, judge
+from tests.shared_spark import map_together
+
+pytestmark = [pytest.mark.slow, pytest.mark.spark]
+
+FOLDERS = sorted(Path(__file__).parent.glob("services/80*"))
+REWINDS = Path(__file__).parents[1] / "faults" / "stale-member-commits"
+SERVICES = [
+    {"recording": folder.name, **service}
+    for folder in FOLDERS
+    for service in json.loads((folder / "truth.json").read_text())["applications"]
+]
+EXPECTED = {
+    "stale_owner": ("stale_owner", "consistent_with"),
+    "outside": ("outside_transaction", "suspicion"),
+    "ahead_of_output": ("ahead_of_output", "suspicion"),
+    "without_plus_one": ("without_plus_one", "consistent_with"),
+    "overtaken_still_stopped": ("overtaken", "proven"),
+    "overtaken_resumed": ("skipped_deleted_input", "consistent_with"),
+}
+"""The class and certainty for the kinds that begin with these words."""
+OUTPUTS_PER_INPUT = {
+    "fan_out": {"min": 1, "max": 3},
+    "filter": {"max": 1},
+    "filter_rare": {"max": 1},
+    "punctuator_with_offsets": {"min": 1},
+}
+
+
+def for_each(is_wanted):
+    chosen = list(filter(is_wanted, SERVICES))
+    names = [f"{service['recording'][:3]}-{service['group']}" for service in chosen]
+    return pytest.mark.parametrize("service", chosen, ids=names)
+
+
+def count_harm(service):
+    return service["measured"]["doubled"] + service["measured"]["lost"]
+
+
+def has_ledger(service):
+    return not service["kind"].startswith(("outside", "producer_only"))
+
+
+def declare(service):
+    count = OUTPUTS_PER_INPUT.get(service["kind"], 1)
+    return {"group": service["group"], "outputs": service["output"], "outputs_per_input": count}
+
+
+@pytest.fixture(scope="module")
+def audits(tmp_path_factory):
+    def read(folder):
+        root = tmp_path_factory.mktemp("services")
+        shutil.unpack_archive(next(folder.glob("logs.tar.*")), root, filter="data")
+        return folder.name, harness.read(root / "logs")
+
+    return dict(map_together(read, [*FOLDERS, REWINDS]))
+
+
+@pytest.fixture(scope="module")
+def undeclared(audits):
+    return dict(zip(audits, map_together(judge, audits.values())))
+
+
+@pytest.fixture(scope="module")
+def declared(audits):
+    def judge_declared(name):
+        own = [declare(service) for service in SERVICES if service["recording"] == name]
+        return name, judge(audits[name], own)
+
+    return dict(map_together(judge_declared, [folder.name for folder in FOLDERS]))
+
+
+def test_no_legal_service_is_named(undeclared):
+    for folder in FOLDERS:
+        own = [service for service in SERVICES if service["recording"] == folder.name]
+        named = {finding.group_id for finding in undeclared[folder.name].findings}
+        assert named == {service["group"] for service in own if service["verdict"] != "legal"}
+
+
+@for_each(lambda service: service["verdict"] != "legal")
+def test_a_fault_has_its_class_certainty_and_count(undeclared, service):
+    judged, group = undeclared[service["recording"]], service["group"]
+    (expected,) = (found for kind, found in EXPECTED.items() if service["kind"].startswith(kind))
+    assert judged.summarise_alarms(group) == [(*expected, count_harm(service))]
+    (finding,) = judged.list_alarms(group)
+    is_harmless = service["verdict"] == "risk" or finding.label == "overtaken"
+    assert finding.severity == ("minor" if is_harmless else "major")
+    assert (finding.topic, judged.decide_exit_code(group)) == (service["input"], 0)
+
+
+@for_each(lambda service: has_ledger(service) and service["verdict"] == "fault")
+def test_a_declared_fault_is_proven(declared, service):
+    judged, group = declared[service["recording"]], service["group"]
+    if service["kind"].startswith("overtaken"):
+        label = EXPECTED[service["kind"]][0]
+    else:
+        label = "extra_output" if service["measured"]["doubled"] else "missing_output"
+    proven = [alarm for alarm in judged.summarise_alarms(group) if alarm[1] == "proven"]
+    assert proven == [(label, "proven", count_harm(service))]
+    assert judged.decide_exit_code(group) == 1
+
+
+@for_each(lambda service: has_ledger(service) and service["verdict"] != "fault")
+def test_a_right_count_passes_and_says_what_it_does_not_exclude(declared, service):
+    judged, group = declared[service["recording"]], service["group"]
+    (note,) = (row for row in judged.findings if (row.group_id, row.label) == (group, "counted"))
+    assert "a loss and a duplicate that cancel out" in str(note.advice)
+    assert "Not checked: " in note.explanation
+    assert ("reset" in note.explanation) == (service["kind"] == "correct_reset_by_operator")
+    assert judged.decide_exit_code(group) == 0
+
+
+@for_each(lambda service: not has_ledger(service))
+def test_a_declared_service_with_plain_commits_is_not_checked(declared, service):
+    assert declared[service["recording"]].decide_exit_code(service["group"]) == 3
+
+
+def test_a_leftover_member_that_rewinds_is_one_finding(undeclared):
+    (finding,) = undeclared[REWINDS.name].list_alarms("connect-lake-sink-coord")
+    assert (finding.label, finding.severity, finding.certainty) == (
+        "repeated_rewind",
+        "minor",
+        "proven",
+    )
+    assert "5 times" in finding.title
+    assert "offset 20 is now below the log start" in finding.title
+
+
+def test_the_recordings_show_each_class(undeclared, declared):
+    results = [*undeclared.values(), *declared.values()]
+    shown = {(row.code, row.label) for judged in results for row in judged.findings}
+    assert shown == {
+        (detector.code, entry.name) for detector in DETECTORS for entry in detector.classes
+    }
