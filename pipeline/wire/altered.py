@@ -92,15 +92,19 @@ def find_cause(read_at: ReadAt, size: int, damage: Damage, *, is_active: bool = 
     """
     if damage.reason == "zero_tail":
         return None if damage.position or is_active else _ZEROS
+    content = read_at(damage.position, min(DEFAULT_LIMITS.chunk_bytes, size - damage.position))
+    if _is_batch(
+        content
+    ):  # Its bytes are intact, so the damage is its offset or its place in the log.
+        return None
     if damage.position == 0:
-        head = read_at(0, min(size, HEAD_BYTES))
+        head = content[:HEAD_BYTES]
         cause = _find_cause_in_head(head)
         if cause is not None:
             return cause
         if head.isascii() and _begins_with_header(head):
             return _STRIPPED
-    length = DEFAULT_LIMITS.chunk_bytes
-    return _find_conversion(read_at(damage.position, min(length, size - damage.position)))
+    return _find_conversion(content)
 
 
 def find_cause_in_sidecar(data: bytes) -> str | None:

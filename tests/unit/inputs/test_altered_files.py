@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pipeline.coverage.certainty_limits import list_unread
+from tests import builders
 from tests.recordings import recording
 from tests.unit.inputs.reading import LOG, list_reasons, plan_inputs, read_input, write_files
 
@@ -67,6 +68,15 @@ def test_damage_stays_damage(logs):
     largest[0].write_bytes(data)
     largest[1].write_bytes(largest[1].read_bytes()[:-5])
     assert set(list_reasons(read_input(logs))) == {"crc", "torn_tail"}
+
+
+@pytest.mark.parametrize("later_value", [b"\r\n", b"\r"])
+def test_a_repeated_offset_is_no_conversion(tmp_path, later_value):
+    first = builders.batch(0)
+    assert b"\r" not in first
+    content = first + first + builders.batch(1, [builders.Rec(value=later_value)])
+    rows = read_input(write_files(tmp_path, {f"t-0/{LOG}": content}))
+    assert list_reasons(rows) == ["offset_regression"]
 
 
 def test_zeros_in_place_of_an_older_segment(logs):
