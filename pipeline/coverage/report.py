@@ -29,6 +29,11 @@ from schemas.codes import OFFSETS_TOPIC
 NAMED = 20
 """How many skipped files or incomplete partitions are named as examples."""
 _get_partition = attrgetter("copy", "topic", "partition")
+_EMPTY_LOGS = Doubt(
+    DoubtKind.NO_LOG,
+    "all logs of the input are empty, so nothing was checked: "
+    "make sure that the copy has the contents of the brokers' .log files",
+)
 
 
 class ReadLogs(Protocol):
@@ -75,7 +80,10 @@ def list_doubts(facts: ReadLogs, of_detectors: Iterable[Doubt]) -> list[Doubt]:
             doubts.append(explain_missing_logs(facts.plan))
     elif _sum_segments(facts, "size_bytes") and not _sum_segments(facts, "batch_count"):
         doubts.append(Doubt(DoubtKind.NO_LOG, "no batch could be read from any file"))
-    return [*doubts, *_describe_missing(facts, missing), *of_detectors, *not_read]
+    doubts += [*_describe_missing(facts, missing), *of_detectors, *not_read]
+    # A fetch has the cluster's word that its logs are empty, and has asked it for open transactions.
+    is_checked = _sum_segments(facts, "batch_count") > 0 or fetched_copies.is_fetched(facts.plan)
+    return doubts if doubts or is_checked else [_EMPTY_LOGS]
 
 
 def _sum_segments(facts: ReadLogs, column: str) -> int:
