@@ -11,8 +11,7 @@ from typing import NamedTuple
 from rich.console import Console
 
 from pipeline.detect.common.hanging_advice import Hang, Instruction
-from pipeline.model.advice import fill_command
-from pipeline.model.finding import are_plain
+from pipeline.model.advice import are_plain, fill_command
 from pipeline.model.text import format_count, sanitise
 from pipeline.replay.markers.outcome import RecordOutcome
 from pipeline.report.screen import COLOURS, print_line, print_whole

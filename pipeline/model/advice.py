@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ ANY_CLUSTER = "--bootstrap-server <host:port>"
 CONSOLE_CONSUMER = "kafka-console-consumer.sh"
 END_OF_PARAGRAPH = ""
 """In the place of a command, this keeps the words of a step apart from those of the next."""
+_PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]*")
 
 
 class Step(NamedTuple):
@@ -71,6 +73,11 @@ def fill_command(command: str, bootstrap_server: str, command_config: str | None
         flag = "--consumer.config" if tool == CONSOLE_CONSUMER else "--command-config"
         options += [flag, command_config]
     return f"{tool} {shlex.join(options)}{arguments.removeprefix(ANY_CLUSTER)}"
+
+
+def are_plain(*names: str | None) -> bool:
+    """Whether neither a shell nor a reader could misread these names in a command."""
+    return all(_PLAIN_NAME.fullmatch(name or "") for name in names)
 
 
 def make_command(tool: str, *arguments: str) -> Step:

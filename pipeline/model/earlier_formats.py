@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
-from pipeline.model.advice import ANY_CLUSTER, Advice, Step
+from pipeline.model.advice import ANY_CLUSTER, Advice, Step, are_plain
 from schemas import gold, silver
 from schemas.table import Table
 
@@ -27,6 +27,9 @@ UNSTORED_TABLES = dict.fromkeys((silver.LSO, silver.PRODUCER_EPOCH), silver.PART
 
 LATER_TABLES = frozenset({gold.FIGURE})
 """The tables that an output may lack although its runs are complete."""
+
+INDEXED_COLUMNS = "delta.dataSkippingNumIndexedCols"
+"""The property of a Delta table that says for how many columns its log has statistics."""
 
 _PARTITION = re.compile(r"(?<![\w.-])([\w.-]+)-(\d{1,9})(?![\w-])")
 _PLACE = re.compile(r"[\w.-]+-\d+@\d+")
@@ -47,6 +50,11 @@ def map_silver_tables(version: str | None) -> dict[Table, Table]:
         return {table: table for table in silver.TABLES if table not in LATER_TABLES}
     alone = {table: table for table in (silver.REPLICA, silver.COMMITTED_OFFSET)}
     return alone | MADE_TOGETHER | UNSTORED_TABLES
+
+
+def lacks_statistics(properties: Mapping[str, str]) -> bool:
+    """Whether a Delta table has the properties of output formats 1 and 2, which turn its statistics off."""
+    return properties.get(INDEXED_COLUMNS) == "0"
 
 
 def add_typed_values(summary: Any) -> None:
@@ -110,11 +118,49 @@ def _group_by_topic(partitions: Iterable[tuple[str, int]]) -> dict[str, list[int
     return dict(numbers)
 
 
-def recover_steps(text: str) -> Advice:
-    """Finds the commands in the advice of an earlier version, which stored only the text."""
+def recover_advice(row: Mapping[str, Any]) -> Advice:
+    """Finds the commands in a finding that has only the text of its advice, and no `advice_steps`."""
+    text = row["advice"] or ""
+    if not are_plain(row["topic"], row["transactional_id"], row["group_id"]):
+        return Advice(text)  # Such a name could pass for a command.
     steps, end = [], 0
     for match in _COMMAND.finditer(text):
         command = match[0].rstrip(".:")
         steps.append(Step(text[end : match.start()], command))
         end = match.start() + len(command)
     return Advice(*steps, text[end:])
+
+
+def add_gate_facts(summary: Any) -> None:
+    """Adds what `gate` needs to judge a run again. Of the keys, earlier releases stored only each layer's outcome."""
+    summary.setdefault("lost_proofs", {})
+    counts = {
+        check["name"].removesuffix(".keys"): check["offences"]
+        for check in summary["expectations"]
+        if check["name"].endswith(".keys") and check["outcome"] in ("passed", "failed")
+    }
+    summary.setdefault("duplicate_keys", counts)
+
+
+def are_findings_intact(summary: Mapping[str, Any], digest: str, count: int) -> bool:
+    """Compares stored findings with the summary of their run. Earlier releases stored only how many there were."""
+    if stored_digest := summary.get("findings_digest"):
+        return bool(stored_digest == digest)
+    return bool(count >= sum(summary["counts"]["by_status"].values()))
+
+
+def has_only_sets(measured: Mapping[str, Any]) -> bool:
+    """Whether `records` of a summary is of a release that compared neither tombstones nor how often a key occurs."""
+    return "patterns" not in measured
+
+
+def may_hide_differences(
+    measured: Mapping[str, Any], sources: Iterable[str], targets: Iterable[str]
+) -> bool:
+    """Whether only sets of keys were compared, although the topics differ in their numbers of records or tombstones."""
+
+    def count(topics: Iterable[str]) -> tuple[int, int]:
+        totals = [measured["topics"][topic] for topic in topics]
+        return sum(row["records"] for row in totals), sum(row["tombstones"] for row in totals)
+
+    return has_only_sets(measured) and count(sources) != count(targets)

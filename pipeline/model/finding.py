@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, NamedTuple, NotRequired, TypedDict
 
-from pipeline.model.advice import END_OF_PARAGRAPH, Advice, Step
-from pipeline.model.earlier_formats import recover_steps
+from pipeline.model.advice import END_OF_PARAGRAPH, Advice, Step, are_plain
+from pipeline.model.earlier_formats import recover_advice
 from schemas import gold
 
 CRITICAL, MAJOR, MINOR, INFO = gold.SEVERITIES
 PROVEN, PROVEN_IF_COMPLETE, CONSISTENT_WITH, SUSPICION = gold.CERTAINTIES
 
 _NO_ADVICE = Advice()
-_PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]*")
 _PLAIN_COLUMNS = tuple(
     name
     for name in gold.FINDING.names
@@ -172,17 +170,9 @@ class Finding:
 
 
 def _read_advice(row: Mapping[str, Any]) -> Advice:
-    """Rows of earlier versions have no steps. In their text, a name that is not plain could pass for a command."""
-    if (steps := row.get("advice_steps")) is not None:
-        paragraphs = (
-            Step(step["instruction"], step["command"] or END_OF_PARAGRAPH) for step in steps[:-1]
-        )
-        return Advice(*paragraphs, *(Step(**step) for step in steps[-1:]))
-    text = row["advice"] or ""
-    if are_plain(row["topic"], row["transactional_id"], row["group_id"]):
-        return recover_steps(text)
-    return Advice(text)
-
-
-def are_plain(*names: str | None) -> bool:
-    return all(_PLAIN_NAME.fullmatch(name or "") for name in names)
+    if (steps := row.get("advice_steps")) is None:
+        return recover_advice(row)
+    paragraphs = (
+        Step(step["instruction"], step["command"] or END_OF_PARAGRAPH) for step in steps[:-1]
+    )
+    return Advice(*paragraphs, *(Step(**step) for step in steps[-1:]))

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from pipeline.model.earlier_formats import has_only_sets, may_hide_differences
 from pipeline.model.text import format_count, plural
 from pipeline.settings.record_rules import (
     Comparison,
@@ -136,7 +137,7 @@ class _Compared:
     """Puts into words what was measured for a rule that compares records."""
 
     def __init__(self, rule: Comparison, measured: Measured) -> None:
-        self.rule, self.noun = rule, _name_identity(rule)
+        self.rule, self.noun, self.measured = rule, _name_identity(rule), measured
         self.topics, self.offences = measured["topics"], measured["comparisons"][rule.name]
         self.sources, self.targets = list_sides(rule, measured.get("patterns", {}))
         self.source, self.target = (
@@ -145,8 +146,6 @@ class _Compared:
                 (rule.sources, rule.targets) if isinstance(rule, Flow) else ((), self.targets)
             )
         )
-        self.has_only_sets = "patterns" not in measured
-        """An earlier version compared neither how often a key occurs in the input, nor tombstones."""
 
     def build_suite(self) -> RecordSuite:
         if both := {side.topic for side in self.sources} & {side.topic for side in self.targets}:
@@ -228,12 +227,11 @@ class _Compared:
         if count := self._count("unmatched"):
             records = format_count(count, "record")
             yield f"the order of {records} of {self.target} is not known: {self.source} has no such {self.noun}"
-        if self.has_only_sets and self.sources and not self.offences:
-            numbers = ("records", "tombstones")
-            if any(
-                self._sum(self.sources, name) != self._sum(self.targets, name) for name in numbers
-            ):
-                yield f"the topics differ in their numbers of records or tombstones, and {_NOT_MEASURED}"
+        sources, targets = (
+            [side.topic for side in sides] for sides in (self.sources, self.targets)
+        )
+        if sources and not self.offences and may_hide_differences(self.measured, sources, targets):
+            yield f"the topics differ in their numbers of records or tombstones, and {_NOT_MEASURED}"
 
     def _list_bounds(self) -> Iterator[NumberExpectation]:
         rule, source, target = self.rule, self.source, self.target
@@ -281,7 +279,9 @@ class _Compared:
                     f"more than {rule.bounds[1]} times for each record of {self.source}",
                     "later",
                 )
-            elif offence["repeated_in_source"] and not (rule.deduplicates or self.has_only_sets):
+            elif offence["repeated_in_source"] and not (
+                rule.deduplicates or has_only_sets(self.measured)
+            ):
                 how_often, which = f"more often than in {self.source}", "later"
             if not rule.deduplicates and (
                 offence["repeated_in_source"] or self._count("ambiguous")

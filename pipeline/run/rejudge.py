@@ -23,6 +23,7 @@ from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.figures import read_figures, store_figures
 from pipeline.ingest import redaction
+from pipeline.model.earlier_formats import add_gate_facts, are_findings_intact
 from pipeline.model.errors import LostTable, OutputChanged, UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary, parse_summary
@@ -130,8 +131,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
         findings, config.suppressions, config.now_ms, find_consequences(findings)
     )
     facts = summary.copy()
-    facts.setdefault("lost_proofs", {})
-    facts.setdefault("duplicate_keys", _recall_key_checks(summary))
+    add_gate_facts(facts)
     doubts = select_input_doubts(read_doubts(summary))
     if summary.get("has_unfinished_audit") and (
         config.run_id is None or run.run_id in unfinished.list_runs(config.output)
@@ -189,15 +189,6 @@ def _compute_figures(
         store_figures(compute_figures(queries.select, output, run.run_id), output, run.run_id)
 
 
-def _recall_key_checks(summary: Summary) -> dict[str, int]:
-    """Earlier versions stored only the outcome for each layer."""
-    return {
-        check["name"].removesuffix(".keys"): check["offences"]
-        for check in summary["expectations"]
-        if check["name"].endswith(".keys") and check["outcome"] in ("passed", "failed")
-    }
-
-
 def _check_is_newest(output: str) -> None:
     """Refuses to judge an earlier run in place of one that was deleted from `gold.run`."""
     latest = read_latest(output)
@@ -210,11 +201,8 @@ def _check_is_newest(output: str) -> None:
 
 def _check_findings(output: str, run: CompletedRun) -> None:
     """Refuses findings that are not those of the audit. The run's verdict and files stay as they are."""
-    if digest := run.summary.get("findings_digest"):
-        is_whole = digest == publish.digest_findings(run.findings)
-    else:  # Earlier versions stored only counts.
-        is_whole = len(run.findings) >= sum(run.summary["counts"]["by_status"].values())
-    if not is_whole:
+    digest = publish.digest_findings(run.findings)
+    if not are_findings_intact(run.summary, digest, len(run.findings)):
         raise _describe_changed_findings(output, run.run_id)
 
 

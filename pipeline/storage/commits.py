@@ -22,6 +22,7 @@ from deltalake import DeltaTable, Field, Schema
 from deltalake.exceptions import CommitFailedError, DeltaError
 from deltalake.transaction import AddAction, create_table_with_add_actions
 
+from pipeline.model.earlier_formats import INDEXED_COLUMNS, lacks_statistics
 from pipeline.model.errors import OutputConflict
 from pipeline.storage import delta_environment, store
 from pipeline.storage.arrow import build_arrow_schema
@@ -29,8 +30,8 @@ from pipeline.storage.parquet import KIND, RUN, File, with_run
 from schemas.table import Table
 
 LOG = "_delta_log"
-_INDEXED_COLUMNS = "delta.dataSkippingNumIndexedCols"
-_PROPERTIES = {_INDEXED_COLUMNS: "-1", "delta.checkpointInterval": "10"}
+_ALL_STATISTICS = {INDEXED_COLUMNS: "-1"}
+_PROPERTIES = {**_ALL_STATISTICS, "delta.checkpointInterval": "10"}
 _LISTED = ("path", "partition", "num_records")
 _MISREAD_IN_PATHS = re.compile(r"%[0-9A-Fa-f]{2}|[\\\x00-\x1f\x7f]")
 
@@ -195,10 +196,8 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
             with open_table(folder, will_commit=True) as delta:
                 _check_layout(delta, folder)
                 grown = _grow_schema(delta.schema(), schema, folder)
-                if delta.metadata().configuration.get(_INDEXED_COLUMNS) == "0":  # formats 1 and 2
-                    delta.alter.set_table_properties(
-                        {_INDEXED_COLUMNS: _PROPERTIES[_INDEXED_COLUMNS]}
-                    )
+                if lacks_statistics(delta.metadata().configuration):
+                    delta.alter.set_table_properties(_ALL_STATISTICS)
                 _overwrite(delta, grown, [run_id], actions)
         else:
             with reach_table(folder) as address:

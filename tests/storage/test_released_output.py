@@ -15,9 +15,12 @@ from pyspark.sql import SparkSession
 
 from jobs import cli
 from pipeline import catalog
+from pipeline.model.earlier_formats import INDEXED_COLUMNS
+from pipeline.records.suite import build_suite
 from pipeline.report.advice import extract_commands
 from pipeline.report.figures.facts import NO_FIGURES
 from pipeline.run import rejudge
+from pipeline.settings.record_rules import SameKeys
 from pipeline.spark import session
 from pipeline.storage import stored
 from schemas import bronze, gold, silver
@@ -118,6 +121,33 @@ def test_report_and_gate_need_no_spark_from_format_3_on(
     assert cli.run(["report", "--output", output, "--run-id", "tuesday"]) == 0
     assert NO_FIGURES not in Path(output, "runs", "tuesday", "report.html").read_text()
     assert cli.run(["gate", "--output", output, "--run-id", "tuesday"]) == 1
+
+
+def test_a_deleted_finding_is_noticed(output: str, capsys: pytest.CaptureFixture[str]) -> None:
+    DeltaTable(stored.locate(gold.FINDING, output)).delete("status = 'resolved'")
+    assert cli.run(["gate", "--output", output]) == 4
+    assert "were deleted or changed" in " ".join(capsys.readouterr().err.split())
+
+
+def test_a_commit_turns_the_statistics_on(tmp_path: Path) -> None:
+    output = unpack(tmp_path)
+    folder = stored.locate(gold.FINDING, output)
+    assert DeltaTable(folder).metadata().configuration[INDEXED_COLUMNS] == "0"
+    stored.replace_rows([], gold.FINDING, output, "thursday")
+    assert DeltaTable(folder).metadata().configuration[INDEXED_COLUMNS] == "-1"
+
+
+@pytest.mark.parametrize(
+    ("later_keys", "written", "doubt_count"), [({}, 3, 0), ({}, 2, 1), ({"patterns": {}}, 2, 0)]
+)
+def test_equal_sets_of_keys_do_not_prove_equal_records(
+    later_keys: dict[str, object], written: int, doubt_count: int
+) -> None:
+    rule = SameKeys.model_validate({"from": "orders", "to": "invoices"})
+    totals = {"tombstones": 0, "without_key": 0, "gaps": [], "is_final": True}
+    topics = {"orders": totals | {"records": 3}, "invoices": totals | {"records": written}}
+    measured = {"topics": topics, "comparisons": {rule.name: {}}, **later_keys}
+    assert len(build_suite(rule, measured).doubts) == doubt_count
 
 
 def test_a_lost_table_of_findings_is_not_an_empty_one(
