@@ -58,6 +58,14 @@ def test_few_modules_know_delta() -> None:
     assert importers <= {f"pipeline/storage/{name}.py" for name in ("commits", "lease")}
 
 
+def test_nothing_that_users_run_imports_delta_spark() -> None:
+    """`pip install` leaves that package out, because it would replace an older PySpark."""
+    files = _modules(*PACKAGES, "kafka_transaction_audit", "notebooks", "docs")
+    files += [*ROOT.glob("docs/**/*.md"), *ROOT.glob("notebooks/*.ipynb")]
+    imports = re.compile(r"\b(from|import) delta\b")
+    assert [file for file in files if imports.search(file.read_text())] == []
+
+
 def test_every_package_can_be_imported_from_an_archive() -> None:
     for package in PACKAGES:
         for folder in {file.parent for file in _modules(package)}:
