@@ -58,15 +58,23 @@ def hold(output: str, wait_s: float = 0.0) -> Iterator[None]:
         yield
 
 
+def was_used(output: str) -> bool:
+    """Whether a run may ever have locked the root.
+
+    The lock file of a folder stays after a run. Removing it is safe only where a waiting run can tell that its open
+    file was removed. Otherwise that run and a third one would lock two different files.
+    """
+    return store.is_remote(output) or os.path.exists(store.join(output, LOCK_NAME))
+
+
 def is_held(output: str) -> bool:
     """Whether another run holds the root now; writes nothing when the root was never used."""
     if store.is_remote(output):
         return _find_remote_holder(output) is not None
-    path = Path(store.join(output, LOCK_NAME))
-    if not path.exists():
+    if not was_used(output):
         return False
     try:
-        with FileLock(path, timeout=0):
+        with FileLock(store.join(output, LOCK_NAME), timeout=0):
             return False
     except Timeout:
         return True

@@ -109,6 +109,8 @@ def _continue_run(
     _check_output(own)
     if not _has_spark():
         java.find()
+    if not lock.was_used(own.output):
+        handover.find_ingested_run(own)  # Locking a misspelt output would create it.
     with lock.hold(own.output, wait_s):
         config, earlier, changed = handover.take_over(own, given_options)
         if changed:
@@ -333,11 +335,13 @@ def _with_spark(
     elif config.cluster.bootstrap_server:  # Its size is not known before the fetch.
         input_bytes = tuning.PLANNED_ONCE_BYTES
     is_shared = session.has_context()
+    # The Python API keeps the session for later audits, so only `tune_session` fits it to a small input.
+    session_bytes = max(input_bytes, tuning.PLANNED_ONCE_BYTES)
     with ThreadPoolExecutor(1) as pool:
         imported = pool.submit(import_module, "pipeline.audit")
         pool.submit(import_module, "pipeline.gate.checkpoint")
         running = (
-            session.build(options=spark, log=log, with_delta=False, input_bytes=input_bytes)
+            session.build(options=spark, log=log, with_delta=False, input_bytes=session_bytes)
             if isinstance(spark, Sequence)
             else spark
         )

@@ -6,6 +6,7 @@ always describes tables that belong together. None of this needs Spark.
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Collection
 from dataclasses import asdict, dataclass, replace
@@ -53,9 +54,10 @@ class Origin:
 
 @dataclass(frozen=True)
 class StepRecord:
-    """The content of `ingest.json` and `replay.json`, beside the keys of `_describe_format`.
+    """The content of `ingest.json` and `replay.json`, beside `step`, `checksum` and the keys of `_describe_format`.
 
     Attributes:
+        state_checksum: The checksum of the `state.json.gz` that belongs to these tables.
         rows: The number of the run's rows in each table that this step or an earlier one wrote.
         settings: See `step_settings.dump_settings`.
         withheld: The settings that `detect` has to be given again.
@@ -63,6 +65,7 @@ class StepRecord:
 
     origin: Origin
     input_bytes: int
+    state_checksum: str
     rows: dict[str, int]
     settings: dict[str, Any]
     withheld: list[str]
@@ -95,6 +98,7 @@ def write_ingest(origin: Origin, config: Config, state: RunState) -> StepRecord:
     record = StepRecord(
         origin=origin,
         input_bytes=sum(state.plan.input_bytes),
+        state_checksum=_compute_checksum(content),
         rows={},
         settings=step_settings.dump_settings(config),
         withheld=step_settings.list_withheld(config),
@@ -107,13 +111,14 @@ def write_record(step: str, record: StepRecord, output: str) -> StepRecord:
     run_id = record.origin.run_id
     rows = {name_table(table): _count_rows(table, output, run_id) for table in TABLES[step]}
     record = replace(record, rows=record.rows | rows)
-    text = json.dumps(_describe_format() | asdict(record))
+    values = _describe_format() | {"step": step} | asdict(record)
+    text = json.dumps(values | {"checksum": _compute_checksum(json.dumps(values).encode())})
     store.write_bytes(store.join(output, FOLDER, run_id, f"{step}.json"), text.encode())
     return record
 
 
 def read_state(output: str, run_id: str) -> RunState:
-    """Reads what `write_ingest` stored."""
+    """Reads what `write_ingest` stored. `take_over` has checked that it belongs to the run."""
     address = store.join(output, FOLDER, run_id, _STATE)
     try:
         return decode_state(store.read_bytes(address))
@@ -132,6 +137,13 @@ def list_runs(output: str) -> list[str]:
     return [entry.name for entry in entries if entry.is_folder]
 
 
+def find_ingested_run(own: Config) -> str:
+    """Returns the id of the run that a step continues. Raises `UsageError` if it has no finished ingest."""
+    run_id = own.run_id or _read_newest(own.output)
+    _locate_record("ingest", own.output, run_id)
+    return run_id
+
+
 def take_over(own: Config, options: Collection[str] | None = None) -> Handover:
     """Finds the step before `own.stage`, and checks that its run can be continued. The caller holds the lock.
 
@@ -143,11 +155,12 @@ def take_over(own: Config, options: Collection[str] | None = None) -> Handover:
         UsageError: The earlier step is missing, unfinished or of another version, or the settings contradict it.
         OutputChanged: What it stored was changed or removed.
     """
-    output, run_id = own.output, own.run_id or _read_newest(own.output)
+    output, run_id = own.output, find_ingested_run(own)
     own = own.model_copy(update={"run_id": run_id})
     record = _read_record("ingest", output, run_id)
     if own.stage != "replay":
         record = _read_record("replay", output, run_id)
+    _check_state(record, output)
     _check_rows(record, output)
     try:
         earlier = step_settings.load_settings(record.settings, own)
@@ -194,10 +207,15 @@ def _read_newest(output: str) -> str:
     return store.read_bytes(store.join(output, FOLDER, _NEWEST)).decode(errors="replace").strip()
 
 
-def _read_record(step: str, output: str, run_id: str) -> StepRecord:
+def _locate_record(step: str, output: str, run_id: str) -> str:
     address = store.join(output, FOLDER, run_id, f"{step}.json")
     if not store.exists(address):
         raise UsageError(sanitise(_explain_absence(step, output, run_id)))
+    return address
+
+
+def _read_record(step: str, output: str, run_id: str) -> StepRecord:
+    address = _locate_record(step, output, run_id)
     try:
         values = TypeAdapter(dict[str, Any]).validate_python(json.loads(store.read_bytes(address)))
         if any(values.get(key) != value for key, value in _describe_format().items()):
@@ -205,9 +223,14 @@ def _read_record(step: str, output: str, run_id: str) -> StepRecord:
                 f"another version of the audit ran {step} for run {run_id}. "
                 "All steps of a run need the same version, so begin again with ingest."
             )
-        return TypeAdapter(StepRecord).validate_python(values)
+        record = TypeAdapter(StepRecord).validate_python(values)
     except ValueError:
-        raise _describe_damage(address) from None
+        raise _describe_damage(address, step) from None
+    checksum = values.pop("checksum", None)
+    is_intact = checksum == _compute_checksum(json.dumps(values).encode())
+    if not is_intact or (values["step"], record.origin.run_id) != (step, run_id):
+        raise _describe_damage(address, step)
+    return record
 
 
 def _explain_absence(step: str, output: str, run_id: str) -> str:
@@ -226,6 +249,20 @@ def _explain_absence(step: str, output: str, run_id: str) -> str:
         f"{output} holds no ingest of run {run_id}{suggest_nearest(run_id, runs)}. "
         "If the id is right, the run has expired (--keep-runs) or never began. Run ingest first, or give --input."
     )
+
+
+def _check_state(record: StepRecord, output: str) -> None:
+    """Refuses the state of another ingest, which would say wrongly how far each log of the tables was read."""
+    address = store.join(output, FOLDER, record.origin.run_id, _STATE)
+    if (
+        not store.exists(address)
+        or _compute_checksum(store.read_bytes(address)) != record.state_checksum
+    ):
+        raise _describe_damage(address)
+
+
+def _compute_checksum(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
 
 
 def _check_rows(record: StepRecord, output: str) -> None:
@@ -249,5 +286,7 @@ def _count_rows(table: Table, output: str, run_id: str) -> int:
     )
 
 
-def _describe_damage(address: str) -> OutputChanged:
-    return OutputChanged(f"{address} was removed or changed after it was written. Repeat ingest.")
+def _describe_damage(address: str, step: str = "ingest") -> OutputChanged:
+    return OutputChanged(
+        sanitise(f"{address} was removed or changed after {step} wrote it. Repeat {step}.")
+    )

@@ -201,6 +201,57 @@ def test_other_content_is_refused(replayed, capsys, file, content, code, words):
     assert words in read_message(capsys)
 
 
+def assert_is_refused(step, output, capsys, file):
+    with mock.patch("jobs.run._audit", side_effect=AssertionError("the step began")):
+        assert run_step(step, output) == 4
+    assert f"{file} was removed or changed" in read_message(capsys)
+
+
+@pytest.mark.parametrize("step", ["replay", "detect"])
+def test_the_state_of_another_input_is_refused(replayed, capsys, step):
+    state = handover.read_state(str(replayed), RUN)._replace(replicas=[])
+    content = run_state.encode_state(state, is_redacted=False)
+    (replayed / "steps" / RUN / "state.json.gz").write_bytes(content)
+    assert_is_refused(step, replayed, capsys, "state.json.gz")
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ('"redaction": null', '"redaction": {}'),
+        ('"bronze.batch"', '"bronze.other"'),
+        ('"severity": "minor"', '"severity": "critical"'),
+        ('"withheld": []', '"withheld": ["suppressions"]'),
+    ],
+)
+def test_an_edited_record_is_refused(replayed, capsys, old, new):
+    record = replayed / "steps" / RUN / "replay.json"
+    assert old in record.read_text()
+    record.write_text(record.read_text().replace(old, new))
+    assert_is_refused("detect", replayed, capsys, "replay.json")
+
+
+def test_the_record_of_another_step_or_run_is_refused(replayed, capsys):
+    folder = replayed / "steps" / RUN
+    shutil.copytree(folder, folder.with_name("other"))
+    assert run_step("replay", replayed, "--run-id", "other") == 4
+    assert "ingest.json was removed or changed" in read_message(capsys)
+    shutil.copy(folder / "ingest.json", folder / "replay.json")
+    assert_is_refused("detect", replayed, capsys, "replay.json")
+
+
+def test_a_step_with_a_wrong_output_writes_nothing(tmp_path):
+    assert run_step("replay", tmp_path / "misspelt") == 2
+    assert run_step("detect", tmp_path) == 2
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_step_waits_for_an_ingest_that_has_written_nothing_yet(tmp_path, capsys):
+    with lock.hold(str(tmp_path)):
+        assert run_step("replay", tmp_path) == 4
+    assert "is in use" in read_message(capsys)
+
+
 def test_a_step_takes_the_lock(replayed, capsys):
     with lock.hold(str(replayed)):
         assert run_step("detect", replayed) == 4

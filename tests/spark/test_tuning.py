@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+from unittest import mock
+
 import pytest
 from pyspark.sql import SparkSession
 
+from jobs import run
+from pipeline.model.errors import AuditError
 from pipeline.spark.tuning import PLANNED_ONCE_BYTES, choose_settings, override_settings
 
 pytestmark = pytest.mark.spark
@@ -53,3 +58,28 @@ def test_the_settings_come_back_after_an_error(session: SparkSession) -> None:
     with pytest.raises(RuntimeError, match="1 false"):
         fail()
     assert (session.conf.get(PARTITIONS), session.conf.get(ADAPTIVE, None)) == ("200", None)
+
+
+def test_a_session_that_a_small_audit_starts_can_take_a_large_one(
+    session: SparkSession, tmp_path: Path
+) -> None:
+    """The Python API keeps that session for all later audits and queries."""
+
+    def build(*, input_bytes: int, **_: object) -> SparkSession:
+        for name, value in choose_settings(session, input_bytes).items():
+            session.conf.set(name, value)
+        return session
+
+    def audit(*_: object) -> None:
+        raise AuditError(f"{session.conf.get(PARTITIONS)} {session.conf.get(ADAPTIVE)}")
+
+    session.conf.set(PARTITIONS, "64")
+    session.conf.unset(ADAPTIVE)
+    config = run.load_config({"output": str(tmp_path)}, None)
+    with (
+        mock.patch("pipeline.spark.session.build", build),
+        mock.patch("pipeline.audit.run", audit),
+        pytest.raises(AuditError, match="1 false"),
+    ):
+        run.execute(config, is_sample=True)
+    assert (session.conf.get(PARTITIONS), session.conf.get(ADAPTIVE)) == ("64", "true")
