@@ -8,7 +8,7 @@ PLACE = (
     Column(
         "segment_id", "long", "Hash of the segment's identity and version; joins `bronze.segment`."
     ),
-    Column("replica_id", "long", "Hash of copy, cluster, broker, topic, topic id and partition."),
+    Column("replica_id", "long", "Identifies the replica within its run; joins `silver.replica`."),
     Column("position", "long", "Byte position of the batch in its file."),
 )
 """Where a row of bronze was read."""

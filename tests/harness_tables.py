@@ -57,7 +57,9 @@ class Tables(Asker):
                 overlaps=(list(run.ingested.keep_from.items()), sequence_events.OVERLAPS),
             )
         elif table is silver.REPLICA_COMPARISON:
-            pairs = replica_comparison.find_unequal(run.replicas, self.select)
+            pairs = replica_comparison.find_unequal(
+                run.replicas, run.ingested.segments, self.select
+            )
             derive, names = (
                 replica_comparison.derive_replica_comparison,
                 ("batch", "txn_state", "offset_commit"),

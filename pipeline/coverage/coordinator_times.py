@@ -38,7 +38,7 @@ _LEADER_EPOCHS = Query(
             min(if(base_offset >= start_offset, base_offset, NULL)) AS first_offset,
             min_by(max_timestamp_ms, if(base_offset >= start_offset, base_offset, NULL)) AS first_ms,
             max(base_offset) AS last_offset, max_by(max_timestamp_ms, base_offset) AS last_ms
-        FROM {{txn_state}} LEFT JOIN {{starts}} AS starts USING (replica_id) GROUP BY 1, 2, 3
+        FROM {{txn_state}} JOIN {{starts}} AS starts USING (replica_id) WHERE :starts GROUP BY 1, 2, 3
     ), marked AS (
         SELECT *, number = min(number) OVER (
             PARTITION BY replica_id, leader_epoch ORDER BY last_offset DESC ROWS UNBOUNDED PRECEDING
@@ -48,7 +48,7 @@ _LEADER_EPOCHS = Query(
         min(first_offset) AS first_offset, min_by(first_ms, first_offset) AS first_ms,
         slice(sort_array(collect_list(if(is_lasting, last_ms, NULL)), false), 1, {PULSES}) AS lasting_ms
     FROM marked GROUP BY replica_id, leader_epoch""",
-    needs=("txn_state",),
+    needs=("txn_state", "starts"),
     inputs={"starts": "replica_id bigint, start_offset bigint"},
 )
 """The times that `measure_activity` needs: the highest, and the last ones that no earlier time follows, descending.
@@ -59,12 +59,13 @@ all of them. A replica that is not replayed gets no such times.
 
 
 def read_coordinator_times(
-    select: Select, starts: Mapping[int, int]
+    select: Select, starts: Mapping[int, int | None]
 ) -> tuple[dict[int, dict[int, CoordinatorActivity]], dict[int, int | None], int]:
     """Reads the append times of `__transaction_state`.
 
     Args:
-        starts: The offset at which the complete history begins, for each replica that is replayed.
+        starts: The offset at which the complete history begins, for each replica that is replayed. It is None for
+            another replica, of which only the timeouts count.
 
     Returns:
         The activity by replica and leader epoch; the time of the first record at or above the start, by replica; and

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from pipeline.replay.index_check import IndexProblem
@@ -15,6 +16,7 @@ class Segment(NamedTuple):
     Attributes:
         last_timestamp_ms: The time in its last batch, by any clock.
         kept_bytes: The bytes that the segment cache saved from being read.
+        digest: The sum of a hash of each batch: of its offset, its leader epoch and its checksum.
         epoch_starts: Each leader epoch with its first offset.
         formats: The leader epoch, the format, the offset and the time in ms of the first record in each format.
     """
@@ -40,10 +42,19 @@ class Segment(NamedTuple):
     is_superseded: bool = False
     last_timestamp_ms: int | None = None
     kept_bytes: int = 0
+    digest: int = 0
     epoch_starts: Sequence[tuple[int, int]] = ()
     index_problems: Sequence[IndexProblem] = ()
     formats: Sequence[tuple[int, str, int, int]] = ()
     feature_levels: Sequence[Level] = ()
+
+
+def sum_digests(segments: Iterable[Segment]) -> Counter[int]:
+    """Returns the digest of each replica's whole log. Logs with the same digest have the same batches."""
+    digests: Counter[int] = Counter()
+    for segment in segments:
+        digests[segment.replica_id] += segment.digest
+    return digests
 
 
 class Unreadable(NamedTuple):

@@ -124,7 +124,7 @@ _UNEQUAL_ABORTS = Query(
     ), entry AS (
         SELECT /*+ BROADCAST(log) */ replica_id, producer_id, last_offset AS marker_offset, start_offset,
             first_offset AS listed_offset, end_offset AS segment_offset
-        FROM {{sidecar}} JOIN {{logs}} AS log USING (replica_id) WHERE entry_kind = 'aborted_txn'
+        FROM {{sidecar}} JOIN {{logs}} AS log USING (replica_id) WHERE :logs AND entry_kind = 'aborted_txn'
     )
     SELECT * FROM marker FULL JOIN entry USING (replica_id, producer_id, marker_offset)
     WHERE if(

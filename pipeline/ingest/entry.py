@@ -49,6 +49,14 @@ def build_entry_batch(origin: RowOrigin | Task, kind: str, columns: Row) -> pa.R
     return pa.RecordBatch.from_arrays(list(arrays.values()), schema=SCHEMA)
 
 
+def replace_origin(rows: pa.RecordBatch, origin: Task) -> pa.RecordBatch:
+    """Returns the same rows for another segment."""
+    for name in RowOrigin._fields:
+        ids = pa.array(np.full(len(rows), getattr(origin, name), np.int64))
+        rows = rows.set_column(SCHEMA.get_field_index(name), SCHEMA.field(name), ids)
+    return rows
+
+
 def build_detail_batch(origin: RowOrigin | Task, kind: str, rows: list[Row]) -> pa.RecordBatch:
     """Builds rows of a small kind, whose own columns are stored as JSON in `detail`."""
     columns = {

@@ -30,6 +30,10 @@ class Formats:
     def __init__(self) -> None:
         self._first: dict[tuple[int, str], tuple[int, int]] = {}
 
+    def copy_from(self, other: Formats) -> None:
+        """Takes over what was noted for another part with the same bytes."""
+        self._first = dict(other._first)
+
     def note_values(self, columns: Columns) -> Columns:
         """Notes the records of one chunk, given as columns of `bronze.ENTRY`, and returns them."""
         previous = _to_longs(columns.get("previous_producer_id", ()))

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterator
+from functools import partial
 
 import pyarrow as pa
 
 from pipeline.ingest.chunk_rows import build_chunk_rows
 from pipeline.ingest.entry import Row, build_detail_batch, build_unreadable_row
+from pipeline.ingest.equal_parts import DecodedChunk, EqualParts, Piece
 from pipeline.ingest.read_export import read_export_rows
 from pipeline.ingest.read_sidecar import read_sidecar_rows
 from pipeline.ingest.read_text import read_text_rows
 from pipeline.ingest.segment_stats import SegmentStats
 from pipeline.ingest.tasks import Task
-from pipeline.inputs.stripped import find_end, scan_file, scan_stripped
+from pipeline.inputs.stripped import scan_file, scan_stripped
 from pipeline.model.errors import InputReadError
 from pipeline.replay.version_times import Level
 from pipeline.storage import files
@@ -34,22 +36,26 @@ _EXAMINED_DAMAGES = 16
 """So many damaged places are examined to find out whether something altered a file."""
 
 
-def read_task(task: Task, *, headers_only: bool = False) -> Iterator[pa.RecordBatch]:
+def read_task(
+    task: Task, *, headers_only: bool = False, equal: EqualParts | None = None
+) -> Iterator[pa.RecordBatch]:
     """Yields the rows of one file. Whatever cannot be read becomes a row too, unless an object store fails.
 
     Each batch has rows of one kind. A log gives its content in file order, then one scan row, then its damage. For
-    `headers_only`, see `build_chunk_rows`.
+    `headers_only`, see `build_chunk_rows`. Tasks that are read with the same `equal` may share their decoding.
     """
     if files.get_kind(task.path) == files.TEXT:
         return read_text_rows(task, headers_only)
     if files.get_kind(task.path) == files.EXPORT:
         return read_export_rows(task)
-    return _read_binary(task, headers_only)
+    if task.kind == "log":
+        return _name_failures(task, _read_log(task, headers_only, equal or EqualParts()))
+    return _name_failures(task, read_sidecar_rows(task))
 
 
-def _read_binary(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
+def _name_failures(task: Task, rows: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     try:
-        yield from _read_log(task, headers_only) if task.kind == "log" else read_sidecar_rows(task)
+        yield from rows
     except InputReadError as error:
         name = posixpath.join(posixpath.dirname(task.name), posixpath.basename(error.path))
         raise error.name_file(name) from None
@@ -64,7 +70,7 @@ def scan_part(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
     )
 
 
-def _read_log(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
+def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[pa.RecordBatch]:
     unreadable: list[Row] = []
     stats = SegmentStats(task.topic, task.start, _read_indexes(task, unreadable))
     if task.snapshot is not None:
@@ -78,33 +84,43 @@ def _read_log(task: Task, headers_only: bool) -> Iterator[pa.RecordBatch]:
             version, stats.size = file.version, file.size
             if task.is_stripped:
                 stats.size = 0  # The size of the broker's file is known only at its end.
-            for piece in (scan_part if task.is_stripped else _scan_unless_altered)(task, file):
-                stats.size = max(stats.size, find_end(piece))
+            decode = partial(_decode_part, task, file, stats, headers_only)
+            for piece in equal.decode(task, file, stats.formats, decode):
                 if isinstance(piece, Damage):
                     stats.add_damage(piece)
                     note(piece)
                     continue
-                if task.topic == METADATA_TOPIC:
-                    stats.feature_levels += _read_feature_levels(piece)
-                    # The checksum of a batch that holds a password would let a reader test guesses.
-                    piece = piece._replace(arrays=piece.arrays._replace(crc=piece.arrays.crc * 0))
-                stats.add(piece.arrays)
-                rows, damages = build_chunk_rows(
-                    task, piece, stats.formats, headers_only=headers_only
-                )
-                for damage in damages:
+                stats.add(piece.headers)
+                for damage in piece.damages:
                     note(damage)
                     stats.add_undecoded_record(damage)
-                yield from rows
+                yield from piece.rows
             if file.size != task.size or file.version != version:
                 note(Damage(task.start, 0, CHANGED, "changed during read"))
     except OSError as error:
         note(Damage(task.start, 0, *files.describe_error(error)))
+    stats.size = max(stats.size, stats.stop)
     yield build_detail_batch(task, "scan", [stats.row(task.name, task.base_offset)])
     for row in unreadable:
         row["is_tail"] &= row["position"] + row["size_bytes"] >= stats.size
     if unreadable:
         yield build_detail_batch(task, "unreadable", unreadable)
+
+
+def _decode_part(
+    task: Task, file: files.Opened, stats: SegmentStats, headers_only: bool
+) -> Iterator[Piece]:
+    """Yields the decoded chunks and the damaged places. The formats and feature levels go to `stats`."""
+    for piece in (scan_part if task.is_stripped else _scan_unless_altered)(task, file):
+        if isinstance(piece, Damage):
+            yield piece
+            continue
+        if task.topic == METADATA_TOPIC:
+            stats.feature_levels += _read_feature_levels(piece)
+            # The checksum of a batch that holds a password would let a reader test guesses.
+            piece = piece._replace(arrays=piece.arrays._replace(crc=piece.arrays.crc * 0))
+        rows, damages = build_chunk_rows(task, piece, stats.formats, headers_only=headers_only)
+        yield DecodedChunk(piece.arrays, rows, damages)
 
 
 def _scan_unless_altered(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:

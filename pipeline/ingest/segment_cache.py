@@ -13,7 +13,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -48,6 +48,7 @@ END_BYTES = 64 << 10
 READ_AGAIN_EVERY = 30
 UNUSED_MS = 14 * 24 * 3_600_000
 _SCAN = b"scan"
+Read = Callable[[Task], Iterator[pa.RecordBatch]]
 
 
 class SegmentCache(NamedTuple):
@@ -65,16 +66,16 @@ class SegmentCache(NamedTuple):
     turns: int
     now_ms: int
 
-    def read(self, task: Task) -> Iterator[pa.RecordBatch]:
-        """Yields the same as `read_task`, from the cache if the bytes are unchanged."""
+    def read(self, task: Task, read: Read = read_task) -> Iterator[pa.RecordBatch]:
+        """Yields the same as `read`, from the cache if the bytes are unchanged."""
         key = self._compute_key(task)
         if key is None:
-            yield from read_task(task)
+            yield from read(task)
             return
         path = store.join(self.folder, f"{key}.parquet")
         cached = None if int(key[:8], 16) % self.turns == self.turn else _load_entry(path)
         if cached is None:
-            yield from self._read_and_cache(task, path)
+            yield from self._write_through(read(task), path)
             return
         self._mark_used(path)
         rows, scan = cached
@@ -96,7 +97,7 @@ class SegmentCache(NamedTuple):
         is_large = task.kind == "log" and task.cost >= MIN_BYTES
         if not is_large or task.topic in INTERNAL_TOPICS or is_forward_only(task.path):
             return None
-        ids = (self.code, task.segment_id, task.replica_id, task.start, task.end)
+        ids = (self.code, task.segment_id, task.start, task.end)
         digest = hashlib.blake2b(repr(ids).encode(), digest_size=20)
         try:
             _add_ends(digest, task.path, task.start, task.end)
@@ -107,10 +108,12 @@ class SegmentCache(NamedTuple):
             return None  # The reader reports what is wrong.
         return digest.hexdigest()
 
-    def _read_and_cache(self, task: Task, path: str) -> Iterator[pa.RecordBatch]:
+    def _write_through(
+        self, batches: Iterator[pa.RecordBatch], path: str
+    ) -> Iterator[pa.RecordBatch]:
         rows: list[pa.RecordBatch] = []
         count, is_sound, scan = 0, True, None
-        for batch in read_task(task):
+        for batch in batches:
             kind = get_row_kind(batch)
             if kind == "batch":
                 count += batch.num_rows

@@ -21,7 +21,8 @@ from pipeline.wire.sidecars.indexes import IndexEntries
 Row = dict[str, Any]
 NOTHING = 2**63 - 1
 """The first offset that counts in a segment that is left out completely."""
-_SUMS = ("readable_bytes", "batch_count", "record_count", "marker_count", "kept_bytes")
+_SUMS = ("readable_bytes", "batch_count", "record_count", "marker_count", "kept_bytes", "digest")
+_MULTIPLIER = np.uint64(0x9E3779B97F4A7C15)
 _LISTS = ("epoch_starts", "index_problems", "formats", "feature_levels")
 _CHOICES: dict[str, Callable[[list[int]], int]] = {
     "first_offset": itemgetter(0),
@@ -51,12 +52,22 @@ def _get_last(values: Array) -> int | None:
     return int(values[-1]) if len(values) else None
 
 
+def _sum_hashes(headers: BatchArrays) -> int:
+    """Each hash has 40 bits. So the sum is exact, and does not depend on how the log is divided."""
+    hashes = np.zeros(len(headers.crc), np.uint64)
+    for column in (headers.base_offset, headers.partition_leader_epoch, headers.crc):
+        hashes += column.astype(np.uint64)
+        hashes *= _MULTIPLIER
+        hashes ^= hashes >> np.uint64(32)
+    return int((hashes * _MULTIPLIER >> np.uint64(24)).sum())
+
+
 class SegmentStats:
     """The running figures of the part of a segment that begins at byte `start`. They become a row of kind scan."""
 
     def __init__(self, topic: str, start: int, indexes: Iterable[IndexEntries] = ()) -> None:
         self._topic = topic
-        self._start = self._stop = start
+        self._start = self.stop = start
         self._figures: Row = dict.fromkeys(_CHOICES) | dict.fromkeys(_SUMS, 0)
         self._positions: Array = np.empty(0, np.int64)
         self._last_offsets: Array = self._positions
@@ -84,6 +95,7 @@ class SegmentStats:
             batch_count=len(firsts),
             record_count=int(headers.records_count.sum()),
             marker_count=int((headers.is_control & (headers.producer_id >= 0)).sum()),
+            digest=_sum_hashes(headers),
             first_offset=int(firsts[0]),
             first_crc=int(headers.crc[0]),
             last_offset=int(lasts[-1]),
@@ -95,7 +107,7 @@ class SegmentStats:
             first_broker_ms=int(broker_times.min()) if len(broker_times) else None,
             last_broker_ms=_get_last(broker_times),
         )
-        self._stop = max(self._stop, int(headers.position[-1]) + int(headers.size_bytes[-1]))
+        self.stop = max(self.stop, int(headers.position[-1]) + int(headers.size_bytes[-1]))
         previous_epoch = self._epochs[-1][0] if self._epochs else None
         self._epochs += find_epoch_changes(headers, previous_epoch)
         for check in self._index_checks:
@@ -109,7 +121,7 @@ class SegmentStats:
 
     def add_damage(self, damage: Damage) -> None:
         """Adds unreadable bytes. If batches follow, the complete history begins with them."""
-        self._stop = max(self._stop, damage.position + damage.size_bytes)
+        self.stop = max(self.stop, damage.position + damage.size_bytes)
         _merge(self._figures, hole_end_offset=damage.next_offset_hint)
 
     def add_undecoded_record(self, damage: Damage) -> None:
@@ -135,7 +147,7 @@ class SegmentStats:
             "size_bytes": self.size,
             **self._figures,
             "position": self._start,
-            "stop": self._stop,
+            "stop": self.stop,
             "epoch_starts": self._epochs,
             "index_problems": [problem for problem in problems if problem is not None],
             "formats": self.formats.list_first_records(),

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from functools import partial
 from typing import NamedTuple
 
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.inventory import Plan, SourceFile
+from pipeline.model.replica_ids import get_partition_hash
 from pipeline.storage.files import get_stream, is_forward_only, open_input, read_bounded
 from pipeline.wire.errors import WireError
 from pipeline.wire.header import HEADER, MIN_LENGTH, read_header
@@ -97,9 +97,12 @@ def list_tasks(
         )
         is_large = file.size >= 2 * part_bytes and file.segment_id not in whole
         (large if is_large and "index" in beside and not file.is_stripped else tasks).append(task)
-    split = partial(_split_task, part_bytes)
+    # Replicas with the same bytes have different indexes. Only the same index gives them the same parts.
+    shared = {(_get_place(log), log.size): dict(log.indexes)["index"] for log in large}
     for parts in map_files(
-        split, large, lambda log: estimate_cost(log.path, log.size // part_bytes)
+        lambda pair: _split_task(part_bytes, *pair),
+        [(log, shared[_get_place(log), log.size]) for log in large],
+        lambda pair: estimate_cost(pair[0].path, pair[0].size // part_bytes),
     ):
         tasks += parts
     return sorted(tasks, key=lambda task: (task.name, task.path, task.start))
@@ -121,15 +124,15 @@ def _find_oldest_snapshots(plan: Plan) -> dict[int, tuple[str, int]]:
     return {log.segment_id: snapshots[key] for key, log in first_logs.items() if key in snapshots}
 
 
-def _split_task(part_bytes: int, task: Task) -> list[Task]:
-    """Splits a segment at positions from its `.index`.
+def _split_task(part_bytes: int, task: Task, index_path: str) -> list[Task]:
+    """Splits a segment at positions from an `.index`.
 
     An index can be wrong, so an entry is used only if a batch header lies at its position. A header inside a record's
     value would pass too. Then the parts do not meet, and `read_segments` reads the file again in one piece.
     """
     starts = [0]
     try:
-        data = read_bounded(dict(task.indexes)["index"])
+        data = read_bounded(index_path)
         index = read_index("index", data, task.base_offset)
         last_start = task.size - part_bytes // 2
         with open_input(task.path) as file:
@@ -156,15 +159,16 @@ def _is_batch_start(head: bytes, indexed_offset: int) -> bool:
 def balance_tasks(tasks: Sequence[Task], count: int) -> list[list[Task]]:
     """Divides tasks into `count` shares of about equal work, or into more if each would exceed `BIN_BYTES`.
 
-    A share is a range of replica ids. So each log is stored in one piece and in its order, which makes it cheap for the
-    replay to read. The files of a compressed archive stay together in their order, so that it is unpacked only once.
+    A share is a range of partitions. So each log is stored in one piece and in its order, which makes it cheap for the
+    replay to read. The same part of all replicas of a partition is read in a row, as `equal_parts` needs it.
+    The files of a compressed archive stay together in their order, so that it is unpacked only once.
     """
     units: dict[object, list[Task]] = {}
-    for number, task in enumerate(tasks):
-        units.setdefault(get_stream(task.path) or number, []).append(task)
+    for task in tasks:
+        units.setdefault(get_stream(task.path) or _get_place(task), []).append(task)
     in_order = sorted(
         (sorted(unit, key=lambda task: task.path) for unit in units.values()),
-        key=lambda unit: (unit[0].replica_id, unit[0].base_offset, unit[0].start),
+        key=lambda unit: _get_place(unit[0]),
     )
     total = sum_costs(tasks)
     count = max(count, total // BIN_BYTES)
@@ -175,6 +179,11 @@ def balance_tasks(tasks: Sequence[Task], count: int) -> list[list[Task]]:
         shares.setdefault((done + cost // 2) * count // total, []).extend(unit)
         done += cost
     return sorted(shares.values(), key=sum_costs, reverse=True)
+
+
+def _get_place(task: Task) -> tuple[int, int, str, int]:
+    """Returns what the same part of all replicas of a partition has in common."""
+    return get_partition_hash(task.replica_id), task.base_offset, task.kind, task.start
 
 
 def sum_costs(tasks: Sequence[Task]) -> int:

@@ -81,7 +81,7 @@ class Replica:
     """One partition directory.
 
     Attributes:
-        replica_id: A hash of copy, cluster, broker, topic, topic id and partition.
+        replica_id: A hash of copy, cluster, broker, topic, topic id and partition. See `model.replica_ids`.
         suffix: Empty for the current directory. Those with `future`, `delete` or `stray` are never replayed.
         leader_epochs: The leader epochs and their start offsets, from `leader-epoch-checkpoint`.
         has_log: The directory holds a `.log` file.

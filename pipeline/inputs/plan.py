@@ -26,6 +26,7 @@ from pipeline.inputs.metadata import CLEAN_SHUTDOWN, HIGH_WATERMARKS, RECOVERY_P
 from pipeline.inputs.metadata_log import read_histories
 from pipeline.inputs.unverified_fetches import verify_fetches
 from pipeline.model.errors import UsageError
+from pipeline.model.replica_ids import combine_hashes, drop_sign, mark_further
 from pipeline.model.text import redact, sanitise
 from pipeline.wire.log_dir import MAX_INT32, complete_swaps, parse_file, parse_name
 
@@ -61,11 +62,13 @@ def build_plan(inputs: Sequence[str], *, cluster_id: str | None = None) -> Plan:
         log_dirs[path] = replace(log_dirs[path], copy=copy)
     backups.refuse_backups(scanner, log_dirs, topic_ids)
     cluster_id = _choose_cluster_id(log_dirs.values(), cluster_id)
-    replicas, files, sizes = [], [], [0] * len(inputs)
-    for path, partition in scanner.partitions.items():
-        log_dir = log_dirs[partition.log_dir]
-        replica = _build_replica(partition, log_dir, cluster_id, topic_ids[path], epochs[path])
-        replicas.append(replica)
+    replicas = [
+        _build_replica(folder, log_dirs[folder.log_dir], cluster_id, topic_ids[path], epochs[path])
+        for path, folder in scanner.partitions.items()
+    ]
+    replicas = _mark_further_replicas(replicas, list(partitions))
+    files, sizes = [], [0] * len(inputs)
+    for partition, replica in zip(partitions, replicas, strict=True):
         for file in _list_current_files(scanner, partition, replica):
             files.append(file)
             sizes[partition.root] += file.size
@@ -233,6 +236,7 @@ def _build_replica(
     if folder.source != LOG:
         place = [folder.root, folder.name, folder.log_dir.rpartition("!")[2]]
     identity = (log_dir.copy, cluster_id, broker, folder.topic, topic_id, folder.partition, place)
+    partition_hash = compute_stable_id(cluster_id, folder.topic, topic_id, folder.partition)
     # A log with a suffix is not lost: it is renamed before its indexes (Kafka: `LogSegment.changeFileSuffixes`).
     offsets: dict[str, set[int]] = defaultdict(set)
     for segment in map(parse_file, folder.files):
@@ -241,7 +245,7 @@ def _build_replica(
     lost = (offsets["index"] | offsets["timeindex"]) - offsets["log"]
     lost |= {offset for offset in sorted(offsets["log"])[:-1] if _is_emptied(folder, offset)}
     return Replica(
-        replica_id=compute_stable_id(*identity),
+        replica_id=combine_hashes(partition_hash, compute_stable_id(*identity)),
         copy=log_dir.copy,
         cluster_id=cluster_id,
         broker_id=log_dir.broker_id,
@@ -259,6 +263,30 @@ def _build_replica(
         lost_segments=tuple(sorted(lost)),
         snapshot_offset=max(offsets["snapshot"], default=None),
     )
+
+
+def _mark_further_replicas(
+    replicas: list[Replica], folders: list[ListedPartition]
+) -> list[Replica]:
+    """Guesses from the listing which replica of each partition will be the most complete one."""
+
+    def rank(number: int) -> tuple[object, ...]:
+        replica, files = replicas[number], folders[number].files
+        logs = [(name, file.size) for name, file in files.items() if name.endswith(".log")]
+        return not replica.suffix, max(logs, default=("", 0)), -(replica.broker_id or 0)
+
+    best = {
+        (replica.copy, replica.topic, replica.partition): number
+        for number in sorted(range(len(replicas)), key=rank)
+        for replica in [replicas[number]]
+    }
+    chosen = set(best.values())
+    return [
+        replica
+        if number in chosen
+        else replace(replica, replica_id=mark_further(replica.replica_id))
+        for number, replica in enumerate(replicas)
+    ]
 
 
 def _is_emptied(folder: ListedPartition, base_offset: int) -> bool:
@@ -281,7 +309,9 @@ def _list_current_files(
                 base_offset=segment.base_offset,
                 size=file.size,
                 replica_id=replica.replica_id,
-                segment_id=compute_stable_id(replica.replica_id, segment.kind, segment.base_offset),
+                segment_id=compute_stable_id(
+                    drop_sign(replica.replica_id), segment.kind, segment.base_offset
+                ),
                 topic=replica.topic,
                 is_stripped=file.is_stripped,
             )

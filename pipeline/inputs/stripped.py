@@ -66,13 +66,6 @@ def scan_stripped(file: Opened, first_offset: int = 0) -> Iterator[Chunk | Damag
             yield Damage(end, 1, ALTERED, _DAMAGED)
 
 
-def find_end(piece: Chunk | Damage) -> int:
-    """Returns the position in the segment at which a piece ends."""
-    if isinstance(piece, Damage):
-        return piece.position + piece.size_bytes
-    return int(piece.arrays.position[-1]) + int(piece.arrays.size_bytes[-1])
-
-
 def _decode_batches(block: Block, last_offset: int) -> tuple[Chunk, list[Damage]]:
     body = inflate(block.body)
     kept_sizes = np.frombuffer(body, ">u4", block.batch_count).astype(np.int64)

@@ -30,7 +30,7 @@ _OPEN_BELOW_HISTORY = Query(
     _OpenEntry,
     f"""SELECT /*+ BROADCAST(snapshot) */ replica_id, struct({", ".join(SnapshotEntry._fields)}) AS entry
     FROM {{sidecar}} JOIN {{snapshots}} AS snapshot USING (replica_id, end_offset)
-    WHERE entry_kind = 'producer_snapshot' AND current_txn_first_offset < history_start_offset""",
+    WHERE :snapshots AND entry_kind = 'producer_snapshot' AND current_txn_first_offset < history_start_offset""",
     needs=("snapshots", "sidecar"),
     inputs={"snapshots": "replica_id bigint, end_offset bigint, history_start_offset bigint"},
 )

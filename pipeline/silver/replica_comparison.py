@@ -5,7 +5,7 @@ Nearly all replicas are equal. Digests show that cheaply, and only the other rep
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -13,6 +13,7 @@ from pyspark.sql import DataFrame
 
 from pipeline.coverage.log_coverage import ALWAYS
 from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.coverage.segments import Segment, sum_digests
 from pipeline.model.query import Query, Select
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -51,7 +52,7 @@ _UNEQUAL = Query(
         UNION ALL SELECT replica_id, base_offset, xxhash64(base_offset, partition_leader_epoch) FROM {txn_state}
         UNION ALL SELECT replica_id, base_offset, xxhash64(base_offset, partition_leader_epoch) FROM {offset_commit}
     ) JOIN {ranges} AS part USING (replica_id)
-    WHERE base_offset >= start_offset AND base_offset < end_offset
+    WHERE :ranges AND base_offset >= start_offset AND base_offset < end_offset
     GROUP BY other_id
     HAVING bit_xor(digest) <> 0 OR sum(if(replica_id = other_id, 1, -1) * shiftright(digest, 32)) <> 0""",
     needs=("ranges",),
@@ -96,9 +97,19 @@ def derive_replica_comparison(
     return rows.select(*silver.REPLICA_COMPARISON.names)
 
 
-def find_unequal(replicas: Sequence[ReplicaFacts], select: Select) -> list[Pair]:
-    """Returns the pairs whose digests differ where both have complete history. A follower that only lags is equal."""
-    pairs = {pair.replica_id: pair for pair in _pair_replicas(replicas)}
+def find_unequal(
+    replicas: Sequence[ReplicaFacts], segments: Iterable[Segment], select: Select
+) -> list[Pair]:
+    """Returns the pairs whose digests differ where both have complete history. A follower that only lags is equal.
+
+    Ingest has already summed up each whole log. Spark reads only the pairs for which these sums differ.
+    """
+    digests = sum_digests(segments)
+    pairs = {
+        pair.replica_id: pair
+        for pair in _pair_replicas(replicas)
+        if digests[pair.replica_id] != digests[pair.replayed_id]
+    }
     log_ends = {replica.replica_id: replica.log_end_offset for replica in replicas}
     ranges = (
         (replica_id, pair.replica_id, pair.start_offset, end_offset)

@@ -22,6 +22,7 @@ from pipeline.coverage.replica_facts import (
     set_current,
     set_frontiers,
 )
+from pipeline.coverage.segments import sum_digests
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.manifest import find_copy_started_ms
 from pipeline.inputs.plan import Plan
@@ -59,11 +60,7 @@ def measure_coverage(
         )
         for copy in {replica.copy for replica in replicas}
     }
-    starts = {
-        replica.replica_id: replica.history_start_offset
-        for replica in replicas
-        if replica.is_replayed and replica.topic == TXN_TOPIC
-    }
+    starts = _list_history_starts([log for log in replicas if log.topic == TXN_TOPIC], ingested)
     newest, first, longest_ms = read_coordinator_times(select, starts)
     replicas = set_frontiers(replicas, first)
     before = read_stored_ends(config.output, earlier_runs, replicas)
@@ -94,6 +91,17 @@ def measure_coverage(
         earlier_runs=earlier_runs,
     )
     return run._replace(coverage=set_abort_scan(run.to_facts()))
+
+
+def _list_history_starts(logs: list[ReplicaFacts], ingested: Ingested) -> dict[int, int | None]:
+    """Returns the `starts` of `read_coordinator_times`. A follower with the batches of its leader adds nothing."""
+    digests = sum_digests(ingested.segments)
+    replayed = {digests[log.replica_id] for log in logs if log.is_replayed}
+    return {
+        log.replica_id: log.history_start_offset if log.is_replayed else None
+        for log in logs
+        if log.is_replayed or digests[log.replica_id] not in replayed
+    }
 
 
 def write_replicas(run: Run) -> None:

@@ -6,7 +6,8 @@ Parquet itself, so they never pass through the JVM. One Delta commit then adds t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
+from functools import partial
 from operator import attrgetter
 
 import pyarrow as pa
@@ -14,12 +15,13 @@ from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.ingest.bronze import Ingested, read_details, read_segments
 from pipeline.ingest.entry import Row
+from pipeline.ingest.equal_parts import EqualParts
 from pipeline.ingest.plan_rows import build_plan_batches, list_plan_items
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.redaction import redact_batches
 from pipeline.ingest.segment_cache import SegmentCache
 from pipeline.ingest.shares import divide_tasks, pack_shares, unpack_shares
-from pipeline.ingest.tasks import Task, list_tasks
+from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.inventory import Plan
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.storage import commits, parquet, stored
@@ -38,12 +40,11 @@ def ingest_logs(
     cache: SegmentCache | None = None,
 ) -> Ingested:
     """Replaces the run's rows of both tables. `bronze.segment` comes last, and shows that the ingest is complete."""
-    read = read_task if cache is None else cache.read
     decode_and_write = parquet.make_writer(
         bronze.ENTRY,
         stored.locate(bronze.ENTRY, output),
         f"{parquet.RUN}={run_id}",
-        lambda shares: redact_batches(_decode_shares(shares, read), names),
+        lambda shares: redact_batches(_decode_shares(shares, cache), names),
     )
 
     def write_entries(whole: Collection[int]) -> tuple[list[Row], list[Row]]:
@@ -68,10 +69,10 @@ def _divide_input(spark: SparkSession, plan: Plan, whole: Collection[int]) -> Da
     return pack_shares(spark, work)
 
 
-def _decode_shares(shares: Batches, read: Callable[[Task], Batches]) -> Batches:
+def _decode_shares(shares: Batches, cache: SegmentCache | None) -> Batches:
     """Runs in a task, and yields the rows of `bronze.entry`."""
     for plan_items, tasks in unpack_shares(shares):
         yield from build_plan_batches(plan_items)
-        # In this order a row group holds a narrow range of replica ids, so that readers can skip it.
-        for task in sorted(tasks, key=attrgetter("replica_id")):
-            yield from read(task)
+        read = partial(read_task, equal=EqualParts(tasks))
+        for task in tasks:
+            yield from read(task) if cache is None else cache.read(task, read)

@@ -37,8 +37,9 @@ def replay_partitions(run: Run) -> None:
     """Brings the batches, the owners of the producers and the expected markers of each partition together."""
     partitions = Partitions(run.to_facts())
     replicas = make_local_frame(run.spark, partitions.list_replicas(), REPLICAS)
+    is_replayed = format_replica_filter(partitions.keys)
     owners = find_owners(
-        batch=run.read(bronze.BATCH, ("replica_id", "producer_id")),
+        batch=run.read(bronze.BATCH, ("replica_id", "producer_id")).where(is_replayed),
         restored=make_local_frame(run.spark, partitions.list_restored_producers(), PRODUCERS),
         owner=run.read(silver.OWNER),
         replicas=replicas,

@@ -12,7 +12,7 @@ from schemas import bronze, silver
 
 def compare_replicas(run: Run) -> None:
     """Compares digests of all replicas in one aggregate, and then the rows of those that differ."""
-    if not (pairs := find_unequal(run.replicas, run.select)):
+    if not (pairs := find_unequal(run.replicas, run.ingested.segments, run.select)):
         stored.replace_rows([], silver.REPLICA_COMPARISON, run.output, run.run_id)
         return
     is_paired = format_replica_filter({replica_id for pair in pairs for replica_id in pair[:2]})

@@ -19,11 +19,13 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from pipeline.model.errors import StorageError
+from pipeline.model.replica_ids import is_further
 from pipeline.model.text import sanitise
 from pipeline.storage import store
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.derived_columns import derive_columns
-from schemas.table import Column, Table
+from schemas import bronze
+from schemas.table import NAME_SUFFIX, Column, Table
 
 Function = Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]]
 TableRows = tuple[Table, pa.RecordBatch]
@@ -37,6 +39,8 @@ FILE_ROWS = 1 << 22
 """Rows of a file, to within a row group."""
 _MAX_BOUND_LENGTH = 256
 """Longer texts stay out of the statistics, which every reader of the table loads."""
+_UNSEARCHED = (NAME_SUFFIX, "detail", "partitions")
+"""The bounds of these texts would let no reader skip anything, and take time to find."""
 RUN = "run_id"
 KIND = "kind"
 WRITTEN = "path string, kind string, size_bytes bigint, statistics string"
@@ -134,15 +138,19 @@ def _pause_garbage_collection() -> Iterator[None]:
 def write(
     batches: Iterator[pa.RecordBatch], table: Table, folder: str, partition: str
 ) -> list[File]:
-    """Writes rows into files of one kind each."""
-    open_parts: dict[str, _Part] = {}
+    """Writes rows into files of one kind each. In bronze, further replicas have files of their own."""
+    open_parts: dict[tuple[str, bool], _Part] = {}
     for batch in batches:
         if not batch.num_rows:
             continue
         kind = batch.column(KIND)[0].as_py() if table.parts else ""
-        if kind not in open_parts:
-            open_parts[kind] = _open_part(table, kind, folder, partition)
-        open_parts[kind].add(batch)
+        key = (
+            kind,
+            table.name == bronze.ENTRY.name and is_further(batch.column("replica_id")[0].as_py()),
+        )
+        if key not in open_parts:
+            open_parts[key] = _open_part(table, kind, folder, partition)
+        open_parts[key].add(batch)
     return [file for part in open_parts.values() for file in part.end()]
 
 
@@ -256,4 +264,6 @@ def _choose_encodings(schema: pa.Schema) -> dict[str, Any]:
     return {
         "use_dictionary": [leaf.path for leaf in columns if leaf.path not in numbers],
         "column_encoding": dict.fromkeys(numbers, "DELTA_BINARY_PACKED"),
+        "write_statistics": [leaf.path for leaf in columns if not leaf.path.endswith(_UNSEARCHED)],
+        "write_batch_size": 1 << 13,
     }

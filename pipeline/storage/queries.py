@@ -15,6 +15,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import ArrayType, DataType, StructType
 
 from pipeline.model.query import Argument, Query, RowT, build_row, format_list
+from pipeline.model.replica_ids import is_further
 from pipeline.spark_compat import collect_arrow, make_nullable
 from pipeline.storage import store, stored, tables
 from pipeline.storage.arrow import parse_ddl
@@ -144,10 +145,13 @@ def _format_argument(query: Query[Any], name: str, arguments: Arguments) -> str:
 
 def format_replica_filter(replica_ids: Collection[int]) -> str:
     """Returns a condition by which Spark skips the row groups of other replicas. It may keep their rows."""
+    if 0 < len(replica_ids) <= _MAX_LISTED:
+        return f"replica_id IN {format_list(sorted(replica_ids))}"
+    further = list(filter(is_further, replica_ids))
+    if len(further) > _MAX_LISTED:
+        return "true"
     return (
-        f"replica_id IN {format_list(sorted(replica_ids))}"
-        if 0 < len(replica_ids) <= _MAX_LISTED
-        else "true"
+        f"(replica_id >= 0 OR {format_replica_filter(further)})" if further else "replica_id >= 0"
     )
 
 

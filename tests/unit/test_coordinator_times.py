@@ -27,7 +27,7 @@ def selected_times(seed, count):
     follower = records[0] | {"replica_id": 2, "txn_timeout_ms": 9}
     tables = harness.Tables()
     tables.put_rows(bronze.TXN_STATE, [without_time, follower, *records[::-1]])
-    return times, read_coordinator_times(tables.select, {1: count // 2})
+    return times, read_coordinator_times(tables.select, {1: count // 2, 2: None})
 
 
 @pytest.mark.parametrize("count", [1, 2, 300, 4_000])

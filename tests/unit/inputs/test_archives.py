@@ -4,10 +4,13 @@ import io
 import tarfile
 import zipfile
 
+import pyarrow as pa
 import pytest
 
+from pipeline.ingest.shares import pickle_share
 from pipeline.ingest.tasks import balance_tasks, list_tasks
 from pipeline.inputs.plan import build_plan
+from pipeline.stages import ingest
 from pipeline.storage import archives
 from pipeline.storage.archives import list_members
 from pipeline.storage.files import open_input, read_bounded
@@ -222,3 +225,14 @@ def test_a_damaged_local_header_is_reported(tmp_path):
     packed.write_bytes(data)
     (row,) = read_input(packed)["unreadable"]
     assert (row["reason"], row["explanation"]) == ("io", "the archive is damaged here")
+
+
+def test_ingest_reads_a_compressed_archive_in_its_order(tmp_path, monkeypatch):
+    """Each step back would unpack the archive again from its beginning."""
+    archive = pack(tmp_path / "a.tar.gz", recording("06") / "logs")
+    (tasks,) = balance_tasks(list_tasks(build_plan([str(archive)])), 4)
+    paths = []
+    monkeypatch.setattr(ingest, "read_task", lambda task, equal: paths.append(task.path) or ())
+    shares = pa.record_batch({"packed": [pickle_share(([], tasks))]})
+    assert not list(ingest._decode_shares(iter([shares]), None))
+    assert paths == sorted(task.path for task in tasks)

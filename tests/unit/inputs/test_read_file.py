@@ -203,17 +203,19 @@ def test_an_offset_counts_once(tmp_path):
 def test_work_is_balanced_and_complete():
     template = Task("p", "number", "log", 0, 1, 2, "t", 0)
     all_tasks = [
-        template._replace(name=str(number), size=number * 1_000_000) for number in range(50)
+        template._replace(base_offset=number, size=number * 1_000_000) for number in range(50)
     ]
     shares = tasks.balance_tasks(all_tasks, 6)
     assert sorted(task for share in shares for task in share) == sorted(all_tasks)
     loads = [sum(task.cost for task in share) for share in shares]
     assert max(loads) < sum(loads) / 6 + all_tasks[-1].cost
-    logs = [template._replace(replica_id=number % 3, base_offset=-number) for number in range(9)]
+    logs = [
+        template._replace(replica_id=number % 3 << 40, base_offset=-number) for number in range(9)
+    ]
     assert [
-        [(task.replica_id, task.base_offset) for task in share]
+        [(task.replica_id >> 40, task.base_offset) for task in share]
         for share in tasks.balance_tasks(logs, 3)
     ] == [[(first, -first - 6), (first, -first - 3), (first, -first)] for first in range(3)]
     assert tasks.balance_tasks([], 6) == []
     large = all_tasks[0]._replace(size=tasks.BIN_BYTES // 4, start=0, end=None)
-    assert len(tasks.balance_tasks([large] * 400, 6)) == 100
+    assert len(tasks.balance_tasks([large._replace(base_offset=n) for n in range(400)], 6)) == 100
