@@ -55,7 +55,9 @@ class IndexCheck:
         is_new = batches.magic == _NEW_FORMAT
         if not len(self._index.offset) or not is_new.any():
             return
-        of_chunk = BatchArrays._make(column[is_new] for column in batches)
+        of_chunk = (
+            batches if is_new.all() else BatchArrays._make(column[is_new] for column in batches)
+        )
         self._may_be_truncated |= bool((of_chunk.partition_leader_epoch > 0).any())
         compare = _compare_positions if self._index.kind == "index" else _compare_times
         places, is_wrong, expected = compare(self._index, of_chunk)

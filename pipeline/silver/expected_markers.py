@@ -42,6 +42,7 @@ _NUMBERS = (*_INHERITED, "transaction_offset", "leader_epoch", "added_ms")
 _NEVER_NULL = ("producer_id", "transaction_offset")
 _MARKERS_PER_ROW = 4096
 _MARKERS_AT_ONCE = 1 << 18
+_ROWS_AT_ONCE = 512
 PARTITION_KEY = ["copy", "topic", "partition"]
 
 TRANSACTION_COLUMNS = (
@@ -78,20 +79,26 @@ def combine_by_partition(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]
         )
         columns = [*transactions.select([*_INHERITED, "first_step_offset"]).columns, leader_epoch]
         columns.append(pa.nulls(len(transactions)))
-        numbers = np.stack([to_longs(column, NONE) for column in columns], axis=1)[parent]
-        numbers[:, -1] = to_longs(listed.field("added_ms"), NONE)[order]
-        bounds = np.append(starts, len(order)).astype(np.int32)
-        buffers = [None, pa.py_buffer(bounds * numbers.strides[0]), pa.py_buffer(numbers)]
-        yield pa.record_batch(
-            [
-                transactions["copy"].take(parent[starts]),
-                listed.field("topic").take(order[starts]),
-                listed.field("partition").take(order[starts]),
-                pa.Array.from_buffers(pa.binary(), len(starts), buffers),
-                pa.ListArray.from_arrays(bounds, transactions["transactional_id"].take(parent)),
-            ],
-            schema=parse_ddl(COMBINED),
-        )
+        of_transactions = np.stack([to_longs(column, NONE) for column in columns], axis=1)
+        added_ms = to_longs(listed.field("added_ms"), NONE)
+        for first in range(0, len(starts), _ROWS_AT_ONCE):
+            bounds = np.append(starts, len(order))[first : first + _ROWS_AT_ONCE + 1]
+            markers, heads = slice(bounds[0], bounds[-1]), bounds[:-1]
+            numbers = of_transactions[parent[markers]]
+            numbers[:, -1] = added_ms[order[markers]]
+            bounds = (bounds - bounds[0]).astype(np.int32)
+            buffers = [None, pa.py_buffer(bounds * numbers.strides[0]), pa.py_buffer(numbers)]
+            ids = transactions["transactional_id"].take(parent[markers])
+            yield pa.record_batch(
+                [
+                    transactions["copy"].take(parent[heads]),
+                    listed.field("topic").take(order[heads]),
+                    listed.field("partition").take(order[heads]),
+                    pa.Array.from_buffers(pa.binary(), len(heads), buffers),
+                    pa.ListArray.from_arrays(bounds, ids),
+                ],
+                schema=parse_ddl(COMBINED),
+            )
 
 
 def _cut_by_markers(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:

@@ -24,7 +24,14 @@ from pyspark.sql.types import ArrayType
 from pipeline.ingest.shares import count_cores, send_to_shares
 from pipeline.silver.record_reader import batch_rows
 from pipeline.silver.run import Run
-from pipeline.silver.stored_logs import PLACES, READER_COLUMNS, BronzeFile, LogReader, find_places
+from pipeline.silver.stored_logs import (
+    PLACES,
+    READER_COLUMNS,
+    BronzeFile,
+    LogReader,
+    find_places,
+    may_hold,
+)
 from pipeline.storage import stored, tables
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl
 from pipeline.storage.parquet import TableRows
@@ -86,12 +93,14 @@ class Logs(NamedTuple):
 
 def read_logs(run: Run, sources: Mapping[Table, Search], replica_ids: Collection[int]) -> Logs:
     """Finds the rows of some replicas in bronze tables. Each table has the search that `select_columns` makes."""
+    wanted = np.array(sorted(replica_ids), np.int64)
     files = [
         BronzeFile(file, search)
         for table, search in sources.items()
         for file in (stored.list_files(table, run.output, run.run_id) if replica_ids else ())
+        if may_hold(wanted, *file.replica_bounds)
     ]
-    find = partial(find_places, np.array(sorted(replica_ids), np.int64))
+    find = partial(find_places, wanted)
     data_files = [source.file for source in files]
     places = tables.map_files(run.spark, data_files, find, PLACES) if files else None
     costs = Counter(dict.fromkeys(replica_ids, _BATCHES_PER_REPLICA))

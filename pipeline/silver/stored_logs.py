@@ -53,13 +53,20 @@ def find_places(
         yield from to_arrow(places, parse_ddl(PLACES)).to_batches()
 
 
+def may_hold(replica_ids: Longs, lowest: int | None, highest: int | None) -> bool:
+    """Whether rows with these bounds can belong to one of some replicas, whose ids are sorted."""
+    if lowest is None or highest is None:
+        return True
+    return bool(replica_ids.searchsorted(lowest) < replica_ids.searchsorted(highest, "right"))
+
+
 def _find_first_offsets(
     source: pq.ParquetFile, group: int, replica_ids: Longs
 ) -> list[tuple[int, int]]:
     """Most row groups hold a single replica, or none that is wanted. Their statistics then give the answer."""
     ids, offsets = (_get_bounds(source, group, name) for name in ("replica_id", OFFSET))
     if ids and offsets:
-        if replica_ids.searchsorted(ids[0]) == replica_ids.searchsorted(ids[1], "right"):
+        if not may_hold(replica_ids, *ids):
             return []
         if ids[0] == ids[1]:
             return [(ids[0], offsets[0])]

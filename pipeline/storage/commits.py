@@ -48,12 +48,14 @@ class DataFile(NamedTuple):
         partition: The values of `run_id` and, in a table with parts, of `kind`.
         live_rows: For each row, whether it still counts; None if the file has no deletion vector.
         row_count: Its rows according to the log; 0 if the log does not say.
+        replica_bounds: Its lowest and its highest `replica_id`; None where the log does not say.
     """
 
     address: str
     partition: dict[str, str]
     live_rows: pa.BooleanArray | None
     row_count: int
+    replica_bounds: tuple[int | None, ...] = (None, None)
 
 
 _lock = threading.RLock()
@@ -142,11 +144,21 @@ def _read_files(folder: str) -> list[DataFile]:
             action["partition"],
             live_rows.get(os.path.basename(action["path"])),
             action.get("num_records") or 0,
+            tuple(bounds),
         )
-        for action in actions.select(
-            [name for name in _LISTED if name in actions.column_names]
-        ).to_pylist()
+        for action, *bounds in zip(
+            actions.select([name for name in _LISTED if name in actions.column_names]).to_pylist(),
+            _list_replica_bounds(actions, "min"),
+            _list_replica_bounds(actions, "max"),
+        )
     ]
+
+
+def _list_replica_bounds(actions: pa.Table, side: str) -> list[int | None]:
+    name, columns = f"{side}.replica_id", actions.flatten()
+    return (
+        list(columns[name].to_pylist()) if name in columns.column_names else [None] * len(actions)
+    )
 
 
 def _has_deletion_vectors(delta: DeltaTable) -> bool:
