@@ -22,6 +22,7 @@ from deltalake import DeltaTable, Field, Schema
 from deltalake.exceptions import CommitFailedError, DeltaError
 from deltalake.transaction import AddAction, create_table_with_add_actions
 
+from pipeline.model.earlier_formats import INDEXED_COLUMNS, lacks_statistics
 from pipeline.model.errors import OutputConflict
 from pipeline.storage import delta_environment, store
 from pipeline.storage.arrow import build_arrow_schema
@@ -29,8 +30,8 @@ from pipeline.storage.parquet import KIND, RUN, File, with_run
 from schemas.table import Table
 
 LOG = "_delta_log"
-_INDEXED_COLUMNS = "delta.dataSkippingNumIndexedCols"
-_PROPERTIES = {_INDEXED_COLUMNS: "-1", "delta.checkpointInterval": "10"}
+_ALL_STATISTICS = {INDEXED_COLUMNS: "-1"}
+_PROPERTIES = {**_ALL_STATISTICS, "delta.checkpointInterval": "10"}
 _LISTED = ("path", "partition", "num_records")
 _MISREAD_IN_PATHS = re.compile(r"%[0-9A-Fa-f]{2}|[\\\x00-\x1f\x7f]")
 
@@ -47,12 +48,14 @@ class DataFile(NamedTuple):
         partition: The values of `run_id` and, in a table with parts, of `kind`.
         live_rows: For each row, whether it still counts; None if the file has no deletion vector.
         row_count: Its rows according to the log; 0 if the log does not say.
+        replica_bounds: Its lowest and its highest `replica_id`; None where the log does not say.
     """
 
     address: str
     partition: dict[str, str]
     live_rows: pa.BooleanArray | None
     row_count: int
+    replica_bounds: tuple[int | None, ...] = (None, None)
 
 
 _lock = threading.RLock()
@@ -141,11 +144,21 @@ def _read_files(folder: str) -> list[DataFile]:
             action["partition"],
             live_rows.get(os.path.basename(action["path"])),
             action.get("num_records") or 0,
+            tuple(bounds),
         )
-        for action in actions.select(
-            [name for name in _LISTED if name in actions.column_names]
-        ).to_pylist()
+        for action, *bounds in zip(
+            actions.select([name for name in _LISTED if name in actions.column_names]).to_pylist(),
+            _list_replica_bounds(actions, "min"),
+            _list_replica_bounds(actions, "max"),
+        )
     ]
+
+
+def _list_replica_bounds(actions: pa.Table, side: str) -> list[int | None]:
+    name, columns = f"{side}.replica_id", actions.flatten()
+    return (
+        list(columns[name].to_pylist()) if name in columns.column_names else [None] * len(actions)
+    )
 
 
 def _has_deletion_vectors(delta: DeltaTable) -> bool:
@@ -195,10 +208,8 @@ def commit(table: Table, folder: str, run_id: str, files: Sequence[File]) -> Non
             with open_table(folder, will_commit=True) as delta:
                 _check_layout(delta, folder)
                 grown = _grow_schema(delta.schema(), schema, folder)
-                if delta.metadata().configuration.get(_INDEXED_COLUMNS) == "0":  # formats 1 and 2
-                    delta.alter.set_table_properties(
-                        {_INDEXED_COLUMNS: _PROPERTIES[_INDEXED_COLUMNS]}
-                    )
+                if lacks_statistics(delta.metadata().configuration):
+                    delta.alter.set_table_properties(_ALL_STATISTICS)
                 _overwrite(delta, grown, [run_id], actions)
         else:
             with reach_table(folder) as address:
