@@ -37,8 +37,8 @@ from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome, 
 from schemas.codes import OFFSETS_TOPIC
 
 ADDRESS_COLUMNS = ("copy", "topic", "partition", "offsets_partition")
-COMBINED = "replica_id bigint, commits binary"
-"""Some commits of one input partition, as an Arrow batch of `COMMIT`."""
+COMBINED = "replica_id bigint, size_bytes int, commits binary"
+"""Some commits of one input partition, as a compressed Arrow batch of `COMMIT` with its original size."""
 
 _INPUT = build_arrow_schema(TRANSACTION_INPUT)
 _COPIED = (
@@ -87,6 +87,7 @@ COMMITS = Search(
 )
 _ROWS_AT_ONCE = 1 << 18
 _COMMITS_PER_ROW = 1 << 13
+_CODEC = "lz4"
 
 ReadTxns = Callable[[int], pa.Table]
 """Returns the rows of `search_txns` for a replica id."""
@@ -143,7 +144,10 @@ def combine_commits(
 
 def unpack_commits(combined: pa.Table) -> pa.RecordBatch:
     """Returns the commits of some `COMBINED` rows, in any order."""
-    batches = (pa.ipc.read_record_batch(row.as_buffer(), COMMIT) for row in combined["commits"])
+    batches = (
+        pa.ipc.read_record_batch(pa.decompress(packed.as_buffer(), size.as_py(), _CODEC), COMMIT)
+        for size, packed in zip(combined["size_bytes"], combined["commits"], strict=True)
+    )
     return to_batch(pa.Table.from_batches(batches, COMMIT))
 
 
@@ -248,6 +252,12 @@ def _is_previous_certain(commits: pa.RecordBatch, log: LedgerLog) -> Mask:
     return is_certain & (not log.has_unread_records)
 
 
+def _pack(commits: pa.RecordBatch) -> tuple[int, bytes]:
+    """Most of the bytes are names that repeat."""
+    content = commits.serialize()
+    return content.size, pa.compress(content, _CODEC, asbytes=True)
+
+
 def _combine(logs: Mapping[Key, LedgerLog], commits: pa.RecordBatch) -> pa.RecordBatch:
     topics = to_longs(commits["topic"].dictionary_encode().indices, LOW)
     partitions = number_combinations(topics, to_longs(commits["partition"], LOW))
@@ -255,10 +265,7 @@ def _combine(logs: Mapping[Key, LedgerLog], commits: pa.RecordBatch) -> pa.Recor
     commits = commits.take(sort_rows(partitions.number))
     bounds = pairwise([0, *np.cumsum(partitions.counts).tolist()])
     rows = [
-        (
-            find_task_id(logs, address),
-            commits[first : min(first + _COMMITS_PER_ROW, end)].serialize().to_pybytes(),
-        )
+        (find_task_id(logs, address), *_pack(commits[first : min(first + _COMMITS_PER_ROW, end)]))
         for address, (start, end) in zip(zip(*addresses), bounds, strict=True)
         for first in range(start, end, _COMMITS_PER_ROW)
     ]

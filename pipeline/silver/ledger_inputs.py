@@ -41,7 +41,8 @@ class InputReplay:
         commits = unpack_commits(attached)
         groups = to_longs(commits["group_id"].dictionary_encode().indices, LOW)
         order = np.lexsort((to_longs(commits["record_offset"], LOW), groups))
-        self._commits, self._groups = commits.take(order), groups[order]
+        is_sorted = (order[1:] > order[:-1]).all()
+        self._commits, self._groups = commits if is_sorted else commits.take(order), groups[order]
         copy, topic, partition = (commits[name][0] for name in ("copy", "topic", "partition"))
         self._log = logs.get((copy.as_py(), topic.as_py(), partition.as_py()))
         self._first = self._get_numbers("first_offset")

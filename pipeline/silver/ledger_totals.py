@@ -29,8 +29,12 @@ def _rank(column: str, codes: Sequence[str]) -> str:
     return f"if({column} IS NULL, NULL, CASE {column} {cases} END)"
 
 
+def _get_rank(code: str, codes: Sequence[str]) -> int:
+    return codes.index(code) + 1
+
+
 def _rank_if(condition: str, code: str, codes: Sequence[str]) -> str:
-    return f"if({condition}, {codes.index(code) + 1}, NULL)"
+    return f"if({condition}, {_get_rank(code, codes)}, NULL)"
 
 
 def _name(rank: str, codes: Sequence[str]) -> str:
@@ -43,11 +47,11 @@ def _parse(*expressions: str) -> list[Column]:
 
 
 def derive_transaction_ledger(
-    *, transaction_input: DataFrame, transaction_output: DataFrame
+    *, transaction_input: DataFrame, transaction_output: DataFrame, task_count: int = 1
 ) -> DataFrame:
     """Returns `silver.transaction_ledger`. Each side is shuffled once, for its aggregate and the join together."""
-    inputs = _sum_inputs(transaction_input.where("is_transactional"))
-    outputs = _sum_outputs(transaction_output.where("transaction_key IS NOT NULL"))
+    inputs = _sum_inputs(transaction_input.where("is_transactional"), task_count)
+    outputs = _sum_outputs(transaction_output.where("transaction_key IS NOT NULL"), task_count)
     is_by_epoch = "transaction_key < 0"
     input_ranks = (
         "input_rank",
@@ -56,14 +60,14 @@ def derive_transaction_ledger(
             f"{is_by_epoch} AND group_id IS NULL", InputReason.COMMITS_MISSING, _INPUT_REASONS
         ),
     )
-    is_undecided = f"outcome_rank = {_OUTCOMES.index(LedgerOutcome.UNDECIDED) + 1}"
+    is_undecided = f"outcome_rank = {_get_rank(LedgerOutcome.UNDECIDED, _OUTCOMES)}"
     output_ranks = (
         "output_rank",
         _rank_if(is_undecided, OutputReason.UNDECIDED, _OUTPUT_REASONS),
         _rank_if("transaction_key IS NULL", OutputReason.NOT_LINKED, _OUTPUT_REASONS),
         _rank_if(is_by_epoch, OutputReason.PARTITIONS_UNKNOWN, _OUTPUT_REASONS),
     )
-    committed_rank = _OUTCOMES.index(LedgerOutcome.COMMITTED) + 1
+    committed_rank = _get_rank(LedgerOutcome.COMMITTED, _OUTCOMES)
     counts = ("group_count", "range_count", "first_commit_count", "new_owner_count")
     joined = inputs.join(outputs, _TRANSACTION, "full").selectExpr(
         "*",
@@ -95,46 +99,58 @@ def derive_transaction_ledger(
     )
 
 
-def _sum_inputs(commits: DataFrame) -> DataFrame:
+def _sum_inputs(commits: DataFrame, task_count: int) -> DataFrame:
     """Commits that are not linked to a transaction belong together if one marker ended them."""
-    marker = F.expr("if(transaction_key IS NULL, marker_offset, NULL)").alias("unlinked_marker")
+    keys = [*_TRANSACTION, "unlinked_marker"]
+    ranked = commits.selectExpr(
+        "*",
+        "if(transaction_key IS NULL, marker_offset, NULL) AS unlinked_marker",
+        f"{_rank('outcome', _OUTCOMES)} AS outcome_rank",
+        f"{_rank('count_reason', _INPUT_REASONS)} AS input_rank",
+    )
     sums = _parse(
         *(f"max({name}) AS {name}" for name in ("producer_epoch", "marker_ms", "marker_epoch")),
-        *(f"min({name}) AS {name}" for name in ("record_offset", "append_ms")),
-        f"min({_rank('outcome', _OUTCOMES)}) AS outcome_rank",
-        f"min({_rank('count_reason', _INPUT_REASONS)}) AS input_rank",
+        *(
+            f"min({name}) AS {name}"
+            for name in ("record_offset", "append_ms", "outcome_rank", "input_rank")
+        ),
         "count(*) AS range_count",
-        f"count_if({_IS_FIRST}) AS first_commit_count",
+        f"count_if(input_rank = {_get_rank(InputReason.FIRST_COMMIT, _INPUT_REASONS)}) AS first_commit_count",
         "count_if(is_new_owner) AS new_owner_count",
         "sum(record_count) AS input_records",
         "if(count(retained_count) = count(*), sum(retained_count), NULL) AS retained_input_records",
         "try_sum(deleted_offset_count) AS deleted_offset_count",
     )
-    groups = F.count("*").over(Window.partitionBy(*_TRANSACTION, "unlinked_marker"))
     return (
-        commits.repartition(*_TRANSACTION)
-        .groupBy(*_TRANSACTION, marker, "transactional_id", "group_id")
+        ranked.repartition(task_count, *_TRANSACTION)
+        .groupBy(*keys, "transactional_id", "group_id")
         .agg(*sums)
-        .withColumn("group_count", groups.cast("int"))
+        .withColumn("group_count", F.count("*").over(Window.partitionBy(*keys)).cast("int"))
     )
 
 
-def _sum_outputs(outputs: DataFrame) -> DataFrame:
+def _sum_outputs(outputs: DataFrame, task_count: int) -> DataFrame:
     """A row of `__consumer_offsets` says that some of the transaction's commits may not have been read."""
-    offsets_reason = f"""if(count_reason = '{OutputReason.HISTORY_CUT}',
-        {_INPUT_REASONS.index(InputReason.COMMITS_COMPACTED) + 1},
-        {_INPUT_REASONS.index(InputReason.COMMITS_MISSING) + 1})"""
+    offsets_rank = f"""if(count_reason = '{OutputReason.HISTORY_CUT}',
+        {_get_rank(InputReason.COMMITS_COMPACTED, _INPUT_REASONS)},
+        {_get_rank(InputReason.COMMITS_MISSING, _INPUT_REASONS)})"""
+    ranked = outputs.selectExpr(
+        "*",
+        f"{_rank('outcome', _OUTCOMES)} AS outcome_rank",
+        f"if({_IS_OFFSETS}, NULL, {_rank('count_reason', _OUTPUT_REASONS)}) AS output_rank",
+        f"if({_IS_OFFSETS}, {offsets_rank}, NULL) AS offsets_rank",
+    )
     sums = _parse(
         "max(producer_epoch) AS output_epoch",
         "max(marker_ms) AS output_marker_ms",
         "max(marker_epoch) AS output_marker_epoch",
         "sum(record_count) AS output_records",
-        f"min({_rank('outcome', _OUTCOMES)}) AS output_outcome_rank",
-        f"min(if({_IS_OFFSETS}, NULL, {_rank('count_reason', _OUTPUT_REASONS)})) AS output_rank",
-        f"min(if({_IS_OFFSETS}, {offsets_reason}, NULL)) AS offsets_rank",
+        "min(outcome_rank) AS output_outcome_rank",
+        "min(output_rank) AS output_rank",
+        "min(offsets_rank) AS offsets_rank",
     )
     return (
-        outputs.repartition(*_TRANSACTION)
+        ranked.repartition(task_count, *_TRANSACTION)
         .groupBy(*_TRANSACTION, F.col("transactional_id").alias("output_id"))
         .agg(*sums)
     )
@@ -143,7 +159,11 @@ def _sum_outputs(outputs: DataFrame) -> DataFrame:
 def derive_group_topic(
     *, transaction_input: DataFrame, transaction_output: DataFrame, replica: DataFrame
 ) -> DataFrame:
-    """Returns `silver.group_topic`. Spark reduces both sides before it shuffles them."""
+    """Returns `silver.group_topic`.
+
+    Spark first reduces the rows to one for each group or producer and partition. The rest runs in one task, because
+    planning further shuffles would take longer than the work.
+    """
     inputs = _sum_input_topics(transaction_input)
     outputs = _sum_output_topics(transaction_input, transaction_output, replica)
     return inputs.unionByName(outputs, allowMissingColumns=True).withColumn(
@@ -152,22 +172,33 @@ def derive_group_topic(
 
 
 def _sum_input_topics(commits: DataFrame) -> DataFrame:
-    rank = f"min(if({_IS_FIRST}, NULL, {_rank('count_reason', _INPUT_REASONS)}))"
+    topic = ["copy", "group_id", "topic"]
     initial = f"if({_IS_FIRST}, retained_count, NULL)"
-    sums = _parse(
-        "'input' AS role",
-        "count(DISTINCT partition) AS partition_count",
-        f"coalesce(sum(record_count), if({rank} IS NULL, 0, NULL)) AS record_count",
-        f"""if(count({initial}) >= greatest(count_if({_IS_FIRST}), count(DISTINCT partition)),
-            sum({initial}), NULL) AS initial_count""",
+    by_partition = _parse(
+        "sum(record_count) AS record_count",
+        f"if(count({initial}) = count_if({_IS_FIRST}), sum({initial}), NULL) AS initial_count",
         "count_if(is_transactional) AS transaction_count",
         "count_if(NOT is_transactional) AS plain_commit_count",
         "min(append_ms) AS first_ms",
         "max(append_ms) AS last_ms",
-        f"{_name(rank, _INPUT_REASONS)} AS count_reason",
-        "if(count(lag_count) = count_if(is_latest), sum(lag_count), NULL) AS lag_count",
+        f"min(if({_IS_FIRST}, NULL, {_rank('count_reason', _INPUT_REASONS)})) AS reason_rank",
+        "max(lag_count) AS lag_count",
+        "bool_or(is_latest) AS has_offset",
     )
-    return commits.where(_IS_COMMITTED).groupBy("copy", "group_id", "topic").agg(*sums)
+    by_topic = _parse(
+        "'input' AS role",
+        "count(*) AS partition_count",
+        "coalesce(sum(record_count), if(count(reason_rank) = 0, 0, NULL)) AS record_count",
+        "if(count(initial_count) = count(*), sum(initial_count), NULL) AS initial_count",
+        "sum(transaction_count) AS transaction_count",
+        "sum(plain_commit_count) AS plain_commit_count",
+        "min(first_ms) AS first_ms",
+        "max(last_ms) AS last_ms",
+        f"{_name('min(reason_rank)', _INPUT_REASONS)} AS count_reason",
+        "if(count(lag_count) = count_if(has_offset), sum(lag_count), NULL) AS lag_count",
+    )
+    partitions = commits.where(_IS_COMMITTED).groupBy(*topic, "partition").agg(*by_partition)
+    return partitions.coalesce(1).groupBy(*topic).agg(*by_topic)
 
 
 def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFrame) -> DataFrame:
@@ -176,6 +207,7 @@ def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFram
         commits.where("is_transactional")
         .select(*producer, "group_id")
         .distinct()
+        .coalesce(1)
         .withColumn("is_shared", F.count("*").over(Window.partitionBy(*producer)) > 1)
     )
     unlisted = _rank_if(
@@ -197,6 +229,7 @@ def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFram
     cut_topics = (
         replica.where("is_replayed AND history_start_offset > 0")
         .selectExpr("copy", "topic", "true AS is_cut")
+        .coalesce(1)
         .distinct()
     )
     ranks = (
@@ -216,8 +249,9 @@ def _sum_output_topics(commits: DataFrame, outputs: DataFrame, replica: DataFram
         f"{_name(rank, _OUTPUT_REASONS)} AS count_reason",
     )
     return (
-        written.join(groups, producer)
-        .join(cut_topics, ["copy", "topic"], "left")
+        written.coalesce(1)
+        .join(groups.hint("merge"), producer)
+        .join(cut_topics.hint("merge"), ["copy", "topic"], "left")
         .groupBy("copy", "group_id", "topic")
         .agg(*sums)
     )

@@ -13,7 +13,7 @@ from pipeline.replay.markers.partition import Key
 from pipeline.silver import ledger_commits, ledger_inputs, ledger_outputs, ledger_totals
 from pipeline.silver.ledger_logs import LedgerLog, describe_logs
 from pipeline.silver.run import Run
-from pipeline.silver.stateful import map_groups_with_state, read_logs
+from pipeline.silver.stateful import count_tasks, map_groups_with_state, read_logs
 from pipeline.storage import stored, tables
 from pipeline.storage.parquet import TableRows
 from schemas import applications, silver
@@ -107,9 +107,15 @@ def _write_transactions(run: Run, *, has_transactions: bool) -> None:
     if not has_transactions:
         stored.replace_rows([], TRANSACTION_LEDGER, run.output, run.run_id)
         return
+    row_count = sum(
+        file.row_count
+        for table in (TRANSACTION_INPUT, TRANSACTION_OUTPUT)
+        for file in stored.list_files(table, run.output, run.run_id)
+    )
     ledger = ledger_totals.derive_transaction_ledger(
         transaction_input=run.read(TRANSACTION_INPUT),
         transaction_output=run.read(TRANSACTION_OUTPUT),
+        task_count=count_tasks(run, row_count),
     )
     run.write(ledger, TRANSACTION_LEDGER)
 
