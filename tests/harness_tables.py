@@ -18,7 +18,8 @@ from pipeline.silver import (
     ledger_inputs,
     ledger_logs,
     ledger_outputs,
-    ledger_totals,
+    ledger_topics,
+    ledger_transactions,
     offset_rows,
     partitions,
     replica_comparison,
@@ -82,12 +83,10 @@ class Tables(Asker):
         elif table is applications.TRANSACTION_OUTPUT:
             self.put(table, _list_outputs(self))
         elif table is applications.TRANSACTION_LEDGER:
-            has_rows = pc.any(self["committed_offset"]["is_transactional"]).as_py()
-            names = ("transaction_input", "transaction_output")
-            self._derive(table, has_rows, ledger_totals.derive_transaction_ledger, names)
+            self.put(table, _sum_transactions(self))
         elif table is applications.GROUP_TOPIC:
             names = ("transaction_input", "transaction_output", "replica")
-            self._derive(table, True, ledger_totals.derive_group_topic, names)
+            self._derive(table, True, ledger_topics.derive_group_topic, names)
         else:
             written, sources, start = next(stage for stage in REPLAYS if table in stage[0])
             rows = [
@@ -224,8 +223,18 @@ def _cut(rows):
 def _list_outputs(tables):
     builder = ledger_outputs.OutputBuilder(ledger_logs.describe_logs(tables.run.to_facts()))
     yield from builder.convert(_cut(ledger_outputs.WRITTEN.apply(tables["partition_txn"])))
-    unseen = ledger_outputs.UNSEEN.apply(tables["transaction_partition"])
-    yield from ledger_outputs.convert_unseen(_cut(unseen))
+    yield from builder.convert(_cut(ledger_outputs.UNSEEN.apply(tables["transaction_partition"])))
+
+
+def _sum_transactions(tables):
+    if not pc.any(tables["committed_offset"]["is_transactional"]).as_py():
+        return ()
+    pieces = _cut(ledger_transactions.INPUTS.apply(tables["transaction_input"]))
+    pieces += _cut(ledger_transactions.OUTPUTS.apply(tables["transaction_output"]))
+    parts = pa.Table.from_batches(
+        ledger_transactions.pack_parts(2, pieces), parse_ddl(ledger_transactions.BUCKETS)
+    )
+    return ledger_transactions.sum_buckets(iter(parts.sort_by("bucket").to_batches()))
 
 
 def _start_inputs(tables):

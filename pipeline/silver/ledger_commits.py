@@ -8,7 +8,6 @@ that reads the former looks up the latter. It then combines the commits of each 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import pairwise
 
 import numpy as np
 import pyarrow as pa
@@ -27,6 +26,7 @@ from pipeline.silver.ledger_links import (
     to_nullable,
 )
 from pipeline.silver.ledger_logs import LedgerLog
+from pipeline.silver.ledger_packing import PACKED, pack_by_number
 from pipeline.storage import parquet
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
@@ -37,8 +37,8 @@ from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome, 
 from schemas.codes import OFFSETS_TOPIC
 
 ADDRESS_COLUMNS = ("copy", "topic", "partition", "offsets_partition")
-COMBINED = "replica_id bigint, size_bytes int, commits binary"
-"""Some commits of one input partition, as a compressed Arrow batch of `COMMIT` with its original size."""
+COMBINED = f"replica_id bigint, {PACKED}"
+"""Some `COMMIT` rows of one input partition."""
 
 _INPUT = build_arrow_schema(TRANSACTION_INPUT)
 _COPIED = (
@@ -86,8 +86,6 @@ COMMITS = Search(
     where=(pc.field("outcome") != "superseded") | pc.field("marker_offset").is_valid(),
 )
 _ROWS_AT_ONCE = 1 << 18
-_COMMITS_PER_ROW = 1 << 13
-_CODEC = "lz4"
 
 ReadTxns = Callable[[int], pa.Table]
 """Returns the rows of `search_txns` for a replica id."""
@@ -140,15 +138,6 @@ def combine_commits(
                 index = _TransactionIndex(log.replica_id, read_txns(log.replica_id))
             transactions = index.look_up(commits)
         yield _combine(logs, _describe_commits(commits, transactions, log))
-
-
-def unpack_commits(combined: pa.Table) -> pa.RecordBatch:
-    """Returns the commits of some `COMBINED` rows, in any order."""
-    batches = (
-        pa.ipc.read_record_batch(pa.decompress(packed.as_buffer(), size.as_py(), _CODEC), COMMIT)
-        for size, packed in zip(combined["size_bytes"], combined["commits"], strict=True)
-    )
-    return to_batch(pa.Table.from_batches(batches, COMMIT))
 
 
 def _split_by_log(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
@@ -252,21 +241,13 @@ def _is_previous_certain(commits: pa.RecordBatch, log: LedgerLog) -> Mask:
     return is_certain & (not log.has_unread_records)
 
 
-def _pack(commits: pa.RecordBatch) -> tuple[int, bytes]:
-    """Most of the bytes are names that repeat."""
-    content = commits.serialize()
-    return content.size, pa.compress(content, _CODEC, asbytes=True)
-
-
 def _combine(logs: Mapping[Key, LedgerLog], commits: pa.RecordBatch) -> pa.RecordBatch:
     topics = to_longs(commits["topic"].dictionary_encode().indices, LOW)
     partitions = number_combinations(topics, to_longs(commits["partition"], LOW))
     addresses = commits.select(ADDRESS_COLUMNS).take(partitions.first).to_pydict().values()
-    commits = commits.take(sort_rows(partitions.number))
-    bounds = pairwise([0, *np.cumsum(partitions.counts).tolist()])
+    task_ids = [find_task_id(logs, address) for address in zip(*addresses)]
     rows = [
-        (find_task_id(logs, address), *_pack(commits[first : min(first + _COMMITS_PER_ROW, end)]))
-        for address, (start, end) in zip(zip(*addresses), bounds, strict=True)
-        for first in range(start, end, _COMMITS_PER_ROW)
+        (task_ids[number], *packed)
+        for number, *packed in pack_by_number(commits, partitions.number)
     ]
     return to_batch(to_arrow(rows, parse_ddl(COMBINED)))

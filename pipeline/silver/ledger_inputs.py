@@ -12,13 +12,14 @@ import pyarrow.compute as pc
 from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import LOW
-from pipeline.silver.ledger_commits import unpack_commits
+from pipeline.silver.ledger_commits import COMMIT
 from pipeline.silver.ledger_links import choose_codes, has_value, to_nullable
 from pipeline.silver.ledger_logs import LedgerLog
+from pipeline.silver.ledger_packing import unpack
 from pipeline.silver.ledger_readable import BATCH_COLUMNS, ReadableCounter
 from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import build_arrow_schema
-from pipeline.storage.arrow_arrays import build_batch, to_longs
+from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
 from pipeline.storage.parquet import GROUP_ROWS, TableRows
 from schemas import bronze
 from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome
@@ -38,7 +39,7 @@ class InputReplay:
     state_type: Any = None
 
     def __init__(self, logs: Mapping[Key, LedgerLog], _: int, attached: pa.Table) -> None:
-        commits = unpack_commits(attached)
+        commits = to_batch(unpack(attached, COMMIT))
         groups = to_longs(commits["group_id"].dictionary_encode().indices, LOW)
         order = np.lexsort((to_longs(commits["record_offset"], LOW), groups))
         is_sorted = (order[1:] > order[:-1]).all()

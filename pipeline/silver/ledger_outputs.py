@@ -58,7 +58,7 @@ UNSEEN = Search(
 
 
 class OutputBuilder:
-    """Converts rows of `WRITTEN`. Those of one producer in one partition should come in their stored order."""
+    """Converts rows of `WRITTEN` and of `UNSEEN`. The former should come in their stored order."""
 
     def __init__(self, logs: Mapping[Key, LedgerLog]) -> None:
         self._unbroken_offsets = {
@@ -76,6 +76,9 @@ class OutputBuilder:
     def convert(self, pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
         previous = np.full((3, 1), LOW)
         for txns in map(to_batch, pieces):
+            if "status" in txns.schema.names:
+                yield _convert_unseen(txns)
+                continue
             names = ("replica_id", "producer_id", "marker_offset")
             own = np.stack([to_longs(txns[name], LOW) for name in names])
             before, previous = np.hstack((previous, own[:, :-1])), own[:, -1:]
@@ -121,21 +124,18 @@ class OutputBuilder:
         return build_batch(_SCHEMA, columns, len(txns)).filter(is_counted | may_hide_records)
 
 
-def convert_unseen(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
-    """Converts rows of `UNSEEN`."""
-    for expected in map(to_batch, pieces):
-        count = len(expected)
-        columns = {name: expected[name] for name in _EXPECTED} | {
-            "transaction_key": expected["transaction_offset"],
-            "link": pa.repeat(str(Link.COORDINATOR), count),
-            "outcome": name_outcomes(expected["outcome"]),
-            "is_exact": pa.repeat(False, count),
-            "count_reason": choose_codes(
-                {
-                    OutputReason.NOT_COPIED: has_value(expected["status"], "not_copied"),
-                    OutputReason.HISTORY_CUT: has_value(expected["status"], "context"),
-                    OutputReason.MARKER_NOT_FOUND: np.ones(count, np.bool_),
-                }
-            ),
-        }
-        yield build_batch(_SCHEMA, columns, count)
+def _convert_unseen(expected: pa.RecordBatch) -> pa.RecordBatch:
+    count = len(expected)
+    reasons = {
+        OutputReason.NOT_COPIED: has_value(expected["status"], "not_copied"),
+        OutputReason.HISTORY_CUT: has_value(expected["status"], "context"),
+        OutputReason.MARKER_NOT_FOUND: np.ones(count, np.bool_),
+    }
+    columns = {name: expected[name] for name in _EXPECTED} | {
+        "transaction_key": expected["transaction_offset"],
+        "link": pa.repeat(str(Link.COORDINATOR), count),
+        "outcome": name_outcomes(expected["outcome"]),
+        "is_exact": pa.repeat(False, count),
+        "count_reason": choose_codes(reasons),
+    }
+    return build_batch(_SCHEMA, columns, count)

@@ -9,13 +9,22 @@ from typing import Any
 
 import pyarrow as pa
 
+from pipeline.ingest.shares import send_to_shares
 from pipeline.replay.markers.partition import Key
-from pipeline.silver import ledger_commits, ledger_inputs, ledger_outputs, ledger_totals
+from pipeline.silver import (
+    ledger_commits,
+    ledger_inputs,
+    ledger_outputs,
+    ledger_topics,
+    ledger_transactions,
+)
 from pipeline.silver.ledger_logs import LedgerLog, describe_logs
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import count_tasks, map_groups_with_state, read_logs
 from pipeline.storage import stored, tables
+from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import TableRows
+from pipeline.storage.search import Search
 from schemas import applications, silver
 from schemas.applications import (
     GROUP_TOPIC,
@@ -23,6 +32,7 @@ from schemas.applications import (
     TRANSACTION_LEDGER,
     TRANSACTION_OUTPUT,
 )
+from schemas.table import Table
 
 STAGE = "counting the inputs and outputs of applications"
 
@@ -84,21 +94,24 @@ def _write_inputs(run: Run, logs: Mapping[Key, LedgerLog], task_ids: set[int]) -
 def _write_outputs(run: Run, logs: Mapping[Key, LedgerLog]) -> None:
     """Each task converts some files of the two tables."""
     builder = ledger_outputs.OutputBuilder(logs)
-    sources = [
-        (file, search, convert)
-        for table, search, convert in (
-            (silver.PARTITION_TXN, ledger_outputs.WRITTEN, builder.convert),
-            (silver.TRANSACTION_PARTITION, ledger_outputs.UNSEEN, ledger_outputs.convert_unseen),
-        )
-        for file in stored.list_files(table, run.output, run.run_id)
-    ]
+    sources = _list_sources(
+        run,
+        {
+            silver.PARTITION_TXN: ledger_outputs.WRITTEN,
+            silver.TRANSACTION_PARTITION: ledger_outputs.UNSEEN,
+        },
+    )
 
     def convert_files(batches: Iterator[pa.RecordBatch]) -> Iterator[TableRows]:
-        for number in (number for batch in batches for number in batch.column(0).to_pylist()):
-            file, search, convert = sources[number]
-            yield from ((TRANSACTION_OUTPUT, rows) for rows in convert(search.read([file])))
+        numbers = (number for batch in batches for number in batch.column(0).to_pylist())
+        pieces = (
+            piece
+            for file, search in map(sources.__getitem__, numbers)
+            for piece in search.read([file])
+        )
+        return ((TRANSACTION_OUTPUT, rows) for rows in builder.convert(pieces))
 
-    task_count = tables.count_file_tasks([file for file, _, _ in sources])
+    task_count = tables.count_file_tasks([file for file, _ in sources])
     numbers = run.spark.range(0, len(sources), 1, task_count) if sources else None
     run.write_all(tables.TaskRows(numbers, convert_files), TRANSACTION_OUTPUT)
 
@@ -107,21 +120,42 @@ def _write_transactions(run: Run, *, has_transactions: bool) -> None:
     if not has_transactions:
         stored.replace_rows([], TRANSACTION_LEDGER, run.output, run.run_id)
         return
-    row_count = sum(
-        file.row_count
-        for table in (TRANSACTION_INPUT, TRANSACTION_OUTPUT)
+    sources = _list_sources(
+        run,
+        {
+            TRANSACTION_INPUT: ledger_transactions.INPUTS,
+            TRANSACTION_OUTPUT: ledger_transactions.OUTPUTS,
+        },
+    )
+    row_count = sum(file.row_count for file, _ in sources)
+    bucket_count = row_count // ledger_transactions.ROWS_PER_BUCKET + 1
+    parts = tables.map_files(
+        run.spark,
+        [file for file, _ in sources],
+        lambda files: ledger_transactions.pack_parts(
+            bucket_count,
+            (piece for number, file in files for piece in sources[number][1].read([file])),
+        ),
+        ledger_transactions.BUCKETS,
+    )
+    task_count = min(count_tasks(run, row_count), bucket_count)
+    shares = send_to_shares(parts.selectExpr("*", f"bucket % {task_count:d} AS share"), task_count)
+    run.write(
+        shares.sortWithinPartitions("bucket"), TRANSACTION_LEDGER, ledger_transactions.sum_buckets
+    )
+
+
+def _list_sources(run: Run, searches: Mapping[Table, Search]) -> list[tuple[DataFile, Search]]:
+    """Returns the files of some tables, each with the search for its table."""
+    return [
+        (file, search)
+        for table, search in searches.items()
         for file in stored.list_files(table, run.output, run.run_id)
-    )
-    ledger = ledger_totals.derive_transaction_ledger(
-        transaction_input=run.read(TRANSACTION_INPUT),
-        transaction_output=run.read(TRANSACTION_OUTPUT),
-        task_count=count_tasks(run, row_count),
-    )
-    run.write(ledger, TRANSACTION_LEDGER)
+    ]
 
 
 def _write_group_topics(run: Run) -> None:
-    topics = ledger_totals.derive_group_topic(
+    topics = ledger_topics.derive_group_topic(
         transaction_input=run.read(TRANSACTION_INPUT),
         transaction_output=run.read(TRANSACTION_OUTPUT),
         replica=run.read(silver.REPLICA),

@@ -49,9 +49,11 @@ class Transaction(NamedTuple):
 
 
 class History:
-    """Attributes:
-    readable: The offsets of each input that a `read_committed` consumer receives.
-    undecided: The offsets of upstream transactions that never end.
+    """The logs of one broker, under transaction version 0 or 2.
+
+    Attributes:
+        readable: The offsets of each input that a `read_committed` consumer receives.
+        undecided: The offsets of upstream transactions that never end.
     """
 
     def __init__(self, seed, version):
@@ -78,6 +80,21 @@ class History:
     def delete_offset(self, group_id, partition):
         self._append(OFFSETS, [builders.Rec(builders.offset_key(group_id, *partition), None)])
 
+    def add_transaction(self, groups, *, is_overtaken=False, is_ended=True):
+        """Adds a transaction that writes one batch and commits the first input for some groups."""
+        self._now_ms = start_ms = self._now_ms + 5_000
+        transaction = Transaction(1, is_ended, defaultdict(list), start_ms + 100)
+        listed = [OUTPUTS[0], OFFSETS]
+        self._record_state(1, builders.ONGOING, listed, start_ms)
+        transaction.written[OUTPUTS[0]] += self._append_records(OUTPUTS[0], 1)
+        for group_id in groups:
+            self._commit(group_id, INPUTS[0], transaction)
+        if is_overtaken:
+            self._commit(groups[0], INPUTS[0], None)
+        if is_ended:
+            self._end(transaction, listed, start_ms)
+        return transaction
+
     def _append(self, partition, records, producer_id=None):
         base, self._now_ms = self.get_end(partition), self._now_ms + 1
         offsets = range(base, base + len(records))
@@ -101,7 +118,11 @@ class History:
     def _append_marker(self, partition, producer_id, is_committed):
         base, epoch = self.get_end(partition), self._epochs[producer_id]
         content = builders.marker(
-            base, is_committed, producer_id=producer_id, producer_epoch=epoch, timestamp_ms=self._now_ms
+            base,
+            is_committed,
+            producer_id=producer_id,
+            producer_epoch=epoch,
+            timestamp_ms=self._now_ms,
         )
         self.logs[partition].append(Batch(range(base, base + 1), content, is_marker=True))
 
@@ -145,6 +166,10 @@ class History:
             transaction.written[partition] += self._append_records(partition, producer_id)
         for partition in inputs:
             self._commit(SERVICE, partition, transaction)
+        self._end(transaction, listed, start_ms)
+
+    def _end(self, transaction, listed, start_ms):
+        producer_id, is_committed = transaction[:2]
         self._epochs[producer_id] += self._version == 2
         prepared = builders.PREPARE_COMMIT if is_committed else builders.PREPARE_ABORT
         self._record_state(producer_id, prepared, listed, start_ms)
@@ -177,7 +202,9 @@ class History:
         self.logs[partition] = [
             batch
             for batch in batches
-            if batch.is_marker or batch.offsets.start >= checkpoint or not is_removed(batch, checkpoint)
+            if batch.is_marker
+            or batch.offsets.start >= checkpoint
+            or not is_removed(batch, checkpoint)
         ]
         return checkpoint
 

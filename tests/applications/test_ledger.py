@@ -1,13 +1,20 @@
 """The ledger of random histories, compared with a count of single offsets."""
 
 from collections import Counter
+from dataclasses import replace
 from typing import NamedTuple
 
+import pyarrow.compute as pc
 import pytest
 
-from schemas import applications
-from tests import harness
-from tests.ledger_history import (
+from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.questions import answer
+from pipeline.replay.cluster_history import ClusterHistory, Topic
+from pipeline.stages.applications import write_ledger
+from pipeline.storage import parquet, stored
+from schemas import applications, bronze, silver
+from tests import harness, log_layout, stored_output
+from tests.applications.ledger_history import (
     COORDINATOR,
     INPUTS,
     MEMBER,
@@ -47,6 +54,7 @@ class Ledger(NamedTuple):
     outputs: list[dict]
     transactions: list[dict]
     topics: list[dict]
+    audit: harness.Audit
 
     def pair_commits(self):
         commits = {commit.record_offset: commit for commit in self.history.commits}
@@ -81,23 +89,39 @@ def _write(history, hardship, root):
         options["cleaner_offsets"] = {OFFSETS: cut}
     elif hardship == "offset_deleted":
         history.delete_offset(SERVICE, INPUT)
-    elif hardship != "none":
+    elif hardship == "unusual_ends":
+        history.add_transaction([SERVICE, "second"])
+        history.add_transaction([SERVICE], is_overtaken=True)
+        history.add_transaction([SERVICE], is_ended=False)
+    elif hardship not in ("none", "topic_recreated"):
         absent = {"input_not_copied": INPUT, "output_not_copied": OUTPUT}
         del history.logs[absent.get(hardship, COORDINATOR)]
     history.write(root, **options)
     return cut
 
 
+def _recreate_input(history):
+    """Returns a metadata log in which the topic was created again just after the tenth transaction."""
+    topic, created_ms = INPUT[0], history.transactions[9].marker_ms + 1_000
+    old = Topic(1, 1, False, topic, log_layout.topic_id(topic, 1), 2, deleted_ms=created_ms - 1)
+    return ClusterHistory(topics=[old, Topic(2, created_ms, False, topic, log_layout.topic_id(topic), 2)])
+
+
 @pytest.fixture(scope="module")
 def ledgers(tmp_path_factory):
-    def audit(case):
-        hardship, version = case
-        history, root = History(CASES.index(case), version), tmp_path_factory.mktemp(hardship)
-        cut = _write(history, hardship, root)
-        tables = map(harness.read(root).read_rows, applications.TABLES)
-        return Ledger(hardship, version, history, cut, *tables)
+    cases = [*CASES, ("unusual_ends", 2), ("topic_recreated", 2)]
 
-    return dict(zip(CASES, map_together(audit, CASES), strict=True))
+    def read(case):
+        hardship, version = case
+        history, root = History(cases.index(case), version), tmp_path_factory.mktemp(hardship)
+        cut = _write(history, hardship, root)
+        planned, *decoded = harness.decode(root)
+        if hardship == "topic_recreated":
+            planned = replace(planned, histories={0: _recreate_input(history)})
+        audit = harness.prepare(planned, *decoded)
+        return Ledger(hardship, version, history, cut, *map(audit.read_rows, applications.TABLES), audit)
+
+    return dict(zip(cases, map_together(read, cases), strict=True))
 
 
 @pytest.fixture(params=CASES, ids=lambda case: f"{case[0]}-tv{case[1]}")
@@ -163,9 +187,15 @@ def test_what_is_left_of_a_range_and_after_it(ledgers, hardship):
             assert row["retained_count"] == retained
             deleted = None if first is None else min(start, end) - first
             assert row["deleted_offset_count"] == deleted
-        elif row["count_reason"] == "rewind" and start <= end and first <= min(history.undecided[partition], default=first):
+        elif (
+            row["count_reason"] == "rewind"
+            and start <= end
+            and first <= min(history.undecided[partition], default=first)
+        ):
             assert row["rewound_count"] == history.count_readable(partition, end, first)
-        ending = [len(batch.offsets) for batch in history.logs[partition] if batch.offsets[-1] == end]
+        ending = [
+            len(batch.offsets) for batch in history.logs[partition] if batch.offsets[-1] == end
+        ]
         size = ending[0] if ending and end in history.readable[partition] else 0
         assert row["ending_batch_size"] == (size if end >= start else None)
     lags = {
@@ -183,7 +213,9 @@ def test_what_is_left_of_a_range_and_after_it(ledgers, hardship):
 
 def test_a_deleted_offset_is_not_in_force(ledgers):
     rows = ledgers["offset_deleted", 2].inputs
-    in_force = {(row["group_id"], row["topic"], row["partition"]) for row in rows if row["is_latest"]}
+    in_force = {
+        (row["group_id"], row["topic"], row["partition"]) for row in rows if row["is_latest"]
+    }
     assert (READER, *INPUT) in in_force
     assert (SERVICE, *INPUT) not in in_force
 
@@ -244,7 +276,8 @@ def test_without_the_coordinator_only_a_raised_epoch_links_a_transaction(ledgers
 
 @pytest.mark.parametrize("version", [0, 2])
 @pytest.mark.parametrize(
-    ("hardship", "reason"), [("output_retention", "history_cut"), ("output_not_copied", "not_copied")]
+    ("hardship", "reason"),
+    [("output_retention", "history_cut"), ("output_not_copied", "not_copied")],
 )
 def test_output_that_was_not_read_is_named(ledgers, hardship, reason, version):
     ledger = ledgers[hardship, version]
@@ -267,3 +300,104 @@ def test_the_totals_of_a_group(ledgers):
     assert rows[SERVICE, "output", "out"]["is_exact"]
     lags = [row["lag_count"] for row in ledger.inputs if row["is_latest"]]
     assert sum(row["lag_count"] or 0 for row in ledger.topics) == sum(lags)
+
+
+def test_commits_for_an_earlier_topic_of_the_name_are_not_counted(ledgers):
+    ledger = ledgers["topic_recreated", 2]
+    created_ms = ledger.audit.plan.histories[0].topics[-1].timestamp_ms
+    rows = [row for row in ledger.inputs if row["outcome"] == "committed"]
+    for row in rows:
+        is_old = (row["previous_append_ms"] or row["append_ms"]) < created_ms
+        assert (row["count_reason"] == "topic_recreated") == (is_old and row["topic"] == INPUT[0])
+        assert row["count_reason"] is None or row["record_count"] is None
+    assert {row["count_reason"] for row in rows if row["topic"] == INPUT[0]} >= {None, "topic_recreated"}
+
+
+def test_two_groups_an_overtaken_commit_and_an_open_transaction(ledgers):
+    ledger = ledgers["unusual_ends", 2]
+    with_offsets = (row for row in ledger.transactions if row["group_id"])
+    first, second, overtaken, pending = sorted(with_offsets, key=lambda row: row["record_offset"])[-4:]
+    written = len(ledger.history.transactions[-2].written[OUTPUT])
+    assert [(row["group_id"], row["group_count"], row["output_records"]) for row in (first, second)] == [
+        (SERVICE, 2, written),
+        ("second", 2, written),
+    ]
+    assert (overtaken["outcome"], overtaken["input_reason"]) == ("committed", "superseded")
+    assert {pending[name] for name in ("outcome", "input_reason", "output_reason")} == {"undecided"}
+    outputs = {row["group_id"]: row["count_reason"] for row in ledger.topics if row["role"] == "output"}
+    assert outputs == {SERVICE: "shared_producer", "second": "shared_producer"}
+
+
+def test_an_input_without_commits_needs_no_spark(ledgers, tmp_path):
+    run = ledgers["none", 0].audit.tables.run._replace(spark=None, output=str(tmp_path), run_id="r")
+    write_ledger(run, pytest.fail)
+    assert all(stored.exists(table, str(tmp_path)) for table in applications.TABLES)
+
+
+def _open_answers(ledger, root, ledger_tables=applications.TABLES[:2]):
+    """Stores the tables that `show` reads, and returns a function that asks about a record."""
+    others = (bronze.ENTRY, silver.REPLICA, silver.PARTITION_TXN, silver.TRANSACTION, silver.OWNER)
+    for table in (*others, *ledger_tables):
+        rows, folder = ledger.audit.tables[table.name], stored.locate(table, str(root))
+        if table is bronze.ENTRY:
+            rows = rows.filter(pc.equal(rows["kind"], "batch"))
+        files = parquet.write(iter(rows.to_batches()), table, folder, f"run_id={stored_output.RUN_ID}")
+        stored.commit_files(files, table, str(root), stored_output.RUN_ID)
+    copies = open_copies(str(root), stored_output.summary(), [])
+
+    def ask(partition, offset, *labels):
+        lines = answer(copies, f"{partition[0]}-{partition[1]}@{offset}")
+        return [line.text for line in lines if line.label in labels]
+
+    return ask
+
+
+def _pick_commit(ledger):
+    """Returns a counted commit of an owned partition, whose transaction wrote records, and an offset in its range."""
+    for commit in ledger.history.commits:
+        is_owned = commit.transaction and commit.partition[0] == INPUT[0]
+        if is_owned and commit.transaction.written and not _predict_reason(ledger, commit):
+            readable = set(ledger.history.readable[commit.partition])
+            if len(inside := readable & set(range(commit.first, commit.end))) > 1:
+                return commit, min(inside)
+    raise AssertionError("the history has no such commit")
+
+
+def test_show_names_the_input_of_an_output_and_the_output_of_an_input(ledgers, tmp_path):
+    ledger = ledgers["none", 2]
+    ask, (commit, offset) = _open_answers(ledger, tmp_path), _pick_commit(ledger)
+    output, offsets = next(iter(commit.transaction.written.items()))
+    consumed = (
+        f"Group billing committed in-{commit.partition[1]} offsets {commit.first} to {commit.end - 1} "
+        f"({ledger.count_consumed(commit)} readable records)."
+    )
+    assert f"{consumed} Member {MEMBER} owned the partition then." in ask(output, offsets[-1], "Input")
+    assert any(text.startswith(consumed) for text in ask(commit.partition, offset, "Group"))
+    assert (
+        f"That transaction wrote {len(offsets)} records within out-{output[1]} offsets {offsets[0]} to {offsets[-1]}."
+    ) in ask(commit.partition, offset, "Output")
+
+
+def test_show_says_that_a_group_has_not_come_so_far(ledgers, tmp_path):
+    ledger = ledgers["none", 0]
+    history, ask = ledger.history, _open_answers(ledger, tmp_path)
+    (group, partition), position = min(history.positions.items(), key=lambda entry: entry[1])
+    texts = ask(partition, max(history.readable[partition]), "Group")
+    assert f"Group {group} has not committed past this offset. It is at offset {position}." in texts
+
+
+def test_show_does_not_guess_without_the_coordinator(ledgers, tmp_path):
+    ledger = ledgers["no_coordinator", 0]
+    ask, (commit, offset) = _open_answers(ledger, tmp_path), _pick_commit(ledger)
+    output, offsets = next(iter(commit.transaction.written.items()))
+    (text,) = ask(output, offsets[0], "Input")
+    assert text.startswith("Its input is not known.")
+    assert ask(commit.partition, offset, "Output")[0].startswith("Its output is not known.")
+
+
+def test_show_answers_from_a_run_without_a_ledger(ledgers, tmp_path):
+    ledger = ledgers["none", 2]
+    ask, (commit, offset) = _open_answers(ledger, tmp_path, ()), _pick_commit(ledger)
+    output, offsets = next(iter(commit.transaction.written.items()))
+    assert ask(output, offsets[0], "COMMITTED")
+    assert ask(output, offsets[0], "Input") + ask(commit.partition, offset, "Group", "Output") == []
