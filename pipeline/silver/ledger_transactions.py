@@ -61,6 +61,7 @@ _PART = pa.schema(
 )
 """A commit, or an output, which has no `group_id`."""
 _LEDGER = build_arrow_schema(TRANSACTION_LEDGER)
+_NEUTRAL: dict[np.ufunc, int] = {np.add: 0, np.minimum: HIGH, np.maximum: LOW}
 _HASH_FACTOR = np.uint64(0x9E3779B97F4A7C15)
 
 INPUTS = Search(
@@ -176,7 +177,7 @@ class _Bucket:
 
     def _sum_inputs(self, is_by_epoch: Mask) -> dict[str, pa.Array]:
         def add_up(values: Longs | Mask) -> Longs:
-            return self._reduce_entries(np.add, values * self._is_commit.astype(np.int64))
+            return self._reduce_entries(np.add, np.where(self._is_commit, values, 0).astype(np.int64))
 
         ranks, retained = self._get("input_rank", HIGH), self._get("retained_count", -1)
         unread = self._reduce_txns(np.minimum, np.where(self._is_commit, HIGH, ranks))
@@ -225,6 +226,6 @@ class _Bucket:
 
 
 def _reduce(function: np.ufunc, values: Longs, numbers: Longs, count: int) -> Longs:
-    results = np.full(count, {np.add: 0, np.minimum: HIGH, np.maximum: LOW}[function], np.int64)
+    results = np.full(count, _NEUTRAL[function], np.int64)
     function.at(results, numbers, values)
     return results

@@ -104,7 +104,9 @@ def _recreate_input(history):
     """Returns a metadata log in which the topic was created again just after the tenth transaction."""
     topic, created_ms = INPUT[0], history.transactions[9].marker_ms + 1_000
     old = Topic(1, 1, False, topic, log_layout.topic_id(topic, 1), 2, deleted_ms=created_ms - 1)
-    return ClusterHistory(topics=[old, Topic(2, created_ms, False, topic, log_layout.topic_id(topic), 2)])
+    return ClusterHistory(
+        topics=[old, Topic(2, created_ms, False, topic, log_layout.topic_id(topic), 2)]
+    )
 
 
 @pytest.fixture(scope="module")
@@ -119,7 +121,9 @@ def ledgers(tmp_path_factory):
         if hardship == "topic_recreated":
             planned = replace(planned, histories={0: _recreate_input(history)})
         audit = harness.prepare(planned, *decoded)
-        return Ledger(hardship, version, history, cut, *map(audit.read_rows, applications.TABLES), audit)
+        return Ledger(
+            hardship, version, history, cut, *map(audit.read_rows, applications.TABLES), audit
+        )
 
     return dict(zip(cases, map_together(read, cases), strict=True))
 
@@ -310,21 +314,30 @@ def test_commits_for_an_earlier_topic_of_the_name_are_not_counted(ledgers):
         is_old = (row["previous_append_ms"] or row["append_ms"]) < created_ms
         assert (row["count_reason"] == "topic_recreated") == (is_old and row["topic"] == INPUT[0])
         assert row["count_reason"] is None or row["record_count"] is None
-    assert {row["count_reason"] for row in rows if row["topic"] == INPUT[0]} >= {None, "topic_recreated"}
+    assert {row["count_reason"] for row in rows if row["topic"] == INPUT[0]} >= {
+        None,
+        "topic_recreated",
+    }
 
 
 def test_two_groups_an_overtaken_commit_and_an_open_transaction(ledgers):
     ledger = ledgers["unusual_ends", 2]
     with_offsets = (row for row in ledger.transactions if row["group_id"])
-    first, second, overtaken, pending = sorted(with_offsets, key=lambda row: row["record_offset"])[-4:]
+    first, second, overtaken, pending = sorted(with_offsets, key=lambda row: row["record_offset"])[
+        -4:
+    ]
     written = len(ledger.history.transactions[-2].written[OUTPUT])
-    assert [(row["group_id"], row["group_count"], row["output_records"]) for row in (first, second)] == [
+    assert [
+        (row["group_id"], row["group_count"], row["output_records"]) for row in (first, second)
+    ] == [
         (SERVICE, 2, written),
         ("second", 2, written),
     ]
     assert (overtaken["outcome"], overtaken["input_reason"]) == ("committed", "superseded")
     assert {pending[name] for name in ("outcome", "input_reason", "output_reason")} == {"undecided"}
-    outputs = {row["group_id"]: row["count_reason"] for row in ledger.topics if row["role"] == "output"}
+    outputs = {
+        row["group_id"]: row["count_reason"] for row in ledger.topics if row["role"] == "output"
+    }
     assert outputs == {SERVICE: "shared_producer", "second": "shared_producer"}
 
 
@@ -341,7 +354,9 @@ def _open_answers(ledger, root, ledger_tables=applications.TABLES[:2]):
         rows, folder = ledger.audit.tables[table.name], stored.locate(table, str(root))
         if table is bronze.ENTRY:
             rows = rows.filter(pc.equal(rows["kind"], "batch"))
-        files = parquet.write(iter(rows.to_batches()), table, folder, f"run_id={stored_output.RUN_ID}")
+        files = parquet.write(
+            iter(rows.to_batches()), table, folder, f"run_id={stored_output.RUN_ID}"
+        )
         stored.commit_files(files, table, str(root), stored_output.RUN_ID)
     copies = open_copies(str(root), stored_output.summary(), [])
 
@@ -371,7 +386,9 @@ def test_show_names_the_input_of_an_output_and_the_output_of_an_input(ledgers, t
         f"Group billing committed in-{commit.partition[1]} offsets {commit.first} to {commit.end - 1} "
         f"({ledger.count_consumed(commit)} readable records)."
     )
-    assert f"{consumed} Member {MEMBER} owned the partition then." in ask(output, offsets[-1], "Input")
+    assert f"{consumed} Member {MEMBER} owned the partition then." in ask(
+        output, offsets[-1], "Input"
+    )
     assert any(text.startswith(consumed) for text in ask(commit.partition, offset, "Group"))
     assert (
         f"That transaction wrote {len(offsets)} records within out-{output[1]} offsets {offsets[0]} to {offsets[-1]}."

@@ -16,11 +16,13 @@ from tests.spark.audits import run_audit
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 
 FOLDERS = sorted(Path(__file__).parent.glob("services/80*"))
+COUNTS = json.loads((Path(__file__).parent / "services" / "counts.json").read_text())
+"""What was measured for each service beside the faults in `truth.json`."""
 SERVICES = {
-    f"{folder.name[:3]}-{service['group']}": {"folder": folder, **service}
+    name: service | {"folder": folder, "measured": COUNTS[name]}
     for folder in FOLDERS
     for service in json.loads((folder / "truth.json").read_text())["applications"]
-    if service["kind"] != "producer_only_with_reader"
+    if (name := f"{folder.name[:3]}-{service['group']}") in COUNTS
 }
 
 
@@ -43,7 +45,9 @@ def test_the_ledger_holds_what_was_measured(recorded, service):
         for rows in recorded[service["folder"]]
     )
     measured, latest = service["measured"], [row for row in commits if row["is_latest"]]
-    assert {str(row["partition"]): row["committed_offset"] for row in latest} == measured["committedOffsets"]
+    assert {str(row["partition"]): row["committed_offset"] for row in latest} == measured[
+        "committedOffsets"
+    ]
     starts = {partition: bounds[0] for partition, bounds in measured["inputBounds"].items()}
     assert {str(row["partition"]): row["log_start_offset"] for row in latest} == starts
 
@@ -56,16 +60,22 @@ def test_the_ledger_holds_what_was_measured(recorded, service):
         assert total - rewound == measured["inputs"]
         assert consumed["is_exact"] == (rewound == 0)
 
-    written = [(row["topic"], row["record_count"], row["is_exact"]) for row in topics if row["role"] == "output"]
+    written = [
+        (row["topic"], row["record_count"], row["is_exact"])
+        for row in topics
+        if row["role"] == "output"
+    ]
     if service["kind"].startswith("outside"):
         assert (written, transactions) == ([], [])
         return
     assert written == [(service["output"], measured["outputs"] + measured["outputsByTimer"], True)]
-    assert {row["transactional_id"] for row in transactions} <= set(service["transactionalIds"])
+    assert {row["transactional_id"] for row in transactions} <= set(measured["transactionalIds"])
     if not measured["outputsByTimer"]:
         assert sum(row["output_records"] for row in transactions) == measured["outputs"]
     if service["kind"].startswith("correct"):
-        assert all(row["input_records"] == row["output_records"] for row in transactions if row["is_exact"])
+        assert all(
+            row["input_records"] == row["output_records"] for row in transactions if row["is_exact"]
+        )
 
 
 @pytest.mark.full
