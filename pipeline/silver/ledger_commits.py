@@ -27,6 +27,7 @@ from pipeline.silver.ledger_links import (
 )
 from pipeline.silver.ledger_logs import LedgerLog
 from pipeline.silver.ledger_packing import PACKED, pack_by_number
+from pipeline.silver.stored_logs import may_hold
 from pipeline.storage import parquet
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
@@ -105,6 +106,8 @@ def read_stored_txns(files: Sequence[DataFile], replica_id: int) -> pa.Table:
     search = search_txns(replica_id)
     pieces = [search.apply(build_arrow_schema(silver.PARTITION_TXN).empty_table())]
     for file in files:
+        if not may_hold(np.array([replica_id]), *file.replica_bounds):
+            continue
         with parquet.open_file(file.address) as source:
             index = source.schema_arrow.get_field_index("replica_id")
             for group in range(source.num_row_groups):

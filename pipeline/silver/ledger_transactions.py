@@ -177,7 +177,9 @@ class _Bucket:
 
     def _sum_inputs(self, is_by_epoch: Mask) -> dict[str, pa.Array]:
         def add_up(values: Longs | Mask) -> Longs:
-            return self._reduce_entries(np.add, np.where(self._is_commit, values, 0).astype(np.int64))
+            return self._reduce_entries(
+                np.add, np.where(self._is_commit, values, 0).astype(np.int64)
+            )
 
         ranks, retained = self._get("input_rank", HIGH), self._get("retained_count", -1)
         unread = self._reduce_txns(np.minimum, np.where(self._is_commit, HIGH, ranks))
