@@ -40,6 +40,7 @@ nav:
   - The page: report.md
   - CI: ci.md
   - Lost or doubled records: records.md
+  - Kafka Streams state: streams-state.md
   - A test with a gate: examples/eos-test/README.md
   - Every night: nightly.md
   - Steps in a scheduler: steps.md

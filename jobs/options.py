@@ -64,6 +64,13 @@ READING: Options = (
         help="A copied log directory, partition, file, archive or s3:// address. Can be repeated.",
     ),
     click.option(
+        "--state-dir",
+        "state_dirs",
+        multiple=True,
+        metavar="PATH",
+        help="A folder with state directories of Kafka Streams, to check their stores. Can be repeated.",
+    ),
+    click.option(
         "--as-of",
         "as_of_ms",
         type=Time(),

@@ -78,7 +78,14 @@ def run(
         given_options: The settings that the command line sets, or None if it names a file of settings too.
     """
     is_sample = not config.inputs and config.cluster.bootstrap_server is None
-    if is_sample and _has_run_to_continue(config):
+    has_run = is_sample and _has_run_to_continue(config)
+    # All steps may share one file of settings, so only the option is refused in a later step.
+    if is_sample and config.state_dirs and (not has_run or "state_dirs" in (given_options or ())):
+        raise UsageError(
+            "--state-dir needs --input or --bootstrap-server, because stores are checked against their changelogs. "
+            "If you run the steps separately, give it to ingest."
+        )
+    if has_run:
         result, is_sample = _continue_run(config, wait_s, spark, given_options), False
     else:
         result = execute(config, wait_s, spark, is_sample=is_sample)
@@ -127,12 +134,15 @@ def execute(
     running: SparkSession | None = None,
 ) -> AuditResult:
     """Checks the settings and audits under the output's lock, in the session `running` if there is one."""
-    from pipeline.inputs import input_check  # It imports Arrow, which --help should not wait for.
+    # They import Arrow, which --help should not wait for.
+    from pipeline.inputs import input_check, state_dirs
 
     _check_spark(spark)
     for path in config.inputs:
         if "://" not in path:
             input_check.check(path)
+    for path in config.state_dirs:
+        state_dirs.find_applications(path)
     _check_output(config)
     _check_copy_time(config)
     _check_cluster(config)
@@ -230,10 +240,11 @@ def _check_output(config: Config) -> None:
         )
     store.check_address(config.output)
     output = _resolve_address(config.output)
-    for path in config.inputs:
+    read = dict.fromkeys(config.state_dirs, "--state-dir") | dict.fromkeys(config.inputs, "--input")
+    for path, option in read.items():
         if f"{output}/".startswith(_resolve_address(path).rstrip("/") + "/"):
             raise UsageError(
-                f"--output {config.output} lies inside --input {path}, and the audit never writes into an input: "
+                f"--output {config.output} lies inside {option} {path}, and the audit never writes into an input: "
                 "name another folder"
             )
     if os.path.exists(output) and not os.path.isdir(output):
@@ -355,7 +366,7 @@ def _with_spark(
                 output = executors.make_absolute(config.output)
                 config = config.model_copy(update={"output": output})
                 access = executors.ensure_access(
-                    running, config.inputs, output, is_shared=is_shared
+                    running, config.inputs + config.state_dirs, output, is_shared=is_shared
                 )
                 stack.enter_context(access)
             stack.enter_context(tuning.tune_session(running, input_bytes))

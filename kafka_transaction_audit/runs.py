@@ -8,7 +8,7 @@ import os
 import shutil
 import tempfile
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import redirect_stdout
 from functools import cached_property
 from types import SimpleNamespace
@@ -168,6 +168,7 @@ def audit(
     *inputs: Place,
     bootstrap_servers: str | list[str] | None = None,
     command_config: Place | None = None,
+    state_dirs: Place | Iterable[Place] = (),
     output: Place | None = None,
     conf: Place | None = None,
     settings: Mapping[str, object] | None = None,
@@ -179,6 +180,7 @@ def audit(
         inputs: What `--input` takes.
         bootstrap_servers: `host:port` of a running cluster, instead of inputs.
         command_config: Its `client.properties`.
+        state_dirs: What `--state-dir` takes: one folder with Kafka Streams state, or several.
         output: Where to keep the run. By default it is a folder that is removed when Python ends.
         conf: A file of settings.
         settings: Values that replace those of the file, by dotted name: `{"gate.severity": "minor"}`.
@@ -191,6 +193,7 @@ def audit(
         *inputs,
         bootstrap_servers=bootstrap_servers,
         command_config=command_config,
+        state_dirs=state_dirs,
         output=output,
         conf=conf,
         settings=settings,
@@ -205,14 +208,18 @@ def build_config(
     output: Place | None,
     conf: Place | None,
     settings: Mapping[str, object] | None,
+    state_dirs: Place | Iterable[Place] = (),
 ) -> Config:
     """Turns the arguments of `audit` into settings."""
     if bool(inputs) == bool(bootstrap_servers):
         raise UsageError("audit takes either the path of a copy or bootstrap_servers")
     if isinstance(bootstrap_servers, list):
         bootstrap_servers = ",".join(bootstrap_servers)
+    if isinstance(state_dirs, str | os.PathLike):
+        state_dirs = [state_dirs]
     arguments = {
         "inputs": tuple(map(_resolve, inputs)),
+        "state_dirs": tuple(map(_resolve, state_dirs)),
         "output": output and _resolve(output),
         "cluster.bootstrap_server": bootstrap_servers,
         "cluster.command_config": command_config and _resolve(command_config),

@@ -24,6 +24,7 @@ from pipeline.stages.ingest import ingest_logs
 from pipeline.stages.offsets import replay_offsets
 from pipeline.stages.producers import replay_producers
 from pipeline.stages.replicas import compare_replicas
+from pipeline.stages.streams import check_streams_state
 from pipeline.stages.verdict import reach_verdict
 
 __all__ = ["VERSION", "AuditResult", "run"]
@@ -79,4 +80,6 @@ def _replay(run: Run, step: Step) -> None:
         replay_producers(run)
         for stage in others:
             stage.result()
-    write_ledger(run, step.begin_stage)
+        streams = pool.submit(check_streams_state, run)
+        write_ledger(run, step.begin_stage)
+        streams.result()

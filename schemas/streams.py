@@ -65,7 +65,7 @@ class StoreStatus(StrEnum):
 
 CHECKED = {
     StoreStatus.AGREES: "its contents agree with the committed changelog",
-    StoreStatus.OFFSET_VALID: "its offset lies within the changelog, and its contents are compared only with deep: true",
+    StoreStatus.OFFSET_VALID: "its offset is valid, and its contents are compared only with deep: true",
     StoreStatus.OUTLIVED_CRASH: "its checkpoint outlived a crash",
     StoreStatus.ABORTED_WRITES: "it holds writes of an aborted transaction",
     StoreStatus.BEYOND_END: "its offset lies beyond the end of the changelog",
@@ -88,8 +88,8 @@ NOT_COMPARED = {
 NOT_CHECKED = {
     StoreStatus.LOCKED: "a running process has locked its state directory",
     StoreStatus.UNREADABLE: "its files could not be opened or copied",
-    StoreStatus.DAMAGED: "RocksDB cannot read it, because files are damaged or missing",
-    StoreStatus.HALF_COPIED: "its files do not belong together, as in a copy that is incomplete or was taken during a write",
+    StoreStatus.DAMAGED: "RocksDB finds files of it damaged or missing",
+    StoreStatus.HALF_COPIED: "its copy is incomplete, or was taken during a write",
     StoreStatus.DAMAGED_CHECKPOINT: "its checkpoint is damaged",
     StoreStatus.CHANGED: "its files changed during the audit",
     StoreStatus.NOT_READ_AGAIN: "a later step of a redacted run cannot read it",
@@ -99,7 +99,7 @@ NOT_CHECKED = {
     StoreStatus.CHANGELOG_INCOMPLETE: "its changelog could not be read completely",
     StoreStatus.NO_PAYLOADS: "the payloads of its changelog are not available",
     StoreStatus.OPEN_TRANSACTION: "it holds writes of a transaction that has not ended in the copy",
-    StoreStatus.BEHIND_COMPACTION: "it is so far behind that compaction may have removed the records to compare it with",
+    StoreStatus.BEHIND_COMPACTION: "compaction may have removed the records to compare it with",
 }
 """Why a store could not be checked. A run with such a store cannot pass."""
 
@@ -109,7 +109,7 @@ CHANGELOG = Table(
     "silver",
     "changelog",
     "One partition of a topic whose name ends in `-changelog`, and whether it can still rebuild its "
-    "Kafka Streams store.",
+    "[Kafka Streams store](streams-state.md).",
     (
         Column("copy", "int", "Copy of the cluster."),
         Column("group_id", "string", "The `application.id`; null if it is not known.", True),
@@ -163,7 +163,7 @@ CHANGELOG = Table(
         Column(
             "is_end_repeated",
             "boolean",
-            "The key that this transaction wrote last got the same value again.",
+            "The last of these keys got the same value again, after the same number of records.",
             True,
         ),
     ),
@@ -187,7 +187,7 @@ _KEY_COUNTS = tuple(
 STATE_STORE = Table(
     "silver",
     "state_store",
-    "One store of one task in a state directory of `--state-dir`. No key or value is stored.",
+    "One store of one task in a [state directory](streams-state.md) of `--state-dir`. No key or value is stored.",
     (
         Column("copy", "int", "The copy of the cluster with which it was compared."),
         Column("group_id", "string", "The `application.id`."),

@@ -26,12 +26,14 @@ from pipeline.silver import (
     sequence_events,
     stored_logs,
 )
+from pipeline.spark_compat import create_frame
+from pipeline.stages import streams as streams_stage
 from pipeline.stages.coverage import list_replica_rows
 from pipeline.storage import queries
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.derived_columns import derive_columns
 from pipeline.storage.tables import make_local_frame
-from schemas import applications, cluster, silver
+from schemas import applications, cluster, silver, streams
 from tests.shared_spark import Asker, get_spark
 
 
@@ -78,6 +80,9 @@ class Tables(Asker):
             self.rows[table.name] = to_arrow(rows, build_arrow_schema(table))
         elif table is silver.CONTENT_REPEAT:
             self.put(table, _compare_contents(run, self))
+        elif table in streams.TABLES:
+            for member, rows in streams_stage.list_rows(run, self._read_partition_txns).items():
+                self.rows[member.name] = to_arrow(rows, build_arrow_schema(member))
         elif table in applications.TABLES and not len(self["committed_offset"]):
             self.put(table, ())
         elif table is applications.TRANSACTION_OUTPUT:
@@ -96,6 +101,9 @@ class Tables(Asker):
             ]
             for member in written:
                 self.put(member, (batch for other, batch in rows if other is member))
+
+    def _read_partition_txns(self):
+        return create_frame(get_spark(), self["partition_txn"], silver.PARTITION_TXN.ddl())
 
     def _derive(self, table, has_rows, derive, names, **inputs):
         rows = self._run(derive, names, inputs, table.names).to_pylist() if has_rows else ()

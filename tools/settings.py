@@ -50,8 +50,8 @@ error: own.yaml:2: unknown setting gate.severty (did you mean 'severity'?)
 ```
 
 `./spark-submit.sh --help` lists the options. Everything after `--spark` goes to spark-submit: [clusters](cluster.md).
-All settings influence the name of a run except `inputs`, `cluster`, `output`, `run_id`, `keep_runs`, `now_ms`, `stage`,
-`report`, `max_examples`, `read_all` and `redact_key_file`.
+All settings influence the name of a run except `inputs`, `state_dirs`, `cluster`, `output`, `run_id`, `keep_runs`,
+`now_ms`, `stage`, `report`, `max_examples`, `read_all` and `redact_key_file`.
 """
 _TAIL = """\
 ## Suppressions

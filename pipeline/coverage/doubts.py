@@ -43,6 +43,7 @@ class DoubtKind(StrEnum):
     UNCOUNTED_APPLICATION = "uncounted_application"
     UNFINISHED_AUDIT = "unfinished_audit"
     NOT_READ_AGAIN = "not_read_again"
+    STORE_NOT_CHECKED = "store_not_checked"
     NO_DETECTOR_RAN = "no_detector_ran"
     UNSPECIFIED = "unspecified"
     """An earlier release stored only the message, or a later one has a kind that this one does not know."""

@@ -16,6 +16,7 @@ _MODULES = (
     "offset_race",
     "application_offsets",
     "declared_application",
+    "streams_state",
     "sequence_gap",
     "visibility",
     "lso_pinned",

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from pipeline.inputs.fetch_notes import FetchNotes
 from pipeline.inputs.file_tasks import estimate_cost, map_files
 from pipeline.inputs.manifest import Manifest
+from pipeline.inputs.store_folder import StoreFolder
 from pipeline.replay.cluster_history import ClusterHistory
 from pipeline.storage.files import get_digest, open_input
 from pipeline.wire.sidecars.visit_file import Visit
@@ -167,6 +168,7 @@ class Plan:
         input_bytes: The total size of `files` below each root.
         histories: What `__cluster_metadata` says, for each copy that has it.
         payload_readers: In the audit of a running cluster, what fetches the whole batches of a file, by its path.
+        stores: The Kafka Streams stores in the folders of `--state-dir`.
     """
 
     roots: tuple[str, ...]
@@ -179,6 +181,7 @@ class Plan:
     input_bytes: tuple[int, ...] = ()
     histories: dict[int, ClusterHistory] = field(default_factory=dict)
     payload_readers: dict[str, Callable[[], Iterator[bytes]]] = field(default_factory=dict)
+    stores: tuple[StoreFolder, ...] = ()
 
     @cached_property
     def log_dir_by_path(self) -> dict[str, LogDir]:
@@ -196,6 +199,8 @@ class Plan:
         digest = hashlib.sha256()
         for text in json.JSONEncoder().iterencode(sorted(items)):
             digest.update(text.encode())
+        for store in self.stores:
+            digest.update(f"{store.version} {store.offset} {store.status}".encode())
         return digest.hexdigest()
 
 

@@ -72,7 +72,8 @@ def hide_private_parts(plan: Plan, *, is_redacted: bool) -> Plan:
 
     files = tuple(replace(file, path="") if is_private(file.path) else file for file in plan.files)
     log_dirs = tuple(map(_drop_unknown_notes, plan.log_dirs))
-    return replace(plan, files=files, log_dirs=log_dirs, payload_readers={})
+    stores = tuple(store._replace(path="") if is_redacted else store for store in plan.stores)
+    return replace(plan, files=files, log_dirs=log_dirs, payload_readers={}, stores=stores)
 
 
 def _drop_unknown_notes(log_dir: LogDir) -> LogDir:

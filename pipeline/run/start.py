@@ -9,6 +9,7 @@ from pipeline.coverage.fetched_copies import list_notes
 from pipeline.ingest import redaction, segment_cache
 from pipeline.ingest.shares import count_cores
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, Plan, build_plan
+from pipeline.inputs.state_dirs import read_state_dirs
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import parse_summary
 from pipeline.replay.pseudonyms import Pseudonyms
@@ -40,12 +41,15 @@ def start_run(step: Step) -> StartedRun:
         UsageError: The input cannot be used, or the output belongs to another cluster.
     """
     config = step.config
-    plan = _filter_plan_by_topics(_find_input(step), config)
+    # The stores come first, so that they are older than the logs which a running cluster gives.
+    stores = read_state_dirs(config.state_dirs)
+    plan = replace(_filter_plan_by_topics(_find_input(step), config), stores=stores)
     redacting = redaction.prepare_redaction(config, plan)
     settings_hash = redaction.hash_settings(config, redacting, plan)
     if redacting is not None:
         config = redaction.redact_settings(config, redacting.names, plan)
-        plan = redaction.redact_plan(plan, redacting.names)
+        stores = tuple(store.redact(redacting.names) for store in stores)
+        plan = replace(redaction.redact_plan(plan, redacting.names), stores=stores)
     if plan.replicas:
         check_same_cluster(step.history, plan.cluster_id)
     redaction.claim(config.output, config.redact)

@@ -15,7 +15,16 @@ from typing import Any
 from pipeline.model.errors import ConfigError
 from pipeline.settings.config import Config
 
-_OF_ONE_STEP = {"inputs", "cluster", "output", "stage", "run_id", "now_ms", "redact_key_file"}
+_OF_ONE_STEP = {
+    "inputs",
+    "state_dirs",
+    "cluster",
+    "output",
+    "stage",
+    "run_id",
+    "now_ms",
+    "redact_key_file",
+}
 """Each step has its own values of these."""
 _SECTIONS = ("gate", "report", "health", "selection")
 _OF_DETECT = (

@@ -41,6 +41,7 @@ RunId = Annotated[
 ]
 _NOT_IN_FINGERPRINT = {
     "inputs",
+    "state_dirs",
     "cluster",
     "output",
     "run_id",
@@ -59,6 +60,7 @@ class Config(Strict):
 
     Attributes:
         inputs: the folders, files or addresses to read.
+        state_dirs: folders with state directories of Kafka Streams, whose stores are checked against their changelogs.
         output: the folder or address for tables and reports.
         stage: the last stage to run; `audit` runs all of them.
         run_id: the name of the run, which replaces a run of that name. None: the newest time in the logs and a hash.
@@ -86,13 +88,15 @@ class Config(Strict):
         keep_runs: how many runs stay in the output. Older ones are removed.
         max_examples: how many findings of one code and class the reports show. Tables and `findings.jsonl` hold all.
         read_all: read every byte again, even of segments that have not changed since an earlier run.
-        deep: compare the contents of records by keyed hash. This reads the log files a second time.
+        deep: compare the contents of records, and of the stores in `state_dirs`, by keyed hash. This reads the log
+            files a second time.
         redact: replace ids, hosts and folders with pseudonyms. The same name always gets the same pseudonym.
         redact_key_file: a file with the key for pseudonyms, at least 16 characters. The environment variable
             AUDIT_REDACT_KEY takes precedence. Without either, each run makes its own key.
     """
 
     inputs: Inputs = ()
+    state_dirs: Inputs = ()
     output: FilePath = "./audit-output"
     stage: Annotated[Stage, ANY_CASE] = "audit"
     run_id: RunId | None = None

@@ -23,7 +23,7 @@ _MESSAGES = {
     "value_error": "{ctx[error]}",
 }
 """Replacements for pydantic's messages, by type of error."""
-_OPTIONS = {"gate.severity": "fail-on", "inputs": "input"}
+_OPTIONS = {"gate.severity": "fail-on", "inputs": "input", "state_dirs": "state-dir"}
 """Options whose name differs from that of their setting."""
 _CLOSE_MATCH = 0.75
 

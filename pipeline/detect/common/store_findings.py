@@ -1,0 +1,177 @@
+"""The findings of `streams_state` about the stores of `--state-dir`.
+
+Deleting a task's folder removes all its stores. So that is advised only if each can be rebuilt from its changelog.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from operator import attrgetter
+
+from pipeline.model.advice import END_OF_PARAGRAPH, Advice, Step
+from pipeline.model.finding import Finding, Place
+from pipeline.model.text import format_count
+from pipeline.silver.changelogs import ChangelogRow
+from pipeline.silver.facts import group_rows
+from pipeline.silver.state_stores import StoreRow
+from schemas.streams import StoreStatus
+
+AFFECTED_RELEASES = "a defect of the Kafka Streams library from 3.8 to 4.2; 4.3 does not have it"
+UPGRADE = "Kafka Streams 4.3 does not have the defect KAFKA-20685."
+KEEP_DIRECTORIES = (
+    "Do not delete any state directory of this application, because it may hold the only copy of some entries. "
+    "Back the directories up before an instance starts or a task moves, because Kafka Streams may wipe them then."
+)
+RESTORE_LOST_ENTRIES = (
+    "Then write the lost entries into the changelog again from a store that still has them, or compute them again "
+    "from the input if that is still complete."
+)
+_OTHER_DIRECTORY = "a state directory that was changed after the application had stopped"
+_get_task = attrgetter("instance", "group_id", "task")
+
+
+def format_path(row: StoreRow) -> str:
+    """Names a store by its instance, application, task and name."""
+    return "/".join(filter(None, (*_get_task(row), row.store)))
+
+
+def describe_stores(
+    stores: Sequence[StoreRow], changelogs: Sequence[ChangelogRow]
+) -> Iterator[Finding]:
+    """Yields the findings of all stores. Those with the same id, as of a store and its standby, become one."""
+    tasks = group_rows(stores, _get_task)
+    ends = {(row.copy, row.topic, row.partition): row.log_end_offset for row in changelogs}
+    found = [
+        (row, finding)
+        for row in stores
+        if row.topic is not None and row.partition is not None
+        for finding in _describe_store(
+            row,
+            Place(row.topic, row.partition, row.stored_offset, "last offset in the store"),
+            ends.get((row.copy, row.topic, row.partition)),
+            can_delete=all(other.can_rebuild for other in tasks[_get_task(row)]),
+        )
+    ]
+    get_id = attrgetter("label", "topic", "partition", "first_offset")
+    for (_, finding), *others in group_rows(found, lambda pair: get_id(pair[1])).values():
+        paths = ", ".join(format_path(row) for row, _ in others)
+        also = f" The same kind of fault is in {paths}." if others else ""
+        yield replace(finding, explanation=finding.explanation + also)
+
+
+def _describe_store(
+    row: StoreRow, place: Place, end_offset: int | None, *, can_delete: bool
+) -> Iterator[Finding]:
+    path, changelog = format_path(row), f"{row.topic}-{row.partition}"
+    abort = place._replace(offset=row.abort_offset, what="first aborted batch")
+    start_finding = partial(
+        Finding,
+        copy=row.copy,
+        group_id=row.group_id,
+        topic=row.topic,
+        partition=row.partition,
+        first_offset=row.stored_offset,
+        first_timestamp_ms=row.abort_ms or row.written_ms,
+        last_timestamp_ms=row.abort_ms or row.written_ms,
+        refuted_by=_OTHER_DIRECTORY,
+        places=[place, abort],
+    )
+    wrong_count, differences = _describe_differences(row)
+    if row.status == StoreStatus.BEYOND_END:
+        yield start_finding(
+            label="offset_beyond_end",
+            title=f"the store {path} is ahead of the end of its changelog",
+            explanation=f"The store has applied offset {row.stored_offset} of {changelog}, but that partition ends "
+            f"before offset {end_offset}. The store was written before the logs were copied, so the changelog has "
+            f"lost records. At its next start, Kafka Streams may wipe the store, or keep it unnoticed.{differences}",
+            advice=Advice(Step(f"{KEEP_DIRECTORIES} ", END_OF_PARAGRAPH), RESTORE_LOST_ENTRIES),
+            refuted_by="an instance that was moved to another cluster together with its state directory",
+            record_count=wrong_count,
+        )
+    elif row.status == StoreStatus.DIFFERS:
+        yield start_finding(
+            label="store_differs",
+            title=f"the store {path} differs from its changelog in {format_count(wrong_count or 0, 'key')}",
+            explanation=f"The store does not hold what the committed records of {changelog} say.{differences} "
+            "The application's results therefore depend on whether it uses this store or restores a new one.",
+            advice=_advise_on_differences(row),
+            record_count=wrong_count,
+        )
+    elif row.status == StoreStatus.ABORTED_WRITES:
+        keys = format_count(row.aborted_key_count or 0, "key")
+        yield start_finding(
+            label="aborted_writes",
+            title=f"the store {path} holds aborted writes of {keys}",
+            explanation=f"For {keys}, the store holds what an aborted transaction wrote to {changelog}. It also has "
+            "a valid offset, so Kafka Streams will not wipe it, and no later record corrects these keys. An instance "
+            f"that starts on this directory applies the same input to them a second time.{differences}",
+            advice=_advise_after_crash(row, can_delete),
+            record_count=row.aborted_key_count,
+        )
+    if row.abort_offset is not None and row.status != StoreStatus.ABORTED_WRITES:
+        yield start_finding(
+            label="checkpoint_outlived_crash",
+            title=f"the checkpoint of the store {path} outlived an aborted transaction",
+            explanation=f"After this checkpoint, the same process wrote to {changelog} from offset "
+            f"{row.abort_offset} in a transaction that was aborted. Kafka Streams should wipe such a store, but it "
+            f"trusts one that has a checkpoint (KAFKA-20685). {_describe_harm(row)}",
+            advice=Advice(f"This store needs no repair. {UPGRADE}")
+            if row.status == StoreStatus.OUTLIVED_CRASH and row.key_count is not None
+            else _advise_after_crash(row, can_delete),
+            record_count=row.aborted_key_count,
+        )
+
+
+def _describe_differences(row: StoreRow) -> tuple[int | None, str]:
+    """Returns the number of keys that differ for another reason than an abort, and sentences about them."""
+    if row.key_count is None:
+        return None, ""
+    parts = (
+        (row.extra_key_count, " It holds {} that the changelog lacks."),
+        (row.missing_key_count, " It lacks {} that the changelog has."),
+        (row.different_key_count, " It has another value than the changelog for {}."),
+    )
+    text = "".join(words.format(format_count(count, "key")) for count, words in parts if count)
+    return sum(count or 0 for count, _ in parts), text
+
+
+def _describe_harm(row: StoreRow) -> str:
+    if row.key_count is None:
+        return "Its contents were not compared, so it is not known whether it holds aborted writes."
+    if row.aborted_key_count:
+        return f"It holds aborted writes of {format_count(row.aborted_key_count, 'key')}."
+    if count := row.overwritten_aborted_key_count:
+        return (
+            f"It holds aborted writes of {format_count(count, 'key')}, but a restore will overwrite them with "
+            "later committed records."
+        )
+    return "This time, no aborted write has reached its files."
+
+
+def _advise_after_crash(row: StoreRow, can_delete: bool) -> Advice:
+    folder = "/".join(_get_task(row))
+    if can_delete:
+        remedy = (
+            f"Delete the task's folder {folder} first. The comparison shows that the changelogs in this copy can "
+            "rebuild all stores of the task."
+        )
+    else:
+        remedy = (
+            f"Do not delete the task's folder {folder} either, because the audit has no proof that the changelogs "
+            "can rebuild all its stores. If you are sure that they are complete, move the folder to a safe place. "
+            "Kafka Streams then restores the task, and you keep the old entries."
+        )
+        if row.key_count is None:
+            remedy += " For key-value stores, an audit with deep: true shows whether that is needed and safe."
+    return Advice(f"Do not start an instance on this store as it is. {remedy} {UPGRADE}")
+
+
+def _advise_on_differences(row: StoreRow) -> Advice:
+    if row.extra_key_count:
+        return Advice(Step(f"{KEEP_DIRECTORIES} ", END_OF_PARAGRAPH), RESTORE_LOST_ENTRIES)
+    return Advice(
+        "Back up the state directory, and check against the input whether the store or the changelog is right. "
+        "Also check the results that the application has published from this store."
+    )

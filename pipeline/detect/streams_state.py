@@ -1,0 +1,177 @@
+"""`streams_state`: Kafka Streams stores that their changelog cannot rebuild, or that differ from it.
+
+Promise: A store is a copy of its committed changelog, so an instance that loses the store can restore it. After a crash
+under exactly-once, Kafka Streams wipes a store that may hold aborted writes (KIP-129).
+
+Rule: The changelogs are checked in every audit. The stores are checked with `--state-dir`, and their contents with
+`deep: true`. The page "Kafka Streams state" of the manual has the details.
+* `changelog_trimmed`: The changelog of a key-value store has or had `delete` as its cleanup, and its start has moved.
+* `changelog_recreated`: The topic was deleted and created again, but the group went on from its old offsets.
+* `unsafe_changelog`: The topic deletes old records of a key-value store, allows unclean elections, or replaces the
+  timestamps of its records.
+* `offset_beyond_end`: A store has applied an offset that the changelog has not reached.
+* `checkpoint_outlived_crash`: A `.checkpoint` lies before records that the same process wrote in an aborted
+  transaction, and the store has not been wiped since.
+* `aborted_writes`: A store that Kafka Streams will trust holds the value of an aborted record.
+* `store_differs`: Such a store differs in another way from the committed changelog up to its offset.
+* `changed_after_abort`: A process wrote the keys of its aborted transaction again, with other values. It is info
+  unless the last of those keys got the same value after the same number of records.
+
+Normal: The changelog of a window store loses its old records. A standby is behind its changelog. A key that has a
+committed record after the stored offset is not compared, because a restore overwrites it. A store that RocksDB marks
+as open, or that has no checkpoint, is restored anyway. A store that may be newer than the copy of the logs, or whose
+process the logs do not name, is reported as not checked.
+
+Refuted by: A topic that only has the name of a changelog, or results that depend on more than the input.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterator
+from operator import attrgetter
+
+from pipeline.coverage.doubts import Doubt, DoubtKind
+from pipeline.detect.common import changelog_findings, store_findings
+from pipeline.detect.common.detector import Detector, Need
+from pipeline.inputs.input_check import join_first
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    INFO,
+    MAJOR,
+    MINOR,
+    PROVEN,
+    SUSPICION,
+    Finding,
+    FindingClass,
+)
+from pipeline.model.query import Query
+from pipeline.model.text import format_count, sanitise
+from pipeline.silver.changelogs import ChangelogRow
+from pipeline.silver.facts import Facts, group_rows
+from pipeline.silver.state_stores import StoreRow
+from schemas.streams import NOT_CHECKED, NOT_COMPARED, ChangelogStatus
+
+CODE = "streams_state"
+CLASSES = (
+    FindingClass(
+        "changelog_trimmed",
+        (MAJOR,),
+        PROVEN,
+        "the changelog of a key-value store has lost its start; consistent_with if only its retention suggests "
+        "that the store has no windows",
+    ),
+    FindingClass(
+        "changelog_recreated",
+        (MAJOR,),
+        CONSISTENT_WITH,
+        "the changelog was deleted and created again without a reset of the application",
+    ),
+    FindingClass(
+        "unsafe_changelog", (MINOR,), PROVEN, "a setting of the topic endangers the store"
+    ),
+    FindingClass(
+        "offset_beyond_end", (MAJOR,), PROVEN, "a store is ahead of the end of its changelog"
+    ),
+    FindingClass(
+        "checkpoint_outlived_crash",
+        (MINOR,),
+        PROVEN,
+        "a store will not be wiped although its process had a transaction aborted; this proves only the risk",
+    ),
+    FindingClass(
+        "aborted_writes", (MAJOR,), PROVEN, "a store that will be trusted holds aborted values"
+    ),
+    FindingClass(
+        "store_differs",
+        (MAJOR,),
+        PROVEN,
+        "a store has other keys or values than its committed changelog",
+    ),
+    FindingClass(
+        "changed_after_abort",
+        (MAJOR, INFO),
+        SUSPICION,
+        "a process computed other values when it repeated an aborted transaction; info if a record cache or a "
+        "clock explains that as well",
+    ),
+)
+_AFTER_CRASH = ("checkpoint_outlived_crash", "aborted_writes", "changed_after_abort")
+FIXED_IN = {
+    **dict.fromkeys(_AFTER_CRASH, f"KAFKA-20685, {store_findings.AFFECTED_RELEASES}"),
+    "*": "no defect known: settings, or a topic that was deleted",
+}
+_NAMED = 3
+
+_CHANGELOGS = Query(ChangelogRow, "SELECT * FROM {changelog}", needs=("changelog",))
+_STORES = Query(StoreRow, "SELECT * FROM {state_store}", needs=("state_store",))
+"""These tables have one row for each partition and store, however long the history is."""
+
+
+def find(facts: Facts) -> Iterator[Finding]:
+    """Yields the findings about changelogs, and then those about stores."""
+    changelogs = sorted(facts.select(_CHANGELOGS), key=attrgetter("copy", "topic", "partition"))
+    yield from changelog_findings.describe_changelogs(changelogs)
+    yield from store_findings.describe_stores(_list_stores(facts), changelogs)
+
+
+def _list_stores(facts: Facts) -> list[StoreRow]:
+    return sorted(facts.select(_STORES), key=store_findings.format_path)
+
+
+def _list_doubts(facts: Facts) -> Iterator[Doubt]:
+    by_status = group_rows(_list_stores(facts), attrgetter("status"))
+    for status, cause in NOT_CHECKED.items():
+        if stores := by_status.get(status):
+            paths = join_first(list(map(store_findings.format_path, stores)), _NAMED)
+            subject = "A store was" if len(stores) == 1 else f"Each of {len(stores):,} stores was"
+            partitions = {(row.topic, row.partition or 0) for row in stores if row.topic}
+            message = sanitise(f"{subject} not checked, because {cause}: {paths}")
+            yield Doubt(DoubtKind.STORE_NOT_CHECKED, message, frozenset(partitions))
+
+
+def _list_exceptions(facts: Facts) -> Iterator[str]:
+    gaps = Counter(gap for row in facts.select(_CHANGELOGS) for gap in _list_gaps(row))
+    for gap, count in sorted(gaps.items()):
+        yield f"{format_count(count, 'changelog partition')} {gap}"
+    stores = list(facts.select(_STORES))
+    statuses = Counter(row.status for row in stores)
+    for status, cause in (NOT_CHECKED | NOT_COMPARED).items():
+        if statuses[status]:
+            yield f"the contents of {format_count(statuses[status], 'store')} ({cause})"
+    if stores and not facts.config.deep:
+        yield "the contents of all stores, which need deep: true"
+
+
+def _list_gaps(row: ChangelogRow) -> Iterator[str]:
+    if row.status == ChangelogStatus.UNKNOWN_APPLICATION:
+        yield "of no known Kafka Streams application"
+    elif row.status == ChangelogStatus.START_MOVED:
+        yield "without its start, where the input does not show whether the store has windows"
+    elif row.status == ChangelogStatus.INCOMPLETE:
+        yield "not completely in the copy"
+    elif row.status == ChangelogStatus.WHOLE and row.recreated_ms is not None:
+        yield "created again, perhaps in a reset of the application"
+    if row.group_id and row.cleanup_policy is None:
+        yield "with unknown settings"
+    if row.has_unread_aborts:
+        yield "with aborted records, whose comparison needs deep: true and the payloads"
+
+
+def _get_cause_key(finding: Finding) -> Hashable:
+    """The partitions and stores of one changelog usually suffer from the same event."""
+    return finding.topic, finding.label in _AFTER_CRASH, finding.label == "unsafe_changelog"
+
+
+DETECTOR = Detector(
+    CODE,
+    (Need.BATCHES,),
+    find,
+    page=__doc__,
+    fixed_in=FIXED_IN,
+    classes=CLASSES,
+    is_about_applications=True,
+    get_cause_key=_get_cause_key,
+    list_exceptions=_list_exceptions,
+    list_doubts=_list_doubts,
+)

@@ -1,0 +1,291 @@
+"""Finds the stores in the folders of `--state-dir`, and reads how far each has applied its changelog.
+
+The layout is that of Kafka's `StateDirectory`:
+
+    APPLICATION/kafka-streams-process-metadata
+    APPLICATION/TASK/.checkpoint              up to 4.2; from 4.3 on, RocksDB holds the offsets (KIP-1035)
+    APPLICATION/TASK/rocksdb/STORE/           a key-value store
+    APPLICATION/TASK/STORE/STORE.START_MS/    one segment of a window or session store
+"""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+import re
+import uuid
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from pipeline.inputs import rocksdb
+from pipeline.inputs.file_tasks import map_files
+from pipeline.inputs.input_check import resolve_local_path
+from pipeline.inputs.inventory import Offsets
+from pipeline.inputs.rocksdb import StoreError
+from pipeline.inputs.store_folder import CHANGELOG_SUFFIX, StoreFolder
+from pipeline.model.errors import UsageError
+from pipeline.model.text import redact, sanitise
+from pipeline.storage.files import read_bounded
+from pipeline.wire.errors import WireError
+from pipeline.wire.sidecars.checkpoints import read_offset_checkpoint
+from schemas.streams import StoreKind, StoreStatus
+
+_PROCESS_FILE, _CHECKPOINT, _GLOBAL = "kafka-streams-process-metadata", ".checkpoint", "global"
+_KEY_VALUE_FOLDER = "rocksdb"
+_TASK = re.compile(r"[0-9]{1,9}_([0-9]{1,9})")
+_NAMED_TOPOLOGY = re.compile(r"__.+__")
+_OFFSET_KEY = re.compile(rb"([a-zA-Z0-9._-]+)-([0-9]{1,9})")
+_CLOSED = bytes(8)
+_KNOWN_FAMILIES = {rocksdb.PLAIN, rocksdb.TIMESTAMPED, rocksdb.OFFSETS}
+_TASK_COST = 50
+"""Opening the stores of a task costs as much as so many small reads."""
+
+
+class _Opened(NamedTuple):
+    """What the databases of one store say about themselves. `offsets` is None before Kafka 4.3."""
+
+    families: set[str]
+    offsets: Offsets | None
+    is_marked_open: bool
+
+
+def read_state_dirs(paths: Sequence[str]) -> tuple[StoreFolder, ...]:
+    """Returns all stores below some folders. One that cannot be read has its cause as `status`.
+
+    Raises:
+        UsageError: See `find_applications`.
+    """
+    if not paths:
+        return ()
+    folders = sorted({folder for path in paths for folder in find_applications(path)})
+    root = os.path.commonpath([os.path.realpath(resolve_local_path(path)) for path in paths])
+    tasks = [task for folder in folders for task in _list_tasks(folder, root)]
+    stores = map_files(_read_task, tasks, lambda _: _TASK_COST)
+    return tuple(store for of_task in stores for store in of_task)
+
+
+def find_applications(path: str) -> list[str]:
+    """Returns the state directory of each application and instance in a folder, at any depth.
+
+    Raises:
+        UsageError: The folder cannot be listed, or holds no state directory.
+    """
+    shown, root = sanitise(redact(path)), os.path.realpath(resolve_local_path(path))
+    if ("://" in path and not path.startswith("file:")) or os.path.isfile(root):
+        raise UsageError(
+            f"--state-dir {shown} is not a folder on this machine: unpack or download it first"
+        )
+
+    def refuse(error: OSError) -> None:
+        if os.path.basename(error.filename) != "lost+found":
+            name = shown if error.filename == root else sanitise(error.filename)
+            raise UsageError(f"--state-dir {name} cannot be read: {error.strerror}")
+
+    applications, seen = [], set()
+    for folder, subfolders, files in os.walk(root, onerror=refuse, followlinks=True):
+        real_folder = os.path.realpath(folder)
+        if real_folder in seen:
+            subfolders.clear()
+        elif _PROCESS_FILE in files or any(_holds_state(folder, name) for name in subfolders):
+            applications.append(folder)
+            subfolders.clear()
+        seen.add(real_folder)
+        subfolders.sort()
+    if not applications:
+        raise UsageError(
+            f"--state-dir {shown} holds no state of Kafka Streams. Give the folder of the setting state.dir, "
+            "or a folder with copies of it."
+        )
+    return applications
+
+
+def _holds_state(folder: str, name: str) -> bool:
+    return bool(_TASK.fullmatch(name)) and any(
+        os.path.exists(os.path.join(folder, name, part))
+        for part in (_CHECKPOINT, _KEY_VALUE_FOLDER)
+    )
+
+
+def _list_tasks(folder: str, root: str) -> Iterator[StoreFolder]:
+    """Yields for each task what its stores have in common. `path` is the task's folder."""
+    parent, application = os.path.split(folder)
+    is_below_root = parent.startswith(os.path.join(root, ""))
+    instance = os.path.relpath(parent, root) if is_below_root else os.path.basename(parent)
+    common = StoreFolder(
+        application=sanitise(application),
+        instance=sanitise(instance),
+        process_id=_read_process_id(folder),
+        task=".",
+        status=StoreStatus.LOCKED if _is_locked(folder) else None,
+    )
+    try:
+        names = _list_folders(folder)
+        for topology in filter(_NAMED_TOPOLOGY.fullmatch, tuple(names)):
+            names += [f"{topology}/{name}" for name in _list_folders(f"{folder}/{topology}")]
+    except OSError:
+        yield common._replace(status=StoreStatus.UNREADABLE)
+        return
+    for name in names:
+        if (task := _TASK.fullmatch(os.path.basename(name))) or name == _GLOBAL:
+            yield common._replace(
+                task=sanitise(name),
+                path=os.path.join(folder, name),
+                partition=int(task[1]) if task else None,
+                status=common.status if task else StoreStatus.GLOBAL_STORE,
+            )
+
+
+def _list_folders(folder: str) -> list[str]:
+    with os.scandir(folder) as entries:
+        return sorted(entry.name for entry in entries if entry.is_dir())
+
+
+def _read_process_id(folder: str) -> str | None:
+    """Without a readable id, the instance counts as one that the logs do not know."""
+    try:
+        fields = json.loads(read_bounded(os.path.join(folder, _PROCESS_FILE)))
+        return str(uuid.UUID(str(fields["processId"])))
+    except (OSError, WireError, ValueError, LookupError, TypeError, RecursionError):
+        return None
+
+
+def _is_locked(folder: str) -> bool:
+    """Asks whether Kafka Streams holds its lock. Taking the lock could keep the application from starting."""
+    try:
+        descriptor = os.open(os.path.join(folder, ".lock"), os.O_RDONLY | os.O_NONBLOCK)
+    except OSError:
+        return False
+    try:
+        os.lockf(descriptor, os.F_TEST, 0)
+    except OSError as error:
+        return error.errno in (errno.EACCES, errno.EAGAIN)
+    finally:
+        os.close(descriptor)
+    return False
+
+
+def _read_task(task: StoreFolder) -> list[StoreFolder]:
+    if not task.path:
+        return [task]
+    try:
+        databases = _list_databases(task.path)
+    except OSError:
+        return [task._replace(path="", status=StoreStatus.UNREADABLE)]
+    checkpoint: Offsets = {}
+    if task.status is None:
+        try:
+            checkpoint = _read_checkpoints(task.path)
+        except StoreError as error:
+            task = task._replace(status=error.status)
+    stores = [
+        _read_store(task._replace(store=sanitise(name), kind=kind), folders, checkpoint)
+        for name, (kind, folders) in databases.items()
+    ]
+    named = {store.topic for store in stores}
+    for (topic, _), offset in checkpoint.items():
+        if topic.endswith(CHANGELOG_SUFFIX) and topic not in named and offset >= 0:
+            name = topic.removesuffix(CHANGELOG_SUFFIX).removeprefix(f"{task.application}-")
+            stores.append(
+                task._replace(
+                    store=name, path="", topic=topic, offset=offset, status=StoreStatus.HALF_COPIED
+                )
+            )
+    if not stores and task.status is StoreStatus.DAMAGED_CHECKPOINT:
+        return [task._replace(path="")]
+    return stores
+
+
+def _list_databases(task: str) -> dict[str, tuple[StoreKind, list[str]]]:
+    """Returns the kind and the databases of each store. A window store may have no segment."""
+    databases: dict[str, tuple[StoreKind, list[str]]] = {}
+    for name in _list_folders(task):
+        folder = os.path.join(task, name)
+        inner = {part: os.path.join(folder, part) for part in _list_folders(folder)}
+        if name == _KEY_VALUE_FOLDER:
+            databases |= {store: (StoreKind.KEY_VALUE, [path]) for store, path in inner.items()}
+        elif segments := [path for part, path in inner.items() if part.startswith(f"{name}.")]:
+            databases[name] = StoreKind.SEGMENTED, segments
+        else:
+            databases[name] = StoreKind.UNKNOWN if os.listdir(folder) else StoreKind.SEGMENTED, []
+    return databases
+
+
+def _read_checkpoints(task: str) -> Offsets:
+    """Reads `.checkpoint`, and the files `.checkpoint_STORE` that 4.3 writes for stores outside RocksDB."""
+    offsets: Offsets = {}
+    try:
+        for name in sorted(os.listdir(task)):
+            if name.partition("_")[0] == _CHECKPOINT and not name.endswith(".tmp"):
+                content = read_bounded(os.path.join(task, name))
+                if not content.endswith(b"\n"):  # The last offset may have lost digits.
+                    raise StoreError(StoreStatus.DAMAGED_CHECKPOINT)
+                offsets |= read_offset_checkpoint(content)
+    except OSError:
+        raise StoreError(StoreStatus.UNREADABLE) from None
+    except WireError:
+        raise StoreError(StoreStatus.DAMAGED_CHECKPOINT) from None
+    return offsets
+
+
+def _read_store(store: StoreFolder, databases: list[str], checkpoint: Offsets) -> StoreFolder:
+    store = store._replace(path=databases[0] if store.kind is StoreKind.KEY_VALUE else "")
+    if store.status is StoreStatus.GLOBAL_STORE:
+        return store
+    store = _find_changelog(store, checkpoint)
+    if store.status is not None:
+        return store
+    try:
+        version = "".join(map(rocksdb.compute_version, databases[-1:]))
+        times = [time for folder in databases for time in rocksdb.read_write_times(folder)]
+        opened = _open_databases(databases)
+    except StoreError as error:
+        return store._replace(status=error.status)
+    if None not in times and (known := [time for time in times if time]):
+        store = store._replace(first_written_ms=min(known), written_ms=max(known))
+    offsets = checkpoint if opened.offsets is None else opened.offsets
+    store = _find_changelog(store, offsets)
+    offset = offsets.get((store.topic or "", store.partition or 0))
+    return store._replace(
+        version=version,
+        offset=None if offset is None or offset < 0 else offset,
+        has_checkpoint=opened.offsets is None and offset is not None,
+        status=_explain_exclusion(store, opened, offsets),
+    )
+
+
+def _find_changelog(store: StoreFolder, offsets: Offsets) -> StoreFolder:
+    """Names the topic. It has another beginning in a named topology, or if the copied folder was renamed."""
+    ending = f"-{store.store}{CHANGELOG_SUFFIX}"
+    topics = [topic for topic, _ in offsets if topic.endswith(ending)]
+    return store._replace(topic=min(topics, key=len, default=store.application + ending))
+
+
+def _explain_exclusion(store: StoreFolder, opened: _Opened, offsets: Offsets) -> StoreStatus | None:
+    if (store.topic, store.partition) not in offsets:
+        has_source = any(not topic.endswith(CHANGELOG_SUFFIX) for topic, _ in offsets)
+        return StoreStatus.SOURCE_TOPIC if has_source else StoreStatus.WILL_BE_RESTORED
+    if opened.is_marked_open:
+        return StoreStatus.WILL_BE_RESTORED
+    if store.kind is StoreKind.SEGMENTED:
+        return StoreStatus.SEGMENTED
+    is_known = store.kind is StoreKind.KEY_VALUE and opened.families <= _KNOWN_FAMILIES
+    return None if is_known else StoreStatus.UNKNOWN_FORMAT
+
+
+def _open_databases(databases: list[str]) -> _Opened:
+    """Reads the column family `offsets` (Kafka: `AbstractColumnFamilyAccessor`). Of segments, the lowest counts."""
+    families: set[str] = set()
+    offsets: Offsets = {}
+    is_marked_open = False
+    for folder in databases:
+        with rocksdb.open_copy(folder) as database:
+            families.update(database.families)
+            for key, value in database.read_family(rocksdb.OFFSETS):
+                if key == b"status":
+                    is_marked_open |= value != _CLOSED
+                elif (match := _OFFSET_KEY.fullmatch(key)) and len(value) == len(_CLOSED):
+                    partition = match[1].decode(), int(match[2])
+                    offset = int.from_bytes(value, "big", signed=True)
+                    offsets[partition] = min(offset, offsets.get(partition, offset))
+    return _Opened(families, offsets if rocksdb.OFFSETS in families else None, is_marked_open)

@@ -1,0 +1,38 @@
+"""Checks the changelogs of Kafka Streams, and the stores of `--state-dir`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from pyspark.sql import DataFrame
+
+from pipeline.silver.changelogs import Changelogs
+from pipeline.silver.run import Run
+from pipeline.silver.state_stores import StoreJudge
+from pipeline.silver.store_contents import ContentReader
+from pipeline.storage import stored
+from schemas import silver, streams
+from schemas.table import Table
+
+
+def check_streams_state(run: Run) -> None:
+    """Writes `silver.changelog` and `silver.state_store`. This needs the tables of the producers and the offsets."""
+    for table, rows in list_rows(run, partial(run.read, silver.PARTITION_TXN)).items():
+        stored.replace_rows(rows, table, run.output, run.run_id)
+
+
+def list_rows(run: Run, read_txns: Callable[[], DataFrame]) -> dict[Table, Sequence[Sequence[Any]]]:
+    """Returns one row for each changelog partition and each store. Without any, Spark is not asked."""
+    facts = run.to_facts()
+    finder = Changelogs(facts)
+    changelogs = finder.describe()
+    reader = ContentReader(run, read_txns) if run.config.deep else None
+    judge = StoreJudge(facts, changelogs, finder.count_bytes)
+    return {
+        streams.CHANGELOG: reader.compare_aborts(changelogs)
+        if reader
+        else [log.row for log in changelogs],
+        streams.STATE_STORE: judge.list_rows(reader.compare_stores if reader else None),
+    }
