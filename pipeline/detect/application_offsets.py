@@ -124,7 +124,7 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
     if counts := [row.uncounted_count for row in profiles if row.uncounted_count]:
         yield (
             f"the counts of {format_count(sum(counts), 'transaction')} of {format_count(len(counts), 'group')}, whose "
-            "input, output or commits were not read whole (silver.transaction_ledger says why)"
+            "input, output or commits were not read whole"
         )
 
 

@@ -7,7 +7,7 @@ if it was read again. Only transactions whose commits, input and output were rea
 The sums begin again at each reset by a tool.
 * `missing_output`: The output is below the declared minimum.
 * `extra_output`: The output is above the declared maximum.
-* `counted`: Neither is the case. The finding says what was counted, and what was not.
+* `counted`: The count is right. The finding says what was counted, and what was not.
 
 An application that cannot be counted makes the verdict unknown.
 
@@ -55,9 +55,9 @@ _ADVICE = {
     "missing_output": "Look for code that commits the offset of a record without writing its output in the same "
     "transaction: a caught exception, a buffer, or offsets taken from consumer.position(). Send the affected input "
     f"again. {_FIND_RECORDS} If the application drops records on purpose, lower `outputs_per_input.min`.",
-    "extra_output": "Check that the application passes consumer.groupMetadata() to sendOffsetsToTransaction, and that "
-    "it commits the offset of its last record plus one. Remove the duplicates from the output, or let its consumers "
-    f"ignore them. {_FIND_RECORDS} If it writes more on purpose, raise or remove `outputs_per_input.max`.",
+    "extra_output": "Check that the application passes consumer.groupMetadata() to sendOffsetsToTransaction, that it "
+    "commits the offset of its last record plus one, and that it reads with isolation.level=read_committed. "
+    f"{_FIND_RECORDS} If it writes more on purpose, raise or remove `outputs_per_input.max`.",
     "counted": "A right count does not exclude a loss and a duplicate that cancel out. To exclude them, compare the "
     "records themselves with the rule `same_keys` of `gate.records`.",
 }
@@ -74,7 +74,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             yield _describe(count, profile, tally, "missing_output", missing)
         if tally.extra_records:
             yield _describe(count, profile, tally, "extra_output", tally.extra_records)
-        if not (tally.missing_records or tally.extra_records):
+        if not (missing or tally.extra_records or _explain_unchecked(facts, count)):
             yield _describe(count, profile, tally, "counted", 0)
 
 
@@ -87,7 +87,10 @@ def _describe(count: Count, profile: Profile, tally: Tally, label: str, records:
             tally.short_record_offset,
         ),
         "extra_output": (f"{group} wrote {amount} too many to {outputs}", tally.long_record_offset),
-        "counted": (f"{group} wrote the declared number of records to {outputs}", None),
+        "counted": (
+            f"the counted transactions of {group} wrote as many records to {outputs} as declared",
+            None,
+        ),
     }[label]
     sentences = [
         f"In {format_count(tally.transaction_count, 'transaction')}, group {group} consumed "
@@ -191,7 +194,7 @@ def _list_doubts(facts: Facts) -> Iterator[Doubt]:
 
 def _list_exceptions(facts: Facts) -> Iterator[str]:
     if total := sum(count.left_out.total() for count in count_applications(facts)):
-        yield f"{format_count(total, 'transaction')} that could not be counted (its findings say why)"
+        yield f"{format_count(total, 'transaction')} that could not be counted"
 
 
 DETECTOR = Detector(

@@ -58,6 +58,13 @@ class Facts:
         return {replica.replica_id: replica for replica in self.replicas}
 
     @cached_property
+    def replayed_logs(self) -> dict[tuple[int, str, int], ReplicaFacts]:
+        """(copy, topic, partition) -> the replica that stands for it."""
+        return {
+            (log.copy, log.topic, log.partition): log for log in self.replicas if log.is_replayed
+        }
+
+    @cached_property
     def coordinator_lives(self) -> dict[tuple[int, int, int | None], CoordinatorActivity]:
         """(copy, coordinator partition, leader epoch) -> how long that coordinator lived."""
         return {

@@ -99,6 +99,15 @@ def two_instances_commit_outside(app):
             app.positions |= positions
 
 
+@case(("outside_transaction", "suspicion", 0))
+def seven_automatic_commits(app):
+    for rounds in (1, 2, 1, 3, 1, 4, 2):
+        for _ in range(rounds):
+            app.feed()
+            commit_outside(app, "a")
+        app.broker.commit("app", app.positions)
+
+
 @case(service={"has_members": False})
 def framework_that_keeps_its_own_offsets(app):
     for _ in range(20):
@@ -210,8 +219,8 @@ def all_commits_were_compacted(app):
     app.run(5).broker.compact(OFFSETS)
 
 
-@case(exit_code=3, doubt="no transaction could be counted", declared={})
-def compacted_input(app):
+@case(declared={})
+def compacted_input_is_not_taken_for_extra_output(app):
     app.run(5)
     for partition in app.inputs:
         del app.broker.logs[partition][1::2]
@@ -297,6 +306,8 @@ def test_alarms_and_doubts(results, name):
     assert bool(judged.doubts) == bool(doubt), judged.doubts
     assert doubt in " ".join(judged.doubts)
     assert judged.decide_exit_code("app") == exit_code
+    if doubt.startswith(("only a part", "lack", "offsets of")):
+        assert judged.findings == [], "no note may say that the count is right"
 
 
 def test_the_detector_says_what_compaction_hid(results):

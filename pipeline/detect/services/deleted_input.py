@@ -204,8 +204,7 @@ def _rate_latest(facts: Facts, commit: _Behind) -> str:
     """
     key = commit.copy, OFFSETS_TOPIC, commit.offsets_partition
     log = facts.coverage.partitions.get(key)
-    replicas = [row for row in facts.replicas if (row.copy, row.topic, row.partition) == key]
-    replayed = next((row for row in replicas if row.is_replayed), None)
+    replayed = facts.replayed_logs.get(key)
     if log is None or replayed is None or not log.is_current or log.may_end_early:
         return SUSPICION
     if replayed.is_damaged or replayed.lacks_segment or replayed.has_unread_records:

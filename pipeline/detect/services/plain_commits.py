@@ -64,7 +64,7 @@ _PAIRS = Query(
         FROM (
             SELECT *, row_number() OVER (PARTITION BY copy, group_id ORDER BY at_ms DESC, member_id) AS age
             FROM plain WHERE NOT consumed <=> 0
-        ) LATERAL VIEW explode(array(true, false)) AS is_whole_group
+        ) LATERAL VIEW explode(array(true, false)) scope AS is_whole_group
         WHERE age <= {_NEWEST_STEPS}
     ), reader AS (
         SELECT copy, group_id, is_whole_group, member_id, min(at_ms) AS first_ms, max(at_ms) AS last_ms,
@@ -83,7 +83,7 @@ _PAIRS = Query(
         FROM without_offsets AS output LEFT JOIN {{transaction}} AS txn
             ON txn.copy = output.copy AND txn.producer_id = output.producer_id
                 AND first_step_offset = transaction_offset
-        LATERAL VIEW explode(array(true, false)) AS is_whole_group
+        LATERAL VIEW explode(array(true, false)) scope AS is_whole_group
     ), writer AS (
         SELECT copy, topic, is_whole_group, producer_id, min(at_ms) AS first_ms, max(at_ms) AS last_ms,
             sum(record_count) / (double(max(at_ms)) - min(at_ms) + 1) AS rate
@@ -144,7 +144,8 @@ class _Link(NamedTuple):
     Attributes:
         is_commit_first: The output follows the commit.
         chance: The probability of so many matches if the same numbers came in any order.
-        surplus: Output minus input from the first match to the last.
+        surplus: Output minus input from the first match to the last. A mismatch beyond those may come from the ends of
+            the copied logs, so it turns 0 into None.
     """
 
     pair: _Pair
@@ -152,7 +153,7 @@ class _Link(NamedTuple):
     step_count: int
     match_count: int
     chance: float
-    surplus: int
+    surplus: int | None
 
 
 def find_offsets_outside(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
@@ -190,15 +191,30 @@ def _measure(pair: _Pair, is_commit_first: bool) -> _Link | None:
     matches = [index for index, (consumed, written) in enumerate(counts) if consumed == written]
     if len(matches) < max(_MIN_STEPS, _MATCHING_SHARE * len(counts)):
         return None
-    surplus = sum(written - consumed for consumed, written in counts[matches[0] : matches[-1]])
-    chance = _compute_chance(counts, len(matches))
-    return _Link(pair, is_commit_first, len(counts), len(matches), chance, surplus)
+    between = counts[matches[0] : matches[-1] + 1]
+    surplus = sum(written - consumed for consumed, written in between)
+    return _Link(
+        pair=pair,
+        is_commit_first=is_commit_first,
+        step_count=len(counts),
+        match_count=len(matches),
+        chance=_compute_chance(counts, len(matches)),
+        surplus=surplus if surplus or len(between) == len(counts) else None,
+    )
 
 
 def _compute_chance(counts: Sequence[tuple[int, int]], match_count: int) -> float:
-    """Returns the tail of the binomial distribution. Two steady rates match often, and that proves nothing."""
+    """Returns the tail of the binomial distribution. Two steady rates match often, and that proves nothing.
+
+    The chance of a single match is how often a commit fits the output of another step. It is at least that of numbers
+    which are spread evenly over their range.
+    """
     size, frequencies = len(counts), Counter(written for _, written in counts)
-    single = sum(frequencies[consumed] for consumed, _ in counts) / size**2
+    other_matches = sum(frequencies[consumed] for consumed, _ in counts) - match_count
+    matched = [consumed for consumed, written in counts if consumed == written]
+    single = max(
+        (other_matches + 1) / (size * (size - 1) + 1), 1 / (max(matched) - min(matched) + 1)
+    )
     return sum(
         math.comb(size, hits) * single**hits * (1 - single) ** (size - hits)
         for hits in range(match_count, size + 1)
@@ -208,23 +224,23 @@ def _compute_chance(counts: Sequence[tuple[int, int]], match_count: int) -> floa
 def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
     group, topic = profile.group_id, link.pair.topic
     is_doubtful = bool(rivals) or not profile.has_members
-    count = abs(link.surplus) if link.pair.is_whole_group and not is_doubtful else None
+    surplus = link.surplus if link.pair.is_whole_group and not is_doubtful else None
     if rivals:
         harm = f"Group {rivals[0]} fits that topic too, so one of the two may only read the same input."
     elif not profile.has_members:
         harm = (
             "The group had no members, which is usual for frameworks that keep their own offsets."
         )
-    elif count:
-        difference, effect = ("more", "duplicates") if link.surplus > 0 else ("fewer", "lost")
-        harm = f"The output has {format_count(count, 'record')} {difference} than the input, probably {effect}."
+    elif surplus:
+        difference, effect = ("more", "duplicates") if surplus > 0 else ("fewer", "lost")
+        harm = f"The output has {format_count(abs(surplus), 'record')} {difference} than the input, probably {effect}."
     else:
         effect = "lose" if link.is_commit_first else "duplicate"
         harm = f"A crash between the commit and the transaction would {effect} records."
     return profile.describe(
-        count,
+        surplus and abs(surplus),
         label="outside_transaction",
-        severity=INFO if is_doubtful else MAJOR if count else MINOR,
+        severity=INFO if is_doubtful else MAJOR if surplus else MINOR,
         title=f"{group} seems to commit its offsets outside the transactions that write {topic}",
         explanation=f"Group {group} makes plain commits, and {topic} is written in transactions without offsets. For "
         f"{link.match_count:,} of {link.step_count:,} commits, the topic grew by exactly the consumed records just "

@@ -26,14 +26,9 @@ def list_repeated_rewinds(facts: Facts) -> list[list[CommittedOffset]]:
 
 def find_repeated_rewinds(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each group and partition."""
-    log_starts = {
-        (log.copy, log.topic, log.partition): log.log_start_offset or 0
-        for log in facts.replicas
-        if log.is_replayed
-    }
     for commits in list_repeated_rewinds(facts):
-        last = commits[-1]
-        yield _describe(commits, log_starts.get((last.copy, last.topic, last.partition), 0))
+        log = facts.replayed_logs.get((commits[0].copy, commits[0].topic, commits[0].partition))
+        yield _describe(commits, (log.log_start_offset or 0) if log else 0)
 
 
 def _describe(commits: list[CommittedOffset], log_start: int) -> Finding:

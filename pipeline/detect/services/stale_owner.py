@@ -23,7 +23,7 @@ _MIN_OWN, _LONG_HISTORY, _MAX_BRIEF = 3, 20, 3
 _ADVICE = Advice(
     "Pass consumer.groupMetadata() to sendOffsetsToTransaction, and not only the group id. The broker then refuses "
     "the offsets of an instance that has lost its partitions (KIP-447), and that instance has to abort. "
-    "Remove the duplicates from the output, or let its consumers ignore them."
+    "To find the duplicates in the output, use the rule `unique` of `gate.records`."
 )
 
 

@@ -1,0 +1,127 @@
+"""The setting `applications`: its mistakes, its way through the steps, and the exit codes of whole audits."""
+
+import json
+import random
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from jobs import show
+from pipeline.model.errors import ConfigError
+from pipeline.run import rejudge, step_settings
+from pipeline.settings.config import Config, load
+from tests.applications.simulated import Broker, Service
+from tests.spark.audits import list_findings, run_audit
+
+BILLING = {"group": "billing", "outputs": "invoices", "outputs_per_input": 1}
+REWINDS = Path(__file__).parents[1] / "faults" / "stale-member-commits"
+
+
+def load_text(tmp_path, text):
+    (tmp_path / "own.yaml").write_text(text)
+    return load(str(tmp_path / "own.yaml"), {})
+
+
+@pytest.mark.parametrize(
+    ("entry", "message"),
+    [
+        ("outputs: b, outputs_per_input: 1", "applications.0.group: this setting is missing"),
+        ("group: a, outputs: b", "applications.0.outputs_per_input: this setting is missing"),
+        ("group: , outputs: b, outputs_per_input: 1", "group: it is empty"),
+        ("group: a, outputs: b, outputs_per_input: 1, output: c", "(did you mean 'outputs'?)"),
+        ("group: a, outputs: [], outputs_per_input: 1", "name at least one topic"),
+        ("group: a, outputs: b*, outputs_per_input: 1", "the full name of a topic is expected, not 'b*'"),
+        ("group: a, outputs: __consumer_offsets, outputs_per_input: 1", "is Kafka's own topic"),
+        ("group: a, outputs: [b, b], outputs_per_input: 1", "the output b of group a is declared twice"),
+        ("group: a, outputs: b, outputs_per_input: 0.5", "a whole number or limits such as {min: 0, max: 1}"),
+        ("group: a, outputs: b, outputs_per_input: -1", "a whole number or limits"),
+        ("group: a, outputs: b, outputs_per_input: [1, 3]", "a whole number or limits"),
+        ("group: a, outputs: b, outputs_per_input: {min: 2, max: 1}", "min is greater than max"),
+        ("group: a, outputs: b, outputs_per_input: {min: 0}", "every count would pass"),
+        ("group: a, outputs: b, outputs_per_input: {mx: 1}", "(did you mean 'max'?)"),
+    ],
+)  # fmt: skip
+def test_a_mistake_is_refused_with_its_line(tmp_path, entry, message):
+    with pytest.raises(ConfigError, match=rf"own\.yaml:[12]: .*{re.escape(message)}"):
+        load_text(tmp_path, f"applications:\n  - {{{entry}}}\n")
+
+
+def test_the_example_of_the_manual_loads(tmp_path):
+    page = (Path(__file__).parents[2] / "docs" / "declared-applications.md").read_text()
+    config = load_text(tmp_path, page.split("```yaml\n")[1].split("```")[0])
+    assert [(entry.outputs, str(entry.outputs_per_input)) for entry in config.applications] == [
+        (("invoices",), "exactly 1"),
+        (("accepted", "refused"), "0 to 1"),
+    ]
+
+
+def test_a_declaration_reaches_later_steps_and_detect_may_change_it():
+    declared = Config(applications=[BILLING | {"outputs_per_input": {"min": 1}}])
+    assert step_settings.load_settings(step_settings.dump_settings(declared), Config()) == declared
+    requested = declared.model_copy(update={"stage": "detect"})
+    changed, names = step_settings.apply_changes(Config(), requested, ["applications"])
+    assert (changed.applications, names) == (declared.applications, ["applications"])
+
+
+def test_only_a_declaration_changes_the_fingerprint():
+    assert "applications" not in Config().model_dump()
+    assert Config(applications=[BILLING]).fingerprint() != Config().fingerprint()
+
+
+@pytest.mark.full
+@pytest.mark.spark
+def test_exit_codes_of_a_redacted_audit_and_of_gate(spark, tmp_path, monkeypatch):
+    monkeypatch.setenv("AUDIT_REDACT_KEY", "a key of sixteen characters")
+    broker, output = Broker(random.Random(1)), tmp_path / "out"
+    for name in ("secret-right", "secret-wrong"):
+        service = Service(broker, name, count_outputs=lambda name=name: 1 + name.endswith("wrong"))
+        service.output = (name.removeprefix("secret-"), 0)
+        service.run(5)
+    right, wrong = (
+        {"group": f"secret-{name}", "outputs": name, "outputs_per_input": 1}
+        for name in ("right", "wrong")
+    )
+    result = run_audit(
+        spark, broker.write(tmp_path / "in"), output, applications=[right, wrong], redact=True
+    )
+    findings = [row for row in list_findings(result) if row["code"] == "declared_application"]
+    assert (result.exit_code, [row["class"] for row in findings]) == (
+        1,
+        ["extra_output", "counted"],
+    )
+    # Topics keep their names, and those of the simulated inputs begin with that of the group.
+    texts = (file.read_text() for file in output.glob("runs/*/*.*") if file.suffix != ".log")
+    assert not any(re.search(r"secret-(right|wrong)(?!-(in|out))", text) for text in texts)
+
+    def judge_again(*applications):
+        config = Config(
+            output=str(output), applications=applications, selection={"group": "secret-right"}
+        )
+        return rejudge.gate(config, [])
+
+    assert judge_again(right).exit_code == 0
+    changed = judge_again(right | {"outputs_per_input": 2})
+    assert changed.exit_code == 3
+    assert "the audit did not have this declaration" in changed.summary["could_not_judge"][0]
+    assert judge_again().exit_code == 0
+
+
+@pytest.mark.full
+@pytest.mark.spark
+def test_show_warns_of_a_member_that_rewinds(spark, tmp_path, capsys):
+    shutil.unpack_archive(REWINDS / "logs.tar.gz", tmp_path, filter="data")
+    result = run_audit(
+        spark, tmp_path / "logs", tmp_path / "out", selection={"topics": "control-lake"}
+    )
+    assert [row["class"] for row in list_findings(result)] == ["repeated_rewind"]
+    for step in json.loads((REWINDS / "check.json").read_text())["steps"]:
+        question = step["args"][1]
+        if question == "--from":
+            question = show.read_pasted(step["args"][2].format(here=REWINDS))
+        capsys.readouterr()
+        assert show.run(question, str(tmp_path / "out")) in step["exit"]
+        answer = capsys.readouterr().out
+        assert [pattern for pattern in step["says"] if not re.search(pattern, answer)] == []
+        assert [pattern for pattern in step["never"] if re.search(pattern, answer)] == []
