@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 from typing import Any
 
@@ -10,6 +9,7 @@ import click
 
 from jobs import doctor, set_up
 from jobs import run as job
+from jobs.messages import print_message
 from jobs.options import (
     BLOCKED,
     COMMON,
@@ -243,7 +243,8 @@ def _explain(name: tuple[str, ...]) -> int:
     help="Look up everything that a log, a ticket or a find-hanging table names; - is standard input.",
 )
 @_OUTPUT
-def _show(what: tuple[str, ...], file: str | None, output: str) -> int:
+@click.option("--run-id", metavar="ID", help="The run to ask.  [default: the newest one]")
+def _show(what: tuple[str, ...], file: str | None, output: str, run_id: str | None) -> int:
     """Show a finding, or what became of your data.
 
     For a record (orders-3@1200), it says whether it was committed. For a partition, topic, group, transactional id,
@@ -255,7 +256,8 @@ def _show(what: tuple[str, ...], file: str | None, output: str) -> int:
 
     from jobs import show  # It imports Arrow, which --help should not wait for.
 
-    return show.run(show.read_pasted(file) if file else " ".join(what), output)
+    question = show.read_pasted(file) if file else " ".join(what)
+    return show.run(question, output, show.find_run(output, run_id) if run_id else None)
 
 
 @cli.command("sql")
@@ -295,15 +297,12 @@ def run(arguments: Sequence[str]) -> int:
         code = cli.main(list(arguments[:at]), PROGRAM, standalone_mode=False, obj=spark)
         return code if isinstance(code, int) else 0
     except click.ClickException as error:
-        return _fail(error.format_message(), 2)
+        message, code = error.format_message(), 2
     except AuditError as error:
-        return _fail(str(error), error.exit_code)
+        message, code = str(error), error.exit_code
     except OutputClosed:
         raise BrokenPipeError from None
     except (click.Abort, KeyboardInterrupt):
-        return _fail("interrupted; run the same command again to continue", 4)
-
-
-def _fail(message: str, code: int) -> int:
-    print("error: " + sanitise(" ".join(message.split())), file=sys.stderr)
+        message, code = "interrupted; run the same command again to continue", 4
+    print_message("error", message, arguments)
     return code

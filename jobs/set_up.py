@@ -19,6 +19,7 @@ from collections.abc import Sequence
 from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
 from pathlib import Path
 
+from jobs.messages import print_message
 from pipeline import spark_compat
 from pipeline.model.errors import AuditError, UnsupportedEnvironment
 from pipeline.model.installation import CONF, ROOT, get_launcher
@@ -42,14 +43,14 @@ def main(arguments: Sequence[str]) -> int:
             if not is_ready(is_dev):
                 _set_up(is_dev)
     except AuditError as error:
-        print(f"error: {error}", file=sys.stderr)
+        print_message("error", str(error))
         return error.exit_code
     except PermissionError as error:
         refusal = _explain_refusal(error)
-        print(f"error: {refusal}", file=sys.stderr)
+        print_message("error", str(refusal))
         return refusal.exit_code
     except OSError as error:
-        print(f"error: cannot set up in {ROOT}: {error}", file=sys.stderr)
+        print_message("error", f"cannot set up in {ROOT}: {error}")
         return 4
     return 0
 

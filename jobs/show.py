@@ -8,6 +8,7 @@ import re
 import shlex
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,7 +22,7 @@ from pipeline.model.installation import get_launcher
 from pipeline.model.summary import PartialSummary, Summary, parse_summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import finding_text, rule_text, run_text, screen
-from pipeline.report.advice import format_show_command
+from pipeline.report.advice import format_question, format_show_command
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import Timeline, build_timelines
@@ -111,9 +112,10 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     newest, target = runs[0], screen.make_console()
     findings = newest.read_findings()
     summary: PartialSummary = newest.read_summary() or PartialSummary(run_id=newest.run_id)
-    if rule_text.print_named_rule(target, summary, question, newest.root):
+    ask = partial(format_question, output=newest.root, run_id=only.run_id if only else None)
+    if rule_text.print_named_rule(target, summary, question, ask):
         return 0
-    rule_text.print_unmet_rules(target, summary, question, newest.root)
+    rule_text.print_unmet_rules(target, summary, question, ask)
     if question:
         lost = find_lost_tables(newest.root, newest.run_id)
         with refuse_tables(lost):
@@ -178,6 +180,19 @@ def read_pasted(file: str) -> str:
     if not text or "\0" in text:
         raise UsageError(f"--from {file} holds no text; Kafka's own files are audited with --input")
     return text
+
+
+def find_run(output: str, run_id: str) -> StoredRun:
+    """Returns the run that `--run-id` names. Raises `UsageError` if the output has no findings of that run."""
+    runs = _list_runs(output)
+    for stored in runs:
+        if stored.run_id == run_id:
+            return stored
+    newest = ", ".join(stored.run_id for stored in runs[:5]) or "none"
+    raise UsageError(
+        unfinished.describe_next_step(output, run_id)
+        or sanitise(f"{output} holds no completed run {run_id}; its newest ones: {newest}")
+    )
 
 
 def _list_runs(output: str) -> list[StoredRun]:

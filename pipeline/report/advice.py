@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from pipeline.model.finding import Finding
-from pipeline.model.installation import LAUNCHER
+from pipeline.model.installation import LAUNCHER, get_launcher
 from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 
@@ -31,6 +31,15 @@ def hide_output(summary: Summary, output: str) -> str:
 def format_show_command(finding: Finding, output: str, launcher: str = LAUNCHER) -> str:
     """Returns the shell command that prints the details of a finding."""
     return f"{launcher} show {finding.finding_id[:12]} --output {shlex.quote(output)}"
+
+
+def format_question(
+    question: str, output: str, run_id: str | None = None, launcher: str | None = None
+) -> str:
+    """Returns the shell command that asks `show`, by default about the newest run and as the user started us."""
+    options = ["--output", output, *(["--run-id", run_id] if run_id else [])]
+    words = [*options, "--", question] if question.startswith("-") else [question, *options]
+    return f"{launcher or get_launcher()} show {shlex.join(words)}"
 
 
 def extract_commands(finding: Finding) -> list[str]:

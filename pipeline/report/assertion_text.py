@@ -9,7 +9,7 @@ from pipeline.model.advice import ANY_CLUSTER, format_option
 from pipeline.model.summary import Check, Summary
 from pipeline.model.text import format_count, plural, sanitise
 from pipeline.report import run_text
-from pipeline.report.rule_text import format_question
+from pipeline.report.advice import format_question
 from pipeline.report.words import MAX_NAMED, shorten
 from pipeline.settings.sections import Cluster
 

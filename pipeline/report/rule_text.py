@@ -3,34 +3,31 @@
 from __future__ import annotations
 
 import re
-import shlex
+from collections.abc import Callable
 
 from rich.console import Console
 
-from pipeline.model.installation import get_launcher
 from pipeline.model.summary import Check, PartialSummary
 from pipeline.report import run_text
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.words import MAX_NAMED
 
-
-def format_question(question: str, output: str) -> str:
-    """Returns the shell command that asks `show`."""
-    return f"{get_launcher()} show {shlex.quote(question)} --output {shlex.quote(output)}"
+Ask = Callable[[str], str]
+"""Returns the command that asks the same run another question."""
 
 
-def print_named_rule(target: Console, summary: PartialSummary, name: str, output: str) -> bool:
+def print_named_rule(target: Console, summary: PartialSummary, name: str, ask: Ask) -> bool:
     """Prints a rule with all its examples. Returns whether the run has a rule of that name."""
     for check in run_text.select_rules(summary, "failed", "unknown", "passed"):
         if check["name"] == name:
             _print_rule(target, check, check["evidence"][1:])
             if place := check.get("first_place"):
-                print_whole(target, f"Next      {format_question(place, output)}")
+                print_whole(target, f"Next      {ask(place)}")
             return True
     return False
 
 
-def print_unmet_rules(target: Console, summary: PartialSummary, question: str, output: str) -> None:
+def print_unmet_rules(target: Console, summary: PartialSummary, question: str, ask: Ask) -> None:
     """Prints the rules that did not pass and name a topic, partition, record or producer; without a question, all."""
     if len(question.split()) > 1:
         return
@@ -42,7 +39,7 @@ def print_unmet_rules(target: Console, summary: PartialSummary, question: str, o
             examples = list(filter(subject.search, check["evidence"][1:]))[:MAX_NAMED]
             _print_rule(target, check, examples)
             if len(examples) < len(check["evidence"]) - 1:
-                print_whole(target, f"More      {format_question(check['name'], output)}")
+                print_whole(target, f"More      {ask(check['name'])}")
             print_whole(target, "")
 
 

@@ -21,10 +21,9 @@ from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import Summary
 from pipeline.report import run_text
-from pipeline.report.advice import format_show_command
+from pipeline.report.advice import format_question, format_show_command
 from pipeline.report.examples import format_reference, group_by_cause, sort_findings
 from pipeline.report.finding_text import print_list_entry
-from pipeline.report.rule_text import format_question
 from pipeline.report.screen import COLOURS, make_console, print_labelled, print_line, print_whole
 from pipeline.report.words import COMMAND, Line, join_some, mention_rest, shorten
 from pipeline.storage import store

@@ -30,6 +30,19 @@ def test_sql_lists_its_questions(capsys):
     assert "docs/" not in "".join(capsys.readouterr())
 
 
+def test_show_answers_about_the_named_run(tmp_path, capsys):
+    output = unpack(tmp_path, "afb2346")
+    for run_id in ("monday", "tuesday"):
+        assert cli.run(["show", "--output", output, "--run-id", run_id]) == 0
+        assert f"Findings of run {run_id}:" in capsys.readouterr().out
+    finding_id = next(iter(read_statuses(output, "monday")))
+    for run_id, status in (("monday", "new"), ("tuesday", "open")):
+        assert cli.run(["show", finding_id, "--output", output, "--run-id", run_id]) == 0
+        assert f"status: {status}" in capsys.readouterr().out
+    assert cli.run(["show", "--output", output, "--run-id", "sunday"]) == 2
+    assert "no completed run sunday; its newest ones: wednesday, " in capsys.readouterr().err
+
+
 @pytest.mark.spark
 def test_an_older_run_is_asked_after_the_views_of_another_were_opened(spark, tmp_path, capsys):
     output = unpack(tmp_path, "afb2346")
