@@ -80,7 +80,12 @@ class Timing(TypedDict):
 
 
 class Policy(TypedDict):
-    """The settings of the gate, of which only those that reports read are declared, and what they did."""
+    """The settings of the gate, of which only those that reports read are declared, and what they did.
+
+    Attributes:
+        unproven: How many findings about applications, above `info`, are not proven and do not fail the run.
+        unproven_applications: How many applications they are about.
+    """
 
     severity: str
     certainty: str
@@ -88,6 +93,8 @@ class Policy(TypedDict):
     failing: int
     effects: NotRequired[int]
     excused: NotRequired[int]
+    unproven: NotRequired[int]
+    unproven_applications: NotRequired[int]
     idle_rules: NotRequired[list[str]]
 
 

@@ -59,7 +59,7 @@ def _format_command(command: str) -> str:
 def _render_lines(
     summary: Summary, findings: list[Finding], limit: int, output: str
 ) -> Iterator[str]:
-    yield f"## Kafka transaction audit: {summary['verdict'].upper()}\n"
+    yield f"## Kafka transaction audit: {run_text.format_title(summary)}\n"
     yield f"{run_text.describe_verdict(summary)}.\n"
     if not summary["gate"]["failing"]:
         yield f"Findings {run_text.describe_threshold(summary)}, would fail the run.\n"

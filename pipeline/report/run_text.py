@@ -53,7 +53,30 @@ def describe_verdict(summary: Summary) -> str:
     text = "Nothing at or above the threshold"
     if summary["verdict"] == "unknown":
         text = "Nothing failed, but not everything could be judged"
-    return "; ".join([text, *_describe_excused(summary)])
+    reasons = [text, *_describe_excused(summary)]
+    if unproven := describe_unproven(summary):
+        if summary["verdict"] == "passed":  # It comes first, where a narrow terminal does not wrap it.
+            return "; ".join([unproven, *(reason[0].lower() + reason[1:] for reason in reasons)])
+        reasons.append(unproven)
+    return "; ".join(reasons)
+
+
+def describe_unproven(summary: Summary) -> str:
+    """Counts the unproven findings about applications that did not fail the run. Without any, the text is empty."""
+    gate = summary["gate"]
+    if not (count := gate.get("unproven")):
+        return ""
+    applications = format_count(gate["unproven_applications"], "application")
+    findings = format_count(count, "unproven finding")
+    return f"{findings} about {applications} {plural(count, 'needs', 'need')} a look"
+
+
+def format_title(summary: Summary) -> str:
+    """Returns the verdict for a title. `PASSED` does not stand alone if an application may be at fault."""
+    verdict = summary["verdict"].upper()
+    if summary["verdict"] == "passed" and summary["gate"].get("unproven"):
+        return f"{verdict}, with unproven findings about applications"
+    return verdict
 
 
 def _describe_excused(summary: Summary) -> Iterator[str]:

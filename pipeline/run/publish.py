@@ -19,13 +19,14 @@ from pipeline.coverage.doubts import (
     read_doubts,
     store_doubts,
 )
+from pipeline.detect import get_detector
 from pipeline.gate.frames import Judged
 from pipeline.gate.policy import find_idle_rules, is_failing, suppress
 from pipeline.gate.result import decide
 from pipeline.gold import findings as finding_rows
 from pipeline.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.errors import LostTable
-from pipeline.model.finding import Finding
+from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.summary import (
     Check,
     Policy,
@@ -184,6 +185,9 @@ def _summarise_policy(run: Judged, gate: Gate) -> Policy:
         is_failing(finding, without_rules) and not is_failing(finding, gate)
         for finding in run.shown
     )
+    unproven = [
+        finding for finding in run.shown if _is_unproven(finding) and not is_failing(finding, gate)
+    ]
     has_topics = silver.REPLICA not in run.lost_tables
     idle_rules = find_idle_rules(gate, read_topics(run.output, run.run_id)) if has_topics else []
     return {
@@ -191,8 +195,20 @@ def _summarise_policy(run: Judged, gate: Gate) -> Policy:
         "failing": len(failing),
         "effects": len(find_effects(failing)),
         "excused": excused,
+        "unproven": len(unproven),
+        "unproven_applications": len({finding.group_id for finding in unproven}),
         "idle_rules": idle_rules + find_dropped_rules(gate.records, run.records or {}),
     }
+
+
+def _is_unproven(finding: Finding) -> bool:
+    """Whether a current finding says that an application may be at fault, without proving it."""
+    return (
+        get_detector(finding.code).is_about_applications
+        and finding.status in gold.CURRENT
+        and finding.severity != INFO
+        and finding.certainty != PROVEN
+    )
 
 
 def read_findings(output: str, run_id: str) -> list[Finding]:
