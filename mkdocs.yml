@@ -45,6 +45,7 @@ nav:
   - Every night: nightly.md
   - Steps in a scheduler: steps.md
   - What became of my data: my-data.md
+  - Is my application exactly-once: applications.md
   - Questions of operators: faq.md
   - Exceptions of clients: client-errors.md
   - Detectors: detectors/README.md

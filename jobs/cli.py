@@ -248,7 +248,8 @@ def _show(what: tuple[str, ...], file: str | None, output: str, run_id: str | No
     """Show a finding, or what became of your data.
 
     For a record (orders-3@1200), it says whether it was committed. For a partition, topic, group, transactional id,
-    application or producer id, it says whether it is blocked. For the first characters of a finding's id, it prints
+    application or producer id, it says whether it is blocked. A group also gets its inputs, outputs, findings and
+    stores. For the first characters of a finding's id, it prints
     the evidence. Without an argument, it lists the findings.
     """
     if what and file:
@@ -283,7 +284,7 @@ def _sql(question: str | None, output: str, run_id: str | None) -> int:
 @cli.command("notebooks")
 @click.argument("folder", default="notebooks")
 def _copy_notebooks(folder: str) -> int:
-    """Copy five notebooks for Jupyter into a folder."""
+    """Copy six notebooks for Jupyter into a folder."""
     from jobs import notebooks
 
     return notebooks.run(folder)

@@ -23,6 +23,8 @@ from pipeline.model.summary import PartialSummary, Summary, parse_summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import finding_text, rule_text, run_text, screen
 from pipeline.report.advice import format_question, format_show_command
+from pipeline.report.applications.read import read_applications
+from pipeline.report.applications.terminal import print_view
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import Timeline, build_timelines
@@ -121,7 +123,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         with refuse_tables(lost):
             copies = open_copies(newest.root, summary, findings)
         with refuse_tables(_select_needed(lost, copies, question)):
-            is_answered = _show_answer(question, newest, copies, findings)
+            is_answered = _show_answer(question, newest, copies, findings, ask)
             if not is_answered and not _show_pasted(question, copies, newest.root):
                 if (
                     bronze.GROUP_METADATA in lost
@@ -229,9 +231,13 @@ def _show_by_id(prefix: str, stored: StoredRun) -> bool:
 
 
 def _show_answer(
-    question: str, stored: StoredRun, copies: Sequence[CopyTables], findings: list[Finding]
+    question: str,
+    stored: StoredRun,
+    copies: Sequence[CopyTables],
+    findings: list[Finding],
+    ask: rule_text.Ask,
 ) -> bool:
-    """Prints the answer, then the findings about the subject or its timeline."""
+    """Prints the answer, the view of an application, and then the findings about the subject or its timeline."""
     target = screen.make_console()
     exact, related = questions.match_findings(findings, question)
     try:
@@ -241,6 +247,13 @@ def _show_answer(
             raise
         lines = [Line("UNKNOWN", f"Only the findings can be shown: {error}.")]
     screen.print_labelled(target, lines)
+    summary = stored.read_summary()
+    views = read_applications(stored.root, summary, findings, question).views if summary else []
+    for view in views:
+        if lines:
+            print()
+        print_view(target, view, ask)
+        exact = [finding for finding in exact if finding.group_id != view.group_id]
     if exact:
         if lines:
             print()
@@ -251,11 +264,11 @@ def _show_answer(
         finding_text.print_names(
             target, f"Findings of run {stored.run_id} for {question}:", related
         )
-    elif lines:
+    elif lines or views:
         screen.print_labelled(target, [("Run", stored.run_id)])
         if subject := questions.find_timeline_subject(copies, question):
             _show_timeline(subject, stored, CONTEXT_EVENTS)
-    return bool(lines or exact or related)
+    return bool(lines or views or exact or related)
 
 
 def _show_pasted(text: str, copies: Sequence[CopyTables], output: str) -> bool:

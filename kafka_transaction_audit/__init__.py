@@ -5,7 +5,7 @@ run = kta.audit("/copies/tonight")
 run.findings
 """
 
-from kafka_transaction_audit.results import Answer, Plot, Rows, display, plot
+from kafka_transaction_audit.results import Answer, Application, Plot, Rows, display, plot
 from kafka_transaction_audit.runs import Run, audit, list_runs, open_run
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import SAMPLES
@@ -18,6 +18,7 @@ __all__ = [
     "SAMPLES",
     "STATE_NAMES",
     "Answer",
+    "Application",
     "AuditError",
     "Plot",
     "Rows",

@@ -17,6 +17,8 @@ from jobs.sql import format_cell, format_to_width
 from pipeline.model.finding import Finding
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import charts, finding_text, screen
+from pipeline.report.applications.terminal import print_view
+from pipeline.report.applications.view import ApplicationView, format_total
 from pipeline.report.page import load_template
 from pipeline.report.timeline.build import Timeline
 from schemas import gold
@@ -86,6 +88,41 @@ class Answer:
 
     def _repr_html_(self) -> str:
         return render(text=self.text, timelines=self.timelines)
+
+
+@dataclass(frozen=True, repr=False)
+class Application:
+    """The result of `Run.application`. `view` holds the values that it shows."""
+
+    view: ApplicationView
+
+    def __repr__(self) -> str:
+        text = io.StringIO()
+        print_view(screen.make_console(text), self.view, 'run.show("{}")'.format)
+        return text.getvalue()
+
+    def _repr_html_(self) -> str:
+        findings = [*self.view.findings, *self.view.topic_findings]
+        counts = {"shown": MAX_SHOWN, "total": len(findings)} if findings[MAX_SHOWN:] else {}
+        return render("", view=self.view, findings=findings[:MAX_SHOWN], **counts)
+
+
+def tabulate_applications(views: Sequence[ApplicationView]) -> Rows:
+    """Returns a row for each application. The counts are texts, because some are only bounds."""
+    rows = [
+        (
+            view.group_id,
+            view.state.value,
+            len(view.faults),
+            format_total(view.inputs) if view.inputs else "unknown",
+            format_total(view.outputs) if view.outputs else "unknown",
+            len(view.stores),
+            len(view.unchecked),
+        )
+        for view in views
+    ]
+    names = ["group_id", "state", "findings", "input", "output", "stores", "unchecked"]
+    return Rows(rows, columns=names)
 
 
 @dataclass(frozen=True, repr=False)

@@ -19,11 +19,19 @@ import pyarrow as pa
 from jobs import run as audit_job
 from jobs import show as show_job
 from jobs import sql as sql_job
-from kafka_transaction_audit.results import Answer, Rows, convert_rows, render
+from kafka_transaction_audit.results import (
+    Answer,
+    Application,
+    Rows,
+    convert_rows,
+    render,
+    tabulate_applications,
+)
 from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.verdict import Verdict
 from pipeline.report import screen, terminal
+from pipeline.report.applications.read import Applications, read_applications
 from pipeline.report.assertion_text import describe_rules
 from pipeline.report.timeline.build import Timeline
 from pipeline.settings.config import Config
@@ -82,6 +90,27 @@ class Run:
         rows = convert_rows(pa.Table.from_pylist(lines, schema))
         rows.attrs["verdict"] = self.verdict.value
         return rows
+
+    @cached_property
+    def applications(self) -> Rows:
+        """A row for each consumer group, those with findings first. A warning says why none could be checked."""
+        views, limits = self._read_applications()
+        for limit in () if views else limits:
+            warnings.warn(limit, stacklevel=3)
+        return tabulate_applications(views)
+
+    def application(self, group_id: str) -> Application:
+        """Returns a group's inputs and outputs, its findings, what could not be checked, and its stores."""
+        views, limits = self._read_applications(group_id)
+        if not views:
+            names = [view.group_id for view in self._read_applications().views]
+            problem = f"run {self.run_id} has no application {group_id!r}{suggest_nearest(group_id, names)}."
+            raise UsageError(sanitise(" ".join([problem, *limits])))
+        return Application(views[0])
+
+    def _read_applications(self, group_id: str | None = None) -> Applications:
+        self._check_is_stored()
+        return read_applications(self.output, self.summary, self._stored.read_findings(), group_id)
 
     @property
     def spark(self) -> SparkSession:

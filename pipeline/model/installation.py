@@ -21,13 +21,16 @@ def _locate_recording(bundled: str, name: str) -> Path:
     return _BUNDLED / bundled if IS_WHEEL else ROOT / "tests/recordings" / name
 
 
+_SERVICES = "tests/applications/sample"
 SAMPLE = _locate_recording("sample", "06-hanging-transaction-3.9")
 SAMPLES = {
     "hanging": SAMPLE / "logs",
     "aborted": _locate_recording("aborted", "07-hanging-transaction-aborted-3.9") / "logs",
     "groups": _locate_recording("groups", "16a-group-offsets-3.9") / "logs",
+    "services": (_BUNDLED / "services" if IS_WHEEL else ROOT / _SERVICES) / "logs.tar.gz",
 }
-"""Copies of real brokers: with hanging transactions, the same after an abort, and one with consumer groups."""
+"""Copies of real brokers: with hanging transactions, the same after an abort, with consumer groups, and with
+services that duplicate or lose records."""
 
 DISTRIBUTION = "kafka-transaction-audit"
 PROGRAM = DISTRIBUTION if IS_WHEEL else "spark-submit.sh"

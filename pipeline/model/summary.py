@@ -144,6 +144,13 @@ class StoredDoubt(TypedDict):
     partitions: dict[str, list[int]]
 
 
+class GroupGaps(TypedDict):
+    """How many `commits` of a group have no known owner, and how many of its `transactions` have no exact counts."""
+
+    commits: int
+    transactions: int
+
+
 class DoubtFacts(TypedDict):
     """What a run could not check. `doubts` is complete, and `could_not_judge` is the shortened list for people."""
 
@@ -195,6 +202,7 @@ class RunFacts(DoubtFacts, _Additions):
     input: Input
     previous_run: str | None
     command_line: list[str]
+    group_gaps: NotRequired[dict[str, GroupGaps]]
     duplicate_keys: NotRequired[dict[str, int]]
     lost_proofs: NotRequired[dict[str, str]]
     declared_applications: NotRequired[Sequence[Mapping[str, Any]]]

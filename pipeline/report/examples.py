@@ -6,8 +6,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pipeline.detect import get_detector
+from pipeline.detect import get_detector, streams_state
 from pipeline.model.finding import Evidence, Finding
+from pipeline.model.text import format_count
 from pipeline.replay.application import application_name
 from pipeline.report.causes import find_effects
 from pipeline.report.words import Row
@@ -72,10 +73,12 @@ def get_offset_topic(finding: Finding) -> str | None:
     """Returns the topic to which a finding's offsets refer.
 
     For an offset commit they are those of its record, and for a missing marker that of the coordinator's decision.
+    A finding about an application has offsets of its own topic.
     """
-    if finding.group_id is not None:
+    detector = get_detector(finding.code)
+    if finding.group_id is not None and not detector.is_about_applications:
         return OFFSETS_TOPIC
-    is_decision = finding.label in get_detector(finding.code).offset_elsewhere
+    is_decision = finding.label in detector.offset_elsewhere
     return TXN_TOPIC if is_decision else finding.topic
 
 
@@ -88,12 +91,24 @@ def covers(finding: Finding, topic: str, partition: int, offset: int) -> bool:
 
 
 def format_location(finding: Finding) -> str:
-    """Returns as much of `topic-partition offset N` as applies. An offset of another topic is marked as such."""
-    parts = [] if finding.topic is None else [finding.partition_name]
+    """Returns as much of `topic-partition offset N` as applies. An offset of another topic is marked as such.
+
+    A finding about an application is placed by its group and partition.
+    """
+    place = finding.topic if finding.partition is None else finding.partition_name
+    parts = [] if finding.topic is None else [str(place)]
+    if get_detector(finding.code).is_about_applications:
+        return " on ".join([f"group {finding.group_id}", *parts])
     if finding.first_offset is not None:
         topic, offset = get_offset_topic(finding), f"offset {finding.first_offset}"
         parts.append(offset if topic == finding.topic else f"({topic} {offset})")
     return " ".join(parts)
+
+
+def list_affected(finding: Finding) -> list[str]:
+    """Returns how many records a finding affects, if it affects any. In a store, these are keys."""
+    unit = "key" if finding.code == streams_state.CODE else "record"
+    return [format_count(finding.record_count, unit)] if finding.record_count else []
 
 
 def name_application(finding: Finding, pattern: str | None) -> str:
@@ -106,7 +121,14 @@ def list_fields(finding: Finding, pattern: str | None) -> Row:
     names = ["finding_id", "status", "producer_id", "producer_epoch", "transactional_id"]
     fields = {
         name: finding.get_column(name)
-        for name in [*names, "group_id", "first_offset", "last_offset", "record_outcome"]
+        for name in [
+            *names,
+            "group_id",
+            "first_offset",
+            "last_offset",
+            "record_outcome",
+            "record_count",
+        ]
     }
     fields["application"] = name_application(finding, pattern) or None
     return {name: value for name, value in fields.items() if value is not None}

@@ -10,7 +10,13 @@ from pipeline.model.advice import Advice
 from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
 from pipeline.report.advice import EARLIER_ADVICE, format_show_command, split_advice
-from pipeline.report.examples import format_evidence, format_location, format_reference, list_fields
+from pipeline.report.examples import (
+    format_evidence,
+    format_location,
+    format_reference,
+    list_affected,
+    list_fields,
+)
 from pipeline.report.screen import print_labelled, print_line, print_whole
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.words import format_instant, format_utc, join_some, mention_rest, spell_out
@@ -26,7 +32,7 @@ def print_list_entry(
     advice_above: Advice | None = None,
 ) -> None:
     """Prints what a finding is, what to do, and what else has the same cause. `advice_above` is not repeated."""
-    state = f"{finding.certainty}, {finding.status}"
+    state = ", ".join([finding.certainty, finding.status, *list_affected(finding)])
     head = f"{finding.code}/{finding.label}  {format_location(finding)}  {state}"
     print_labelled(target, [(finding.severity.upper(), head), ("", finding.title)])
     if finding.advice and finding.advice == advice_above:

@@ -14,6 +14,9 @@ from pipeline.model.installation import LAUNCHER
 from pipeline.model.summary import Policy, Summary, describe_loss
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import advice, examples, health, run_text, words
+from pipeline.report.applications import picture
+from pipeline.report.applications.read import read_applications
+from pipeline.report.applications.view import STATE_TEXTS, describe_finding
 from pipeline.report.causes import find_effects
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
@@ -26,6 +29,8 @@ TEMPLATES = Path(__file__).with_name("templates")
 MAX_TIMELINES = 200
 MAX_FULL = 500
 """How many findings are shown with all details. Each further one gets a line."""
+MAX_APPLICATIONS, MAX_LISTED = 100, 10
+"""How many applications are shown, and how many findings and stores of each."""
 
 
 def render_page_files(
@@ -51,6 +56,7 @@ def render_page_files(
         ranks={finding.finding_id: rank for rank, finding in enumerate(shown)},
         timelines={finding.finding_id: timeline for finding, timeline in zip(current, timelines)},
         first_causes=_pick_first_causes(current, summary["gate"]),
+        applications=read_applications(output, summary, findings),
         pictures=draw_pictures(
             tables, config.report, summary["coverage"]["last_broker_ms"], config.clock_skew_ms
         ),
@@ -75,6 +81,8 @@ def load_template(name: str) -> Template:
     environment.filters.update(spell_out=words.spell_out, counted=format_count)
     environment.globals.update(advice=advice, examples=examples, run_text=run_text, words=words)
     environment.globals.update(plot=plot, launcher=LAUNCHER, max_full=MAX_FULL)
+    environment.globals.update(flow=picture, state_texts=STATE_TEXTS, describe_finding=describe_finding)
+    environment.globals.update(max_applications=MAX_APPLICATIONS, max_listed=MAX_LISTED)
     return environment.get_template(name)
 
 

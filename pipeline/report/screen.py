@@ -18,13 +18,13 @@ from pipeline.report.words import COMMAND
 WIDTH = 80
 COLOURS = {
     **dict.fromkeys(("passed", "committed", "clear", "resolved"), "green"),
-    **dict.fromkeys(("failed", "critical", "blocked"), "red"),
+    **dict.fromkeys(("failed", "critical", "blocked", "proven", "bad"), "red"),
     **dict.fromkeys(("unknown", "major", "aborted", "open", "timeouts", "warning"), "yellow"),
-    **dict.fromkeys(("note", "unchecked", "not read", "gate", "suppress"), "yellow"),
+    **dict.fromkeys(("note", "unchecked", "not read", "gate", "suppress", "unproven", "look"), "yellow"),
     **dict.fromkeys(("info", "not tried"), "dim"),
     "minor": "cyan",
 }
-"""The colours of verdicts, severities and labels."""
+"""The colours of verdicts, severities, labels, and the states of applications and stores."""
 
 
 class _Console(Console):

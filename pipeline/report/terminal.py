@@ -15,7 +15,7 @@ from pipeline.coverage.doubts import (
     list_messages,
     read_doubts,
 )
-from pipeline.detect import lso_pinned
+from pipeline.detect import get_detector, lso_pinned
 from pipeline.model.advice import ANY_CLUSTER
 from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
@@ -90,11 +90,18 @@ def render(result: Result, target: Console) -> None:
             format_show_command(notable[0], output, launcher),
             f"{launcher} explain {notable[0].code}",
         ]
+    accused = (finding.group_id for finding in faults if _can_show_application(finding))
+    if group_id := next(accused, None):
+        commands.append(format_question(group_id, output))
     if run_text.list_possible_hangs(summary) and not summary["coverage"].get("fetched"):
         commands.append(f"{launcher} blocked {ANY_CLUSTER}")
     for number, command in enumerate(commands):
         print_whole(target, f"{'' if number else 'Next':9} {command}")
     print_labelled(target, _list_steps_for_text(summary))
+
+
+def _can_show_application(finding: Finding) -> bool:
+    return get_detector(finding.code).is_about_applications and finding.has_plain_names
 
 
 def _list_steps_for_text(summary: Summary) -> Iterator[Line]:

@@ -2,48 +2,59 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter
 from typing import NamedTuple
 
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.transactions import find_open_since
 from pipeline.model.errors import LostTable
+from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
+from pipeline.report.applications.read import read_applications
+from pipeline.report.applications.view import ApplicationView, Precision, State
 from schemas.codes import INTERNAL_TOPICS
-from schemas.gold import SEVERITIES
+from schemas.gold import CURRENT, SEVERITIES
 
 FILE_NAME = "metrics.prom"
+_Samples = Mapping[tuple[str, ...], int | None]
 
 
 class _Gauge(NamedTuple):
-    """A value, or one for each value of a label. None is unknown and gives no sample, never a 0."""
+    """A value, or one for each combination of the values of `labels`. None is unknown and gives no sample, never a 0."""
 
     name: str
     meaning: str
-    value: float | Mapping[str, int] | None
-    label: str = ""
+    value: float | _Samples | None
+    labels: tuple[str, ...] = ()
 
 
-def format_metrics(output: str, summary: Summary) -> str:
-    """Returns the text of the file, from the run's summary and its tables in an output root."""
-    cluster = sanitise(str(summary["cluster_id"])).replace("\\", "\\\\").replace('"', '\\"')
+def format_metrics(output: str, summary: Summary, findings: Sequence[Finding] = ()) -> str:
+    """Returns the text of the file, from the run's summary, its judged findings and its tables in an output root."""
     lines = []
-    for gauge in _list_gauges(output, summary):
+    for gauge in _list_gauges(output, summary, findings):
         name = f"kafka_transaction_audit_{gauge.name}"
         lines += [f"# HELP {name} {gauge.meaning}", f"# TYPE {name} gauge"]
-        if isinstance(gauge.value, Mapping):
-            for key, value in gauge.value.items():
-                lines.append(f'{name}{{cluster_id="{cluster}",{gauge.label}="{key}"}} {value}')
-        elif gauge.value is not None:
-            lines.append(f'{name}{{cluster_id="{cluster}"}} {gauge.value}')
+        values = gauge.value.items() if isinstance(gauge.value, Mapping) else [((), gauge.value)]
+        samples = {
+            _format_labels(("cluster_id", *gauge.labels), (str(summary["cluster_id"]), *key)): value
+            for key, value in values
+            if value is not None
+        }
+        lines += [f"{name}{{{labels}}} {value}" for labels, value in samples.items()]
     return "\n".join([*lines, "# EOF\n"])
 
 
-def _list_gauges(output: str, summary: Summary) -> Iterator[_Gauge]:
-    verdicts = {verdict.value: int(verdict == summary["verdict"]) for verdict in Verdict}
-    yield _Gauge("verdict", "1 for the verdict of the run, 0 for the others.", verdicts, "verdict")
+def _format_labels(names: Sequence[str], values: Sequence[str]) -> str:
+    escaped = (sanitise(value).replace("\\", "\\\\").replace('"', '\\"') for value in values)
+    return ",".join(f'{name}="{value}"' for name, value in zip(names, escaped, strict=True))
+
+
+def _list_gauges(output: str, summary: Summary, findings: Sequence[Finding]) -> Iterator[_Gauge]:
+    verdicts: _Samples = {(verdict.value,): int(verdict == summary["verdict"]) for verdict in Verdict}
+    yield _Gauge("verdict", "1 for the verdict of the run, 0 for the others.", verdicts, ("verdict",))
     now_ms, end_ms = summary["timing"].get("now_ms"), summary["coverage"]["last_broker_ms"]
     yield _Gauge("run_timestamp_seconds", "When the audit ran.", _measure_seconds(0, now_ms))
     yield _Gauge(
@@ -53,13 +64,88 @@ def _list_gauges(output: str, summary: Summary) -> Iterator[_Gauge]:
     )
     if not summary["coverage"]["replicas"]:
         return
-    findings = {name: summary["counts"]["by_severity"].get(name, 0) for name in SEVERITIES}
-    yield _Gauge("findings", "New and open findings that are not suppressed.", findings, "severity")
+    counts: _Samples = {(name,): summary["counts"]["by_severity"].get(name, 0) for name in SEVERITIES}
+    yield _Gauge("findings", "New and open findings that are not suppressed.", counts, ("severity",))
+    yield _Gauge(
+        "unproven_findings",
+        "Findings about applications, above info, that are not proven and do not fail the run.",
+        summary["gate"].get("unproven"),
+    )
+    # Like the verdict, the gauges do not follow what `report` was asked to show.
+    views = read_applications(output, {**summary, "shown": {}}, findings).views
+    yield from _list_application_gauges(views) if views else ()
     try:
         for newest in open_copies(output, summary, ())[:1]:
             yield from _list_blocking_gauges(newest)
     except LostTable:
         return  # What is unknown has no sample. The command names the lost table.
+
+
+def _list_application_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gauge]:
+    flows = {
+        (view.group_id, "input" if flow.is_input else "output", flow.topic): flow
+        for view in views
+        for flow in (*view.inputs, *view.outputs)
+    }
+    stores = {(view.group_id, store.name): store for view in views for store in view.stores}
+    findings = Counter(
+        (view.group_id, finding.severity, finding.certainty)
+        for view in views
+        for finding in view.findings
+        if finding.status in CURRENT
+    )
+    yield _Gauge(
+        "application_state",
+        "1 for the state of an application: proven, unproven, unchecked or no_finding. 0 for the others.",
+        {(view.group_id, state): int(view.state is state) for view in views for state in State},
+        ("group_id", "state"),
+    )
+    yield _Gauge(
+        "application_findings",
+        "New and open findings of an application that are not suppressed.",
+        dict(findings.items()),
+        ("group_id", "severity", "certainty"),
+    )
+    yield _Gauge(
+        "application_unchecked",
+        "Reasons why an application was not checked completely.",
+        {(view.group_id,): len(view.unchecked) for view in views},
+        ("group_id",),
+    )
+    yield _Gauge(
+        "application_records",
+        "Committed records in the copy that it wrote, or consumed after its first commits.",
+        {key: flow.record_count for key, flow in flows.items()},
+        ("group_id", "role", "topic"),
+    )
+    yield _Gauge(
+        "application_records_exact",
+        "1 if application_records is exact, 0 if only a part could be counted.",
+        {key: int(flow.precision is Precision.EXACT) for key, flow in flows.items()},
+        ("group_id", "role", "topic"),
+    )
+    yield _Gauge(
+        "application_lag_records",
+        "Readable records after its committed offsets. Markers and aborted records do not count.",
+        {(view.group_id, flow.topic): flow.lag_count for view in views for flow in view.inputs},
+        ("group_id", "topic"),
+    )
+    yield _Gauge(
+        "application_restore_bytes",
+        "Bytes of the changelog that all tasks together read to restore a store from nothing.",
+        {key: store.restore_bytes for key, store in stores.items()},
+        ("group_id", "store"),
+    )
+    yield _Gauge(
+        "application_local_stores",
+        "Stores of tasks in the state directories, by the result of their check.",
+        {
+            (*key, status): count
+            for key, store in stores.items()
+            for status, count in sorted(store.status_counts.items())
+        },
+        ("group_id", "store", "status"),
+    )
 
 
 def _list_blocking_gauges(newest: CopyTables) -> Iterator[_Gauge]:

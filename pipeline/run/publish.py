@@ -263,7 +263,7 @@ def _render_files(
 ) -> dict[str, Iterable[str]]:
     failing = [finding for finding in judged if is_failing(finding, config.gate)]
     with stored.refuse_tables(_find_lost(config.output, result.summary)):
-        metrics = open_metrics.format_metrics(config.output, result.summary)
+        metrics = open_metrics.format_metrics(config.output, result.summary, judged)
     texts = {
         "junit.xml": render_junit(result.summary, failing, config.max_examples, judged),
         "summary.md": render_markdown(

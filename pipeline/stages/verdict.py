@@ -20,6 +20,7 @@ from pipeline.detect import COMPARING_CODES
 from pipeline.detect.common.rows import UNUSUAL_MARKERS
 from pipeline.gate.keys import count_duplicate_keys
 from pipeline.gate.result import Validation
+from pipeline.gold.group_gaps import count_group_gaps
 from pipeline.records.measure import measure_records
 from pipeline.report.examples import format_reference
 from pipeline.run import expiry
@@ -51,6 +52,7 @@ def reach_verdict(run: Run, origin: Origin, detected: Detected) -> AuditResult:
     summary["lost_proofs"] = find_lost_proofs(
         facts, findings, comparing_codes=COMPARING_CODES, name_finding=format_reference
     )
+    summary["group_gaps"] = count_group_gaps(facts, detected.unmet_needs)
     judge = partial(conclude, summary, findings=findings, suppressions=detected.suppressions)
     if config.gate.suites:
         summary["suites"] = _run_own_suites(run, judge)

@@ -63,7 +63,10 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
     }
     with ZipFile(wheel) as archive:
         packed = {name for name in archive.namelist() if ".dist-info/" not in name}
-    assert packed == expected | {"pipeline/bundled/sample/expect.json"}
+    assert packed == expected | {
+        "pipeline/bundled/sample/expect.json",
+        "pipeline/bundled/services/logs.tar.gz",
+    }
 
 
 def test_the_fixture_costs_nothing_where_it_is_not_used(command: Path, tmp_path: Path) -> None:

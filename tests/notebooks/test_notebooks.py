@@ -59,6 +59,14 @@ def test_offset_history(output: Path, spark: SparkSession, tmp_path: Path) -> No
     assert early["at_moment"].to_dict("records") == []
 
 
+def test_application(output: Path, spark: SparkSession) -> None:
+    names = run("application", OUTPUT=str(output), GROUP_ID="g-simple")
+    view = names["application"].view
+    assert "o-in" in {flow.topic for flow in view.inputs}
+    assert "g-simple" in set(names["run"].applications.group_id)
+    assert names["uneven"].input_reason.notna().any(), "a first commit has no exact count"
+
+
 @pytest.mark.parametrize(
     "who", [{"TRANSACTIONAL_ID": "h-late"}, {"TRANSACTIONAL_ID": None, "PRODUCER_ID": 424242}]
 )

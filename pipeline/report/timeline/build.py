@@ -72,7 +72,9 @@ def build_timelines(
         first_lane = finding.partition_name
         chosen = _rank_events(candidates, subject.focus, first_lane, max_lanes)[:max_events]
         left_out = max(total - len(chosen), 0)
-        nearest = _sort_by_distance(generations[finding.group_id], finding.first_offset or 0)
+        nearest = _sort_by_distance(
+            generations[subject.focus.group_id], subject.focus.first_offset or 0
+        )
         chosen += map(events.describe_generation, nearest[:CONTEXT])
         yield Timeline(add_elections(subject, chosen), left_out)
 

@@ -17,6 +17,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.detect import application_offsets, declared_application, get_detector
 from pipeline.model.finding import Coordinates, Evidence, Finding
 from pipeline.report.examples import get_offset_topic
 from pipeline.report.row_counts import count_rows
@@ -52,6 +53,7 @@ _COLUMNS = {
         "append_ms", "outcome", "producer_id",
     ),
 }  # fmt: skip
+_SERVICE_CODES = (application_offsets.CODE, declared_application.CODE)
 _WRITER = ("replica_id", "producer_id")
 _GROUP_PARTITION = ("group_id", "topic", "partition")
 
@@ -195,7 +197,20 @@ class TimelineRows:
         return by_group
 
     def _list_focuses(self, findings: Sequence[Finding | Coordinates]) -> Iterator[Coordinates]:
-        """Places each finding whose offset is that of a coordinator's decision in the coordinator's partition."""
+        """Places each finding whose offset is that of a coordinator's decision in the coordinator's partition.
+
+        A finding about a service is placed at the newest commit that it cites, and any other about an application
+        in its own partition.
+        """
+        cited = {(finding.group_id, _find_cited_commit(finding)) for finding in findings}
+        commits = self._count(
+            silver.COMMITTED_OFFSET,
+            "record_offset",
+            *_GROUP_PARTITION,
+            group_id={group for group, offset in cited if offset is not None},
+            record_offset={offset for _, offset in cited} - {None},
+        )
+        committed = {(group, offset): place for offset, group, *place in sorted(commits)}
         keys = ("transactional_id", "coordinator_partition")
         ids = {finding.transactional_id for finding in findings if _is_at_decision(finding)}
         partitions = dict(sorted(self._count(silver.OWNER, *keys, transactional_id=ids)))
@@ -204,6 +219,11 @@ class TimelineRows:
             if _is_at_decision(finding):
                 partition = partitions.get(focus.transactional_id)
                 focus = focus._replace(topic=TXN_TOPIC, partition=partition)
+            elif (offset := _find_cited_commit(finding)) is not None:
+                topic, partition = committed.get((focus.group_id, offset), (focus.topic, None))
+                focus = focus._replace(topic=topic, partition=partition, first_offset=offset)
+            elif isinstance(finding, Finding) and get_detector(finding.code).is_about_applications:
+                focus = focus._replace(group_id=None)
             yield focus
 
     def _read_subjects(self, findings: Sequence[Finding | Coordinates]) -> Iterator[Subject]:
@@ -242,6 +262,13 @@ class TimelineRows:
 
 def _is_at_decision(finding: Finding | Coordinates) -> bool:
     return isinstance(finding, Finding) and get_offset_topic(finding) == TXN_TOPIC != finding.topic
+
+
+def _find_cited_commit(finding: Finding | Coordinates) -> int | None:
+    """The evidence of a finding about a service consists of its group's records in `__consumer_offsets`."""
+    if not isinstance(finding, Finding) or finding.code not in _SERVICE_CODES:
+        return None
+    return max((row.offset for row in finding.evidence if row.offset is not None), default=None)
 
 
 def _locate_offset(subject: Subject, column: str) -> Iterator[Window]:

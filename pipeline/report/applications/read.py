@@ -1,0 +1,267 @@
+"""Makes the views from the small tables of a run, without Spark. They grow with groups, topics and tasks only."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Literal, NamedTuple
+
+from pipeline.coverage.doubts import DoubtKind, read_doubts
+from pipeline.detect import application_offsets, declared_application, get_detector
+from pipeline.model.advice import are_plain
+from pipeline.model.detector_state import Extent
+from pipeline.model.finding import INFO, Finding
+from pipeline.model.summary import GroupGaps, Summary, read_detector_states
+from pipeline.model.text import format_count, sanitise
+from pipeline.report import run_text
+from pipeline.report.applications import stores
+from pipeline.report.applications.view import ApplicationView, Flow, Precision
+from pipeline.report.examples import sort_findings
+from pipeline.report.words import MAX_NAMED, Row, group_rows, join_some, shorten
+from pipeline.settings.patterns import fits
+from pipeline.storage import stored
+from schemas import silver
+from schemas.applications import (
+    GROUP_TOPIC,
+    INPUT_REASONS,
+    OUTPUT_REASONS,
+    SHARED_PRODUCER,
+    OutputReason,
+)
+from schemas.codes import INTERNAL_TOPICS
+from schemas.gold import CURRENT
+from schemas.streams import CHANGELOG, STATE_STORE
+from schemas.table import Table
+
+_EARLIER_VERSION = "An earlier version made this run, and did not check applications. Audit again."
+_UNDECLARED = (
+    "No declared count was checked (setting: applications), so a loss can look like a filter."
+)
+_REASONS: dict[str, Mapping[str, str]] = {
+    "input": dict(INPUT_REASONS.items()),
+    "output": dict(
+        [*OUTPUT_REASONS.items(), (SHARED_PRODUCER, "a producer also works for another group")]
+    ),
+}
+_ROUGH_REASONS = (SHARED_PRODUCER, OutputReason.MARKER_DISPUTED)
+"""With these, a count may also be too high."""
+
+
+class Applications(NamedTuple):
+    """The views of a run, those with findings first. `limits` says what was not checked for any application."""
+
+    views: list[ApplicationView]
+    limits: list[str]
+
+
+def read_applications(
+    output: str, summary: Summary, findings: Sequence[Finding], group_id: str | None = None
+) -> Applications:
+    """Returns the view of one group, or of all that the run's selection includes.
+
+    Args:
+        findings: The findings that the selection of the summary includes.
+    """
+    only = {"group_id": [group_id]} if group_id and are_plain(group_id) else None
+
+    def read_by_group(table: Table, columns: Sequence[str]) -> dict[str, list[Row]]:
+        rows = stored.read_rows(table, output, summary["run_id"], columns, only).to_pylist()
+        named = (row for row in rows if row["group_id"] is not None)
+        return group_rows(named, lambda row: sanitise(row["group_id"]))
+
+    topics = read_by_group(GROUP_TOPIC, GROUP_TOPIC.names)
+    changelogs = read_by_group(CHANGELOG, stores.CHANGELOG_COLUMNS)
+    local_stores = read_by_group(STATE_STORE, stores.STORE_COLUMNS)
+    context = _Context(output, summary, findings)
+    names = {*topics, *changelogs, *local_stores, *context.accused_groups, *context.declared_groups}
+    if group_id is not None:
+        names &= {sanitise(group_id)}
+    elif patterns := (summary.get("shown") or summary.get("selection", {})).get("group"):
+        names = {name for name in names if fits(name, patterns)}
+    views = [
+        context.build_view(
+            name, topics.get(name, []), changelogs.get(name, []), local_stores.get(name, [])
+        )
+        for name in names
+    ]
+    views.sort(key=lambda view: view.rank)
+    return Applications(views, context.limits)
+
+
+class _Context:
+    """What a run says besides the rows of one group, indexed so that thousands of groups can look it up."""
+
+    def __init__(self, output: str, summary: Summary, findings: Sequence[Finding]) -> None:
+        self.limits = list(_list_limits(output, summary))
+        self._gaps = summary.get("group_gaps", {})
+        self.declared_groups = {
+            sanitise(entry["group"]) for entry in summary.get("declared_applications", ())
+        }
+        self._counted_groups = {
+            finding.group_id
+            for finding in findings
+            if finding.code == declared_application.CODE
+            and finding.status not in ("resolved", "not_seen")
+        }
+        self._uncounted = [
+            doubt.message
+            for doubt in read_doubts(summary)
+            if doubt.kind is DoubtKind.UNCOUNTED_APPLICATION
+        ]
+        self._end_ms = _read_copy_ends(output, summary["run_id"])
+        self._findings: dict[str, list[Finding]] = defaultdict(list)
+        self._topic_findings: dict[str, list[Finding]] = defaultdict(list)
+        self._doubts: dict[str, list[str]] = defaultdict(list)
+        self.accused_groups: set[str] = set()
+        for finding in sort_findings(findings):
+            if finding.group_id is not None and finding.status != "resolved":
+                self._findings[finding.group_id].append(finding)
+                if get_detector(finding.code).is_about_applications:
+                    self.accused_groups.add(finding.group_id)
+            elif finding.topic and finding.status in CURRENT and finding.severity != INFO:
+                self._topic_findings[finding.topic].append(finding)
+        for doubt in read_doubts(summary):
+            for topic in {topic for topic, _ in doubt.partitions}:
+                self._doubts[topic].append(doubt.message)
+
+    def build_view(
+        self, name: str, topics: list[Row], changelogs: list[Row], local_stores: list[Row]
+    ) -> ApplicationView:
+        """Uses the rows of the newest copy that has the group."""
+        copies = {row["copy"] for row in (*topics, *changelogs)}
+        copy = max(copies, key=lambda copy: (self._end_ms.get(copy, 0), copy), default=None)
+        topics = sorted((row for row in topics if row["copy"] == copy), key=_rank_topic)
+        changelogs = [row for row in changelogs if row["copy"] == copy]
+        inputs = [row for row in topics if row["role"] == "input"]
+        outputs = [
+            row for row in topics if row["role"] == "output" and row["topic"] not in INTERNAL_TOPICS
+        ]
+        topic_names = dict.fromkeys(row["topic"] for row in (*inputs, *outputs))
+        findings = self._findings.get(name, [])
+        has_transactions = any(row["transaction_count"] for row in topics)
+        is_service = has_transactions and not (changelogs or local_stores)
+        notes = list(_list_notes(inputs))
+        if len(copies) > 1:
+            notes.append(f"The counts are from the newest of {len(copies)} copies with this group.")
+        return ApplicationView(
+            group_id=name,
+            inputs=list(map(_build_flow, inputs)),
+            outputs=list(map(_build_flow, outputs)),
+            has_transactions=has_transactions,
+            has_plain_commits=any(row["plain_commit_count"] for row in inputs),
+            first_ms=min(filter(None, (row["first_ms"] for row in topics)), default=None),
+            last_ms=max(filter(None, (row["last_ms"] for row in topics)), default=None),
+            findings=findings,
+            topic_findings=[
+                finding for topic in topic_names for finding in self._topic_findings.get(topic, ())
+            ],
+            unchecked=[
+                *self.limits,
+                *self._list_uncounted(name),
+                *(_describe_gaps(self._gaps[name]) if name in self._gaps else ()),
+                *_list_unchecked_counts(topics),
+                *self._list_doubts([*topic_names, *INTERNAL_TOPICS]),
+                *_list_unchecked_findings(findings),
+                *stores.list_unchecked_stores(changelogs, local_stores),
+            ],
+            notes=notes,
+            caveat=_UNDECLARED if is_service and name not in self.declared_groups else "",
+            stores=stores.summarise_stores(changelogs, local_stores),
+        )
+
+    def _list_uncounted(self, name: str) -> list[str]:
+        """A doubt names its group only in words. So each declared group that it can be about gets it."""
+        uncounted_groups = self.declared_groups - self._counted_groups
+        is_any_partial = len(self._uncounted) > len(uncounted_groups)
+        if name in uncounted_groups or (is_any_partial and name in self.declared_groups):
+            texts = [f"In this run, {message}." for message in self._uncounted]
+            return shorten(texts, MAX_NAMED, "summary.json")
+        return []
+
+    def _list_doubts(self, topics: Sequence[str]) -> list[str]:
+        messages = dict.fromkeys(text for topic in topics for text in self._doubts.get(topic, ()))
+        return shorten(list(messages), MAX_NAMED, "summary.json")
+
+
+def _read_copy_ends(output: str, run_id: str) -> dict[int, int]:
+    """The ends only choose between copies, so the views are also made if the output has lost them."""
+    with stored.refuse_tables({}):
+        rows = stored.read_rows(silver.REPLICA, output, run_id, ["copy", "read_until_ms"])
+    ends = rows.group_by("copy").aggregate([("read_until_ms", "max")]).to_pylist()
+    return {row["copy"]: row["read_until_ms_max"] or 0 for row in ends}
+
+
+def _list_limits(output: str, summary: Summary) -> Iterator[str]:
+    """Yields what holds for every application."""
+    state = read_detector_states(summary).get(application_offsets.CODE)
+    if state is None:
+        yield _EARLIER_VERSION
+        return
+    if state.extent in (Extent.NOT_ATTEMPTED, Extent.PART):
+        yield f"The detector {application_offsets.CODE} could not check the commits ({state.text})."
+    for table in (GROUP_TOPIC, CHANGELOG, STATE_STORE):
+        if not stored.exists(table, output):
+            yield f"The output has lost its table {table.layer}/{table.name}. Restore it, or audit again."
+    key: Literal["shown", "selection"] = "shown" if summary.get("shown") else "selection"
+    if selection := run_text.describe_selection(summary, key):
+        yield f"Only the findings of {selection} are shown."
+
+
+def _describe_gaps(gaps: GroupGaps) -> Iterator[str]:
+    if count := gaps["commits"]:
+        yield (
+            f"The owner of {format_count(count, 'commit')} is not known, because assignments were compacted or not "
+            "copied. So a commit of a former owner would go unnoticed."
+        )
+    if count := gaps["transactions"]:
+        yield (
+            f"The input and output of {format_count(count, 'transaction')} could not be compared. "
+            "The table silver.transaction_ledger says why."
+        )
+
+
+def _rank_topic(row: Row) -> tuple[int, str]:
+    return -(row["record_count"] or 0), row["topic"]
+
+
+def _build_flow(row: Row) -> Flow:
+    is_input = row["role"] == "input"
+    inexact = Precision.ABOUT if row["count_reason"] in _ROUGH_REASONS else Precision.AT_LEAST
+    return Flow(
+        topic=row["topic"],
+        is_input=is_input,
+        partition_count=row["partition_count"],
+        record_count=row["record_count"],
+        precision=Precision.EXACT if row["is_exact"] else inexact,
+        initial_count=row["initial_count"] if is_input else 0,
+        lag_count=row["lag_count"],
+    )
+
+
+def _list_notes(inputs: Sequence[Row]) -> Iterator[str]:
+    if any(row["initial_count"] and row["is_exact"] for row in inputs):
+        yield (
+            "An input count is a range because the logs do not show where the group began to read. Only the upper "
+            "number includes the records before its first commits."
+        )
+    if any(row["initial_count"] is None and row["is_exact"] for row in inputs):
+        yield "The records before the first commits that are in the logs could not be counted."
+
+
+def _list_unchecked_counts(topics: Sequence[Row]) -> Iterator[str]:
+    if not topics:
+        yield "No offset commit of this group was read, so its inputs and outputs are not known."
+    elif not any(row["transaction_count"] for row in topics):
+        yield "It commits no offsets in transactions, so the logs do not show which output is its own."
+    inexact = (row for row in topics if not row["is_exact"])
+    for (role, reason), rows in group_rows(
+        inexact, lambda row: (row["role"], row["count_reason"])
+    ).items():
+        names = join_some([row["topic"] for row in rows])
+        cause = _REASONS[role].get(reason, "a part could not be counted").replace("`", "")
+        yield f"The {role} count of {names} is not exact, because in at least one case {cause}."
+
+
+def _list_unchecked_findings(findings: Sequence[Finding]) -> Iterator[str]:
+    if count := sum(finding.status == "not_seen" for finding in findings):
+        yield f"This run could not check {format_count(count, 'finding')} of an earlier run."

@@ -1,0 +1,81 @@
+"""Prints the view of an application, for `show GROUP`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from rich.console import Console
+
+from pipeline.model.finding import Finding
+from pipeline.model.text import sanitise
+from pipeline.report.applications.picture import Box, list_boxes
+from pipeline.report.applications.view import STATE_TEXTS, ApplicationView
+from pipeline.report.examples import format_reference
+from pipeline.report.finding_text import print_list_entry, print_names
+from pipeline.report.screen import COLOURS, print_labelled, print_line, print_whole
+from pipeline.report.words import COMMAND, join_some, mention_rest
+
+MAX_TOPICS, MAX_STORES, MAX_FINDINGS = 20, 20, 3
+"""Of the findings, so many get their advice. The others are only named."""
+_INDENT = " " * 10
+
+
+def print_view(target: Console, view: ApplicationView, ask: Callable[[str], str]) -> None:
+    """Prints the picture, the findings, the stores and what was not checked. `ask` makes a command for `show`."""
+    heading = f"Application {view.group_id}: {STATE_TEXTS[view.state]}"
+    print_line(target, heading, f"bold {COLOURS.get(view.state, '')}")
+    _print_picture(target, view)
+    if period := view.describe_period():
+        print_labelled(target, [("Times", period)])
+    print_labelled(target, [("Counts", note) for note in view.notes])
+    print_labelled(target, [("Result", f"{view.describe_state()} {view.caveat}")])
+    _print_findings(target, view.findings)
+    if view.topic_findings:
+        names = join_some(list(map(format_reference, view.topic_findings)), "; ")
+        print_labelled(target, [("Topics", f"Findings in its topics: {names}")])
+    for store in view.stores[:MAX_STORES]:
+        print_labelled(target, [("Store", store.name)])
+        for level, text in store.remarks:
+            print_line(target, text, COLOURS.get(level, ""), f"{_INDENT}- ")
+    for line in mention_rest(len(view.stores) - MAX_STORES, "silver.changelog"):
+        print_labelled(target, [("Store", line)])
+    print_labelled(target, [("Unchecked", text) for text in view.unchecked])
+    for finding in view.findings[:MAX_FINDINGS] or view.topic_findings[:1]:
+        print_labelled(target, [(COMMAND, ask(finding.finding_id[:12]))])
+
+
+def _print_picture(target: Console, view: ApplicationView) -> None:
+    inputs = list_boxes(view.inputs, "input unknown", MAX_TOPICS)
+    outputs = list_boxes(view.outputs, view.missing_output_text, MAX_TOPICS)
+    _print_boxes(target, "  +--< ", inputs)
+    print_whole(target, "  v")
+    print_line(target, f"[ {view.group_id} ] {view.describe_commits()}", "bold")
+    print_whole(target, "  |")
+    _print_boxes(target, "  +--> ", outputs)
+
+
+def _print_boxes(target: Console, arrow: str, boxes: Sequence[Box]) -> None:
+    name_width = max(len(sanitise(box.name)) for box in boxes)
+    for box in boxes:
+        _print_box(target, arrow, box, name_width)
+
+
+def _print_box(target: Console, arrow: str, box: Box, name_width: int) -> None:
+    """Puts the counts beside the name if there is room, and otherwise below it."""
+    style = "" if box.is_certain else "yellow"
+    counts = f"{box.records} ({box.details})" if box.details else box.records
+    line = f"{arrow}{sanitise(box.name):{name_width}}  {counts}" if box.name else arrow + counts
+    if len(line) <= target.width:
+        print_whole(target, line, style)
+    else:
+        print_whole(target, arrow + box.name, style)
+        print_line(target, counts, style, "  |      ")
+
+
+def _print_findings(target: Console, findings: Sequence[Finding]) -> None:
+    advice_above = None
+    for finding in findings[:MAX_FINDINGS]:
+        print_list_entry(target, finding, advice_above=advice_above)
+        advice_above = finding.advice
+    if others := findings[MAX_FINDINGS:]:
+        print_names(target, "Its other findings:", others)

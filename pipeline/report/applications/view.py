@@ -1,0 +1,218 @@
+"""What is shown of one application, as values and sentences. The readers of this model differ only in layout."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from enum import Enum, StrEnum
+from typing import NamedTuple
+
+from pipeline.gold.findings import sort_by_severity
+from pipeline.model.advice import are_plain
+from pipeline.model.finding import INFO, PROVEN, Finding
+from pipeline.model.text import format_count, plural
+from pipeline.report.examples import list_affected
+from pipeline.report.words import format_period, spell_out
+from schemas.gold import CERTAINTIES, CURRENT, SEVERITIES
+
+
+class State(StrEnum):
+    """What the audit can say about an application, from the worst to the best. None says that it is correct."""
+
+    PROVEN = "proven"
+    UNPROVEN = "unproven"
+    UNCHECKED = "unchecked"
+    NO_FINDING = "no_finding"
+
+
+STATE_TEXTS = {
+    State.PROVEN: "proven finding",
+    State.UNPROVEN: "unproven finding",
+    State.UNCHECKED: "not fully checked",
+    State.NO_FINDING: "no finding",
+}
+
+
+class Precision(Enum):
+    """How a counted number relates to the true one. The value is the words before the number."""
+
+    EXACT = ""
+    AT_LEAST = "at least "
+    ABOUT = "about "
+
+
+class Flow(NamedTuple):
+    """The committed records of one input or output topic.
+
+    Attributes:
+        record_count: Records written, or consumed after the first commit of each partition. None is unknown.
+        initial_count: Records before those first commits, which the group may have consumed. None is unknown.
+        lag_count: Readable records that an input has left. None is unknown, or an output.
+    """
+
+    topic: str
+    is_input: bool
+    partition_count: int
+    record_count: int | None
+    precision: Precision
+    initial_count: int | None = 0
+    lag_count: int | None = None
+
+    @property
+    def is_certain(self) -> bool:
+        """Whether the true number is known to lie within what `format_records` gives."""
+        return self.precision is Precision.EXACT and None not in (
+            self.record_count,
+            self.initial_count,
+        )
+
+    def format_records(self) -> str:
+        return format_total([self])
+
+    def format_details(self) -> str:
+        partitions = format_count(self.partition_count, "partition")
+        if not self.is_input:
+            return partitions
+        lag = "unknown" if self.lag_count is None else format_count(self.lag_count, "record")
+        return f"{partitions}, lag {lag}"
+
+
+def format_total(flows: Sequence[Flow]) -> str:
+    """Sums the records of some topics. Only a number that is exact stands alone."""
+    lowest = sum(flow.record_count or 0 for flow in flows)
+    if all(flow.is_certain for flow in flows):
+        initial = sum(flow.initial_count or 0 for flow in flows)
+        return (f"{lowest:,} to " if initial else "") + format_count(lowest + initial, "record")
+    if not lowest:
+        return "count unknown"
+    is_rough = any(flow.precision is Precision.ABOUT for flow in flows)
+    return (Precision.ABOUT if is_rough else Precision.AT_LEAST).value + format_count(
+        lowest, "record"
+    )
+
+
+class Remark(NamedTuple):
+    """A sentence about a store. `level` is good, neutral, look (somebody should look into it) or bad."""
+
+    level: str
+    text: str
+
+
+class Store(NamedTuple):
+    """A store of a Kafka Streams application, over all its tasks and instances.
+
+    Attributes:
+        restore_bytes: What all tasks together read to restore it from nothing. None is unknown.
+        status_counts: How many local copies of a task's store have each `StoreStatus`.
+    """
+
+    name: str
+    restore_bytes: int | None
+    status_counts: Counter[str]
+    remarks: list[Remark]
+
+
+class ApplicationView(NamedTuple):
+    """A consumer group with what it read and wrote. For Kafka Streams, the group is the `application.id`.
+
+    Attributes:
+        group_id: Its name, sanitised as in findings.
+        findings: The findings that name the group and are not resolved, the most severe first.
+        topic_findings: Current findings above `info` about brokers or producers in the topics that it uses.
+        unchecked: What the audit could not check.
+        notes: How to read the counts.
+        caveat: What its findings, or their absence, cannot show.
+    """
+
+    group_id: str
+    inputs: list[Flow]
+    outputs: list[Flow]
+    has_transactions: bool
+    has_plain_commits: bool
+    first_ms: int | None
+    last_ms: int | None
+    findings: list[Finding]
+    topic_findings: list[Finding]
+    unchecked: list[str]
+    notes: list[str]
+    caveat: str
+    stores: list[Store]
+
+    @property
+    def has_plain_name(self) -> bool:
+        """Whether its name may stand in a command that is offered for copying."""
+        return bool(self.group_id) and are_plain(self.group_id)
+
+    @property
+    def faults(self) -> list[Finding]:
+        """Its new and open findings above `info`, the most severe first, and then the most certain."""
+        current = (finding for finding in self.findings if finding.status in CURRENT)
+        return sort_by_severity([finding for finding in current if finding.severity != INFO])
+
+    @property
+    def state(self) -> State:
+        """The most severe finding decides, so that a minor proven one does not make a suspicion look proven."""
+        if faults := self.faults:
+            return State.PROVEN if faults[0].certainty == PROVEN else State.UNPROVEN
+        return State.UNCHECKED if self.unchecked else State.NO_FINDING
+
+    @property
+    def rank(self) -> tuple[int, int, bool, bool, str]:
+        """Sorts applications with findings first, and groups that only consume last."""
+        worst = next(iter(self.faults), None)
+        return (
+            SEVERITIES.index(worst.severity) if worst else len(SEVERITIES),
+            CERTAINTIES.index(worst.certainty) if worst else 0,
+            not (self.has_transactions or self.stores),
+            self.state is State.NO_FINDING,
+            self.group_id,
+        )
+
+    def describe_state(self) -> str:
+        """Says in one sentence what was found."""
+        faults = self.faults
+        proven = sum(finding.certainty == PROVEN for finding in faults)
+        suppressed = sum(finding.status == "suppressed" for finding in self.findings)
+        counts = {"proven": proven, "unproven": len(faults) - proven, "suppressed": suppressed}
+        parts = [format_count(count, f"{kind} finding") for kind, count in counts.items() if count]
+        if parts:
+            return f"It has {' and '.join(parts)}."
+        scope = "what could be checked" if self.unchecked else "the logs"
+        text = f"Nothing in {scope} shows a fault of this application"
+        if count := len(self.topic_findings):
+            text += f", but {format_count(count, 'finding')} {plural(count, 'is', 'are')} about its topics"
+        return f"{text}."
+
+    def describe_commits(self) -> str:
+        """Says in a few words how it commits its offsets."""
+        if self.has_transactions:
+            return (
+                "commits in and outside transactions"
+                if self.has_plain_commits
+                else "commits in transactions"
+            )
+        return "commits outside transactions" if self.has_plain_commits else "no commit was read"
+
+    def describe_flow(self) -> str:
+        """Sums its inputs and its outputs."""
+        sides = (("input", self.inputs), ("output", self.outputs))
+        return "; ".join(
+            f"{side} {format_total(flows)}" + (f" in {len(flows):,} topics" if flows[1:] else "")
+            for side, flows in sides
+            if flows
+        )
+
+    def describe_period(self) -> str:
+        return format_period(self.first_ms, self.last_ms)
+
+    @property
+    def missing_output_text(self) -> str:
+        """What stands in the place of its outputs if it has none."""
+        return "no output was read" if self.has_transactions else "output unknown"
+
+
+def describe_finding(finding: Finding) -> str:
+    """Returns the certainty and status of a finding, and how many records it affects."""
+    return ", ".join(
+        [spell_out(finding.certainty), spell_out(finding.status), *list_affected(finding)]
+    )

@@ -1,0 +1,338 @@
+"""The view of an application on the page, in `show`, in a notebook's cell and in `metrics.prom`."""
+
+from __future__ import annotations
+
+import html
+import json
+import re
+import shutil
+
+import pytest
+
+import kafka_transaction_audit as kta
+from jobs import cli
+from pipeline.model.finding import Finding
+from pipeline.report import page
+from pipeline.report.applications.read import read_applications
+from pipeline.report.timeline.build import build_timelines
+from pipeline.run.open_metrics import format_metrics
+from schemas import silver
+from schemas.applications import GROUP_TOPIC
+from schemas.streams import CHANGELOG, STATE_STORE, ChangelogStatus, StoreStatus
+from tests import stored_output
+from tests.report.hostile import corpus
+from tests.report.rendered import render_page
+from tests.report.test_latest import parse_metrics
+from tests.storage.released import unpack
+from tests.stored_output import RUN_ID, START_MS, row, summary
+
+
+def make_topic(group, role, topic, count, **changed):
+    values = {"partition_count": 2, "transaction_count": 9, "first_ms": START_MS, "is_exact": True}
+    if role == "input":
+        values |= {"initial_count": 0, "lag_count": 0}
+    values |= {"group_id": group, "role": role, "topic": topic, "record_count": count}
+    return row(GROUP_TOPIC, **values | changed)
+
+
+def make_service(group, **changed):
+    return [make_topic(group, role, f"{role}s", 50, **changed) for role in ("input", "output")]
+
+
+def make_changelog(partition, **changed):
+    values = {"group_id": "counter", "store": "sums", "topic": "counter-sums-changelog"}
+    values |= {
+        "partition": partition,
+        "restore_bytes": 1500 * (partition + 1),
+        "status": "whole",
+        "cleanup_policy": "compact",
+    }
+    return row(CHANGELOG, **values | changed)
+
+
+def make_store(task, status):
+    values = {"group_id": "counter", "instance": "host-a", "store": "sums"}
+    return row(STATE_STORE, task=task, status=status, **values)
+
+
+def accuse(group, **changed):
+    values = {
+        "code": "application_offsets", "class": "stale_owner", "severity": "major",
+        "certainty": "consistent_with", "group_id": group, "topic": "inputs", "partition": None,
+        "first_offset": None, "record_count": 14, "title": "a former owner committed",
+        "advice": "Pass the group's metadata.",
+    }  # fmt: skip
+    return stored_output.finding(**values | changed)
+
+
+def write_run(folder, findings=(), about=None, **rows):
+    return stored_output.write(
+        folder, stored_output.tables(list(findings)) | rows, about or summary()
+    )
+
+
+def read_views(output, findings=(), about=None):
+    views, _ = read_applications(output, about or summary(), list(map(Finding.from_row, findings)))
+    return {view.group_id: view for view in views}
+
+
+def to_text(markup):
+    return " ".join(html.unescape(re.sub(r"<[^>]*>", " ", markup)).split())
+
+
+def cut_section(text):
+    return text.partition('<h2 id="applications">')[2].partition("</section>")[0]
+
+
+def run_job(capsys, output, *words, code=0):
+    assert cli.run([*words, "--output", output]) == code
+    return capsys.readouterr().out
+
+
+def read_file(output, name):
+    with open(f"{output}/runs/{RUN_ID}/{name}", encoding="utf-8") as file:
+        return file.read()
+
+
+@pytest.fixture(scope="module")
+def output(tmp_path_factory):
+    """`counter` has an unproven finding, counts of every precision, and stores. `tidy` has nothing."""
+    root = write_run(
+        tmp_path_factory.mktemp("applications"),
+        [accuse("counter")],
+        group_topic=[
+            make_topic("counter", "input", "clicks", 1200, lag_count=7),
+            make_topic("counter", "input", "views", 84, initial_count=7),
+            make_topic(
+                "counter", "input", "gone", None, is_exact=False, count_reason="not_copied", lag_count=None
+            ),
+            make_topic("counter", "output", "sums", 33, is_exact=False, count_reason="history_cut"),
+            make_topic("counter", "output", "log", 21, is_exact=False, count_reason="shared_producer"),
+            *make_service("tidy"),
+            make_topic("reader", "input", "sums", 5, transaction_count=0, plain_commit_count=3),
+        ],
+        changelog=[make_changelog(0), make_changelog(1, status="trimmed")],
+        state_store=[make_store("0_0", "agrees"), make_store("0_1", "locked")],
+    )  # fmt: skip
+    assert cli.run(["gate", "--output", root]) == 0
+    return root
+
+
+def test_page_terminal_and_notebook_say_the_same(output, capsys):
+    shown = run_job(capsys, output, "show", "counter")
+    application = kta.open_run(output).application("counter")
+    section = cut_section(read_file(output, "report.html"))
+    for text in map(to_text, (section, application._repr_html_(), html.escape(shown))):
+        for statement in (
+            "unproven finding",
+            "clicks",
+            "1,200 records",
+            "2 partitions, lag 7 records",
+            "84 to 91 records",
+            "count unknown",
+            "lag unknown",
+            "at least 33 records",
+            "about 21 records",
+            "a former owner committed",
+            "14 records",
+            "The input count of gone is not exact, because in at least one case the input partition is not in",
+            "Changelog, 1 of 2 partitions: its start was deleted.",
+            "A full restore reads 4.5 kB, at most 3 kB for one task.",
+            "host-a (task 0_1): not checked, because a running process has locked",
+            "host-a (task 0_0): its contents agree",
+        ):
+            assert statement in text
+        assert "None" not in text
+    assert application._repr_html_().count("stroke-dasharray") == 3
+    assert max(len(line) for line in shown.splitlines() if not line.startswith("Next")) <= 80
+    assert "1,200 records" in str(application)
+
+
+def test_the_states_and_their_order(output):
+    rows = kta.open_run(output).applications
+    assert list(zip(rows.group_id, rows.state)) == [
+        ("counter", "unproven"),
+        ("tidy", "no_finding"),
+        ("reader", "unchecked"),
+    ]
+    assert list(rows.input) == ["at least 1,284 records", "50 records", "5 records"]
+    with pytest.raises(kta.UsageError, match="did you mean 'counter'"):
+        kta.open_run(output).application("countre")
+
+
+def test_the_metrics_have_no_sample_for_what_is_unknown(output):
+    metrics = parse_metrics(read_file(output, "metrics.prom"))
+    expected = {
+        "state counter unproven": 1,
+        "state counter no_finding": 0,
+        "findings counter major consistent_with": 1,
+        "unchecked tidy": 0,
+        "unchecked reader": 1,
+        "records counter input clicks": 1200,
+        "records counter input gone": None,
+        "records_exact counter input clicks": 1,
+        "records_exact counter output sums": 0,
+        "lag_records counter clicks": 7,
+        "lag_records counter views": 0,
+        "lag_records counter gone": None,
+        "restore_bytes counter sums": 4500,
+        "local_stores counter sums locked": 1,
+    }
+    assert {name: metrics.get(f"application_{name}") for name in expected} == expected
+    assert (metrics["unproven_findings"], metrics["verdict passed"]) == (1, 1)
+
+
+def test_the_first_line_names_unproven_findings(tmp_path, capsys):
+    findings = [
+        accuse("a"),
+        accuse("a", topic="other", severity="minor", certainty="suspicion"),
+        accuse("b"),
+        accuse("c", severity="info"),
+        accuse("d", severity="minor", certainty="proven"),
+        stored_output.finding(certainty="suspicion"),
+    ]
+    output = write_run(tmp_path, findings, group_topic=make_service("a"))
+    statement = "3 unproven findings about 2 applications need a look"
+    for words in (["gate"], ["report"], ["report", "--group", "d"]):
+        assert run_job(capsys, output, *words).splitlines()[0].startswith(f"PASSED: {statement}")
+        assert "PASSED, with unproven findings" in read_file(output, "summary.md").splitlines()[0]
+        heading = re.search('<h2 id="verdict">.*', read_file(output, "report.html"))[0]
+        assert to_text(heading).startswith(f"PASSED {statement}")
+    assert "tidy" not in cut_section(read_file(output, "report.html"))
+    assert parse_metrics(read_file(output, "metrics.prom"))["application_state a unproven"] == 1
+    assert run_job(capsys, output, "gate", "--group", "d").startswith("PASSED: nothing at or")
+    assert "Only the findings of group d are shown" in run_job(capsys, output, "show", "a")
+    assert run_job(capsys, output, "gate", "--certainty", "consistent_with", code=1)[:6] == "FAILED"
+    assert json.loads(read_file(output, "summary.json"))["gate"]["unproven"] == 1
+
+
+def test_the_most_severe_finding_decides_the_state(tmp_path):
+    findings = [
+        accuse("mixed", severity="minor", certainty="proven", topic="other"),
+        accuse("mixed"),
+        accuse("sure", certainty="proven"),
+        accuse("earlier", status="not_seen"),
+        accuse("mended", status="resolved"),
+        accuse("accepted", status="suppressed"),
+        stored_output.finding(topic="outputs"),
+    ]
+    groups = ("accepted", "earlier", "mended", "mixed", "sure")
+    topics = [topic for group in groups for topic in make_service(group)]
+    views = read_views(write_run(tmp_path, group_topic=topics), findings)
+    assert [(name, view.state) for name, view in views.items()] == [
+        ("sure", "proven"),
+        ("mixed", "unproven"),
+        ("earlier", "unchecked"),
+        ("accepted", "no_finding"),
+        ("mended", "no_finding"),
+    ]
+    assert views["accepted"].describe_state() == "It has 1 suppressed finding."
+    assert views["mended"].describe_state().endswith("but 1 finding is about its topics.")
+
+
+def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
+    output = write_run(tmp_path, group_topic=make_service("tidy"))
+    assert read_views(output)["tidy"].state == "no_finding"
+    doubt = {"kind": "damage", "message": "outputs-1 is damaged", "partitions": {"outputs": [1]}}
+    skipped = {"application_offsets": "not attempted: needs a partition"}
+    uncounted = {"kind": "uncounted_application", "message": "tidy is uncounted", "partitions": {}}
+    for text, about in {
+        "outputs-1 is damaged": summary(doubts=[doubt]),
+        "needs a partition": summary(detectors=summary()["detectors"] | skipped),
+        "owner of 3 commits": summary(group_gaps={"tidy": {"commits": 3, "transactions": 0}}),
+        "of 2 transactions": summary(group_gaps={"tidy": {"commits": 0, "transactions": 2}}),
+        "is uncounted": summary(doubts=[uncounted], declared_applications=[{"group": "tidy"}]),
+        "findings of topics x* are shown": summary(selection={"topics": "x*"}),
+    }.items():
+        view = read_views(output, about=about)["tidy"]
+        assert view.state == "unchecked"
+        assert text in " ".join(view.unchecked)
+    shutil.rmtree(tmp_path / "silver" / "group_topic")
+    assert "lost its table silver/group_topic" in cut_section(render_page(summary(), [], output))
+
+
+def test_every_status_of_a_store_has_words(tmp_path):
+    statuses = set(ChangelogStatus) - {ChangelogStatus.UNKNOWN_APPLICATION}
+    output = write_run(
+        tmp_path,
+        changelog=[make_changelog(number, status=name) for number, name in enumerate(statuses)],
+        state_store=[make_store(f"0_{number}", name) for number, name in enumerate(StoreStatus)],
+    )
+    (store,) = read_views(output)["counter"].stores
+    assert len(store.remarks) == len(statuses) + 1 + len(StoreStatus)
+    assert sum(remark.level == "good" for remark in store.remarks) == 3
+
+
+def test_the_newest_copy_of_a_group_is_shown(tmp_path):
+    replicas = [
+        row(silver.REPLICA, replica_id=copy, copy=copy, read_until_ms=end_ms)
+        for copy, end_ms in enumerate([5, 9, 7])
+    ]
+    topics = [make_topic("a", "input", "in", 100 + copy, copy=copy) for copy in range(3)]
+    topics.append(make_topic("old", "input", "in", 1))
+    views = read_views(write_run(tmp_path, replica=replicas, group_topic=topics))
+    assert [view.inputs[0].record_count for view in views.values()] == [101, 1]
+    assert "newest of 3 copies" in views["a"].notes[0]
+
+
+def test_the_page_is_bounded_and_begins_with_findings(tmp_path):
+    topics = [topic for number in range(3000) for topic in make_service(f"group-{number}")]
+    topics += [make_topic("zebra", "output", f"topic-{number}", 2) for number in range(500)]
+    findings = [Finding.from_row(accuse("zebra"))]
+    section = cut_section(render_page(summary(), findings, write_run(tmp_path, group_topic=topics)))
+    names = re.findall('<span class="where">(.*?)<', section)
+    assert (names[0], len(names)) == ("zebra", page.MAX_APPLICATIONS)
+    assert "100 of 3,001 applications" in section
+    assert "495 more topics 990 records" in to_text(section)
+    assert len(section) < 800_000
+
+
+def test_names_stay_text(tmp_path, capsys):
+    names = [text.encode("utf-8", "backslashreplace").decode() for text in corpus()[:78]]
+
+    def render(folder, names):
+        output = write_run(
+            folder,
+            group_topic=[make_topic(name, "input", name, 1) for name in names],
+            changelog=[make_changelog(0, group_id=name, store=name) for name in names],
+        )
+        section = re.sub("<pre.*</pre>", "", cut_section(render_page(summary(), [], output)))
+        return output, re.findall(r"<(/?\w+)", section)
+
+    output, tags = render(tmp_path / "hostile", names)
+    assert tags == render(tmp_path / "plain", [f"n{number}" for number in range(len(names))])[1]
+    metrics = parse_metrics(format_metrics(output, summary()))
+    assert sum(name.startswith("application_lag_records") for name in metrics) == len(names)
+    run_job(capsys, output, "gate")
+    for name in ("\x1b[2J\x1b[31mred", '"><img src=x onerror=alert(1)>'):
+        shown = run_job(capsys, output, "show", name)
+        assert "1 record (2 partitions" in " ".join(shown.split())
+        cell = kta.open_run(output).application(name)._repr_html_()
+        assert "\x1b" not in shown + cell
+        assert "<img" not in cell
+
+
+def test_a_run_of_an_earlier_release_does_not_look_free_of_applications(tmp_path):
+    run = kta.open_run(unpack(tmp_path, "afb2346"))
+    with pytest.warns(UserWarning, match="earlier version"):
+        assert run.applications.empty
+    assert "did not check applications" in cut_section(render_page(run.summary, [], run.output))
+
+
+def test_the_timeline_of_a_finding_marks_the_commit_that_it_cites(tmp_path):
+    """Its `first_offset` is one of the input, which must not be taken for one of `__consumer_offsets`."""
+    commits = [
+        row(
+            silver.COMMITTED_OFFSET, group_id="a", topic="inputs", partition=1, record_offset=offset,
+            committed_offset=5, append_ms=START_MS + offset, outcome="materialised",
+        )
+        for offset in (5, 40)
+    ]  # fmt: skip
+    evidence = [{"broker": 1, "file": "f", "position": 0, "offset": 40, "what": "commit"}]
+    findings = [
+        Finding.from_row(accuse("a", evidence=evidence, **place))
+        for place in ({}, {"partition": 1, "first_offset": 5})
+    ]
+    output = write_run(tmp_path, committed_offset=commits)
+    for timeline in build_timelines(output, RUN_ID, findings):
+        assert [event.offset for event in timeline.events if event.is_subject] == [40]
