@@ -110,7 +110,7 @@ def main() -> None:
     """Run from the command line."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path, help="keeps the generated logs for the next time")
-    parser.add_argument("--transactions", type=int, default=500_000, help="of the larger input")
+    parser.add_argument("--transactions", type=int, default=400_000, help="of the larger input")
     parser.add_argument("--groups", type=int, default=25)
     args = parser.parse_args()
     args.folder.mkdir(parents=True, exist_ok=True)

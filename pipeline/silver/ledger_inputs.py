@@ -23,6 +23,7 @@ from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
 from pipeline.storage.parquet import GROUP_ROWS, TableRows
 from schemas import bronze
 from schemas.applications import TRANSACTION_INPUT, InputReason, LedgerOutcome
+from schemas.codes import OFFSETS_TOPIC
 
 SOURCES = {bronze.BATCH: select_columns(bronze.BATCH, BATCH_COLUMNS)}
 _SCHEMA = build_arrow_schema(TRANSACTION_INPUT)
@@ -46,6 +47,13 @@ class InputReplay:
         self._commits, self._groups = commits if is_sorted else commits.take(order), groups[order]
         copy, topic, partition = (commits[name][0] for name in ("copy", "topic", "partition"))
         self._log = logs.get((copy.as_py(), topic.as_py(), partition.as_py()))
+        homes = commits["offsets_partition"]
+        current = [
+            number
+            for number in homes.unique().to_pylist()
+            if logs[copy.as_py(), OFFSETS_TOPIC, number].has_true_end
+        ]
+        self._has_newest_commits = np.isin(self._get_numbers("offsets_partition"), current)
         self._first = self._get_numbers("first_offset")
         self._committed = self._get_numbers("committed_offset")
         self._record_offsets = self._get_numbers("record_offset")
@@ -148,7 +156,7 @@ class InputReplay:
 
         is_forward = is_range & (committed >= first)
         retained_to = np.maximum(committed, start)
-        has_lag = is_latest & is_comparable & log.has_true_end
+        has_lag = is_latest & is_comparable & self._has_newest_commits & log.has_true_end
         has_lag &= (retained_to >= whole_from) & (retained_to <= end)
         return {
             "record_count": count(first, committed, is_forward & (first != LOW)),

@@ -67,6 +67,9 @@ def describe_logs(facts: Facts) -> dict[Key, LedgerLog]:
         cleaner_offset = replica.cleaner_offset or 0
         # `lacks_segment` also holds for a log whose first segments were removed by retention.
         has_gap = replica.lacks_segment and coverage.unbroken_offset > max(start, cleaner_offset)
+        log_dir = facts.plan.log_dir_by_path[replica.log_dir]
+        # The checkpoint of a running broker is normally ahead of a log that was copied before it.
+        is_short = coverage.may_end_early or (replica.may_end_early and log_dir.is_clean_shutdown)
         logs[key] = LedgerLog(
             replica_id=replica.replica_id,
             start_offset=start,
@@ -76,9 +79,9 @@ def describe_logs(facts: Facts) -> dict[Key, LedgerLog]:
             lacks_records=replica.is_damaged
             or bool(folder.lost_segments)
             or first_base > start
-            or (has_gap and facts.plan.log_dir_by_path[replica.log_dir].fetch is None),
+            or (has_gap and log_dir.fetch is None),
             has_unread_records=replica.has_unread_records,
-            has_true_end=coverage.is_current and not coverage.may_end_early,
+            has_true_end=coverage.is_current and not is_short,
             lifetime=lifetimes.get((replica.copy, replica.topic, replica.topic_id), Lifetime()),
         )
     return logs

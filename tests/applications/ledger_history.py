@@ -214,8 +214,10 @@ class History:
         kept = {commit[:2]: commit.record_offset for commit in below if commit.is_effective}
         return batch.offsets.start not in (0, *kept.values())
 
-    def write(self, root, *, log_starts=(), cleaner_offsets=(), uncopied_starts=()):
-        """Writes a stopped broker. For `uncopied_starts`, it still had the batches that the files lack."""
+    def write(
+        self, root, *, log_starts=(), cleaner_offsets=(), uncopied_starts=(), uncopied_ends=()
+    ):
+        """Writes a stopped broker. For `uncopied_starts` and `uncopied_ends`, it had batches that the files lack."""
         broker = LogDir(root)
         broker.log_starts, broker.cleaner_offsets = dict(log_starts), dict(cleaner_offsets)
         for partition, batches in self.logs.items():
@@ -224,4 +226,5 @@ class History:
             folder = broker.segment(*partition, contents, base_offset=base_offset).parent
             if partition in uncopied_starts:
                 (folder / "leader-epoch-checkpoint").write_bytes(leader_epoch_checkpoint([(0, 0)]))
+        broker.log_ends |= dict(uncopied_ends)
         broker.finish()

@@ -89,6 +89,9 @@ def _write(history, hardship, root):
         options["cleaner_offsets"] = {OFFSETS: cut}
     elif hardship == "offset_deleted":
         history.delete_offset(SERVICE, INPUT)
+    elif hardship == "end_not_copied":
+        options["uncopied_ends"] = {OFFSETS: history.get_end(OFFSETS)}
+        del history.logs[OFFSETS][-20:]
     elif hardship == "unusual_ends":
         history.add_transaction([SERVICE, "second"])
         history.add_transaction([SERVICE], is_overtaken=True)
@@ -111,7 +114,7 @@ def _recreate_input(history):
 
 @pytest.fixture(scope="module")
 def ledgers(tmp_path_factory):
-    cases = [*CASES, ("unusual_ends", 2), ("topic_recreated", 2)]
+    cases = [*CASES, ("unusual_ends", 2), ("topic_recreated", 2), ("end_not_copied", 2)]
 
     def read(case):
         hardship, version = case
@@ -339,6 +342,21 @@ def test_two_groups_an_overtaken_commit_and_an_open_transaction(ledgers):
         row["group_id"]: row["count_reason"] for row in ledger.topics if row["role"] == "output"
     }
     assert outputs == {SERVICE: "shared_producer", "second": "shared_producer"}
+
+
+def test_commits_that_were_not_copied_give_no_lag_and_no_empty_input(ledgers):
+    ledger = ledgers["end_not_copied", 2]
+    assert {row["lag_count"] for row in ledger.inputs} == {None}
+    copied = {row["record_offset"] for row in ledger.inputs}
+    lost = [
+        commit.transaction
+        for commit in ledger.history.commits
+        if commit.record_offset not in copied
+    ]
+    rows = [row for txn, row in ledger.pair_transactions() if txn in lost]
+    assert {(row["input_records"], row["input_reason"]) for row in rows} == {
+        (None, "commits_missing")
+    }
 
 
 def test_an_input_without_commits_needs_no_spark(ledgers, tmp_path):
