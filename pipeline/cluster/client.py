@@ -50,7 +50,6 @@ _VERSIONS = {
     metadata.MetadataRequest: (4, 12),  # Before 4, naming a topic can create it.
     consumer.FetchRequest: (4, 13),
     consumer.ListOffsetsRequest: (2, 8),
-    consumer.OffsetForLeaderEpochRequest: (2, 4),
     admin.DescribeConfigsRequest: (1, 4),
     admin.DescribeLogDirsRequest: (1, 4),
     admin.DescribeAclsRequest: (1, 3),
@@ -225,33 +224,6 @@ class Client:
                 )
             )
             for topic in answer.responses
-            for row in topic.partitions
-        }
-
-    def find_epoch_ends(
-        self, broker: int, leader_epochs: Mapping[Partition, int]
-    ) -> Answers[EpochOffset]:
-        """Returns the offset after the end of a leader epoch, or of the last one before it (OffsetForLeaderEpoch)."""
-        request = consumer.OffsetForLeaderEpochRequest
-        topic_type = request.OffsetForLeaderTopic
-        topics = _group_by_topic(
-            leader_epochs,
-            lambda partition: topic_type.OffsetForLeaderPartition(
-                partition=partition.partition,
-                current_leader_epoch=partition.leader_epoch,
-                leader_epoch=leader_epochs[partition],
-            ),
-        )
-        answer = self._find_channel(broker).ask(
-            request,
-            replica_id=_CONSUMER,
-            topics=[topic_type(topic=name, partitions=rows) for name, rows in topics],
-        )
-        return {
-            TopicPartition(topic.topic, row.partition): (
-                _read_error(row) or EpochOffset(row.end_offset, row.leader_epoch)
-            )
-            for topic in answer.topics
             for row in topic.partitions
         }
 
