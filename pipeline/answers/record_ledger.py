@@ -35,7 +35,9 @@ _MAX_LINES = 10
 """How many partitions of a transaction, or groups of a record, an answer names."""
 _MAX_COMMITS = 3
 """How many commits of one group over the same record it names."""
-_NOT_LINKED = "The coordinator's records of this transaction were not read or do not fit its markers."
+_NOT_LINKED = (
+    "The coordinator's records of this transaction were not read or do not fit its markers."
+)
 _WITHOUT_EFFECT = {
     LedgerOutcome.ABORTED: "The abort discarded this commit.",
     LedgerOutcome.UNDECIDED: "The commit has not taken effect, because no readable marker has ended the transaction.",

@@ -72,11 +72,13 @@ class Doubt:
     Attributes:
         message: The sentence for people, which may name only the first partitions. No code reads it.
         partitions: The topic and number of every partition that the doubt is about. It is empty if none is known.
+        group_id: The consumer group, if the doubt is about one application.
     """
 
     kind: DoubtKind
     message: str
     partitions: frozenset[tuple[str, int]] = frozenset()
+    group_id: str | None = None
 
     def __str__(self) -> str:
         return f"{MAY_HANG}: {self.message}" if self.kind is DoubtKind.MAY_HANG else self.message
@@ -131,6 +133,7 @@ def list_uncounted(
             DoubtKind.UNMET_REQUIREMENT,
             f"the declared application {sanitise(entry.group)} was not checked: the audit did not have this "
             "declaration. Audit again with these settings",
+            group_id=sanitise(entry.group),
         )
         for entry in applications
         if entry.model_dump(mode="json") not in counted
@@ -166,7 +169,10 @@ def _store(doubt: Doubt) -> StoredDoubt:
     numbers = defaultdict(list)
     for topic, partition in sorted(doubt.partitions):
         numbers[topic].append(partition)
-    return {"kind": doubt.kind.value, "message": doubt.message, "partitions": dict(numbers)}
+    stored = StoredDoubt(kind=doubt.kind.value, message=doubt.message, partitions=dict(numbers))
+    if doubt.group_id is not None:
+        stored["group_id"] = doubt.group_id
+    return stored
 
 
 def read_doubts(summary: DoubtFacts | PartialSummary) -> list[Doubt]:
@@ -177,6 +183,7 @@ def read_doubts(summary: DoubtFacts | PartialSummary) -> list[Doubt]:
             kinds.get(row["kind"], DoubtKind.UNSPECIFIED),
             row["message"],
             flatten_partitions(row["partitions"]),
+            row.get("group_id"),
         )
         for row in summary.get("doubts", ())
     ]

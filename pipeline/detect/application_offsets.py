@@ -126,6 +126,8 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
             f"the counts of {format_count(sum(counts), 'transaction')} of {format_count(len(counts), 'group')}, whose "
             "input, output or commits were not read whole"
         )
+    if count := sum(row.has_lost_plain_commits for row in profiles):
+        yield f"the earlier plain commits of {format_count(count, 'group')}, which were compacted or not read"
 
 
 DETECTOR = Detector(

@@ -180,7 +180,10 @@ def _list_doubts(facts: Facts) -> Iterator[Doubt]:
     reasons = [(count.application.group, _explain_unchecked(facts, count)) for count in counts]
     if groups := {count.application.group for count in counts}:
         reasons += [
-            (finding.group_id, f"input of {finding.topic} may have been deleted before it was read")
+            (
+                finding.group_id or "",
+                f"input of {finding.topic} may have been deleted before it was read",
+            )
             for finding in find_deleted_input(facts, read_profiles(facts))
             if finding.group_id in groups
             and finding.certainty != PROVEN
@@ -189,7 +192,7 @@ def _list_doubts(facts: Facts) -> Iterator[Doubt]:
     for group, reason in dict.fromkeys(reasons):
         if reason:
             message = sanitise(f"the declared application {group} was not checked: {reason}")
-            yield Doubt(DoubtKind.UNCOUNTED_APPLICATION, message)
+            yield Doubt(DoubtKind.UNCOUNTED_APPLICATION, message, group_id=sanitise(group))
 
 
 def _list_exceptions(facts: Facts) -> Iterator[str]:

@@ -142,6 +142,7 @@ class StoredDoubt(TypedDict):
     kind: str
     message: str
     partitions: dict[str, list[int]]
+    group_id: NotRequired[str]
 
 
 class GroupGaps(TypedDict):

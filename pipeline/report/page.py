@@ -81,7 +81,9 @@ def load_template(name: str) -> Template:
     environment.filters.update(spell_out=words.spell_out, counted=format_count)
     environment.globals.update(advice=advice, examples=examples, run_text=run_text, words=words)
     environment.globals.update(plot=plot, launcher=LAUNCHER, max_full=MAX_FULL)
-    environment.globals.update(flow=picture, state_texts=STATE_TEXTS, describe_finding=describe_finding)
+    environment.globals.update(
+        flow=picture, state_texts=STATE_TEXTS, describe_finding=describe_finding
+    )
     environment.globals.update(max_applications=MAX_APPLICATIONS, max_listed=MAX_LISTED)
     return environment.get_template(name)
 

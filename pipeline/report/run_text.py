@@ -55,7 +55,9 @@ def describe_verdict(summary: Summary) -> str:
         text = "Nothing failed, but not everything could be judged"
     reasons = [text, *_describe_excused(summary)]
     if unproven := describe_unproven(summary):
-        if summary["verdict"] == "passed":  # It comes first, where a narrow terminal does not wrap it.
+        if (
+            summary["verdict"] == "passed"
+        ):  # It comes first, where a narrow terminal does not wrap it.
             return "; ".join([unproven, *(reason[0].lower() + reason[1:] for reason in reasons)])
         reasons.append(unproven)
     return "; ".join(reasons)

@@ -20,7 +20,9 @@ COLOURS = {
     **dict.fromkeys(("passed", "committed", "clear", "resolved"), "green"),
     **dict.fromkeys(("failed", "critical", "blocked", "proven", "bad"), "red"),
     **dict.fromkeys(("unknown", "major", "aborted", "open", "timeouts", "warning"), "yellow"),
-    **dict.fromkeys(("note", "unchecked", "not read", "gate", "suppress", "unproven", "look"), "yellow"),
+    **dict.fromkeys(
+        ("note", "unchecked", "not read", "gate", "suppress", "unproven", "look"), "yellow"
+    ),
     **dict.fromkeys(("info", "not tried"), "dim"),
     "minor": "cyan",
 }

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
 from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pipeline.answers.copy_tables import CopyTables, open_copies
@@ -23,7 +23,7 @@ _Samples = Mapping[tuple[str, ...], int | None]
 
 
 class _Gauge(NamedTuple):
-    """A value, or one for each combination of the values of `labels`. None is unknown and gives no sample, never a 0."""
+    """A value, or one for each combination of the values of `labels`. None is unknown, and gives no sample."""
 
     name: str
     meaning: str
@@ -53,8 +53,12 @@ def _format_labels(names: Sequence[str], values: Sequence[str]) -> str:
 
 
 def _list_gauges(output: str, summary: Summary, findings: Sequence[Finding]) -> Iterator[_Gauge]:
-    verdicts: _Samples = {(verdict.value,): int(verdict == summary["verdict"]) for verdict in Verdict}
-    yield _Gauge("verdict", "1 for the verdict of the run, 0 for the others.", verdicts, ("verdict",))
+    verdicts: _Samples = {
+        (verdict.value,): int(verdict == summary["verdict"]) for verdict in Verdict
+    }
+    yield _Gauge(
+        "verdict", "1 for the verdict of the run, 0 for the others.", verdicts, ("verdict",)
+    )
     now_ms, end_ms = summary["timing"].get("now_ms"), summary["coverage"]["last_broker_ms"]
     yield _Gauge("run_timestamp_seconds", "When the audit ran.", _measure_seconds(0, now_ms))
     yield _Gauge(
@@ -64,8 +68,12 @@ def _list_gauges(output: str, summary: Summary, findings: Sequence[Finding]) -> 
     )
     if not summary["coverage"]["replicas"]:
         return
-    counts: _Samples = {(name,): summary["counts"]["by_severity"].get(name, 0) for name in SEVERITIES}
-    yield _Gauge("findings", "New and open findings that are not suppressed.", counts, ("severity",))
+    counts: _Samples = {
+        (name,): summary["counts"]["by_severity"].get(name, 0) for name in SEVERITIES
+    }
+    yield _Gauge(
+        "findings", "New and open findings that are not suppressed.", counts, ("severity",)
+    )
     yield _Gauge(
         "unproven_findings",
         "Findings about applications, above info, that are not proven and do not fail the run.",

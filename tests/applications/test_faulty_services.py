@@ -208,6 +208,20 @@ def loss_after_both_internal_topics_were_compacted(app):
 
 
 @case(declared={})
+def twelve_transactions_lost_their_commits(app):
+    app.run(13).broker.compact(OFFSETS)
+    app.run(5)
+
+
+@case()
+def plain_commits_were_compacted(app):
+    for _ in range(20):
+        app.feed()
+        commit_outside(app, "a", "app")
+    app.broker.compact(OFFSETS)
+
+
+@case(declared={})
 def output_whose_beginning_was_deleted(app):
     app.run(5)
     app.broker.log_starts[app.output] = app.broker.get_end(app.output) - 2
@@ -315,6 +329,14 @@ def test_the_detector_says_what_compaction_hid(results):
     assert owners.startswith("the owners of")
     assert counts.startswith("the counts of")
     assert results["stale_owner_of_a_fan_out"].exceptions == []
+    (plain,) = results["plain_commits_were_compacted"].exceptions
+    assert "plain commits of 1 group" in plain
+
+
+def test_transactions_whose_commits_are_gone_are_listed_as_not_checked(results):
+    (note,) = results["twelve_transactions_lost_their_commits"].findings
+    assert "In 5 transactions" in note.explanation
+    assert "Not checked: 13 transactions" in note.explanation
 
 
 @pytest.mark.parametrize(

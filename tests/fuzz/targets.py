@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+import uuid
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import pairwise
@@ -16,7 +17,7 @@ from pipeline.wire.errors import WireError
 from pipeline.wire.internal_topics import group_offsets, keyed, txn_state
 from pipeline.wire.limits import DecodeLimits
 from pipeline.wire.sidecars import checkpoints, indexes, producer_snapshot, txn_index
-from tests import builders, log_layout
+from tests import builders, group_records, log_layout
 from tests.segments import read_and_split, scan_bytes
 
 LIMITS = DecodeLimits(chunk_bytes=4096, max_decompressed_bytes=1 << 20)
@@ -97,6 +98,15 @@ def make_targets() -> list[Target]:
         join(builders.group_key("g"), group),
         join(builders.group_key("g", 8, "m"), struct.pack(">hi", 0, 3)),
     ]
+    process_id, owned = str(uuid.UUID(int=7)), {"in": [0, 3], "other": [1]}
+    members = [group_records.Member("a", owned, process_id), group_records.Member("b", owned)]
+    assignments = [
+        *(group_records.classic_group("g", members, version=version) for version in (0, 3, 4)),
+        group_records.consumer_assignment("g", "a", owned, revoking={"in": [2]}),
+        group_records.streams_assignment("g", "a", {"0": [1]}, standby={"1": [0]}),
+        group_records.streams_member("g", "a", process_id),
+        group_records.streams_topology("g", {"0": ["in"]}, changelogs={"0": ["g-s-changelog"]}),
+    ]
     entry = (7, 1, 5, 9, 0, 1000, 3, 8)
     texts = [file.read_bytes() for file in sorted(DUMPS.glob("*.txt"))]
     texts = [text for text in texts if len(text) < SHORT_BYTES]
@@ -107,6 +117,11 @@ def make_targets() -> list[Target]:
         Target("legacy", legacy, read_batch),
         Target("txn_state", [join(key, v) for v in states], split_for(txn_state.decode)),
         Target("group_offsets", groups, split_for(group_offsets.decode)),
+        Target(
+            "assignments",
+            [join(record.key, record.value) for record in assignments],
+            split_for(group_offsets.decode),
+        ),
         Target("snapshot", [log_layout.snapshot([entry] * 3)], producer_snapshot.read),
         Target("txnindex", [log_layout.txn_index([entry[:4]] * 3)], txn_index.read),
         Target(

@@ -7,12 +7,13 @@ import re
 from pathlib import Path
 
 from pipeline.storage import stored
-from schemas import bronze, gold, silver
+from schemas import applications, bronze, gold, silver, streams
 
 EARLIER, RUN = "earlier", "night"
 PHYSICAL = (
     bronze.ENTRY, bronze.SEGMENT, silver.REPLICA, *stored.MADE_TOGETHER, silver.LSO, silver.PRODUCER_EPOCH,
-    silver.COMMITTED_OFFSET, gold.FINDING, gold.METRIC, gold.FIGURE, gold.RUN,
+    silver.COMMITTED_OFFSET, applications.TRANSACTION_INPUT, applications.GROUP_TOPIC,
+    gold.FINDING, gold.METRIC, gold.FIGURE, gold.RUN,
 )  # fmt: skip
 _OUTPUT_OPTION = re.compile(rb"--output ('[^']*'|[^\s`<]+)")
 
@@ -21,7 +22,7 @@ def read_tables(output: Path, run_id: str = RUN) -> dict[str, list[str]]:
     """Returns the rows of a finished run as sorted text by table, without its timing and command line."""
     tables = {
         table.name: stored.read_rows(table, str(output), run_id).to_pylist()
-        for table in (*PHYSICAL, silver.SEQUENCE_EVENT)
+        for table in (*PHYSICAL, silver.SEQUENCE_EVENT, *applications.TABLES, *streams.TABLES)
     }
     (run,) = tables["run"]
     run["summary"] = json.loads(run["summary"]) | {"timing": None, "command_line": None}

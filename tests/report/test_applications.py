@@ -241,12 +241,16 @@ def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
         "needs a partition": summary(detectors=summary()["detectors"] | skipped),
         "owner of 3 commits": summary(group_gaps={"tidy": {"commits": 3, "transactions": 0}}),
         "of 2 transactions": summary(group_gaps={"tidy": {"commits": 0, "transactions": 2}}),
-        "is uncounted": summary(doubts=[uncounted], declared_applications=[{"group": "tidy"}]),
+        "is uncounted": summary(doubts=[uncounted | {"group_id": "tidy"}]),
         "findings of topics x* are shown": summary(selection={"topics": "x*"}),
     }.items():
         view = read_views(output, about=about)["tidy"]
         assert view.state == "unchecked"
         assert text in " ".join(view.unchecked)
+    of_another = summary(
+        doubts=[uncounted | {"group_id": "other"}], declared_applications=[{"group": "tidy"}]
+    )
+    assert read_views(output, about=of_another)["tidy"].unchecked == []
     shutil.rmtree(tmp_path / "silver" / "group_topic")
     assert "lost its table silver/group_topic" in cut_section(render_page(summary(), [], output))
 

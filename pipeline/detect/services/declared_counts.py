@@ -10,6 +10,7 @@ from pipeline.detect.services.steps import STEPS
 from pipeline.model.query import Query
 from pipeline.settings.applications import Application
 from pipeline.silver.facts import Facts, group_rows
+from schemas.applications import InputReason
 from schemas.codes import OFFSETS_TOPIC
 
 SEVERAL_GROUPS = "several_groups"
@@ -43,6 +44,8 @@ class Tally(NamedTuple):
     loose_records: int
     reset_count: int
     plain_records: int
+    compacted_count: int
+    missing_count: int
 
 
 _TALLIES = Query(
@@ -103,14 +106,22 @@ _TALLIES = Query(
                 USING (copy, producer_id, transaction_key)
         WHERE written_ms BETWEEN first_ms AND last_ms
         GROUP BY copy, number
+    ), unclaimed AS (
+        -- These transactions wrote to a declared output, but nothing shows any more whose offsets they held.
+        SELECT copy, number, count_if(input_reason = '{InputReason.COMMITS_COMPACTED}') AS compacted,
+            count_if(input_reason = '{InputReason.COMMITS_MISSING}') AS missing
+        FROM written JOIN {{transaction_ledger}} USING (copy, producer_id, transaction_key)
+        WHERE group_id IS NULL AND outcome = 'committed' AND records > 0 GROUP BY copy, number
     ), plain AS (
         SELECT copy, group_id, count_if(NOT coalesce(group_member_count > 0, false)) AS resets,
             sum(if(group_member_count > 0, record_count, 0)) AS records
         FROM marked WHERE is_reset AND first_offset IS NOT NULL GROUP BY copy, group_id
     )
     SELECT tally.*, coalesce(loose.records, 0) AS loose_records, coalesce(resets, 0) AS reset_count,
-        coalesce(plain.records, 0) AS plain_records
-    FROM tally LEFT JOIN loose USING (copy, number) LEFT JOIN plain USING (copy, group_id)""",
+        coalesce(plain.records, 0) AS plain_records, coalesce(compacted, 0) AS compacted_count,
+        coalesce(missing, 0) AS missing_count
+    FROM tally LEFT JOIN loose USING (copy, number) LEFT JOIN unclaimed USING (copy, number)
+        LEFT JOIN plain USING (copy, group_id)""",
     needs=("groups", "transaction_ledger"),
     inputs={
         **GROUPS,
@@ -129,7 +140,8 @@ class Count(NamedTuple):
             are summed over the periods between resets. `loose_records` is what the same producers wrote to the outputs
             meanwhile in transactions without offsets. `plain_records` is input that members committed outside
             transactions.
-        left_out: The number of other committed transactions, by reason.
+        left_out: The number of other committed transactions, by reason. It includes those that wrote to the outputs and
+            whose commits are gone.
         later_count: How many of those follow the last counted one.
     """
 
@@ -181,6 +193,13 @@ def count_applications(facts: Facts) -> list[Count]:
                     if row.reason
                 }
             )
+            for row in own[:1]:
+                left_out += Counter(
+                    {
+                        Reason(True, InputReason.COMMITS_COMPACTED): row.compacted_count,
+                        Reason(True, InputReason.COMMITS_MISSING): row.missing_count,
+                    }
+                )
             counts.append(
                 Count(application, profile, counted, left_out, sum(row.later_count for row in own))
             )

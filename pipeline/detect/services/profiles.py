@@ -21,6 +21,7 @@ class Profile(NamedTuple):
     Attributes:
         topic: The first of its input topics in the alphabet.
         plain_step_count: Plain commits that moved over readable records.
+        has_lost_plain_commits: The commit before one of its plain commits was compacted or not read.
         has_members: It had members at one of its commits.
         has_shared_member: Several producers committed the partitions of one member.
         is_streams: It is a Kafka Streams application, which may hold records back in its stores.
@@ -45,6 +46,7 @@ class Profile(NamedTuple):
     last_ms: int | None
     transactional_count: int
     plain_step_count: int
+    has_lost_plain_commits: bool
     has_members: bool
     has_shared_member: bool
     is_streams: bool
@@ -98,6 +100,7 @@ PROFILES = Query(
             max(record_offset) AS last_record_offset, min(append_ms) AS first_ms, max(append_ms) AS last_ms,
             count_if(is_transactional) AS transactional_count,
             count_if(NOT is_transactional AND record_count > 0) AS plain_step_count,
+            bool_or(NOT is_transactional AND count_reason IN ('commits_compacted', 'commits_missing')) AS has_lost,
             max(group_member_count) > 0 AS has_members,
             owner_member_id IS NOT NULL AND min(producer_id) <> max(producer_id) AS is_shared,
             max(owner_process_id) IS NOT NULL OR max(group_protocol) = 'streams'
@@ -120,6 +123,7 @@ PROFILES = Query(
         SELECT copy, group_id, min(topic) AS topic, max(offsets_partition) AS offsets_partition,
             max(last_record_offset) AS last_record_offset, min(first_ms) AS first_ms, max(last_ms) AS last_ms,
             sum(transactional_count) AS transactional_count, sum(plain_step_count) AS plain_step_count,
+            count_if(has_lost) > 0 AS has_lost_plain_commits,
             count_if(has_members) > 0 AS has_members, count_if(is_shared) > 0 AS has_shared_member,
             count_if(is_streams) > 0 AS is_streams, sum(unknown_owner_count) AS unknown_owner_count,
             count_if(is_overtaken) > 0 AS is_overtaken, sum(located_count) AS located_count,

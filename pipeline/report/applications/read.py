@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
-from pipeline.coverage.doubts import DoubtKind, read_doubts
-from pipeline.detect import application_offsets, declared_application, get_detector
+from pipeline.coverage.doubts import read_doubts
+from pipeline.detect import application_offsets, get_detector
 from pipeline.model.advice import are_plain
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import INFO, Finding
@@ -97,17 +97,7 @@ class _Context:
         self.declared_groups = {
             sanitise(entry["group"]) for entry in summary.get("declared_applications", ())
         }
-        self._counted_groups = {
-            finding.group_id
-            for finding in findings
-            if finding.code == declared_application.CODE
-            and finding.status not in ("resolved", "not_seen")
-        }
-        self._uncounted = [
-            doubt.message
-            for doubt in read_doubts(summary)
-            if doubt.kind is DoubtKind.UNCOUNTED_APPLICATION
-        ]
+        self._own_doubts: dict[str | None, list[str]] = defaultdict(list)
         self._end_ms = _read_copy_ends(output, summary["run_id"])
         self._findings: dict[str, list[Finding]] = defaultdict(list)
         self._topic_findings: dict[str, list[Finding]] = defaultdict(list)
@@ -121,6 +111,7 @@ class _Context:
             elif finding.topic and finding.status in CURRENT and finding.severity != INFO:
                 self._topic_findings[finding.topic].append(finding)
         for doubt in read_doubts(summary):
+            self._own_doubts[doubt.group_id].append(f"In this run, {doubt.message}.")
             for topic in {topic for topic, _ in doubt.partitions}:
                 self._doubts[topic].append(doubt.message)
 
@@ -157,7 +148,7 @@ class _Context:
             ],
             unchecked=[
                 *self.limits,
-                *self._list_uncounted(name),
+                *self._own_doubts.get(name, ()),
                 *(_describe_gaps(self._gaps[name]) if name in self._gaps else ()),
                 *_list_unchecked_counts(topics),
                 *self._list_doubts([*topic_names, *INTERNAL_TOPICS]),
@@ -168,15 +159,6 @@ class _Context:
             caveat=_UNDECLARED if is_service and name not in self.declared_groups else "",
             stores=stores.summarise_stores(changelogs, local_stores),
         )
-
-    def _list_uncounted(self, name: str) -> list[str]:
-        """A doubt names its group only in words. So each declared group that it can be about gets it."""
-        uncounted_groups = self.declared_groups - self._counted_groups
-        is_any_partial = len(self._uncounted) > len(uncounted_groups)
-        if name in uncounted_groups or (is_any_partial and name in self.declared_groups):
-            texts = [f"In this run, {message}." for message in self._uncounted]
-            return shorten(texts, MAX_NAMED, "summary.json")
-        return []
 
     def _list_doubts(self, topics: Sequence[str]) -> list[str]:
         messages = dict.fromkeys(text for topic in topics for text in self._doubts.get(topic, ()))

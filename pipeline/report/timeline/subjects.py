@@ -384,7 +384,7 @@ def _count_partition_events(pieces: Iterator[pa.Table]) -> Counter[int]:
 
 def _parse_generations(groups: Collection[str], pieces: Iterator[pa.Table]) -> list[Row]:
     return [
-        row
+        row | {"members": None}  # A timeline needs only their number.
         for piece in pieces
         for row in map(json.loads, piece["detail"].to_pylist())
         if row["record_type"] in GROUP_RECORDS
