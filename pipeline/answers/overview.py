@@ -11,11 +11,14 @@ from pipeline.answers.transactions import (
     index_hanging,
     is_flink,
 )
+from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_count
 from pipeline.report.words import Row, name_partition
 from schemas.codes import INTERNAL_TOPICS
+
+_OF_APPLICATIONS = (DoubtKind.UNCOUNTED_APPLICATION, DoubtKind.STORE_NOT_CHECKED)
 
 
 def build_overview(
@@ -52,7 +55,8 @@ def _describe_waiting(copy: CopyTables, summary: Summary, is_selected: IsSelecte
     replicas = [row for row in copy.partitions.values() if row["topic"] not in INTERNAL_TOPICS]
     if not replicas or (summary["could_not_judge"] and not summary["coverage"]["batches"]):
         return "It is unknown whether consumers wait: no data partition was read."
-    if summary["could_not_judge"] or any(is_partly_read(copy, row) for row in replicas):
+    are_logs_in_doubt = any(doubt.kind not in _OF_APPLICATIONS for doubt in read_doubts(summary))
+    if are_logs_in_doubt or any(is_partly_read(copy, row) for row in replicas):
         return "No transaction is open in what was read. Consumers may wait in what was not."
     if summary["input"].get("only_some_topics"):
         return "No read_committed consumer of the selected topics waits at the end of this copy."

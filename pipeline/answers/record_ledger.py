@@ -130,7 +130,10 @@ def _describe_range(commit: Row) -> str:
 def _describe_owner(commit: Row) -> str:
     """Returns a sentence that begins with a space."""
     if commit["ownership"] == "unowned":
-        return " No member of the group owned the partition then."
+        return (
+            " The partition was not assigned to a member then, which is normal with manual assignment and during a "
+            "cooperative rebalance."
+        )
     if commit["owner_member_id"] is None:
         return " The copy does not show which member owned the partition."
     process = f" of process {commit['owner_process_id']}" if commit["owner_process_id"] else ""

@@ -99,6 +99,8 @@ def _describe(count: Count, profile: Profile, tally: Tally, label: str, records:
     ]
     if tally.reset_count:
         sentences.append("The count began again where a tool had reset the group's offsets.")
+    if tally.loose_records and not records:
+        title += f", and {tally.loose_records:,} more in transactions without offsets"
     if left_out := _list_left_out(count):
         sentences.append(f"Not checked: {'; '.join(left_out)}.")
     finding = profile.describe(

@@ -14,7 +14,7 @@ from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
 from pipeline.report.applications.read import read_applications
-from pipeline.report.applications.view import ApplicationView, Precision, State
+from pipeline.report.applications.view import ApplicationView, State
 from schemas.codes import INTERNAL_TOPICS
 from schemas.gold import CURRENT, SEVERITIES
 
@@ -128,8 +128,8 @@ def _list_application_gauges(views: Sequence[ApplicationView]) -> Iterator[_Gaug
     )
     yield _Gauge(
         "application_records_exact",
-        "1 if application_records is exact, 0 if only a part could be counted.",
-        {key: int(flow.precision is Precision.EXACT) for key, flow in flows.items()},
+        "1 if application_records is all that it wrote or consumed in the copy, 0 if the true number may differ.",
+        {key: int(flow.is_certain and not flow.initial_count) for key, flow in flows.items()},
         ("group_id", "role", "topic"),
     )
     yield _Gauge(

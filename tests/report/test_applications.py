@@ -65,6 +65,10 @@ def accuse(group, **changed):
     return stored_output.finding(**values | changed)
 
 
+def declare(least, most):
+    return {"group": "tidy", "outputs_per_input": {"min": least, "max": most}}
+
+
 def write_run(folder, findings=(), about=None, **rows):
     return stored_output.write(
         folder, stored_output.tables(list(findings)) | rows, about or summary()
@@ -171,6 +175,7 @@ def test_the_metrics_have_no_sample_for_what_is_unknown(output):
         "records counter input clicks": 1200,
         "records counter input gone": None,
         "records_exact counter input clicks": 1,
+        "records_exact counter input views": 0,  # It has records before its first commit.
         "records_exact counter output sums": 0,
         "lag_records counter clicks": 7,
         "lag_records counter views": 0,
@@ -248,11 +253,28 @@ def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
         assert view.state == "unchecked"
         assert text in " ".join(view.unchecked)
     of_another = summary(
-        doubts=[uncounted | {"group_id": "other"}], declared_applications=[{"group": "tidy"}]
+        doubts=[uncounted | {"group_id": "other"}], declared_applications=[declare(1, 1)]
     )
     assert read_views(output, about=of_another)["tidy"].unchecked == []
     shutil.rmtree(tmp_path / "silver" / "group_topic")
     assert "lost its table silver/group_topic" in cut_section(render_page(summary(), [], output))
+
+
+@pytest.mark.parametrize(
+    ("limits", "blind_spot"), [((0, 1), "a loss"), ((1, None), "a duplicate"), ((1, 1), "")]
+)
+def test_a_declaration_says_what_it_cannot_show(tmp_path, limits, blind_spot):
+    output = write_run(tmp_path, group_topic=make_service("tidy"))
+    view = read_views(output, about=summary(declared_applications=[declare(*limits)]))["tidy"]
+    assert blind_spot in view.caveat
+    assert bool(view.caveat) == bool(blind_spot)
+
+
+@pytest.mark.parametrize(("changelog", "level"), [("whole", "good"), ("recreated", "look")])
+def test_agreeing_with_a_damaged_changelog_is_not_good(tmp_path, changelog, level):
+    logs, stores = [make_changelog(0, status=changelog)], [make_store("0_0", "agrees")]
+    (store,) = read_views(write_run(tmp_path, changelog=logs, state_store=stores))["counter"].stores
+    assert store.remarks[-1].level == level
 
 
 def test_every_status_of_a_store_has_words(tmp_path):
@@ -264,7 +286,7 @@ def test_every_status_of_a_store_has_words(tmp_path):
     )
     (store,) = read_views(output)["counter"].stores
     assert len(store.remarks) == len(statuses) + 1 + len(StoreStatus)
-    assert sum(remark.level == "good" for remark in store.remarks) == 3
+    assert sum(remark.level == "good" for remark in store.remarks) == 2
 
 
 def test_the_newest_copy_of_a_group_is_shown(tmp_path):

@@ -225,6 +225,7 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
     group, topic = profile.group_id, link.pair.topic
     is_doubtful = bool(rivals) or not profile.has_members
     surplus = link.surplus if link.pair.is_whole_group and not is_doubtful else None
+    title = f"{group} seems to commit its offsets outside the transactions that write {topic}"
     if rivals:
         harm = f"Group {rivals[0]} fits that topic too, so one of the two may only read the same input."
     elif not profile.has_members:
@@ -234,6 +235,7 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
     elif surplus:
         difference, effect = ("more", "duplicates") if surplus > 0 else ("fewer", "lost")
         harm = f"The output has {format_count(abs(surplus), 'record')} {difference} than the input, probably {effect}."
+        title += f", and to have {'duplicated' if surplus > 0 else 'lost'} records"
     else:
         effect = "lose" if link.is_commit_first else "duplicate"
         harm = f"A crash between the commit and the transaction would {effect} records."
@@ -241,7 +243,7 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
         surplus and abs(surplus),
         label="outside_transaction",
         severity=INFO if is_doubtful else MAJOR if surplus else MINOR,
-        title=f"{group} seems to commit its offsets outside the transactions that write {topic}",
+        title=title,
         explanation=f"Group {group} makes plain commits, and {topic} is written in transactions without offsets. For "
         f"{link.match_count:,} of {link.step_count:,} commits, the topic grew by exactly the consumed records just "
         f"{'after' if link.is_commit_first else 'before'} the commit. Only these counts link the two. {harm}",

@@ -94,9 +94,10 @@ class _Context:
     def __init__(self, output: str, summary: Summary, findings: Sequence[Finding]) -> None:
         self.limits = list(_list_limits(output, summary))
         self._gaps = summary.get("group_gaps", {})
-        self.declared_groups = {
-            sanitise(entry["group"]) for entry in summary.get("declared_applications", ())
-        }
+        self._declared = group_rows(
+            summary.get("declared_applications", []), lambda entry: sanitise(entry["group"])
+        )
+        self.declared_groups = set(self._declared)
         self._own_doubts: dict[str | None, list[str]] = defaultdict(list)
         self._end_ms = _read_copy_ends(output, summary["run_id"])
         self._findings: dict[str, list[Finding]] = defaultdict(list)
@@ -156,9 +157,19 @@ class _Context:
                 *stores.list_unchecked_stores(changelogs, local_stores),
             ],
             notes=notes,
-            caveat=_UNDECLARED if is_service and name not in self.declared_groups else "",
+            caveat=self._choose_caveat(name) if is_service else "",
             stores=stores.summarise_stores(changelogs, local_stores),
         )
+
+    def _choose_caveat(self, name: str) -> str:
+        limits = [entry["outputs_per_input"] for entry in self._declared.get(name, ())]
+        if not limits:
+            return _UNDECLARED
+        if not any(limit["min"] for limit in limits):
+            return "Its declaration allows inputs without output, so it cannot show a loss."
+        if all(limit["max"] is None for limit in limits):
+            return "Its declaration has no maximum, so it cannot show a duplicate."
+        return ""
 
     def _list_doubts(self, topics: Sequence[str]) -> list[str]:
         messages = dict.fromkeys(text for topic in topics for text in self._doubts.get(topic, ()))

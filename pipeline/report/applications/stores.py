@@ -34,6 +34,11 @@ _CHANGELOG_REMARKS = {
     ChangelogStatus.WHOLE: Remark("good", "nothing was deleted from its start"),
 }
 _UNCHECKED_CHANGELOGS = (ChangelogStatus.START_MOVED, ChangelogStatus.INCOMPLETE)
+_DAMAGED_CHANGELOGS = (ChangelogStatus.TRIMMED, ChangelogStatus.RECREATED)
+_AGREES_WITH_DAMAGED = (
+    "That does not show that they are right, because the changelog has lost records. A store that was restored since "
+    "lacks them too."
+)
 _STORE_LEVELS = {
     **dict.fromkeys(CHECKED, "bad"),
     **dict.fromkeys(NOT_COMPARED, "neutral"),
@@ -62,7 +67,7 @@ def summarise_stores(changelogs: Sequence[Row], local_stores: Sequence[Row]) -> 
                 name,
                 restore_bytes=sum(sizes) if sizes and None not in sizes else None,
                 status_counts=Counter(row["status"] for row in copies),
-                remarks=[*_describe_changelog(logs), *_describe_copies(copies)],
+                remarks=[*_describe_changelog(logs), *_describe_copies(copies, logs)],
             )
         )
     return sorted(stores, key=lambda store: min(map(_rank, store.remarks)))
@@ -102,13 +107,17 @@ def _describe_changelog(logs: Sequence[Row]) -> Iterator[Remark]:
         yield Remark("neutral", f"A full restore reads {format_size(sum(sizes))}{largest}.")
 
 
-def _describe_copies(copies: Sequence[Row]) -> list[Remark]:
+def _describe_copies(copies: Sequence[Row], logs: Sequence[Row]) -> list[Remark]:
+    has_lost_records = any(row["status"] in _DAMAGED_CHANGELOGS for row in logs)
     remarks = []
     for status, rows in sorted(group_rows(copies, lambda row: row["status"]).items()):
         tasks = join_some(sorted(f"{row['instance']} (task {row['task']})" for row in rows))
         prefix = "not checked, because " if status in NOT_CHECKED else ""
         text = f"On disk in {tasks}: {prefix}{STATUS_TEXTS[status]}."
-        remarks.append(Remark(_STORE_LEVELS[status], text))
+        if status == StoreStatus.AGREES and has_lost_records:
+            remarks.append(Remark("look", f"{text} {_AGREES_WITH_DAMAGED}"))
+        else:
+            remarks.append(Remark(_STORE_LEVELS[status], text))
     return sorted(remarks, key=_rank)
 
 
