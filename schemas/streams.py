@@ -52,6 +52,7 @@ class StoreStatus(StrEnum):
     DAMAGED = "damaged"
     HALF_COPIED = "half_copied"
     DAMAGED_CHECKPOINT = "damaged_checkpoint"
+    CHECKPOINT_TOO_LARGE = "checkpoint_too_large"
     CHANGED = "changed"
     NOT_READ_AGAIN = "not_read_again"
     UNKNOWN_INSTANCE = "unknown_instance"
@@ -91,6 +92,7 @@ NOT_CHECKED = {
     StoreStatus.DAMAGED: "RocksDB finds files of it damaged or missing",
     StoreStatus.HALF_COPIED: "its copy is incomplete, or was taken during a write",
     StoreStatus.DAMAGED_CHECKPOINT: "its checkpoint is damaged",
+    StoreStatus.CHECKPOINT_TOO_LARGE: "the checkpoints of its task exceed the limit of 256 KiB",
     StoreStatus.CHANGED: "its files changed during the audit",
     StoreStatus.NOT_READ_AGAIN: "a later step of a redacted run cannot read it",
     StoreStatus.UNKNOWN_INSTANCE: "the logs do not name its process id, so it may belong to another cluster",
@@ -192,6 +194,9 @@ STATE_STORE = Table(
         Column("copy", "int", "The copy of the cluster with which it was compared."),
         Column("group_id", "string", "The `application.id`."),
         Column("instance", "string", "The folder that holds the application's state directory."),
+        Column(
+            "folder", "string", "That state directory. Unless it was renamed, this is `group_id`."
+        ),
         Column("process_id", "string", "The process id of the instance.", True),
         Column("task", "string", "The task's folder, such as `0_1` or `global`."),
         Column("store", "string", "The store; null if the task could not be listed.", True),
@@ -231,7 +236,7 @@ STATE_STORE = Table(
             "The comparison proves that the changelog has every committed entry of the store.",
         ),
     ),
-    ("instance", "group_id", "task", "store"),
+    ("instance", "folder", "task", "store"),
 )
 
 TABLES = (CHANGELOG, STATE_STORE)

@@ -196,8 +196,13 @@ def _find_local_log_starts(plan: Plan, logs: dict[int, list[Segment]]) -> dict[i
 
 def _lacks_segment(log: list[Segment], log_start: int, cleaner_offset: int) -> bool:
     """The cleaner keeps the name of the first segment, and leaves holes only below its checkpoint."""
-    return log[0].base_offset > log_start or any(
-        after.base_offset > max(get_end_offset(before), cleaner_offset, log_start)
+    return log[0].base_offset > log_start or has_gap(log, max(log_start, cleaner_offset))
+
+
+def has_gap(log: list[Segment], unbroken_offset: int) -> bool:
+    """Whether batches are missing between the segments of a log, which has no holes of its own from an offset on."""
+    return any(
+        after.base_offset > max(get_end_offset(before), unbroken_offset)
         or before.readable_bytes < before.size_bytes
         for before, after in pairwise(log)
     )

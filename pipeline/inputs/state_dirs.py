@@ -36,8 +36,12 @@ _KEY_VALUE_FOLDER = "rocksdb"
 _TASK = re.compile(r"[0-9]{1,9}_([0-9]{1,9})")
 _NAMED_TOPOLOGY = re.compile(r"__.+__")
 _OFFSET_KEY = re.compile(rb"([a-zA-Z0-9._-]+)-([0-9]{1,9})")
+_CHECKPOINT_FAILURES = (StoreStatus.DAMAGED_CHECKPOINT, StoreStatus.CHECKPOINT_TOO_LARGE)
 _CLOSED = bytes(8)
 _KNOWN_FAMILIES = {rocksdb.PLAIN, rocksdb.TIMESTAMPED, rocksdb.OFFSETS}
+_MAX_CHECKPOINT_BYTES = 256 << 10
+"""That is room for about a thousand stores in one task."""
+_OWN_FILE = re.compile(r"\.checkpoint.*|\.lock|.+\.position")
 _TASK_COST = 50
 """Opening the stores of a task costs as much as so many small reads."""
 
@@ -191,14 +195,24 @@ def _read_task(task: StoreFolder) -> list[StoreFolder]:
                     store=name, path="", topic=topic, offset=offset, status=StoreStatus.HALF_COPIED
                 )
             )
-    if not stores and task.status is StoreStatus.DAMAGED_CHECKPOINT:
+    if not stores and task.status in _CHECKPOINT_FAILURES:
         return [task._replace(path="")]
     return stores
 
 
 def _list_databases(task: str) -> dict[str, tuple[StoreKind, list[str]]]:
-    """Returns the kind and the databases of each store. A window store may have no segment."""
+    """Returns the kind and the databases of each store. A window store may have no segment.
+
+    Any other file or broken link counts as a store too, so that nobody is told to delete it with the task.
+    """
     databases: dict[str, tuple[StoreKind, list[str]]] = {}
+    for parent in filter(os.path.isdir, (task, os.path.join(task, _KEY_VALUE_FOLDER))):
+        for name in set(os.listdir(parent)) - set(_list_folders(parent)):
+            if not _OWN_FILE.fullmatch(name):
+                is_file = os.path.exists(path := os.path.join(parent, name))
+                databases[name] = (
+                    (StoreKind.UNKNOWN, []) if is_file else (StoreKind.KEY_VALUE, [path])
+                )
     for name in _list_folders(task):
         folder = os.path.join(task, name)
         inner = {part: os.path.join(folder, part) for part in _list_folders(folder)}
@@ -215,12 +229,17 @@ def _read_checkpoints(task: str) -> Offsets:
     """Reads `.checkpoint`, and the files `.checkpoint_STORE` that 4.3 writes for stores outside RocksDB."""
     offsets: Offsets = {}
     try:
-        for name in sorted(os.listdir(task)):
-            if name.partition("_")[0] == _CHECKPOINT and not name.endswith(".tmp"):
-                content = read_bounded(os.path.join(task, name))
-                if not content.endswith(b"\n"):  # The last offset may have lost digits.
-                    raise StoreError(StoreStatus.DAMAGED_CHECKPOINT)
-                offsets |= read_offset_checkpoint(content)
+        paths = [
+            os.path.join(task, name)
+            for name in sorted(os.listdir(task))
+            if name.partition("_")[0] == _CHECKPOINT and not name.endswith(".tmp")
+        ]
+        if sum(map(os.path.getsize, paths)) > _MAX_CHECKPOINT_BYTES:
+            raise StoreError(StoreStatus.CHECKPOINT_TOO_LARGE)
+        for content in map(read_bounded, paths):
+            if not content.endswith(b"\n"):  # The last offset may have lost digits.
+                raise StoreError(StoreStatus.DAMAGED_CHECKPOINT)
+            offsets |= read_offset_checkpoint(content)
     except OSError:
         raise StoreError(StoreStatus.UNREADABLE) from None
     except WireError:

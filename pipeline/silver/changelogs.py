@@ -7,8 +7,9 @@ from functools import cached_property
 from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.coverage.clean_stops import group_into_logs
 from pipeline.coverage.fetched_state import build_fetched_states
-from pipeline.coverage.replica_facts import ReplicaFacts
+from pipeline.coverage.replica_facts import ReplicaFacts, has_gap
 from pipeline.inputs.inventory import LOG
 from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
 from pipeline.model.query import Query
@@ -162,6 +163,7 @@ class Changelogs:
         folders = {row.replica_id: row for row in facts.plan.replicas if row.replica_id in ids}
         flawed = {(piece.log_dir_path, *piece[2:4]) for piece in facts.missing_pieces}
         continued = set(facts.select(_CONTINUED, deletions=self._list_deletions()))
+        logs = group_into_logs(row for row in facts.segments if row.replica_id in ids)
         changelogs = []
         for replica in self._replicas:
             folder, writers = folders[replica.replica_id], self._writers.get(replica.replica_id)
@@ -170,6 +172,10 @@ class Changelogs:
                 and (replica.log_dir, replica.topic, replica.partition) not in flawed
                 and not (replica.is_damaged or replica.may_end_early)
                 and self._first_offsets[replica.replica_id] <= self._find_start(replica)
+                and not has_gap(
+                    logs[replica.replica_id],
+                    max(self._find_start(replica), replica.cleaner_offset or 0),
+                )
             )
             row = self._build_row(
                 replica, is_read_whole, (replica.copy, replica.topic) in continued

@@ -31,6 +31,7 @@ class StoreRow(NamedTuple):
     copy: int
     group_id: str
     instance: str
+    folder: str
     process_id: str | None
     task: str
     store: str | None
@@ -209,6 +210,7 @@ class StoreJudge:
             copy=log.row.copy if log else max(self._newest_ms, default=0),
             group_id=(log and log.row.group_id) or store.application,
             instance=store.instance,
+            folder=store.application,
             process_id=store.process_id,
             task=store.task,
             store=store.store,

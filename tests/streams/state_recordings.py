@@ -31,7 +31,7 @@ def hash_tree(folder):
     """Returns the name, the time and the content of everything below a folder."""
     return {
         path: (
-            path.stat().st_mtime_ns,
+            path.lstat().st_mtime_ns,
             path.is_file() and hashlib.sha256(path.read_bytes()).digest(),
         )
         for path in (folder, *folder.rglob("*"))

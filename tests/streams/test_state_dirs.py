@@ -214,3 +214,8 @@ def test_the_setting_is_not_replaced_by_the_default_of_the_keyword():
     unset = dict.fromkeys(("bootstrap_servers", "command_config", "conf"))
     config = build_config("/logs", output="/out", settings={"state_dirs": "/a, /b"}, **unset)
     assert config.state_dirs == ("/a", "/b")
+
+
+def test_a_giant_checkpoint_is_refused_and_not_called_damaged(task):
+    write_checkpoint(task, {(f"wallets-{number}-changelog", 0): 5 for number in range(20_000)})
+    assert read_statuses(task) == {"counts": StoreStatus.CHECKPOINT_TOO_LARGE}

@@ -142,6 +142,9 @@ def add_cases(logs, state):
         add_changelog(logs, f"refunds-{name}-changelog", batches, start)
     batches = write((committed, builders.COMMIT), ([(b"a", b"2")], None))
     add_changelog(logs, "refunds-open-changelog", batches)
+    first, _, *rest = write((committed, builders.COMMIT))
+    add_changelog(logs, "refunds-gap-changelog", rest, 2)
+    (logs / "broker-1/refunds-gap-changelog-0" / log_layout.segment_name(0)).write_bytes(first)
     add_changelog(logs, "orders-changelog", [builders.batch(50)], 50)
 
     entries = {b"a": b"1", b"b": b"1", b"c": b"1"}
@@ -152,6 +155,7 @@ def add_cases(logs, state):
         "undecided": ("open", entries | {b"a": b"2"}),
         "no-topic": ("gone", entries),
         "cut-log": ("cut", entries),
+        "gap-in-log": ("gap", entries),
         "stale": ("counts", entries),
     }.items():
         application = copy_instance(state, "refunds-a", instance)
@@ -170,6 +174,11 @@ def add_cases(logs, state):
     copy_instance(state, "wallets-a", "wiped")
     copy_instance(state, "wallets-a", "changed")
     write_store(copy_instance(state, "catalog-a", "unlogged") / "0_0/rocksdb/notes", entries)
+    renamed = copy_instance(state, "catalog-a", "renamed")
+    write_store(renamed / "0_0/rocksdb/notes", entries)
+    renamed.rename(renamed.with_name("catalog-copy"))
+    (copy_instance(state, "catalog-a", "own-file") / "0_0/precious.db").write_bytes(b"x")
+    (copy_instance(state, "catalog-a", "linked") / "0_0/rocksdb/other").symlink_to(state / "absent")
 
 
 ADDED_TIMES = {"newer": 2 * 10**12, "newer-contents": 2 * 10**12, "wiped": 1798278603000}
@@ -190,7 +199,7 @@ def facts(recording):
     stores = []
     for store in read_state_dirs([str(recording / "state")]):
         # The stores that this test has made carry the time of its machine.
-        is_made = store.store in ("plain", "open", "cut") or store.instance == "stale"
+        is_made = store.store in ("plain", "open", "cut", "gap") or store.instance == "stale"
         if time_ms := 1798278600000 if is_made else ADDED_TIMES.get(store.instance):
             store = store._replace(first_written_ms=time_ms, written_ms=time_ms)
         stores.append(store)
@@ -245,6 +254,7 @@ def test_each_application_has_the_findings_and_counts_of_its_truth(facts, record
         ("undecided", "open_transaction"),
         ("no-topic", "changelog_not_copied"),
         ("cut-log", "changelog_incomplete"),
+        ("gap-in-log", "changelog_incomplete"),
         ("stale", "behind_compaction"),
         ("damaged", "damaged"),
         ("changed", "changed"),
@@ -289,7 +299,8 @@ def test_deleting_is_advised_only_if_every_store_of_the_task_can_be_rebuilt(fact
         return {row.partition for row in findings if "Delete the" in str(row.advice)}
 
     assert advises_deleting("catalog-a") == {0, 1}
-    assert advises_deleting("unlogged") == {1}
+    for instance in ("unlogged", "renamed", "own-file", "linked"):
+        assert advises_deleting(instance) == {1}, instance
     for instance in ("routing-a", "loyalty-a", "deposits-a", "damaged", "unequal"):
         assert not advises_deleting(instance)
 

@@ -29,7 +29,7 @@ RESTORE_LOST_ENTRIES = (
     "from the input if that is still complete."
 )
 _OTHER_DIRECTORY = "a state directory that was changed after the application had stopped"
-_get_task = attrgetter("instance", "group_id", "task")
+_get_task = attrgetter("instance", "folder", "task")
 
 
 def format_path(row: StoreRow) -> str:
