@@ -35,7 +35,7 @@ from pipeline.detect.services.declared_counts import (
 )
 from pipeline.detect.services.deleted_input import find_deleted_input
 from pipeline.detect.services.profiles import Profile, read_profiles
-from pipeline.model.finding import INFO, MAJOR, PROVEN, Finding, FindingClass
+from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, FindingClass
 from pipeline.model.text import format_count, sanitise, suggest_nearest
 from pipeline.silver.facts import Facts
 from schemas.applications import INPUT_REASONS, OUTPUT_REASONS, InputReason, OutputReason
@@ -187,9 +187,7 @@ def _list_doubts(facts: Facts) -> Iterator[Doubt]:
                 f"input of {finding.topic} may have been deleted before it was read",
             )
             for finding in find_deleted_input(facts, read_profiles(facts))
-            if finding.group_id in groups
-            and finding.certainty != PROVEN
-            and finding.severity != INFO
+            if finding.group_id in groups and finding.certainty == CONSISTENT_WITH
         ]
     for group, reason in dict.fromkeys(reasons):
         if reason:

@@ -32,7 +32,7 @@ def print_list_entry(
     advice_above: Advice | None = None,
 ) -> None:
     """Prints what a finding is, what to do, and what else has the same cause. `advice_above` is not repeated."""
-    state = ", ".join([finding.certainty, finding.status, *list_affected(finding)])
+    state = ", ".join(map(str, (finding.certainty, finding.status, *list_affected(finding))))
     head = f"{finding.code}/{finding.label}  {format_location(finding)}  {state}"
     print_labelled(target, [(finding.severity.upper(), head), ("", finding.title)])
     if finding.advice and finding.advice == advice_above:

@@ -25,7 +25,7 @@ from pipeline.storage import store
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
 from pipeline.storage.derived_columns import derive_columns
 from schemas import bronze
-from schemas.table import NAME_SUFFIX, Column, Table
+from schemas.table import Column, Table
 
 Function = Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]]
 TableRows = tuple[Table, pa.RecordBatch]
@@ -39,8 +39,6 @@ FILE_ROWS = 1 << 22
 """Rows of a file, to within a row group."""
 _MAX_BOUND_LENGTH = 256
 """Longer texts stay out of the statistics, which every reader of the table loads."""
-_UNSEARCHED = (NAME_SUFFIX, "detail", "partitions")
-"""The bounds of these texts would let no reader skip anything, and take time to find."""
 RUN = "run_id"
 KIND = "kind"
 WRITTEN = "path string, kind string, size_bytes bigint, statistics string"
@@ -264,6 +262,5 @@ def _choose_encodings(schema: pa.Schema) -> dict[str, Any]:
     return {
         "use_dictionary": [leaf.path for leaf in columns if leaf.path not in numbers],
         "column_encoding": dict.fromkeys(numbers, "DELTA_BINARY_PACKED"),
-        "write_statistics": [leaf.path for leaf in columns if not leaf.path.endswith(_UNSEARCHED)],
         "write_batch_size": 1 << 13,
     }

@@ -10,7 +10,7 @@ from pyspark.sql import SparkSession
 
 from pipeline.ingest import segment_cache
 from pipeline.storage import stored
-from schemas import bronze
+from schemas import applications, bronze, streams
 from tests import builders
 from tests.builders import Rec
 from tests.log_layout import LogDir
@@ -51,7 +51,8 @@ def test_killed_runs_and_other_settings_end_in_the_same_tables(
         spark.conf.set("spark.sql.shuffle.partitions", "1")
     assert_same_run(tmp_path, night)
     empty = {name for name, rows in read_tables(tmp_path).items() if not rows}
-    assert empty - {"sequence_event"} == {"committed_offset"}, "06 has no groups"
+    of_groups = {table.name for table in (*applications.TABLES, *streams.TABLES)}
+    assert empty - {"sequence_event"} == {"committed_offset", *of_groups}, "06 has no groups"
 
 
 def test_the_next_night_resolves_what_was_aborted(spark: SparkSession, night: Path) -> None:

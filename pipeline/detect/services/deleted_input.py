@@ -239,10 +239,10 @@ def _describe_overtaken(
     group, topic, gap = profile.group_id, widest.topic, sum(commit.gap for commit in commits)
     certainty = _rate_latest(facts, widest)
     is_in_use = is_declared or any(_is_left_out(commit, facts) for commit in commits)
-    severity = INFO if certainty == SUSPICION else MAJOR if is_in_use else MINOR
+    severity = INFO if certainty != PROVEN else MAJOR if is_in_use else MINOR
     remarks = {
         PROVEN: "",
-        CONSISTENT_WITH: " The group may have gone on while the brokers were copied.",
+        CONSISTENT_WITH: " The group may have gone on while the brokers were copied, so audit a later copy.",
         SUSPICION: " The copy may lack the group's newest commits, so audit a later copy before you act.",
     }[certainty]
     if not offsets.are_records:
