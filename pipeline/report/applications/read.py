@@ -95,7 +95,8 @@ class _Context:
         self.limits = list(_list_limits(output, summary))
         self._gaps = summary.get("group_gaps", {})
         self._declared = group_rows(
-            summary.get("declared_applications", []), lambda entry: sanitise(entry["group"])
+            map(dict, summary.get("declared_applications", [])),
+            lambda entry: sanitise(entry["group"]),
         )
         self.declared_groups = set(self._declared)
         self._own_doubts: dict[str | None, list[str]] = defaultdict(list)
