@@ -260,8 +260,8 @@ def _read_store(store: StoreFolder, databases: list[str], checkpoint: Offsets) -
         opened = _open_databases(databases)
     except StoreError as error:
         return store._replace(status=error.status)
-    if None not in times and (known := [time for time in times if time]):
-        store = store._replace(first_written_ms=min(known), written_ms=max(known))
+    if None not in times and (times_ms := [time for time in times if time]):
+        store = store._replace(first_written_ms=min(times_ms), written_ms=max(times_ms))
     offsets = checkpoint if opened.offsets is None else opened.offsets
     store = _find_changelog(store, offsets)
     offset = offsets.get((store.topic or "", store.partition or 0))

@@ -43,7 +43,7 @@ def describe_stores(
     """Yields the findings of all stores. Those with the same id, as of a store and its standby, become one."""
     tasks = group_rows(stores, _get_task)
     ends = {(row.copy, row.topic, row.partition): row.log_end_offset for row in changelogs}
-    found = [
+    store_findings = [
         (row, finding)
         for row in stores
         if row.topic is not None and row.partition is not None
@@ -55,7 +55,7 @@ def describe_stores(
         )
     ]
     get_id = attrgetter("label", "topic", "partition", "first_offset")
-    for (_, finding), *others in group_rows(found, lambda pair: get_id(pair[1])).values():
+    for (_, finding), *others in group_rows(store_findings, lambda pair: get_id(pair[1])).values():
         paths = ", ".join(format_path(row) for row, _ in others)
         also = f" The same kind of fault is in {paths}." if others else ""
         yield replace(finding, explanation=finding.explanation + also)
