@@ -99,11 +99,6 @@ def read_blocks(read_at: Callable[[int, int], bytes], size: int) -> Iterator[Blo
         at += len(start) + length
 
 
-def is_outdated(topic: str, version: int) -> bool:
-    """Whether a copy of an earlier format lacks something of a topic. Format 1 has emptied the assignments."""
-    return topic == OFFSETS_TOPIC and version < 2
-
-
 def format_manifest(
     *,
     method: str,
@@ -1269,7 +1264,10 @@ class _Collection:
         name = f"{self.name}/{target}"
         stored = self._output.read(name) or b""
         version = int.from_bytes(stored[len(MAGIC) : len(MAGIC) + 1], "big")
-        blocks = [] if is_outdated(topic, version) else _find_reusable_blocks(stored, file)
+        # Format 1 has emptied the assignments. Only blocks whose batches the segment still holds are ever reused,
+        # so reading it again loses nothing.
+        is_emptied = topic == OFFSETS_TOPIC and version < 2
+        blocks = [] if is_emptied else _find_reusable_blocks(stored, file)
         is_complete = bool(blocks) and blocks[-1].end == file.size
         if is_complete and self._output.read_unchanged(name, file.status) is None:
             blocks, is_complete = [], False  # It was written to, but has not grown.

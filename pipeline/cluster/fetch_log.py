@@ -25,12 +25,14 @@ from pipeline.cluster.fetch_batches import (
     ReadRefused,
 )
 from pipeline.cluster.messages import Partition
-from pipeline.collect import HEADERS_SUFFIX, VERSION, Stripper, Unreadable, is_outdated
+from pipeline.collect import HEADERS_SUFFIX, Stripper, Unreadable
 from pipeline.inputs.fetch_notes import LOG_STATE, Change, Failure
 from pipeline.inputs.metadata import PARTITION_METADATA
 from pipeline.inputs.named_topics import read_named_topics
+from pipeline.inputs.stripped import scan_file
 from pipeline.storage import store
 from pipeline.wire import codecs
+from pipeline.wire.arrays import Chunk
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import MIB
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -85,8 +87,8 @@ class LogState(BaseModel):
     Attributes:
         end_offset: Where the last fetch meant to end.
         named_topics: The topics that the records of an internal topic name, up to `searched_offset`.
-        has_holes: Offsets were missing between the batches that were fetched.
-        version: The copy format of the oldest segment. Format 1 did not write it.
+        has_holes: Offsets were missing between the batches that were fetched. Format 1 did not note that, so the
+            segments of a coordinator's log are searched once.
     """
 
     topic_id: str | None
@@ -97,7 +99,6 @@ class LogState(BaseModel):
     named_topics: list[str] = []
     searched_offset: int = 0
     has_holes: bool = False
-    version: int = 1
 
     def name_file(self, segment: Segment) -> str:
         return f"{segment.base_offset:020d}.log{'' if self.has_payloads else HEADERS_SUFFIX}"
@@ -130,10 +131,7 @@ class LogCopy:
 
 def _begin_state(task: LogTask) -> LogState:
     return LogState(
-        topic_id=task.topic_id,
-        has_payloads=task.has_payloads,
-        end_offset=task.end_offset,
-        version=VERSION,
+        topic_id=task.topic_id, has_payloads=task.has_payloads, end_offset=task.end_offset
     )
 
 
@@ -156,7 +154,6 @@ def read_log_copy(root: str, task: LogTask) -> LogCopy:
         and state.segments[0].base_offset <= task.start_offset <= state.segments[-1].end_offset
         and state.segments[-1].end_offset == state.last_batch.last_offset + 1
         and state.has_payloads == task.has_payloads
-        and not is_outdated(task.partition.topic, state.version)
         and state.list_files().items() <= sizes.items()
     )
     return LogCopy(task, state if is_usable else empty)
@@ -205,6 +202,8 @@ class _LogWriter:
     def append_from(self, reader: BatchReader, on_piece: Callable[[int], None]) -> None:
         log, task = self._log, self._log.task
         self._remove_unlisted()
+        if task.partition.topic == TXN_TOPIC and "has_holes" not in log.state.model_fields_set:
+            log.state.has_holes = any(map(self._has_stored_hole, log.state.segments))
         # While we read, the cleaner may drop a coordinator's record in favour of one beyond the end. So we catch up.
         high_watermark = task.end_offset
         is_leader = task.broker == task.partition.leader
@@ -232,6 +231,12 @@ class _LogWriter:
         """Raises `LogChanged` if the log continues only at `next_offset`, and that makes the earlier copy useless."""
         if self._whole_from is not None and next_offset > max(self._next_offset, self._whole_from):
             raise LogChanged("compacted")
+
+    def _has_stored_hole(self, segment: Segment) -> bool:
+        file = _LoadedFile(store.join(self._folder, self._log.state.name_file(segment)))
+        batches = (piece.arrays for piece in scan_file(file) if isinstance(piece, Chunk))
+        offset_count = sum(int((each.last_offset - each.base_offset + 1).sum()) for each in batches)
+        return offset_count < segment.end_offset - segment.base_offset
 
     def _note_named_topics(self) -> None:
         state, topic = self._log.state, self._log.task.partition.topic
