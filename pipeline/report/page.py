@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -20,8 +21,10 @@ from pipeline.report.applications.view import STATE_TEXTS, describe_finding
 from pipeline.report.causes import find_effects
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
+from pipeline.report.figures.trend_chart import MAX_BARS, draw_trend
 from pipeline.report.timeline.build import build_timelines
 from pipeline.report.timeline.plot import plot
+from pipeline.report.trend import build_trend
 from pipeline.settings.config import Config
 from schemas.gold import CURRENT
 
@@ -31,12 +34,21 @@ MAX_FULL = 500
 """How many findings are shown with all details. Each further one gets a line."""
 MAX_APPLICATIONS, MAX_LISTED = 100, 10
 """How many applications are shown, and how many findings and stores of each."""
+MAX_OPEN_RUNS = 10
+"""How many runs the table of the trend shows at first. The earlier ones are folded."""
 
 
 def render_page_files(
-    output: str, summary: Summary, findings: list[Finding], config: Config
+    output: str,
+    summary: Summary,
+    findings: list[Finding],
+    config: Config,
+    earlier_runs: Sequence[words.Row] = (),
 ) -> dict[str, str]:
-    """Returns the text of `report.html` by its name, with the style sheet and script if they are separate files."""
+    """Returns the text of `report.html` by its name, with the style sheet and script if they are separate files.
+
+    `earlier_runs` are the rows of `gold.run` of the kept runs before this one, oldest first.
+    """
     assets = {
         f"report.{kind}": (TEMPLATES / f"page.{kind}").read_text(encoding="utf-8")
         for kind in ("css", "js")
@@ -60,6 +72,7 @@ def render_page_files(
         pictures=draw_pictures(
             tables, config.report, summary["coverage"]["last_broker_ms"], config.clock_skew_ms
         ),
+        trend=build_trend(summary, earlier_runs),
         health=health.check_health(tables, findings, config),
         cannot_see=health.CANNOT_SEE,
         application_pattern=config.health.application_pattern or summary.get("application_pattern"),
@@ -85,6 +98,9 @@ def load_template(name: str) -> Template:
         flow=picture, state_texts=STATE_TEXTS, describe_finding=describe_finding
     )
     environment.globals.update(max_applications=MAX_APPLICATIONS, max_listed=MAX_LISTED)
+    environment.globals.update(
+        draw_trend=draw_trend, max_bars=MAX_BARS, max_open_runs=MAX_OPEN_RUNS
+    )
     return environment.get_template(name)
 
 

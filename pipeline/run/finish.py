@@ -35,7 +35,8 @@ def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
         "kept_bytes": sum(segment.kept_bytes for segment in run.ingested.segments),
         "is_repeated": len(other_runs) < len(step.history),
     }
-    write_files(result, run.config)
+    retained_ids = expiry.list_retained_runs(run.output, run.run_id, run.config.keep_runs)
+    write_files(result, run.config, [row for row in other_runs if row["run_id"] in retained_ids])
     write_result(result, run.output, sequence=other_runs[-1]["sequence"] + 1 if other_runs else 1)
     update_latest(run.output, run.run_id)
     unfinished.clear(run.output)

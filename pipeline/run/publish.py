@@ -44,6 +44,7 @@ from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
 from pipeline.report.page import render_page_files
+from pipeline.report.words import Row
 from pipeline.run import open_metrics
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Gate, Selection
@@ -244,22 +245,24 @@ def add_overview(
             summary["overview"] = {"waiting": f"It is unknown whether consumers wait: {reason}."}
 
 
-def write_files(result: AuditResult, config: Config) -> None:
-    """Writes all files of the run except `summary.json`."""
+def write_files(result: AuditResult, config: Config, earlier_runs: Sequence[Row] = ()) -> None:
+    """Writes all files of the run except `summary.json`. The page shows the trend over `earlier_runs`."""
     files = {
         "findings.jsonl": format_finding_lines(result.findings, result.run_id),
-        **_render_files(result, config, result.findings),
+        **_render_files(result, config, result.findings, earlier_runs),
     }
     store.write_files(result.output_dir, files)
 
 
-def render(result: AuditResult, config: Config, judged: list[Finding]) -> None:
+def render(
+    result: AuditResult, config: Config, judged: list[Finding], earlier_runs: Sequence[Row] = ()
+) -> None:
     """Writes the reports. `junit.xml` is a verdict, so it holds the judged findings whichever are shown."""
-    store.write_files(result.output_dir, _render_files(result, config, judged))
+    store.write_files(result.output_dir, _render_files(result, config, judged, earlier_runs))
 
 
 def _render_files(
-    result: AuditResult, config: Config, judged: list[Finding]
+    result: AuditResult, config: Config, judged: list[Finding], earlier_runs: Sequence[Row]
 ) -> dict[str, Iterable[str]]:
     failing = [finding for finding in judged if is_failing(finding, config.gate)]
     with stored.refuse_tables(_find_lost(config.output, result.summary)):
@@ -270,7 +273,7 @@ def _render_files(
             result.summary, result.findings, config.max_examples, config.output
         ),
         open_metrics.FILE_NAME: metrics,
-        **render_page_files(config.output, result.summary, result.findings, config),
+        **render_page_files(config.output, result.summary, result.findings, config, earlier_runs),
     }
     return {name: [text] for name, text in texts.items()}
 

@@ -30,6 +30,7 @@ from pipeline.model.summary import Summary, parse_summary
 from pipeline.model.text import sanitise, sanitise_command_line
 from pipeline.model.verdict import Verdict
 from pipeline.report.causes import find_consequences
+from pipeline.report.words import Row
 from pipeline.run import publish
 from pipeline.run.latest import read_latest, update_latest
 from pipeline.run.publish import AuditResult
@@ -105,7 +106,8 @@ def report(config: Config, spark_options: Sequence[str] = ()) -> AuditResult:
     judged_with = Gate.model_validate(gate)
     judged = publish.select_findings(run.findings, judged_selection)
     _add_missing_figures(config.output, run, spark_options)
-    publish.render(result, config.model_copy(update={"gate": judged_with}), judged)
+    earlier_runs = _read_earlier_runs(config.output, run)
+    publish.render(result, config.model_copy(update={"gate": judged_with}), judged, earlier_runs)
     return result
 
 
@@ -120,7 +122,8 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
     is_private = "redaction" in summary
     config = _keep_record_rules(redaction.redact_policy_for_rejudge(config, summary), summary)
     _check_selection(config, run)
-    earlier_ids = _read_earlier_ids(config.output, run)
+    earlier_runs = _read_earlier_runs(config.output, run)
+    earlier_ids = _read_earlier_ids(config.output, earlier_runs)
     findings = [
         replace(finding, status="open" if finding.finding_id in earlier_ids else "new")
         if finding.status == "suppressed"
@@ -145,7 +148,7 @@ def gate(config: Config, arguments: list[str], spark_options: Sequence[str] = ()
         "configuration": config.fingerprint(),
     }
     _add_missing_figures(config.output, run, spark_options)
-    publish.write_files(result, config)
+    publish.write_files(result, config, earlier_runs)
     has_other_statuses = findings != run.findings
     if has_other_statuses:
         rows = finding_rows.to_stored_rows(findings, run.run_id)
@@ -258,9 +261,13 @@ def _drop_varying_keys(summary: Summary) -> dict[str, object]:
     return {key: value for key, value in summary.items() if key not in _VARYING_KEYS}
 
 
-def _read_earlier_ids(output: str, run: CompletedRun) -> set[str]:
+def _read_earlier_runs(output: str, run: CompletedRun) -> list[Row]:
+    """Returns the rows of `gold.run` of the completed runs before this one, oldest first."""
+    return [row for row in stored.read_completed_runs(output) if row["sequence"] < run.sequence]
+
+
+def _read_earlier_ids(output: str, earlier: Sequence[Row]) -> set[str]:
     """Returns the ids of the findings that were unresolved in the previous completed run."""
-    earlier = [row for row in stored.read_completed_runs(output) if row["sequence"] < run.sequence]
     if not earlier:
         return set()
     rows = stored.read_rows(gold.FINDING, output, earlier[-1]["run_id"], ("finding_id", "status"))

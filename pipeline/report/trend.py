@@ -1,0 +1,110 @@
+"""The trend over the kept runs. Every number comes from the runs' summaries in `gold.run`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from pipeline.ingest.redaction import find_comparable_runs
+from pipeline.model.summary import Summary, parse_summary
+from pipeline.model.text import format_count
+from pipeline.model.verdict import BROKEN_TABLES, Verdict
+from pipeline.report import run_text
+from pipeline.report.words import Row
+from pipeline.settings.sections import Selection
+from schemas.gold import SEVERITIES
+
+STATUSES = ("new", "resolved", "not_seen", "suppressed")
+"""The last two are shown because they lower the number of current findings although nothing was resolved."""
+_OPTIONS = {
+    name: "--" + name.removesuffix("_ms").replace("_", "-") for name in Selection.model_fields
+}
+
+
+class TrendRun(NamedTuple):
+    """What the trend shows of one run.
+
+    Attributes:
+        counts: The number of findings for each of `SEVERITIES` and `STATUSES`.
+        limited_by: The options of the run's selection, without their values. With any, it is not comparable.
+        remarks: Why its numbers or its verdict may say less than they seem to.
+    """
+
+    run_id: str
+    as_of_ms: int | None
+    verdict: Verdict
+    counts: dict[str, int]
+    limited_by: list[str]
+    remarks: list[str]
+
+
+class Trend(NamedTuple):
+    """The `runs`, oldest first, and how many were `left_out` because they are redacted in another way."""
+
+    runs: list[TrendRun]
+    left_out: int
+
+    def describe_verdicts(self) -> str:
+        """Counts the verdicts. A limited run says nothing about the whole cluster, so it is counted apart."""
+        verdicts = Counter(run.verdict for run in self.runs if not run.limited_by)
+        parts = [f"{verdicts[verdict]:,} {verdict}" for verdict in Verdict if verdicts[verdict]]
+        if limited := len(self.runs) - verdicts.total():
+            parts.append(f"{limited:,} not comparable")
+        return ", ".join(parts)
+
+
+def build_trend(summary: Summary, earlier_runs: Sequence[Row]) -> Trend | None:
+    """Returns the trend up to the run of `summary`, or None if there is no earlier run to show.
+
+    `earlier_runs` are the rows of `gold.run` of the kept runs before it, oldest first.
+    """
+    if not earlier_runs:
+        return None
+    comparable = find_comparable_runs(earlier_runs, summary.get("redaction"))
+    summaries = (parse_summary(row["summary"]) for row in comparable)
+    runs = [
+        _describe_run(earlier)
+        for earlier in summaries
+        if ("redaction" in earlier) == ("redaction" in summary)
+    ]
+    if not runs:
+        return None
+    return Trend([*runs, _describe_run(summary)], left_out=len(earlier_runs) - len(runs))
+
+
+def _describe_run(summary: Summary) -> TrendRun:
+    counts = summary["counts"]["by_severity"] | summary["counts"]["by_status"]
+    return TrendRun(
+        run_id=summary["run_id"],
+        as_of_ms=summary["coverage"]["last_broker_ms"],
+        verdict=Verdict(summary["verdict"]),
+        counts={name: counts.get(name, 0) for name in (*SEVERITIES, *STATUSES)},
+        limited_by=_list_limiting_options(summary),
+        remarks=list(_list_remarks(summary)),
+    )
+
+
+def _list_limiting_options(summary: Summary) -> list[str]:
+    """`--topics` of the audit limits what was read, so it still counts after `gate` has judged without it."""
+    if "selection" in summary:
+        given = {_OPTIONS.get(name) for name in summary["selection"]}
+    else:  # Output format 1 stores no selection, only the command line.
+        command_line = summary.get("judged_by", summary)["command_line"]
+        given = {word.partition("=")[0] for word in command_line}
+    if summary["input"].get("only_some_topics"):
+        given.add(_OPTIONS["topics"])
+    return [option for option in _OPTIONS.values() if option in given]
+
+
+def _list_remarks(summary: Summary) -> Iterator[str]:
+    if summary["exit_code"] == BROKEN_TABLES:
+        yield "Its tables failed their checks, so its numbers may be wrong."
+    elif summary["verdict"] == Verdict.UNKNOWN or run_text.list_doubts(summary):
+        yield "Not everything could be judged, so there may be more findings."
+    if broken := run_text.select_rules(summary, "failed"):
+        yield f"{format_count(len(broken), 'rule')} of the gate failed."
+    if unproven := run_text.describe_unproven(summary):
+        yield f"{unproven}."
+    if "selection" not in summary:
+        yield "Its version did not record whether the settings limited it."
