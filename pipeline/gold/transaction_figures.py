@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import heapq
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from operator import attrgetter
+from operator import attrgetter, countOf
 from typing import NamedTuple
 
 from pipeline.gold import figures
 from pipeline.gold.figures import Amount, Epoch, Ids, LatencyBin, Outcome, Percentiles, Point
 from pipeline.model.query import Query, Select
 from pipeline.silver import times
-from pipeline.silver.totals import TRANSACTION_TOTALS
+from pipeline.silver.totals import ID_TOTALS, TRANSACTION_TOTALS
 
 _BUCKETS_MS = (
     1_000, 10_000, 60_000, 600_000, 3_600_000, 21_600_000, 86_400_000, 604_800_000, 2_592_000_000,
@@ -147,53 +148,23 @@ def _trace_open(stretches: Iterable[_Stretch]) -> Iterator[Point]:
             yield Point(stretch.last_ms, level)
 
 
-class _Id(NamedTuple):
-    """One of the busiest ids, or without a name the total of all."""
-
-    transactional_id: str | None
-    ids: int
-    single_use_ids: int
-    transactions: int
-    fences: int
-    most_fences: int
-
-
-_IDS = Query(
-    _Id,
-    f"""
-    SELECT transactional_id, count(*) AS ids, count_if(used = 1) AS single_use_ids, sum(used) AS transactions,
-        sum(fenced) AS fences, max(fenced) AS most_fences
-    FROM (
-        SELECT transactional_id, count(*) AS used, count_if(cause = 'fence') AS fenced FROM {{transaction}} GROUP BY 1
-    ) GROUP BY ROLLUP (transactional_id) ORDER BY transactions DESC, transactional_id LIMIT {_BUSIEST_IDS + 1}
-    """,
-    needs=("transaction",),
-)
-_MOST_FENCED = Query(
-    Amount,
-    """
-    SELECT transactional_id AS name, count(*) AS value FROM {transaction} WHERE cause = 'fence'
-    GROUP BY 1 ORDER BY value DESC, name DESC LIMIT 1
-    """,
-    needs=("transaction",),
-)
-
-
 def measure_ids(select: Select) -> Ids:
-    """Counts the ids, and names the busiest."""
-    rows = sorted(select(_IDS), key=lambda row: (-row.transactions, row.transactional_id or ""))
-    if not rows:
-        return Ids()
-    total, *busiest = rows
-    is_suspect = total.most_fences >= figures.MANY_FENCES
+    """Counts the ids of all copies together, and names the busiest. The detectors need the same totals."""
+    used, fenced = Counter[str](), Counter[str]()
+    for row in select(ID_TOTALS):
+        used[row.transactional_id] += row.transaction_count
+        if row.fence_count:
+            fenced[row.transactional_id] += row.fence_count
+    most_fences, most_fenced = max(zip(fenced.values(), fenced), default=(0, None))
+    busiest = heapq.nsmallest(_BUSIEST_IDS, used, key=lambda name: (-used[name], name))
     return Ids(
-        ids=total.ids,
-        single_use_ids=total.single_use_ids,
-        transactions=total.transactions,
-        fences=total.fences,
-        most_fences=total.most_fences,
-        most_fenced=next(select(_MOST_FENCED)).name if is_suspect else None,
-        busiest=[Amount(row.transactional_id or "", row.transactions) for row in busiest],
+        ids=len(used),
+        single_use_ids=countOf(used.values(), 1),
+        transactions=used.total(),
+        fences=fenced.total(),
+        most_fences=most_fences,
+        most_fenced=most_fenced if most_fences >= figures.MANY_FENCES else None,
+        busiest=[Amount(name, used[name]) for name in busiest],
     )
 
 

@@ -77,11 +77,13 @@ class IdTotals(NamedTuple):
     copy: int
     transactional_id: str
     transaction_count: int
+    fence_count: int
 
 
 ID_TOTALS = Query(
     IdTotals,
-    "SELECT copy, transactional_id, count(*) AS transaction_count FROM {transaction} GROUP BY copy, transactional_id",
+    """SELECT copy, transactional_id, count(*) AS transaction_count, count_if(cause = 'fence') AS fence_count
+    FROM {transaction} GROUP BY copy, transactional_id""",
     needs=("transaction",),
 )
 
