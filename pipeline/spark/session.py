@@ -43,6 +43,8 @@ CLASS_ARCHIVE = Path(sys.prefix, "classes.jsa")
 FIRST_TIER_BYTES = 2 << 30
 """The optimising compiler does not pay off for a smaller input."""
 
+_WHOLE_HEAP = ("-XX:InitialRAMPercentage=100",)
+"""The JVM begins with the heap of `spark.driver.memory`. Unlike `-Xms`, this flag can never exceed that limit."""
 _DIRECTIVES = Path(__file__).with_name("compiler_directives.json")
 
 TEMP_BYTES = 16 << 20
@@ -246,6 +248,8 @@ def _build_start_settings(
         if input_bytes < FIRST_TIER_BYTES
         else ("-XX:+UnlockDiagnosticVMOptions", f"-XX:CompilerDirectivesFile={_DIRECTIVES}")
     )
+    # Growing the heap step by step takes two full collections, which is a second of a short audit.
+    heap = _WHOLE_HEAP if input_bytes <= PLANNED_ONCE_BYTES else ()
     sharing = (f"-XX:SharedArchiveFile={CLASS_ARCHIVE}",) if CLASS_ARCHIVE.exists() else ()
     logging = find_conf_folder() / "log4j2.properties"
     if not logging.is_file():
@@ -254,7 +258,7 @@ def _build_start_settings(
     temp = f"-Djava.io.tmpdir={_get_temp_folder()}"
     flags = (
         "-XX:+UseParallelGC", "-XX:MetaspaceSize=256m", "-Xss4m", "-Xlog:disable",
-        "-Darrow.enable_unsafe_memory_access=true", log4j, temp, *tier, *sharing, *java_flags,
+        "-Darrow.enable_unsafe_memory_access=true", log4j, temp, *tier, *heap, *sharing, *java_flags,
     )  # fmt: skip
     settings = {
         "spark.ui.showConsoleProgress": "false",
