@@ -7,7 +7,7 @@ import os
 import shutil
 import sys
 
-from pipeline.model.installation import DISTRIBUTION, LAUNCHER_VARIABLE
+from pipeline.model.installation import DISTRIBUTION, LAUNCHER_VARIABLE, ONLY_AUDIT_VARIABLE
 from pipeline.spark.allocator import ALLOCATOR_SETTINGS, FETCH_SETTINGS
 
 UNFORESEEN = 4
@@ -28,6 +28,7 @@ def start() -> int:
         command = [sys.executable, *sys.orig_argv[1:]]
         settings = FETCH_SETTINGS if sys.argv[1:2] == ["fetch"] else ALLOCATOR_SETTINGS
         os.execve(sys.executable, command, {**settings, **os.environ})
+    os.environ[ONLY_AUDIT_VARIABLE] = "1"
     # Imports make a million objects that stay. Searching them for cycles took seconds, also at the exit.
     gc.set_threshold(_OBJECTS_PER_COLLECTION)
     # After each of its many calls to the JVM, a thread waits this long for another one that is importing.

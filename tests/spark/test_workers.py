@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from pyspark.sql import SparkSession
+from pyspark.sql.functions import pandas_udf
 
+from pipeline.model.installation import ONLY_AUDIT_VARIABLE, ROOT
 from pipeline.spark.daemon import drop_archives
 from pipeline.storage import parquet
 from schemas.table import Column, Table
@@ -45,6 +49,29 @@ def test_workers_begin_with_the_pipeline_imported_from_compiled_files(spark: Spa
     files = [row["file"] for row in spark.range(1).mapInArrow(list_files, "file string").collect()]
     assert len(files) == 3
     assert not [file for file in files if ".zip" in file]
+
+
+def test_workers_of_the_command_line_convert_values_without_loading_pandas(monkeypatch) -> None:
+    monkeypatch.setenv(ONLY_AUDIT_VARIABLE, "1")
+    program = (
+        "import sys; from pipeline.spark import daemon; daemon.preload(); import pyarrow; pyarrow.array([1]); "
+        "print('pandas' in sys.modules)"
+    )
+    printed = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True)
+    assert printed == "False\n"
+
+
+@pytest.mark.spark
+def test_pandas_functions_of_a_user_work_in_these_workers(spark: SparkSession) -> None:
+    def name_odd(numbers):
+        return numbers.map({1: "one"}).astype("category")
+
+    def ignore_input(_):
+        yield pd.DataFrame({"count": pd.Series([None, 2], dtype="Int64")})
+
+    numbers = spark.range(0, 2, 1, 1)
+    assert numbers.mapInPandas(ignore_input, "count long").collect() == [(None,), (2,)]
+    assert numbers.select(pandas_udf(name_odd, "string")("id")).collect() == [(None,), ("one",)]
 
 
 @pytest.mark.spark
