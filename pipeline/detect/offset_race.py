@@ -115,7 +115,7 @@ _IS_IN_WINDOW = "race_ms >= 0 AND race_ms < :window_ms"
 
 
 class _Windows(NamedTuple):
-    """The commits of one group and producer that were in a window."""
+    """The commits of one group and producer that were in a window. Only `has_bypass` is also about its others."""
 
     copy: int
     offsets_partition: int
@@ -129,15 +129,19 @@ class _Windows(NamedTuple):
     within_10_count: int
     first_ms: int | None
     last_ms: int | None
+    has_bypass: bool
 
 
 _WINDOWS = Query(
     _Windows,
-    f"""SELECT copy, offsets_partition, group_id, producer_id, max(producer_epoch) AS producer_epoch,
-        count(*) AS commit_count, min(race_ms) AS shortest_ms, max(race_ms) AS longest_ms,
-        bigint(percentile_disc(0.5) WITHIN GROUP (ORDER BY race_ms)) AS median_ms,
-        count_if(race_ms <= 10) AS within_10_count, min(append_ms) AS first_ms, max(append_ms) AS last_ms
-    FROM {_EXPOSED} WHERE {_IS_IN_WINDOW} GROUP BY copy, offsets_partition, group_id, producer_id""",
+    f"""SELECT copy, offsets_partition, group_id, producer_id,
+        max(producer_epoch) FILTER (WHERE gap_ms IS NOT NULL) AS producer_epoch,
+        count(gap_ms) AS commit_count, min(gap_ms) AS shortest_ms, max(gap_ms) AS longest_ms,
+        bigint(percentile_disc(0.5) WITHIN GROUP (ORDER BY gap_ms)) AS median_ms,
+        count_if(gap_ms <= 10) AS within_10_count, min(append_ms) FILTER (WHERE gap_ms IS NOT NULL) AS first_ms,
+        max(append_ms) FILTER (WHERE gap_ms IS NOT NULL) AS last_ms, any(is_before_marker) AS has_bypass
+    FROM (SELECT *, if({_IS_IN_WINDOW}, race_ms, NULL) AS gap_ms FROM {_EXPOSED})
+    WHERE gap_ms IS NOT NULL OR is_before_marker GROUP BY copy, offsets_partition, group_id, producer_id""",
     needs=("committed_offset",),
     inputs=_PROOFS,
 )
@@ -220,9 +224,11 @@ def find(facts: Facts) -> Iterator[Finding]:
     version = parse_version(facts.config.kafka_version)
     if not is_fixed(_RACE, version):
         proofs = _list_proofs(facts, _RACE)
-        windows = list(facts.select(_WINDOWS, window_ms=facts.config.race_window_ms, **proofs))
+        totals = list(facts.select(_WINDOWS, window_ms=facts.config.race_window_ms, **proofs))
+        windows = [row for row in totals if row.commit_count]
         yield from map(_describe_windows, windows)
-        yield from map(_describe_bypass, facts.select(_BYPASSES, **proofs))
+        if any(row.has_bypass for row in totals):
+            yield from map(_describe_bypass, facts.select(_BYPASSES, **proofs))
         if windows:
             yield from _find_regressions(facts, proofs)
     if not is_fixed(_EARLY_ANSWER, version):

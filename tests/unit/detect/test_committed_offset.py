@@ -55,6 +55,19 @@ def test_a_window_is_summed_up_across_pieces(windows):
 
 
 @shared_fixture
+def findings_with_late_bypass(others):
+    bypass = {"record_offset": 11, "race_ms": 60_000, "is_before_marker": True, "append_ms": 61_000}
+    return list(offset_race.find(make_facts(committed_offset=[*others, HIGHER | bypass])))
+
+
+@pytest.mark.parametrize(("others", "window_ends_ms"), [([], []), ([HIGHER], [1_000])])
+def test_a_bypass_outside_the_window_is_no_part_of_it(findings_with_late_bypass, window_ends_ms):
+    *windows, bypass = findings_with_late_bypass
+    assert (bypass.label, bypass.first_offset) == ("bypass", 11)
+    assert [window.last_timestamp_ms for window in windows] == window_ends_ms
+
+
+@shared_fixture
 def findings_of_pending_offset(judgement):
     own = COMMIT | OFFSETS_LOG | {"is_open": True, "judgement": judgement}
     other = own | {"producer_id": 8, "judgement": "orphan_producer"}
