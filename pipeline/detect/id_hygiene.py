@@ -89,18 +89,17 @@ class _LongTimeouts(NamedTuple):
 _LONG_TIMEOUTS = Query(
     _LongTimeouts,
     f"""SELECT copy, transaction_count, id_count, example.* FROM (
-        SELECT /*+ BROADCAST(log) */ copy, count(*) AS transaction_count, count(DISTINCT transactional_id) AS id_count,
+        SELECT copy, count(*) AS transaction_count, count(DISTINCT transactional_id) AS id_count,
             min_by(
                 struct(txn_timeout_ms, transactional_id, coordinator_partition, first_step_offset),
-                struct(-txn_timeout_ms, coalesce(log.rank, coordinator_partition), transactional_id, first_step_offset)
+                struct(-txn_timeout_ms, coordinator_partition, transactional_id, first_step_offset)
             ) AS example
-        FROM {{transaction}} LEFT JOIN {{logs}} AS log USING (copy, coordinator_partition)
+        FROM {{transaction}}
         WHERE txn_timeout_ms > greatest(:limit_ms, 0) AND txn_timeout_ms <> {TWO_PHASE_TIMEOUT_MS} GROUP BY copy
     )""",
     needs=("transaction",),
-    inputs={"logs": "copy int, coordinator_partition int, rank bigint"},
 )
-"""The example is part of the finding's id, so another order would turn stored findings into new ones."""
+"""The example is part of the finding's id, so its choice must not depend on the replicas that were read."""
 
 
 class _ReturnedId(NamedTuple):
@@ -159,12 +158,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     limit_ms = facts.config.transaction_max_timeout_ms
     yield from _find_unbounded(facts.select(ID_TOTALS), facts.config.health)
     if any((row.longest_timeout_ms or 0) > limit_ms for row in facts.select(TRANSACTION_TOTALS)):
-        logs = (
-            (log.copy, log.partition, log.replica_id)
-            for log in facts.replicas
-            if log.is_replayed and log.topic == TXN_TOPIC
-        )
-        for timeouts in facts.select(_LONG_TIMEOUTS, logs=logs, limit_ms=limit_ms):
+        for timeouts in facts.select(_LONG_TIMEOUTS, limit_ms=limit_ms):
             yield _describe_above_max(facts, timeouts)
     if any(steps.cause == "expiry" for steps in facts.select(STEP_TOTALS)):
         returned = group_rows(sorted(facts.select(_RETURNED_IDS)), attrgetter("copy"))

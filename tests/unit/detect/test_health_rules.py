@@ -266,10 +266,10 @@ def long_timeouts(replica_ids):
     return list(id_hygiene.find(replace(facts, replicas=logs)))
 
 
-@pytest.mark.parametrize(("replica_ids", "example"), [((1, 2), "d"), ((2, 1), "b")])
-def test_the_example_of_a_long_timeout_is_the_one_in_stored_finding_ids(long_timeouts, example):
+@pytest.mark.parametrize("replica_ids", [(1, 2), (2, 1)])
+def test_the_example_of_a_long_timeout_does_not_depend_on_the_replicas(long_timeouts):
     (finding,) = long_timeouts
-    assert finding.transactional_id == example
+    assert finding.transactional_id == "d"
 
 
 @shared_fixture
