@@ -118,6 +118,11 @@ def _group_by_topic(partitions: Iterable[tuple[str, int]]) -> dict[str, list[int
     return dict(numbers)
 
 
+def recover_options(summary: Any) -> set[str]:
+    """Returns the options of a run of output format 1, which stores no selection, but its command line."""
+    return {word.partition("=")[0] for word in summary.get("judged_by", summary)["command_line"]}
+
+
 def recover_advice(row: Mapping[str, Any]) -> Advice:
     """Finds the commands in a finding that has only the text of its advice, and no `advice_steps`."""
     text = row["advice"] or ""

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pipeline.ingest.redaction import find_comparable_runs
+from pipeline.model.earlier_formats import recover_options
 from pipeline.model.summary import Summary, parse_summary
 from pipeline.model.text import format_count
 from pipeline.model.verdict import BROKEN_TABLES, Verdict
@@ -89,9 +90,8 @@ def _list_limiting_options(summary: Summary) -> list[str]:
     """`--topics` of the audit limits what was read, so it still counts after `gate` has judged without it."""
     if "selection" in summary:
         given = {_OPTIONS.get(name) for name in summary["selection"]}
-    else:  # Output format 1 stores no selection, only the command line.
-        command_line = summary.get("judged_by", summary)["command_line"]
-        given = {word.partition("=")[0] for word in command_line}
+    else:
+        given = {*recover_options(summary)}
     if summary["input"].get("only_some_topics"):
         given.add(_OPTIONS["topics"])
     return [option for option in _OPTIONS.values() if option in given]
