@@ -115,7 +115,7 @@ _IS_IN_WINDOW = "race_ms >= 0 AND race_ms < :window_ms"
 
 
 class _Windows(NamedTuple):
-    """The commits of one group and producer that were in a window. Only `has_bypass` is also about its others."""
+    """The commits of one group and producer that were in a window. `has_bypass` covers all their commits."""
 
     copy: int
     offsets_partition: int
