@@ -121,9 +121,12 @@ def _describe_not_judged(files: dict[str, list[str]]) -> Iterator[tuple[str, lis
     for name in names[:NAMED]:
         more = len(files[name]) - 1
         rest = f", and {format_count(more, 'more place')} like it" if more else ""
-        yield f"{name} holds data that is not judged: {files[name][0]}{rest}", [name]
+        yield f"{name} holds data that the audit cannot check: {files[name][0]}{rest}", [name]
     if others := names[NAMED:]:
-        yield f"{format_count(len(others), 'more file')} not judged for the same reason", others
+        yield (
+            f"{format_count(len(others), 'more file')} could not be checked for the same reason",
+            others,
+        )
 
 
 def max_certainty_by_copy(plan: Plan) -> dict[int, str]:

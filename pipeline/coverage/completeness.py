@@ -57,7 +57,9 @@ def find_gaps(path: str) -> list[CopyGap] | UnknownCompleteness:
     sources = {replica.source for replica in plan.replicas}
     if sources and LOG not in sources:
         kind = "an export" if EXPORT in sources else "a dump text"
-        return UnknownCompleteness(f"{kind} has no checkpoints that name what belongs to it")
+        return UnknownCompleteness(
+            f"{kind} has no checkpoint files, which would list the partitions that belong to it"
+        )
     return list(_list_gaps(path, plan))
 
 
@@ -85,7 +87,7 @@ def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
             _format_path(path, "."), doubt.message, "copy the log directories of every broker"
         )
     for failure in list_failures(list_notes(plan)):
-        yield CopyGap(path, failure.message, "fetch again, and remove the cause if it lasts")
+        yield CopyGap(path, failure.message, "fetch again, and if the error returns, fix its cause")
     for file in plan.unread:
         yield CopyGap(
             _format_path(path, file.name), f"it cannot be read ({file.detail})", "copy it again"
@@ -94,7 +96,7 @@ def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
         replica.topic == TXN_TOPIC and replica.has_log and not replica.suffix
         for replica in plan.replicas
     ):
-        what = f"no partition of {TXN_TOPIC}: the owners of open transactions are unknown"
+        what = f"the copy has no partition of {TXN_TOPIC}, so the transactional ids of open transactions are unknown"
         yield CopyGap(path, what, f"copy every {TXN_TOPIC}-* directory of every broker")
 
 
@@ -111,8 +113,10 @@ def _check_directory(folder: str, log_dir: LogDir, unread: set[str]) -> Iterator
         return posixpath.join(log_dir.name, name).removeprefix("./") in unread
 
     if log_dir.broker_id is None and log_dir.cluster_id is None and not is_unread(META_PROPERTIES):
-        what = f"no {META_PROPERTIES} with an id: broker and cluster are unknown"
+        what = (
+            f"there is no {META_PROPERTIES} with an id, so the broker and the cluster are unknown"
+        )
         yield CopyGap(folder, what, f"copy {META_PROPERTIES}")
     if not log_dir.has_checkpoints and not is_unread(HIGH_WATERMARKS):
-        what = f"no {HIGH_WATERMARKS}: it is unknown what else is missing"
+        what = f"there is no {HIGH_WATERMARKS}, so the audit cannot tell what else is missing"
         yield CopyGap(folder, what, f"copy {HIGH_WATERMARKS}")

@@ -55,12 +55,12 @@ _PLURALS = {
     DoubtKind.DAMAGE: "cases of damage",
     DoubtKind.LEFTOVER_SEGMENT: "leftover segments",
     DoubtKind.MAY_HANG: "open transactions that may hang",
-    DoubtKind.NO_ANSWER: "answers that the cluster did not give",
-    DoubtKind.CLOCKS_DIFFER: "topics with markers that were not judged",
+    DoubtKind.NO_ANSWER: "requests that the cluster did not answer",
+    DoubtKind.CLOCKS_DIFFER: "topics with markers that were not checked",
     DoubtKind.MISSING_TXN_INDEX: "missing transaction indexes",
     DoubtKind.UNREAD_FILE: "problems with input files",
     DoubtKind.NEEDS_DUMP: "problems with dump texts",
-    DoubtKind.ABSENT_PARTITION: "absent partitions of incomplete transactions",
+    DoubtKind.ABSENT_PARTITION: "missing partitions of incomplete transactions",
 }
 """The kinds of which a run can have very many."""
 
@@ -86,7 +86,7 @@ class Doubt:
 
 UNFINISHED_AUDIT = Doubt(
     DoubtKind.UNFINISHED_AUDIT,
-    "the newest audit did not finish: run it again, or name an earlier run with --run-id",
+    "the newest audit did not finish. Run it again, or choose an earlier run with --run-id",
 )
 
 
@@ -118,7 +118,10 @@ def list_unmet_requirements(
     absent = DetectorState(Extent.NOT_ATTEMPTED, "there is no such detector")
     required = {code: states.get(code, absent) for code in require or ()}
     return [
-        Doubt(DoubtKind.UNMET_REQUIREMENT, f"{code} is required: {state.text}")
+        Doubt(
+            DoubtKind.UNMET_REQUIREMENT,
+            f"gate.require asks for the detector {code}, which did not check everything ({state.text})",
+        )
         for code, state in required.items()
         if not state.is_judged
     ]
@@ -131,8 +134,8 @@ def list_uncounted(
     return [
         Doubt(
             DoubtKind.UNMET_REQUIREMENT,
-            f"the declared application {sanitise(entry.group)} was not checked: the audit did not have this "
-            "declaration. Audit again with these settings",
+            f"the declared application {sanitise(entry.group)} was not checked, because the audit did not have "
+            "this declaration in its settings. Run the audit again with the current settings",
             group_id=sanitise(entry.group),
         )
         for entry in applications

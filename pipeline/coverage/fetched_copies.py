@@ -17,7 +17,7 @@ from schemas.codes import INTERNAL_TOPICS
 _NAMED = 5
 _REMOVED = "the folder of its broker is not in the copy"
 _CHANGES = {
-    "truncated": "truncated since the last fetch, so records that consumers could read are gone",
+    "truncated": "truncated since the last fetch, so records that consumers could read before are gone",
     "re-created": "deleted and re-created since the last fetch",
     "compacted": "compacted beyond the end of the last fetch",
 }
@@ -87,10 +87,13 @@ def describe_fetch(notes: Sequence[FetchNotes]) -> Iterator[str]:
         return
     count = len(topics.keys() - INTERNAL_TOPICS)
     patterns = ",".join(sorted({note.topics for note in notes if note.topics}))
-    fitting = f" and that {plural(count, 'fits', 'fit')} {patterns}" if patterns else ""
-    yield f"{format_count(count, 'topic')} that the user may describe{fitting}"
+    fitting = f" and that {plural(count, 'matches', 'match')} {patterns}" if patterns else ""
+    yield f"{format_count(count, 'topic')} that the Kafka user has permission to describe{fitting}"
     logs = sorted(_list_logs(notes), key=lambda entry: entry[:2])
-    for cut, words in (("since", "because of --since"), ("tiered", "without --tiered-storage")):
+    for cut, words in (
+        ("since", "because of --since"),
+        ("tiered", "because --tiered-storage was not given"),
+    ):
         if names := [
             f"{topic}-{number} before offset {log.start_offset}"
             for topic, number, log in logs
@@ -99,7 +102,7 @@ def describe_fetch(notes: Sequence[FetchNotes]) -> Iterator[str]:
             yield f"left out {words}: {_join(names)}"
     for change, words in _CHANGES.items():
         if names := [f"{topic}-{number}" for topic, number, log in logs if log.change == change]:
-            yield f"{_join(names)}: {words}; fetched anew"
+            yield f"{_join(names)}: {words}. Each of these partitions was fetched again"
 
 
 def _list_logs(notes: Sequence[FetchNotes]) -> Iterator[tuple[str, int, FetchedLog]]:

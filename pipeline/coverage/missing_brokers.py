@@ -65,7 +65,7 @@ def find_missing_brokers(plan: Plan, topics: str | None = None) -> MissingBroker
         message = (
             f"{plural(len(holders), 'broker')} {', '.join(map(str, holders))} {plural(len(holders), 'is', 'are')} "
             f"not in the copy, and no other broker has {', '.join(names[:_NAMED])}{more} "
-            f"({METADATA_TOPIC} as of {format_utc(history.read_until_ms)})"
+            f"(according to {METADATA_TOPIC} at {format_utc(history.read_until_ms)})"
         )
         gaps.append(Doubt(DoubtKind.MISSING_BROKER, message, frozenset(keys)))
     return MissingBrokers(sorted(brokers), _name_partitions(absent), gaps)

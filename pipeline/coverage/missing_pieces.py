@@ -62,7 +62,7 @@ def find_missing_pieces(plan: Plan, segments: Iterable[Segment]) -> list[Missing
             pieces += _find_flaws_in_middle(replica, log_dir, log)
     for replica, file in find_cut_txn_indexes(plan):
         is_stopped = plan.log_dir_by_path[replica.log_dir_path].is_clean_shutdown
-        detail = f": {file.base_offset:020d}.txnindex ends inside an entry"
+        detail = f": {file.base_offset:020d}.txnindex ends in the middle of an entry"
         pieces.append(_build_piece(replica, MIDDLE, is_stopped, detail))
     return sorted(pieces)
 
@@ -91,9 +91,15 @@ def _find_absent_partitions(plan: Plan) -> Iterator[MissingPiece]:
             end = max(high_watermark, log_dir.recovery_points.get(key, 0))
             if end > 0 or (folder and not log_dir.has_checkpoints):
                 lost = folder.lost_segments if folder else ()
-                what = f"{key[0]}-{key[1]}" + (_describe_lost(lost) if lost else " is absent")
+                what = f"{key[0]}-{key[1]}" + (
+                    _describe_lost(lost) if lost else " is not in the copy"
+                )
                 mark = "high watermark" if high_watermark else "recovery point"
-                what += f", its {mark} is {high_watermark or end}" if end else ""
+                what += (
+                    f". The broker's checkpoint gives it the {mark} {high_watermark or end}"
+                    if end
+                    else ""
+                )
                 yield MissingPiece(log_dir.copy, log_dir.path, *key, ABSENT, True, what)
 
 
@@ -127,9 +133,9 @@ def _find_missing_end(
         if lost:
             cause = f"{_describe_files(lost)} missing"
         kind = AHEAD if is_whole and not snapshot else END
-        yield _build_piece(replica, kind, True, f" ends at {end}{below}: {cause}")
+        yield _build_piece(replica, kind, True, f" ends at offset {end}{below}: {cause}")
     elif high_watermark > end:
-        detail = f" ends at {end}, its high watermark is {high_watermark}"
+        detail = f" ends at offset {end}, but its high watermark is {high_watermark}"
         yield _build_piece(replica, AHEAD, False, detail)
 
 
@@ -146,7 +152,9 @@ def _find_flaws_in_middle(
             and log_dir.cleaner_offsets.get(key, 0) <= base < get_end_offset(before)
         ):
             detail = f": {base:020d}.log begins inside the segment before it, as if two copies were mixed"
-            yield _build_piece(replica, MIXED, True, f"{detail}: copy into an empty folder")
+            yield _build_piece(
+                replica, MIXED, True, f"{detail}. Copy the logs again, into an empty folder"
+            )
             break
     end = max(map(get_end_offset, log))
     if lost := [offset for offset in replica.lost_segments if offset < end]:
@@ -157,7 +165,7 @@ def _find_flaws_in_middle(
 
 
 def _describe_lost(offsets: Iterable[int]) -> str:
-    return f": {_describe_files(offsets)} missing, only the index is in the copy"
+    return f": {_describe_files(offsets)} missing, and only the index is in the copy"
 
 
 def _describe_later_mark(replica: Replica, log_dir: LogDir, end: int, *, is_whole: bool) -> str:

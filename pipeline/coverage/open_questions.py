@@ -72,8 +72,9 @@ def _describe_incomplete(
     )
     for (name, topic, partition), count in sorted(counts.items()):
         message = (
-            f"{name} is in no copy, and {format_count(count, 'transaction')} that "
-            f"{plural(count, 'lists it was', 'list it were')} decided and never completed"
+            f"{name} is not in the copy. The coordinator decided to commit or abort "
+            f"{format_count(count, 'transaction')} with this partition, "
+            f"but never completed {plural(count, 'it', 'them')}"
         )
         yield make_doubt(DoubtKind.ABSENT_PARTITION, message, topic, partition)
 
@@ -110,7 +111,7 @@ def _describe_lost_brokers(facts: ReadLogs, earlier: Sequence[dict[str, Any]]) -
             if missing:
                 names = [f"{topic}-{partition}" for topic, partition in missing]
                 message = (
-                    f"broker {broker} is not in the copy, but it was in run {before['run_id']}, and no other broker "
+                    f"broker {broker} is not in the copy, although it was in run {before['run_id']}. No other broker "
                     f"has {join_first(names, _NAMED)}"
                 )
                 yield Doubt(DoubtKind.MISSING_BROKER, message, frozenset(missing))
@@ -147,8 +148,7 @@ def find_lost_proofs(
         is_retained = start_offset is not None and start_offset <= (finding.first_offset or 0)
         if finding.status == "not_seen" and is_proof_lost and is_retained:
             reasons[finding.finding_id] = (
-                f"{name_finding(finding)} was found in an earlier run, "
-                f"and broker {', '.join(map(str, missing_brokers))}, whose log "
-                "proves it, is not in the copy"
+                f"{name_finding(finding)} was found in an earlier run. It cannot be checked again, because its "
+                f"evidence is on broker {', '.join(map(str, missing_brokers))}, which is not in the copy"
             )
     return reasons

@@ -31,8 +31,8 @@ NAMED = 20
 _get_partition = attrgetter("copy", "topic", "partition")
 _EMPTY_LOGS = Doubt(
     DoubtKind.NO_LOG,
-    "all logs of the input are empty, so nothing was checked: "
-    "make sure that the copy has the contents of the brokers' .log files",
+    "all logs of the input are empty, so nothing was checked. "
+    "Make sure that the copy has the contents of the brokers' .log files",
 )
 
 
@@ -79,7 +79,7 @@ def list_doubts(facts: ReadLogs, of_detectors: Iterable[Doubt]) -> list[Doubt]:
         if not not_read and not missing:
             doubts.append(explain_missing_logs(facts.plan))
     elif _sum_segments(facts, "size_bytes") and not _sum_segments(facts, "batch_count"):
-        doubts.append(Doubt(DoubtKind.NO_LOG, "no batch could be read from any file"))
+        doubts.append(Doubt(DoubtKind.NO_LOG, "no record batch could be read from any file"))
     doubts += [*_describe_missing(facts, missing), *of_detectors, *not_read]
     # A fetch has the cluster's word that its logs are empty, and has asked it for open transactions.
     is_checked = _sum_segments(facts, "batch_count") > 0 or fetched_copies.is_fetched(facts.plan)

@@ -104,7 +104,7 @@ def test_exit_codes_of_a_redacted_audit_and_of_gate(spark, tmp_path, monkeypatch
     assert judge_again(right).exit_code == 0
     changed = judge_again(right | {"outputs_per_input": 2})
     assert changed.exit_code == 3
-    assert "the audit did not have this declaration" in changed.summary["could_not_judge"][0]
+    assert changed.summary["doubts"][0]["kind"] == "unmet_requirement"
     assert judge_again().exit_code == 0
 
 

@@ -157,9 +157,8 @@ def test_tiered_storage_is_read_only_when_asked(version, tmp_path):
         wait_until(lambda: lab.ask.fetch_starts("tiered", 0).local_log == 48)
         for since in ((), ("--since", "0")):
             answer = run_fetch(tmp_path / "copy", *options, *since)
-            assert answer["notes"][1:] == [
-                "left out without --tiered-storage: tiered-0 before offset 48"
-            ]
+            (note,) = answer["notes"][1:]
+            assert {"--tiered-storage", "tiered-0", "48"} <= set(note.split())
             assert answer["fetched_bytes"] == 0
         run_fetch(tmp_path / "copy", *options, "--tiered-storage")
         (log,) = _audit_without_alarm(tmp_path / "copy").replicas

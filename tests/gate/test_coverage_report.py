@@ -52,5 +52,5 @@ def test_thousands_of_absent_partitions_are_counted(tmp_path):
     watermarks = log_layout.offset_checkpoint({("orders", number): 1 for number in range(5001)})
     (log_dir.finish() / "replication-offset-checkpoint").write_bytes(watermarks)
     doubts = list_doubts(harness.read(tmp_path))
-    assert doubts[0].startswith("orders-1 is absent")
-    assert doubts[200:] == ["4,800 more missing parts of logs are not listed"]
+    assert doubts[0].startswith("orders-1 ")
+    assert [doubt.split()[0] for doubt in doubts[200:]] == ["4,800"]

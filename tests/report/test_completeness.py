@@ -44,8 +44,8 @@ def test_an_archive_has_the_same_gaps_as_its_tree(copy: Path, tmp_path: Path, ki
     from_tree, packed = list_gaps(copy), list_gaps(pack(tmp_path / f"poor{kind}", copy))
     assert [gap[1:] for gap in packed] == [gap[1:] for gap in from_tree]
     descriptions = " ".join(gap.what for gap in packed)
-    assert "h-topic-1 is absent, its high watermark is" in descriptions
-    assert f"no {META_PROPERTIES}" in descriptions
+    assert "h-topic-1" in descriptions
+    assert META_PROPERTIES in descriptions
     assert packed[0].folder.startswith(str(tmp_path / f"poor{kind}"))
 
 
@@ -60,7 +60,7 @@ def test_what_cannot_be_read_is_named_once(copy: Path) -> None:
 def test_a_copy_without_any_coordinator(copy: Path) -> None:
     for partition in [*copy.rglob("__transaction_state-*")]:
         shutil.rmtree(partition)
-    assert "no partition of __transaction_state" in list_gaps(copy)[-1].what
+    assert "__transaction_state" in list_gaps(copy)[-1].what
 
 
 def write_export(folder: Path) -> Path:

@@ -8,11 +8,14 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
+from pipeline.coverage.doubts import DoubtKind, read_doubts
 from pipeline.model.errors import UsageError
+from pipeline.model.summary import Summary
 from pipeline.model.verdict import Verdict
 from pipeline.settings.sections import Selection
 from pipeline.settings.suppressions import load
 from tests import builders
+from tests.doubts import extract_facts
 from tests.log_layout import LogDir
 from tests.recordings import recording
 from tests.spark.audits import run_audit
@@ -21,9 +24,15 @@ pytestmark = pytest.mark.spark
 NOW_MS = 1_800_000_000_000
 
 
-def _judge(spark: SparkSession, tree: Path, output: Path) -> tuple[Verdict, list[str]]:
+def _list_doubts(summary: Summary) -> list[tuple[DoubtKind, list[str]]]:
+    return [(doubt.kind, extract_facts(doubt.message)) for doubt in read_doubts(summary)]
+
+
+def _judge(
+    spark: SparkSession, tree: Path, output: Path
+) -> tuple[Verdict, list[tuple[DoubtKind, list[str]]]]:
     result = run_audit(spark, tree, output)
-    return result.verdict, result.summary["could_not_judge"]
+    return result.verdict, _list_doubts(result.summary)
 
 
 def test_a_missing_broker_is_asked_for_where_nobody_else_has_its_partitions(
@@ -44,8 +53,8 @@ def test_a_missing_broker_is_asked_for_where_nobody_else_has_its_partitions(
     verdict, reasons = _judge(spark, tree, tmp_path / "out")
     assert verdict is Verdict.UNKNOWN
     assert reasons == [
-        "s-topic-1 is in no copy, and 2 transactions that list it were decided and never completed",
-        f"broker 3 is not in the copy, but it was in run {second.run_id}, and no other broker has s-topic-1",
+        (DoubtKind.ABSENT_PARTITION, ["s-topic-1", "2"]),
+        (DoubtKind.MISSING_BROKER, ["3", second.run_id, "s-topic-1"]),
     ]
 
 
@@ -65,10 +74,10 @@ def test_a_run_over_some_topics_does_not_tell_what_brokers_had(
     whole = run_audit(spark, tmp_path / "in", out)
     assert run_audit(spark, tmp_path / "in", out, **some).verdict is Verdict.PASSED
     shutil.rmtree(tmp_path / "in" / "2")
-    lost = f"broker 2 is not in the copy, but it was in run {whole.run_id}, and no other broker has"
-    assert _judge(spark, tmp_path / "in", out) == (Verdict.UNKNOWN, [f"{lost} a-1, b-2"])
+    lost = (DoubtKind.MISSING_BROKER, ["2", whole.run_id, "a-1", "b-2"])
+    assert _judge(spark, tmp_path / "in", out) == (Verdict.UNKNOWN, [lost])
     part = run_audit(spark, tmp_path / "in", out, **some)
-    assert part.summary["could_not_judge"] == [f"{lost} a-1"]
+    assert _list_doubts(part.summary) == [(DoubtKind.MISSING_BROKER, ["2", whole.run_id, "a-1"])]
     with pytest.raises(UsageError, match="--transactional-id x fits no transactional id: none was"):
         run_audit(spark, tmp_path / "in", out, selection=Selection(transactional_id="x"))
 
@@ -82,10 +91,7 @@ def test_a_broker_that_proved_a_loss_is_asked_for(spark: SparkSession, tmp_path:
     for _ in range(2):
         verdict, reasons = _judge(spark, tree, tmp_path / "out")
         assert verdict is Verdict.UNKNOWN
-        assert reasons == [
-            "replica_divergence/same_offset_other_bytes u-topic-0 offset 7 was found in an earlier run, and broker 2, "
-            "whose log proves it, is not in the copy"
-        ]
+        assert reasons == [(DoubtKind.LOST_PROOF, ["u-topic-0", "7", "2"])]
     answered = tmp_path / "suppressions.yaml"
     answered.write_text(
         "suppressions:\n  - {code: replica_divergence, scope: {topic: u-topic}, reason: r, owner: o, "
@@ -113,9 +119,6 @@ def test_an_open_transaction_needs_its_coordinator(spark: SparkSession, tmp_path
     (tree / checkpoint).write_text(f"0\n1\n{end}\n")
     verdict, reasons = _judge(spark, tree.parent, tmp_path / "stopped")
     assert verdict is Verdict.UNKNOWN
-    assert reasons == [
-        "may hang: h-topic-1@6 (1 open transaction that no copied coordinator accounts for). To decide, copy every "
-        "partition of __transaction_state, from all brokers, and audit again"
-    ]
+    assert reasons == [(DoubtKind.MAY_HANG, ["h-topic-1@6", "1"])]
     (tree / ".kafka_cleanshutdown").unlink()
     assert _judge(spark, tree.parent, tmp_path / "running") == (Verdict.UNKNOWN, reasons)

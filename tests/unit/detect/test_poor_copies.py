@@ -10,7 +10,7 @@ from pipeline.coverage.doubts import list_unmet_requirements
 from pipeline.detect.extents import describe_detectors
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
-from tests.doubts import list_doubts
+from tests.doubts import extract_facts, list_doubts
 from tests.recordings import recording
 from tests.shared_fixtures import shared_fixture
 from tests.shared_spark import map_together
@@ -48,35 +48,22 @@ def _list_missing(root):
     return harness.read(root).missing_pieces
 
 
-ENDS = f"{TOPIC}-0 ends at 12, below its"
-ONLY_INDEX = f"{FIRST} is missing, only the index is in the copy"
 CASES = {
-    "newest log": (
-        _remove(f"{TOPIC}-0/{SECOND}"),
-        f"{ENDS} high watermark 24: {SECOND} is missing",
-    ),
-    "first log": (_remove(f"{TOPIC}-0/{FIRST}"), f"{TOPIC}-0: {ONLY_INDEX}"),
-    "only log": (_remove("payments-0/*.log"), f"payments-0: {ONLY_INDEX}, its high watermark is 5"),
-    "coordinator's log": (
-        _remove(f"{STATE_TOPIC}-0/*.log"),
-        f"{STATE_TOPIC}-0: {ONLY_INDEX}, its high watermark is 37",
-    ),
-    "newest segment": (
-        _remove(f"{TOPIC}-0/*12.*"),
-        f"{ENDS} {{checkpoint}} 24: the end of {FIRST} or a later segment is missing",
-    ),
-    "content of the newest log": (
-        _empty_log,
-        f"{ENDS} {{checkpoint}} 24: the end of {SECOND} or a later segment is missing",
-    ),
+    "newest log": (_remove(f"{TOPIC}-0/{SECOND}"), [f"{TOPIC}-0", "12", "24", SECOND]),
+    "first log": (_remove(f"{TOPIC}-0/{FIRST}"), [f"{TOPIC}-0", FIRST]),
+    "only log": (_remove("payments-0/*.log"), ["payments-0", FIRST, "5"]),
+    "coordinator's log": (_remove(f"{STATE_TOPIC}-0/*.log"), [f"{STATE_TOPIC}-0", FIRST, "37"]),
+    "newest segment": (_remove(f"{TOPIC}-0/*12.*"), [f"{TOPIC}-0", "12", "24", FIRST]),
+    "content of the newest log": (_empty_log, [f"{TOPIC}-0", "12", "24", SECOND]),
 }
+"""How to spoil a copy, and the partition, offsets and file that the description of the gap has to name."""
 
 
 @shared_fixture
 def incomplete_copy(root, name, is_clean):
-    leave_out, words = CASES[name]
+    leave_out, facts = CASES[name]
     leave_out(_copy(root, is_clean=is_clean))
-    expected = [words.format(checkpoint="high watermark" if is_clean else "recovery point")]
+    expected = [facts]
     if name == "first log" and not is_clean:
         expected = []  # Retention may have removed it during the copy.
     missing = _list_missing(root)
@@ -89,11 +76,11 @@ def incomplete_copy(root, name, is_clean):
 def test_what_a_copy_lacks_is_named_and_proves_nothing(incomplete_copy):
     expected, missing, alarms, gaps = incomplete_copy
     certain = [piece.what for piece in missing if piece.is_certain]
-    assert certain == expected
+    assert list(map(extract_facts, certain)) == expected
     assert not alarms
     descriptions = {gap.what for gap in gaps if gap.is_certain}
     assert descriptions >= set(certain), "doctor says the same"
-    assert all("no partition of" in description for description in descriptions - set(certain))
+    assert all(STATE_TOPIC in description for description in descriptions - set(certain))
 
 
 @shared_fixture
@@ -312,7 +299,7 @@ def audit_after_mistake(root, mistake):
     [
         (_keep_backup, "a second copy of a partition"),
         (_lose_checkpoints_and_end, "without recovery-point-offset-checkpoint"),
-        (_cut_txn_index, ".txnindex ends inside an entry"),
+        (_cut_txn_index, ".txnindex"),
         (_copy_over_another_cluster, "two copies were mixed"),
     ],
 )

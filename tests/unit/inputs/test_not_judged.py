@@ -66,7 +66,7 @@ def test_what_a_newer_broker_wrote_is_named_and_no_damage(name, tmp_path):
     audit = harness.read(tmp_path)
     assert list(list_damage(audit)) == []
     (message,) = map(str, list_unread(audit.plan, audit.unreadable))
-    assert message.startswith(f"{folder}/{file} holds data that is not judged: ")
+    assert message.startswith(f"{folder}/{file} ")
     assert what in message
 
 
