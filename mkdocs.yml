@@ -1,6 +1,7 @@
-# The pages of docs/ as a site: `make docs` writes it to build/site. A broken link or anchor fails the build.
+# The pages of docs/ as a site: `make docs` writes it to build/site. A broken link or anchor fails the build,
+# and so does a page that is missing from the navigation.
 site_name: Kafka transaction audit
-site_description: What really happened to every transaction, from copied log directories
+site_description: Check whether Kafka's exactly-once guarantees held, in a running cluster or a copy of its logs
 docs_dir: docs
 hooks: [tools/nav.py]
 site_dir: build/site
@@ -22,43 +23,61 @@ markdown_extensions:
   - toc:
       permalink: "#"
 validation:
-  omitted_files: info
+  omitted_files: warn
   absolute_links: warn
   unrecognized_links: warn
   anchors: warn
 nav:
-  - Start: index.md
-  - Installing: install.md
-  - Who blocks my consumers: blocked.md
-  - May I abort: abort.md
-  - Connecting: connecting.md
-  - Concepts: concepts.md
-  - A running cluster: fetch.md
-  - Taking a copy: copying.md
-  - The format of copies: copy-format.md
-  - Inputs: inputs.md
-  - The page: report.md
-  - CI: ci.md
-  - Lost or doubled records: records.md
-  - Kafka Streams state: streams-state.md
-  - A test with a gate: examples/eos-test/README.md
-  - Every night: nightly.md
-  - Steps in a scheduler: steps.md
-  - What became of my data: my-data.md
-  - Is my application exactly-once: applications.md
-  - Questions of operators: faq.md
-  - Exceptions of clients: client-errors.md
-  - Detectors: detectors/README.md
-  - Tables: tables.md
-  - SQL: sql.md
-  - Python: python.md
-  - Notebooks: notebooks.md
-  - Configuration: configuration.md
-  - Clusters and object storage: cluster.md
-  - Storage: storage.md
-  - Privacy: privacy.md
-  - Limits: limits.md
-  - Tests with brokers: live-broker.md
-  - Reliability: reliability.md
-  - Architecture: architecture.md
-  - Licences: licences.md
+  - Overview: index.md
+  - Tutorial:
+      - install.md
+  - Guides:
+      - Handle an incident:
+          - blocked.md
+          - abort.md
+          - my-data.md
+          - faq.md
+      - Get the logs:
+          - connecting.md
+          - fetch.md
+          - copying.md
+      - Check an application:
+          - applications.md
+          - declared-applications.md
+          - records.md
+          - streams-state.md
+      - Automate:
+          - Audit every night: nightly.md
+          - steps.md
+          - ci.md
+          - examples/eos-test/README.md
+      - Investigate:
+          - notebooks.md
+          - sql.md
+      - Operate the audit:
+          - cluster.md
+          - storage.md
+      - troubleshooting.md
+  - Concepts:
+      - transactions.md
+      - how-it-works.md
+      - concepts.md
+      - limits.md
+      - privacy.md
+  - Reference:
+      - configuration.md
+      - permissions.md
+      - inputs.md
+      - python.md
+      - Detectors: detectors/README.md
+      - client-errors.md
+      - report.md
+      - tables.md
+      - glossary.md
+      - tested.md
+      - copy-format.md
+      - licences.md
+      - Working on the code:
+          - architecture.md
+          - reliability.md
+          - live-broker.md

@@ -19,58 +19,55 @@ from tools import settings
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 PARTS = ("Promise", "Rule", "Normal", "Refuted by")
 LAYERS: tuple[tuple[str, tuple[Table, ...], str], ...] = (
-    ("gold", gold.TABLES, "What people act on."),
-    ("silver", silver.TABLES, "What brokers, coordinators and the cleaner did, replayed."),
-    ("bronze", bronze.TABLES, "What the files hold, decoded and not interpreted."),
+    ("gold", gold.TABLES, "The gold tables hold the results: findings, metrics and runs."),
+    ("silver", silver.TABLES, "The silver tables hold what brokers, coordinators and log compaction did, as the audit has replayed it."),
+    ("bronze", bronze.TABLES, "The bronze tables hold the content of the files, decoded but not interpreted."),
 )
 _TABLES_HEAD = """\
 # Tables
 
-Every run writes Delta tables below its output. A question in SQL is asked in the project's folder;
-`audit-output/self-check` is the output of the bundled sample:
+This page lists the Delta tables that a run writes into its output, with all their columns. The tables have
+[three layers](how-it-works.md#the-three-steps): [gold](#gold), [silver](#silver) and [bronze](#bronze).
+
+In all tables, a range of offsets includes its last offset, unless the name of the column says otherwise. Times are
+milliseconds since 1970, in UTC. Null means "does not apply" or "not known".
+
+## How to query the tables
+
+The command `sql` runs a query. This example uses the output of the bundled sample:
 
 ```
 ./spark-submit.sh sql --output audit-output/self-check "select code, severity, title from gold_finding"
 ```
 
-[Seventeen questions](sql.md) are ready and have numbers: `sql 3`. In Python, one call registers all
-tables as views:
+Each table has a view, with an underscore instead of the dot. So the view of `silver.partition_txn` is
+`silver_partition_txn`. Silver views hold only the chosen run. Gold and bronze views hold all runs, and their column
+`run_id` tells the runs apart. Bronze views have that column in addition to those that are listed below.
+
+[Ask questions in SQL](sql.md) has ready-made queries, and the [Python API](python.md) returns pandas DataFrames. You
+can also read the tables with [other engines](storage.md#other-engines), without this package. There, every table has
+the column `run_id`, and it is part of the table's key.
+
+In your own Spark program, one call registers all views:
 
 ```python
 from pipeline import catalog
 from pipeline.spark import session
 
 spark = session.build()
-run_id = catalog.open_tables(spark, "/audits")  # the newest completed run; or name one
+run_id = catalog.open_tables(spark, "/audits")  # the newest completed run; you can also name one
 spark.sql(
     "select topic, partition, producer_id, first_offset, judgement, reason "
     "from silver_partition_txn where is_open order by topic, partition"
 ).show(truncate=False)
 ```
 
-Start it with `PYTHONPATH=. .venv/bin/python FILE` in the project's folder. With `audit-output/self-check` it prints:
+In a clone, run such a program with `PYTHONPATH=. .venv/bin/python FILE`.
 
-```
-+-------+---------+-----------+------------+------------------+-----------------------------------------------+
-|topic  |partition|producer_id|first_offset|judgement         |reason                                         |
-+-------+---------+-----------+------------+------------------+-----------------------------------------------+
-|h-topic|1        |1          |6           |not_in_transaction|owner in CompleteCommit, epoch 0               |
-|h-topic|2        |424242     |6           |orphan_producer   |no transactional id holds the producer id      |
-|h-topic|3        |2          |8           |not_in_transaction|owner in CompleteAbort, epoch 0                |
-|h-topic|5        |4          |6           |open              |listed by its coordinator, deadline not reached|
-+-------+---------+-----------+------------+------------------+-----------------------------------------------+
-```
+## Read log files without an audit
 
-The view of `silver.partition_txn` is `silver_partition_txn`, and so on. Views of gold and bronze hold all
-runs, told apart by `run_id` (bronze views have that column beside those below); views of silver hold
-the chosen run. [Other engines](storage.md#other-engines) read the folders, without this package.
-There every table has `run_id`, which is part of its key.
-
-Offsets are inclusive unless a name says otherwise, times are milliseconds since 1970 in UTC, and null
-means "does not apply" or "not known".
-
-On Spark 4.0 or newer, you can also look at files without an audit.
-Every action reads them again, and nothing is written:
+On Spark 4.0 or newer, the data source `kafka_segments` reads Kafka's files directly. It writes nothing, so every Spark
+action reads the files again.
 
 ```python
 from pipeline.spark import source
@@ -80,9 +77,27 @@ batches = spark.read.format("kafka_segments").option("view", "batches").load("/c
 batches.groupBy("producer_id").count().show(3)
 ```
 
-Views: segments, batches, txn_state, offset_commits, group_metadata, producer_snapshots, aborted_txns, checkpoints,
-unreadable.
+The option `view` can be `segments`, `batches`, `txn_state`, `offset_commits`, `group_metadata`, `producer_snapshots`,
+`aborted_txns`, `checkpoints` or `unreadable`.
 """
+_DETECTORS_HEAD = """\
+# Detectors
+
+A detector looks for one kind of fault. Each finding names its detector by a code, and one of the detector's cases by a
+class, as in `hanging_transaction/orphan_producer`. [Findings and verdicts](../concepts.md) explains severity and
+certainty.
+
+The page of each detector has these sections:
+
+* **Promise** is the guarantee that the detector checks.
+* **Rule** says when the detector reports a finding.
+* **Normal** lists what looks similar, but is not a fault.
+* **Refuted by** says what would show that a finding is wrong.
+* **Classes** lists the cases, with their severity and certainty.
+* **Fixed in** names the known Kafka defects that cause the fault, and the versions that fix them.
+
+| Code | What it finds | Classes |
+|---|---|---|"""
 
 
 def render_detector_page(code: str, text: str) -> str:
@@ -103,14 +118,14 @@ def render_detector_page(code: str, text: str) -> str:
     lines = [f"# {code}", "", _capitalise(_join_lines(summary)), ""]
     for name in PARTS:
         lines += [f"## {name}", "", parts[name], ""]
-    lines += ["## Classes", "", "| class | severity | certainty | meaning |", "|---|---|---|---|"]
+    lines += ["## Classes", "", "| Class | Severity | Certainty | Meaning |", "|---|---|---|---|"]
     lines += [
         f"| `{finding_class.name}` | {finding_class.format_severities()} | {finding_class.certainty} | "
         f"{finding_class.meaning} |"
         for finding_class in CLASSES[code]
     ]
     lines += ["", "## Fixed in", "", parts["Fixed in"], ""]
-    lines += ["On the command line:", "", "```", f"./spark-submit.sh explain {code}", "```", ""]
+    lines += ["To read this page in a terminal, run:", "", "```", f"./spark-submit.sh explain {code}", "```", ""]
     return "\n".join(lines)
 
 
@@ -144,7 +159,7 @@ def render_tables_page() -> str:
 
 def render_index_page() -> str:
     """The detectors in alphabetical order, with the first line of each."""
-    lines = ["# Detectors", "", "| code | finds | classes |", "|---|---|---|"]
+    lines = [_DETECTORS_HEAD]
     for code, text in PAGES.items():
         names = ", ".join(f"`{finding_class.name}`" for finding_class in CLASSES[code])
         lines.append(f"| [`{code}`]({code}.md) | {explain.get_first_sentence(text)} | {names} |")

@@ -11,11 +11,14 @@ REPOSITORY = Path(__file__).resolve().parent.parent
 PAGE = REPOSITORY / "docs" / "licences.md"
 _HEAD = """# Licences of the dependencies
 
-Nothing of them is part of this repository: the first start installs what `setup.cfg` names. The table is made of the
-packages' own metadata by `python -m tools.licences`. *run* is what an audit needs, *dev* what tests and documents do.
-Spark, Delta Lake and the JARs of Delta Lake (`io.delta`) are under the Apache License 2.0.
+This page lists the licences of the packages that the audit depends on. None of them is part of this repository; the
+installation downloads what `setup.cfg` names. Spark, Delta Lake and the JARs of Delta Lake (`io.delta`) are under the
+Apache License 2.0.
 
-| package | version | for | licence |
+In the column "Used for", *run* means that an audit needs the package, and *dev* means that only the tests or the manual
+need it. `python -m tools.licences` generates the table from the packages' own metadata.
+
+| Package | Version | Used for | Licence |
 |---|---|---|---|
 """
 _CLASSIFIER = "License :: OSI Approved :: "

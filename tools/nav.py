@@ -1,4 +1,4 @@
-"""Hook of mkdocs: the pages of the detectors in the navigation, whichever there are."""
+"""A hook of mkdocs that adds the page of every detector to the navigation."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 
 def on_config(config: Any) -> Any:
-    """Put a page for each detector below the entry `Detectors`.
+    """Put a page for each detector below the entry `Detectors` of the section `Reference`.
 
     Args:
         config: Settings of mkdocs.
@@ -15,11 +15,10 @@ def on_config(config: Any) -> Any:
     Raises:
         ValueError: `mkdocs.yml` has no such entry.
     """
-    entry = next(
-        (item for item in config["nav"] if item == {"Detectors": "detectors/README.md"}), None
-    )
+    reference = (item for section in config["nav"] for item in section.get("Reference", ()))
+    entry = next((item for item in reference if item == {"Detectors": "detectors/README.md"}), None)
     if entry is None:
-        raise ValueError("the navigation has no entry Detectors: detectors/README.md")
+        raise ValueError("the navigation has no entry Detectors: detectors/README.md in Reference")
     pages = sorted(Path(config["docs_dir"], "detectors").glob("*.md"))
     names = [file.stem for file in pages if file.stem != "README"]
     overview: list[Any] = [{"All detectors": "detectors/README.md"}]

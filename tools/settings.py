@@ -27,50 +27,61 @@ _READ_AS = {
 }
 """Types that are written in a way of their own."""
 _HEAD = """\
-# Configuration
+# Settings
 
-Pass a YAML file with `--conf`. Without it, the defaults apply, which `conf/audit.yaml` lists.
-Options on the command line override the file. Unknown keys, wrong types and values out of range are refused with
-file and line (exit code 2) before anything is read. A key without a value has its default.
+This page lists every setting of the audit, with its default and the option that overrides it.
 
-| values | written as |
+To change settings, write them into a YAML file, and give that file with `--conf`. A dot in the name of a setting stands
+for a level in the file. So you write `gate.severity` like this:
+
+```yaml
+gate:
+  severity: minor
+```
+
+A setting that you leave out, or write without a value, has its default. `conf/audit.yaml` lists all defaults, so you
+can start from a copy of it. Options on the command line override the file. For Spark's own settings, see
+[Run on a Spark cluster](cluster.md#your-spark-settings).
+
+The audit checks the file before it reads any log. If a key is unknown, or a value has the wrong type or is out of
+range, the audit names the file and the line, and exits with 2.
+
+## How to write values
+
+| Kind of value | How to write it |
 |---|---|
-| length of time | milliseconds, or a number with its unit: `30000`, `30s`, `10min`, `24h`, `7d` |
-| time | with an offset or `Z`, as `2026-11-26T02:10:00Z`; also as `date` prints it, and seconds since 1970 |
-| patterns | with `*`, `?` and `[...]`; several as a list or with commas between them: `"orders-*, payments"` |
-| list of texts | `[a, b]`, or with commas between them |
-| whole number | digits; leading zeros are ignored |
-| version | of Apache Kafka: `3.9` or `3.9.1` |
+| length of time | In milliseconds, or as a number with a unit: `30000`, `30s`, `10min`, `24h` or `7d`. |
+| time | With a UTC offset or `Z`, as in `2026-11-26T02:10:00Z`. The output of `date` and seconds since 1970 also work. |
+| patterns | With the wildcards `*`, `?` and `[...]`. Write several patterns as a list, or separate them with commas: `"orders-*, payments"`. |
+| list of texts | As `[a, b]`, or separated with commas. |
+| whole number | In digits. Leading zeros are ignored. |
+| version | As a version of Apache Kafka, such as `3.9` or `3.9.1`. |
 
-Names of topics, groups and ids are case-sensitive. Words such as `major` and `true` are not.
+The names of topics, groups and ids are case-sensitive. Words such as `major` and `true` are not.
 
-```
-$ ./spark-submit.sh --conf own.yaml
-error: own.yaml:2: unknown setting gate.severty (did you mean 'severity'?)
-```
-
-`./spark-submit.sh --help` lists the options. Everything after `--spark` goes to spark-submit: [clusters](cluster.md).
-All settings influence the name of a run except `inputs`, `state_dirs`, `cluster`, `output`, `run_id`, `keep_runs`,
-`now_ms`, `stage`, `report`, `max_examples`, `read_all` and `redact_key_file`.
+The default [name of a run](how-it-works.md#runs-and-outputs) includes a hash of the settings. These settings do not
+change that hash: `inputs`, `state_dirs`, `cluster`, `output`, `run_id`, `keep_runs`, `now_ms`, `stage`, `report`,
+`max_examples`, `read_all` and `redact_key_file`.
 """
 _TAIL = """\
 ## Suppressions
 
-Each entry in the file that `suppressions` names has these keys:
+The setting `suppressions` names a file of findings that you have accepted.
+[Accept a known finding](ci.md#accept-a-known-finding) has an example. Each entry needs all five keys:
 
-| key | meaning |
+| Key | Meaning |
 |---|---|
-| `code` | the detector |
-| `scope` | at least one of `class`, `topic`, `partition`, `transactional_id`, `group_id`, `producer_id`, `finding_id` |
-| `reason` | why the finding is accepted |
-| `owner` | who is responsible for it |
-| `expires` | the last day; after it, the entry suppresses nothing and is reported |
-
-All five are required. Examples: [CI](ci.md).
+| `code` | The detector whose findings you accept. |
+| `scope` | Which of its findings you accept. Give at least one of `class`, `topic`, `partition`, `transactional_id`, `group_id`, `producer_id` and `finding_id`. |
+| `reason` | Why you accept them. |
+| `owner` | Who is responsible for them. |
+| `expires` | The last day on which the entry applies. After that day, it suppresses nothing, and the report lists it as expired. |
 
 ## Options without a setting
 
-| option | meaning |
+You can give these options only on the command line.
+
+| Option | Meaning |
 |---|---|
 """
 
@@ -83,7 +94,7 @@ def render_page() -> str:
         if prefix.startswith("suppressions"):
             continue
         lines += [f"## {prefix or 'General'}", "", _read_summary(model), ""]
-        lines += ["| setting | values | default | option | meaning |", "|---|---|---|---|---|"]
+        lines += ["| Setting | Values | Default | Option | Meaning |", "|---|---|---|---|---|"]
         meanings = _read_meanings(model)
         for name, field in model.model_fields.items():
             if _is_section(field):
