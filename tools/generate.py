@@ -20,8 +20,16 @@ DOCS = Path(__file__).resolve().parents[1] / "docs"
 PARTS = ("Promise", "Rule", "Normal", "Refuted by")
 LAYERS: tuple[tuple[str, tuple[Table, ...], str], ...] = (
     ("gold", gold.TABLES, "The gold tables hold the results: findings, metrics and runs."),
-    ("silver", silver.TABLES, "The silver tables hold what brokers, coordinators and log compaction did, as the audit has replayed it."),
-    ("bronze", bronze.TABLES, "The bronze tables hold the content of the files, decoded but not interpreted."),
+    (
+        "silver",
+        silver.TABLES,
+        "The silver tables hold what brokers, coordinators and log compaction did, as the audit has replayed it.",
+    ),
+    (
+        "bronze",
+        bronze.TABLES,
+        "The bronze tables hold the content of the files, decoded but not interpreted.",
+    ),
 )
 _TABLES_HEAD = """\
 # Tables
@@ -125,7 +133,14 @@ def render_detector_page(code: str, text: str) -> str:
         for finding_class in CLASSES[code]
     ]
     lines += ["", "## Fixed in", "", parts["Fixed in"], ""]
-    lines += ["To read this page in a terminal, run:", "", "```", f"./spark-submit.sh explain {code}", "```", ""]
+    lines += [
+        "To read this page in a terminal, run:",
+        "",
+        "```",
+        f"./spark-submit.sh explain {code}",
+        "```",
+        "",
+    ]
     return "\n".join(lines)
 
 

@@ -51,8 +51,8 @@ range, the audit names the file and the line, and exits with 2.
 | Kind of value | How to write it |
 |---|---|
 | length of time | In milliseconds, or as a number with a unit: `30000`, `30s`, `10min`, `24h` or `7d`. |
-| time | With a UTC offset or `Z`, as in `2026-11-26T02:10:00Z`. The output of `date` and seconds since 1970 also work. |
-| patterns | With the wildcards `*`, `?` and `[...]`. Write several patterns as a list, or separate them with commas: `"orders-*, payments"`. |
+| time | With a UTC offset or `Z`, as in `2026-11-26T02:10:00Z`. Or as `date` prints it, or in seconds since 1970. |
+| patterns | With `*`, `?` and `[...]`. Write several as a list, or with commas: `"orders-*, payments"`. |
 | list of texts | As `[a, b]`, or separated with commas. |
 | whole number | In digits. Leading zeros are ignored. |
 | version | As a version of Apache Kafka, such as `3.9` or `3.9.1`. |
@@ -72,10 +72,13 @@ The setting `suppressions` names a file of findings that you have accepted.
 | Key | Meaning |
 |---|---|
 | `code` | The detector whose findings you accept. |
-| `scope` | Which of its findings you accept. Give at least one of `class`, `topic`, `partition`, `transactional_id`, `group_id`, `producer_id` and `finding_id`. |
+| `scope` | Which of its findings you accept. |
 | `reason` | Why you accept them. |
 | `owner` | Who is responsible for them. |
-| `expires` | The last day on which the entry applies. After that day, it suppresses nothing, and the report lists it as expired. |
+| `expires` | The last day on which the entry applies. After that day, the report lists it as expired. |
+
+`scope` needs at least one of the keys `class`, `topic`, `partition`, `transactional_id`, `group_id`, `producer_id` and
+`finding_id`.
 
 ## Options without a setting
 

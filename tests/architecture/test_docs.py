@@ -151,7 +151,7 @@ def test_options_in_pages_exist(page: Path) -> None:
     options = {
         opt for job in cli.commands.values() for parameter in job.params for opt in parameter.opts
     }
-    options |= {"--spark", "--help"}
+    options |= {"--spark", "--help", "--version"}
     for line in re.findall(r"^.*spark-submit\.sh.*$", page.read_text(encoding="utf-8"), re.M):
         own_arguments = line.partition("spark-submit.sh")[2].partition("--spark ")[0]
         assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", own_arguments)) <= options, line
