@@ -14,6 +14,7 @@ theme:
   highlightjs: false
   navigation_depth: 3
   titles_only: true
+extra_css: [site.css]
 plugins:
   - search
 markdown_extensions:
