@@ -1,32 +1,40 @@
-"""`application_offsets`: a service commits its offsets in a way that duplicates or loses records.
+"""`application_offsets`: an application commits its offsets in a way that duplicates or loses records.
 
-Promise: Each input record is processed exactly once. Kafka keeps this promise only if the owner of a partition commits
-the offset of its next record in the transaction that holds the output (KIP-98, KIP-447).
+Promise: Each input record is processed exactly once. Kafka keeps this promise only if the application does its part.
+The consumer that owns a partition must commit the offset of the next record to read, in the same transaction as the
+output (KIP-98, KIP-447).
 
-Rule: The audit compares the records that each transaction consumed with those that it wrote. It reads no payload.
-A service is one-to-one if the two numbers are equal in at least five of its transactions, and in 60% of them.
-* `stale_owner`: A producer that worked for one member commits a partition of another member, which has a producer of
-  its own. Either output was repeated then, or a long history shows that the two do not share their producers.
-* `outside_transaction`: A group makes only plain commits. From one commit to the next, a topic grows by the records
-  that the group consumed, in transactions without offsets. This holds for 60% of its last 300 commits, and chance does
-  not explain it. It is info if the group has no members, or if a second group fits the same topic.
-* `ahead_of_output`: Transactions write fewer records than they consume, and later ones make up the difference exactly,
-  some without consuming anything. The output never gets ahead of the input.
-* `without_plus_one`: A one-to-one service writes one extra record for each partition at each start. Or all commits of a
-  group point at the last record of a batch.
-* `overtaken`: A group's latest commit lies below the log start. It is major if the application is declared, or if the
-  group still commits other partitions of the topic. It is info if the copy may lack a later commit.
-* `skipped_deleted_input`: A one-to-one or declared service commits past deleted input, and writes output only for the
-  records that remain. It is proven for a declared application whose input has no transactions and is not compacted.
+Rule: The audit counts the records that each transaction consumed and the records that it wrote. It reads no payloads.
+It calls an application one-to-one if the two counts are equal in at least five transactions, and in 60% of all its
+transactions. A plain commit is an offset commit outside a transaction.
+* `stale_owner`: A producer that worked for one group member commits a partition that now belongs to another member,
+  which has its own producer. In addition, output was repeated at that time, or a long history shows that the two
+  members do not share producers.
+* `outside_transaction`: A group makes only plain commits, and its output seems to be written in transactions without
+  offsets. For example, the group commits after 3, 7 and 2 records, and a topic grows by 3, 7 and 2 records at the same
+  times. The counts must match for 60% of the last 300 commits, and too often to be chance. The finding is info if the
+  group has no members, or if a second group matches the same topic.
+* `ahead_of_output`: Offsets are committed before their output is written. For example, one transaction consumes 10
+  records and writes 6, and the next consumes none and writes the other 4. Later transactions must make up the
+  difference exactly, and the output must never get ahead of the input.
+* `without_plus_one`: The application commits the offset of the last record that it processed, instead of the next one.
+  Either a one-to-one application writes one extra record for each partition at each start, or all commits of a group
+  point at the last record of a batch.
+* `overtaken`: A group's latest commit is below the log start offset. This is major if the application is declared, or
+  if the group still commits other partitions of the topic. It is info if the copy may lack a later commit.
+* `skipped_deleted_input`: A one-to-one or declared application commits past deleted input, and writes output only for
+  the records that remain. This is proven for a declared application whose input has no transactions and is not
+  compacted.
 * `repeated_rewind`: A group's offset goes back at least three times while the group has members.
 
-Normal: Filters, fan-out, output by a timer, pools of producers, a last commit during a cooperative rebalance, and
-resets by a tool. Flink and similar frameworks keep their own offsets, and commit them only for monitoring. A few
-deleted offsets of a topic with transactions may be markers. Counts cannot tell a loss from a filter, so most findings
-are not proven and do not fail the default gate. To get proof, [declare the application](../declared-applications.md).
-Where compaction has removed commits or assignments, nothing is reported, and the detector says what it left out.
+Normal: The rules allow for filters, several outputs for one input, output on a timer, pools of producers, a last commit
+during a cooperative rebalance, and resets by a tool. Flink and similar frameworks keep their own offsets, and commit
+them only for monitoring. In a topic with transactions, a few deleted offsets may have been markers. Counts cannot tell
+a lost record from a filtered one, so most of these findings are not proven and do not fail the default gate. To get
+proof, [declare the application](../declared-applications.md). Where compaction has removed commits or assignments,
+nothing is reported, and the detector says what it left out.
 
-Refuted by: Knowledge of the application that explains the counts. Each finding says which.
+Refuted by: Knowledge about the application that explains the counts. Each finding says what would explain them.
 """
 
 from __future__ import annotations
@@ -59,40 +67,43 @@ CLASSES = (
         "stale_owner",
         (MAJOR,),
         CONSISTENT_WITH,
-        "an instance committed a partition that it had lost",
+        "An instance seems to have committed offsets of a partition that it no longer owned.",
     ),
     FindingClass(
         "outside_transaction",
         (MAJOR, MINOR, INFO),
         SUSPICION,
-        "offsets are committed outside the transaction; minor while the counts show no harm",
+        "Offsets seem to be committed outside the transaction. This is minor if the counts show no harm.",
     ),
     FindingClass(
         "ahead_of_output",
         (MAJOR, MINOR),
         SUSPICION,
-        "offsets are committed before their output; minor while the counts show no loss",
+        "Offsets seem to be committed before their output. This is minor if the counts show no loss.",
     ),
     FindingClass(
         "without_plus_one",
         (MAJOR, MINOR),
         CONSISTENT_WITH,
-        "commits are one too low; minor while the counts show no duplicate",
+        "The committed offsets seem to be one too low. This is minor if the counts show no duplicate.",
     ),
     FindingClass(
         "overtaken",
         (MINOR, MAJOR, INFO),
         PROVEN,
-        "input was deleted before the group committed it",
+        "Input was deleted before the group committed it.",
     ),
     FindingClass(
         "skipped_deleted_input",
         (MAJOR,),
         CONSISTENT_WITH,
-        "a commit moved past deleted input without output for it",
+        "A commit moved past deleted input, and no output was written for that input.",
     ),
     FindingClass(
-        "repeated_rewind", (MINOR,), PROVEN, "a running member moves the group back again and again"
+        "repeated_rewind",
+        (MINOR,),
+        PROVEN,
+        "The group's offset goes back repeatedly while the group has members.",
     ),
 )
 FIXED_IN = "no defect of Kafka"

@@ -1,24 +1,25 @@
-"""`committed_offset`: committed offsets of a consumer group that went back, are blocked or were lost.
+"""`committed_offset`: a consumer group's committed offsets went back, are blocked or were lost.
 
-Promise: A group's committed offset moves forward with what it has processed (KIP-98 for transactional commits; Kafka:
-`OffsetMetadataManager`).
+Promise: A group's committed offset moves forward as the group processes records (KIP-98 for transactional commits;
+Kafka: `OffsetMetadataManager`).
 
-Rule: The audit replays `__consumer_offsets` for each group and partition.
-* `regressed`: A commit took effect and is lower than the one that it replaces. If the plain commits of running members
-  do this again and again, `application_offsets` reports them as one finding instead.
-* `blocked`: A commit waits for the end of its transaction, so OffsetFetch with requireStable fails. It is as severe as
-  that transaction.
-* `mixed`: Plain and transactional commits take turns.
-* `beyond_end`: The committed offset lies past the log end of every replica, in a copy whose files all show the same
-  moment.
-* `no_group`: The group was deleted while its transactional commit waited for the marker, and it did not come back. The
-  new group coordinator returns offsets only for groups that exist (KAFKA-19163).
-* `deleted_at_join`: An offset older than a day was deleted in the five minutes before a briefly empty group got members
-  again. Old brokers let offsets expire during that rebalance (KAFKA-13636). It is info, because a deletion by an
-  administrator looks the same.
+Rule: The audit replays `__consumer_offsets` for each group and partition. A plain commit is an offset commit outside a
+transaction.
+* `regressed`: A commit took effect and is lower than the commit that it replaces. If running members do this repeatedly
+  with plain commits, `application_offsets` reports them in one finding instead.
+* `blocked`: A commit belongs to a transaction that is still open. Until it ends, a consumer cannot fetch the group's
+  offset (OffsetFetch with requireStable). This is as severe as the open transaction.
+* `mixed`: The group switches between plain and transactional commits.
+* `beyond_end`: The committed offset is higher than the log end offset of every replica. This is checked only if all
+  files of the copy show the same moment.
+* `no_group`: The group was deleted while its transactional commit waited for the marker, and it was not created again.
+  The new group coordinator returns offsets only for groups that exist (KAFKA-19163).
+* `deleted_at_join`: A group was empty for a short time. In the five minutes before it got members again, an offset
+  older than a day was deleted. Old brokers let offsets expire during that rebalance (KAFKA-13636). This is info,
+  because a deletion by an administrator looks the same.
 
-Normal: Reset tools go back with a plain commit, so that is only info. Offsets may begin again after they were removed
-together with their topic. A later plain commit may overtake a pending one.
+Normal: Reset tools move an offset back with a plain commit, so that is only info. Offsets may start again after they
+were removed together with their topic. A later plain commit may replace a commit that is still pending.
 
 Refuted by: A tombstone between the two commits that is not in the copy.
 """
@@ -44,7 +45,7 @@ from pipeline.detect.common.rows import (
     CommittedOffset,
 )
 from pipeline.detect.services.rewinds import list_repeated_rewinds
-from pipeline.model.advice import Advice, format_option, make_command
+from pipeline.model.advice import Advice, Step, format_option, make_command
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -73,27 +74,34 @@ CLASSES = (
         "regressed",
         (MINOR, INFO),
         PROVEN,
-        "a commit below the one it replaces; info when it is a plain one",
+        "A commit is lower than the one that it replaces. This is info for a commit outside a transaction.",
     ),
     FindingClass(
         "blocked",
         (CRITICAL, INFO),
         PROVEN,
-        "offsets wait for the end of a transaction; info while that is legally open",
+        "Committed offsets wait for the end of a transaction. This is info unless the transaction hangs.",
     ),
-    FindingClass("mixed", (INFO,), PROVEN, "plain and transactional commits take turns"),
-    FindingClass("beyond_end", (MINOR,), PROVEN, "committed past the end of every replica"),
+    FindingClass(
+        "mixed", (INFO,), PROVEN, "The group commits both inside and outside transactions."
+    ),
+    FindingClass(
+        "beyond_end",
+        (MINOR,),
+        PROVEN,
+        "The committed offset is beyond the log end of every replica.",
+    ),
     FindingClass(
         "no_group",
         (MAJOR,),
         CONSISTENT_WITH,
-        "the group was deleted while its commit waited for the marker: the broker has no offset",
+        "The group was deleted while its commit waited for the marker, so the broker may return no offset.",
     ),
     FindingClass(
         "deleted_at_join",
         (INFO,),
         CONSISTENT_WITH,
-        "an old offset was deleted just as the group got members again",
+        "An old offset was deleted just before the group got members again.",
     ),
 )
 FIXED_IN = {
@@ -101,10 +109,18 @@ FIXED_IN = {
     "deleted_at_join": "KAFKA-13636 in 2.8.2, 3.0.1, 3.1.1, 3.2.0 (brokers from 2.4 on)",
     "*": "no defect by itself",
 }
-_HANGS = "End the transaction as the finding hanging_transaction of this producer in __consumer_offsets says."
-_LEGAL = (
-    "Nothing yet: the transaction is not known to have passed its timeout. Its coordinator ends it at its timeout "
-    "(transaction.timeout.ms); audit a later copy."
+_HANGS = Advice(
+    "The group's consumers cannot start on this partition until the transaction ends.",
+    Step(
+        "Follow the steps of the hanging_transaction finding for this producer in __consumer_offsets."
+    ),
+)
+WAIT = Advice(
+    "You do not need to act yet, because nothing shows that the transaction has passed its timeout.",
+    Step(
+        "Wait until its timeout (transaction.timeout.ms) has passed, and then audit a later copy. The coordinator "
+        "ends the transaction at that time."
+    ),
 )
 _RETENTION_MS = 86_400_000
 """The shortest default that `offsets.retention.minutes` ever had."""
@@ -223,14 +239,14 @@ def _list_log_ends(facts: Facts) -> list[tuple[int, str, int, int]]:
 def _describe_no_group(commit: CommittedOffset) -> Finding:
     return commit.describe(
         label="no_group",
-        title=f"{commit.group_id} has no committed offset for {commit.name}: the group was deleted too early",
+        title=f"Group {commit.group_id} was deleted before its commit for {commit.name} took effect",
         explanation=f"Producer {commit.producer_id} committed offset {commit.committed_offset} for group "
-        f"{commit.group_id}. The group was deleted before the marker came, and nothing shows that it exists again. The "
-        "new group coordinator then says that there is no committed offset, also after a restart; the older one does "
-        "so until it reads the log again.",
+        f"{commit.group_id}. The group was deleted before the marker arrived, and nothing shows that it exists "
+        "again. In this situation, the new group coordinator answers that there is no committed offset, even "
+        "after a restart. The older group coordinator gives the same answer until it reads its log again.",
         advice=Advice(
-            "Before a consumer of this group starts, commit the offset again; otherwise it may begin where "
-            "auto.offset.reset says: ",
+            "A consumer of this group may find no offset, and start where auto.offset.reset says.",
+            Step("Before a consumer of this group starts, commit the offset again:"),
             make_command(
                 "kafka-consumer-groups.sh",
                 format_option("--group", commit.group_id),
@@ -252,18 +268,22 @@ def _describe_regressed(commit: CommittedOffset) -> Finding:
     if commit.group_member_count:
         author = " The group had members, so this was not a reset by a tool."
     elif commit.group_member_count == 0 and not commit.is_transactional:
-        author = " The group had no members, as when a tool resets it or consumers assign their own partitions."
+        author = (
+            " The group had no members. So the commit may come from a tool, or from consumers that assign "
+            "their own partitions."
+        )
     else:
         author = ""
     return commit.describe(
         label="regressed",
         severity=MINOR if commit.is_transactional else INFO,
-        title=f"{commit.group_id} went back on {commit.name}: {higher} -> {lower}",
-        explanation=f"Group {commit.group_id} had committed {higher} for {commit.name}; the record at offset "
-        f"{commit.record_offset} of {OFFSETS_TOPIC}-{commit.offsets_partition} committed {lower}.{author}",
+        title=f"The offset of group {commit.group_id} for {commit.name} went back from {higher} to {lower}",
+        explanation=f"Group {commit.group_id} had committed offset {higher} for {commit.name}. Then the record at "
+        f"offset {commit.record_offset} of {OFFSETS_TOPIC}-{commit.offsets_partition} committed offset "
+        f"{lower}.{author}",
         advice=Advice(
-            "Ask the application whether it meant to go back. If a consumer started from the lower offset, what "
-            "lies between the two was processed twice."
+            "If a consumer started from the lower offset, it processed the records between the two offsets again.",
+            Step("Ask the application's team whether the group was meant to go back."),
         ),
         refuted_by="a tombstone between the two commits that is not in the copy",
         places=[
@@ -279,16 +299,17 @@ def describe_blocked(commit: CommittedOffset, outlook: Outlook | None) -> Findin
     severity, certainty = rate_open_transaction(judgement)
     hangs = f" and will not end by itself ({judgement})" if judgement in HANGING else ""
     deadline = f" {outlook.deadline}" if outlook else ""
-    waiting = (outlook.advise_deciding() if outlook else "") or _LEGAL
+    waiting = (outlook.advise_deciding() if outlook else "") or WAIT
     offset = format_value(commit.committed_offset)
     finding = commit.describe(
         label="blocked",
         severity=severity,
         certainty=certainty,
-        title=f"{commit.group_id} cannot fetch {commit.name}: offset {offset} is pending",
-        explanation=f"Producer {commit.producer_id} committed offset {offset} for group {commit.group_id} inside a "
-        f"transaction that is still open{hangs}.{deadline} OffsetFetch with requireStable answers "
-        "UNSTABLE_OFFSET_COMMIT until it ends.",
+        title=f"Group {commit.group_id} cannot read its committed offset for {commit.name}, because offset {offset} "
+        "is pending in an open transaction",
+        explanation=f"Producer {commit.producer_id} committed offset {offset} for group {commit.group_id} in a "
+        f"transaction that is still open{hangs}.{deadline} Until the transaction ends, consumers that fetch the "
+        "group's offsets (OffsetFetch with requireStable) get the error UNSTABLE_OFFSET_COMMIT.",
         advice=Advice(waiting if severity == INFO else _HANGS),
         refuted_by="the marker, in a file that was copied too early",
         places=[commit.cite(commit.record_offset, "pending commit")],
@@ -300,13 +321,17 @@ def _describe_deleted_at_join(tombstone: CommittedOffset) -> Finding:
     offset = tombstone.previous_committed_offset
     return tombstone.describe(
         label="deleted_at_join",
-        title=f"the offset of {tombstone.group_id} for {tombstone.name} was deleted just before a member joined",
-        explanation=f"Group {tombstone.group_id} had committed {offset} more than a day earlier. That offset was "
-        "deleted although the group had been empty for less than a day, and the group had members again within five "
-        "minutes. A consumer without an offset begins where auto.offset.reset says.",
+        title=f"The offset of group {tombstone.group_id} for {tombstone.name} was deleted just before a member joined",
+        explanation=f"Group {tombstone.group_id} had committed offset {offset} more than a day earlier. That offset "
+        "was deleted although the group had been empty for less than a day. The group had members again within "
+        "five minutes. A consumer without a committed offset starts where auto.offset.reset says.",
         advice=Advice(
-            "Nothing to do if somebody deleted the offset or the topic, or if the group no longer reads it. Otherwise "
-            f"check whether the group skipped records from offset {offset} on, or processed earlier ones twice."
+            "If somebody deleted the offset or the topic, or if the group no longer reads the topic, there is "
+            "nothing to do.",
+            Step(
+                f"Otherwise, check whether the group skipped records from offset {offset} on, or processed earlier "
+                "records twice."
+            ),
         ),
         refuted_by="a deletion of the offset or of the topic by an administrator at that time",
         places=[
@@ -321,14 +346,17 @@ def _describe_mixed(history: _GroupPartition) -> Finding:
     return Finding(
         copy=history.copy,
         label="mixed",
-        title=f"{history.group_id} commits {history.topic}-{history.partition} with and without transactions",
-        explanation=f"Plain and transactional commits took turns {count} {plural(count, 'time')}, first at offset "
-        f"{offset}.",
+        title=f"Group {history.group_id} commits offsets for {history.topic}-{history.partition} both inside and "
+        "outside transactions",
+        explanation=f"The group switched between plain and transactional commits {count} {plural(count, 'time')}. "
+        f"The first switch is at offset {offset} of {OFFSETS_TOPIC}-{history.offsets_partition}.",
         advice=Advice(
-            "Commit the offsets of a partition in one way only, inside transactions or without them: a plain commit "
-            "overtakes a pending one."
+            "A plain commit replaces a transactional commit that is still pending.",
+            Step(
+                "Commit the offsets of a partition in only one way: always inside transactions, or always outside them."
+            ),
         ),
-        refuted_by="nothing: both kinds of record are in the log",
+        refuted_by="nothing, because both kinds of commit are in the log",
         places=[Place(OFFSETS_TOPIC, history.offsets_partition, offset, "first turn")],
         topic=history.topic,
         partition=history.partition,
@@ -342,11 +370,22 @@ def _describe_beyond_end(history: _GroupPartition) -> Finding:
     return Finding(
         copy=history.copy,
         label="beyond_end",
-        title=f"{history.group_id} committed {offset} on {history.topic}-{history.partition}, which ends at {end}",
-        explanation=f"The committed offset {offset} lies past the log end {end} of every replica: the log lost its "
-        "tail or was recreated.",
+        title=f"Group {history.group_id} committed offset {offset} for {history.topic}-{history.partition}, but the "
+        f"log ends at {end}",
+        explanation=f"The committed offset {offset} is beyond the log end {end} of every replica. That alone does "
+        "not show the cause. A tool or a mirror may have committed an offset of another cluster, or the "
+        "application may have computed a wrong offset. The log may also have been truncated, or the topic may "
+        "have been deleted and created again.",
         advice=Advice(
-            "Look for an unclean leader election or a deleted topic; reset the group before it reads again."
+            "A consumer that starts from this offset is out of range, and continues where auto.offset.reset says. "
+            "If the log grows past the offset first, the consumer skips the records before it.",
+            Step(
+                "Find out where the offset came from. Look for a mirror, a tool or application code that sets "
+                "offsets, for an unclean leader election, and for a topic that was created again."
+            ),
+            Step(
+                "Before the group reads again, reset it to the offset of the first record that it has not processed."
+            ),
         ),
         refuted_by="a replica with a later end that is not in the copy",
         places=[

@@ -1,21 +1,25 @@
 """`content_duplicate`: records whose key, value and headers were written before, under other sequence numbers.
 
-Promise: An idempotent producer's record is written once (KIP-98). The broker ensures that by sequence numbers, and only
-within one producer epoch (Kafka: `ProducerStateEntry`, `ProducerAppendInfo`).
+Promise: An idempotent producer writes each record once (KIP-98). The broker ensures this with sequence numbers, but
+only within one producer epoch (Kafka: `ProducerStateEntry`, `ProducerAppendInfo`). It cannot recognise a record that is
+sent again after a restart.
 
-Rule: With `deep: true`, the readable records of each partition are compared by a keyed hash of key, value and headers.
-All transactions of one producer id count as one session, whatever their epochs.
-* `resent`: Two records also have the same CreateTime, but another producer id or epoch. Records without a producer id
-  have to be in different batches; that is minor, because nothing was promised. Each batch gives one finding.
-* `repeated`: Three or more consecutive records occur exactly twice, in the same order, written by two sessions at
-  different times. It is info if the earlier session began with them: they are its first records in the partition.
-  Sequence number 0 alone does not show that, because under transaction version 2 every transaction begins with it.
+Rule: With `deep: true`, the audit compares the readable records of each partition by a keyed hash of their key, value
+and headers. A session is one epoch of a producer id. For a transactional producer, all transactions of one producer id
+count as one session, whatever their epochs.
+* `resent`: Two equal records also have the same CreateTime, but another producer id or epoch. Records without a
+  producer id must be in different batches. Their finding is minor, because Kafka promises nothing for them. There is
+  one finding for each batch.
+* `repeated`: Three or more consecutive records occur exactly twice and in the same order, and two sessions wrote them
+  at different times. For example, a producer writes A, B, C, D, restarts, and writes B, C, D, E. The finding is info if
+  the repeated records are the first that the earlier session wrote to the partition. Sequence number 0 alone does not
+  show that, because every transaction begins with 0 under transaction.version 2.
 
 Normal: Prices, sensor readings, heartbeats and counters repeat their values, so a single repetition at another time
-proves nothing. Neither does the same CreateTime, if several producers write at the same times. Kafka Streams writes
-results again with the time of their event. Aborted records and tombstones are not compared.
+proves nothing. The same CreateTime also proves nothing if several producers write at the same times. Kafka Streams
+writes results again with the time of their event. Aborted records and tombstones are not compared.
 
-Refuted by: The application's owners confirming that it meant to write both records.
+Refuted by: Confirmation from the application's team that it meant to write both records.
 """
 
 from __future__ import annotations
@@ -27,6 +31,7 @@ from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.producer_spans import ProducerSpan, read_spans
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -55,24 +60,37 @@ CLASSES = (
         "resent",
         (MAJOR, MINOR),
         CONSISTENT_WITH,
-        "equal CreateTime, other producer id or epoch; minor where a producer has no id",
+        "Equal records have the same CreateTime, but another producer id or epoch. This is minor if a producer has "
+        "no id.",
     ),
     FindingClass(
         "repeated",
         (MAJOR, INFO),
         SUSPICION,
-        "consecutive records twice in the same order, by two sessions at two times; info where the earlier "
-        "session began with them",
+        "Two sessions wrote the same records in the same order at different times. This is info if the earlier "
+        "session began with them.",
     ),
 )
 FIXED_IN = "depends on the client: librdkafka #4953 is open; the Java client raises its epoch too (KIP-360)"
 _ADVICE = {
-    "resent": "Look for an epoch bump, an expired batch or a restart in the producer's log at that time. "
-    "Idempotence ends with the session. Set delivery.timeout.ms above the longest failover, or use transactions if a "
-    "record must not come twice.",
-    "repeated": "Ask the application whether it sent the record again after a restart. If it must not, commit what "
-    "it read together with what it writes (transactional.id, sendOffsetsToTransaction; Kafka Streams: "
-    "processing.guarantee=exactly_once_v2).",
+    "resent": Advice(
+        "Consumers read these records twice. Idempotence prevents duplicates only within one producer id and epoch.",
+        Step(
+            "Look in the producer's log at that time for a new epoch, an expired batch or a restart."
+        ),
+        Step(
+            "Set delivery.timeout.ms above the longest failover. If a record must never be written twice, use "
+            "transactions."
+        ),
+    ),
+    "repeated": Advice(
+        Step("Ask the application's team whether it sent the records again after a restart."),
+        Step(
+            "If it must not do that, commit its input offsets and its output in one transaction, with "
+            "transactional.id and sendOffsetsToTransaction. In Kafka Streams, set "
+            "processing.guarantee=exactly_once_v2."
+        ),
+    ),
 }
 
 
@@ -174,7 +192,7 @@ def _describe_batch(
         severity, certainty = INFO if is_first else MAJOR, SUSPICION
         title = f"{records} from offset {later.offset} of {topic}-{partition} {verb} written before in the same order"
         when = "at another time" if times else "at times that are not known"
-        order = " An application that starts again from the beginning writes the same without any error."
+        order = " An application that starts again from the beginning can write the same records without any fault."
     return Finding(
         copy=copy,
         label=label,
@@ -182,9 +200,10 @@ def _describe_batch(
         certainty=certainty,
         title=title,
         explanation=f"{_name_writer(later)} wrote {records} whose key, value and headers were written before, "
-        f"{when}: first offset {later.offset}, which repeats offset {earlier.offset} by "
-        f"{_name_writer(earlier).lower()}. The broker recognises a retry by its sequence number, which restarts in "
-        f"each session. All of them can be read: none belongs to an aborted transaction.{order}",
+        f"{when}. The first is at offset {later.offset}. It repeats offset {earlier.offset}, which "
+        f"{_name_writer(earlier).lower()} wrote. The broker recognises a retry only by its sequence number, and "
+        "these numbers restart in each session. Consumers can read all these records, because none belongs to an "
+        f"aborted transaction.{order}",
         topic=topic,
         partition=partition,
         producer_id=later.producer_id if later.producer_id >= 0 else None,
@@ -225,5 +244,5 @@ DETECTOR = Detector(
     classes=CLASSES,
     advice=_ADVICE,
     list_exceptions=_list_exceptions,
-    refuted_by="the application's owners confirming that it meant to write both records",
+    refuted_by="confirmation from the application's team that it meant to write both records",
 )

@@ -1,18 +1,24 @@
-"""`coordinator_state`: the coordinator's log breaks its own state machine.
+"""`coordinator_state`: the transaction coordinator's log breaks the rules of Kafka's own state machine.
 
-Promise: Every record follows legally from the one before (Kafka: `TransactionMetadata.completeTransitionTo`,
-`TransactionState.validPreviousStates`).
+Promise: Each record of a transactional id in `__transaction_state` is a valid successor of the record before it (Kafka:
+`TransactionMetadata.completeTransitionTo`, `TransactionState.validPreviousStates`). For example, a commit goes from
+Ongoing to PrepareCommit, and then to CompleteCommit.
 
-Rule: The audit replays the records of each transactional id. It reports an illegal transition, a partition set that
-shrank, an epoch or producer id that may not follow, and a timeout that changed outside InitProducerId. It also reports
-a state that is never written, an Empty that lists partitions, an id in the wrong partition, and one producer id that
-two ids hold. `prepare_with_all_markers` is a Prepare* that stays although all markers are there. `double_epoch_bump` is
-an epoch that was raised twice at once.
+Rule: The audit replays the records of each transactional id, and reports these faults:
+* `illegal_transition`: A state cannot follow the state before it, such as CompleteCommit after PrepareAbort.
+* `partition_set_shrank`: A partition disappeared from a transaction before the transaction ended.
+* `epoch_rule`: An epoch or a producer id cannot follow the one before it.
+* `impossible_state_on_disk`: The record has a state that Kafka never writes, or it is Empty and lists partitions.
+* `wrong_partition`: The record is in another partition than the hash of its transactional id requires.
+* `producer_id_shared`: Two transactional ids have the same producer id.
+* `timeout_changed`: The timeout changed without an InitProducerId request.
+* `prepare_with_all_markers`: All markers were written, but the transaction stays in PrepareCommit or PrepareAbort.
+* `double_epoch_bump`: The epoch was raised twice in one step.
 
-Normal: A step may be written again after a failed append (`repeated_append`). The cleaner leaves gaps in the history.
-Epochs may jump under transaction.version 0 and 1 (KAFKA-9666).
+Normal: After a failed append, the coordinator may write the same step again (`repeated_append`). Compaction leaves gaps
+in the history. Under transaction.version 0 and 1, epochs may jump (KAFKA-9666).
 
-Refuted by: A record between the two that is not in the copy.
+Refuted by: A record between the two records that is not in the copy.
 """
 
 from __future__ import annotations
@@ -28,7 +34,7 @@ from pipeline.detect.common.rows import (
     UNUSUAL_OWNERS,
     Owner,
 )
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     MAJOR,
     PROVEN,
@@ -38,6 +44,7 @@ from pipeline.model.finding import (
 )
 from pipeline.model.query import Query
 from pipeline.model.text import (
+    format_span,
     format_value,
 )
 from pipeline.replay.columns import NONE
@@ -54,25 +61,45 @@ from schemas.codes import (
 CODE = "coordinator_state"
 CLASSES = (
     FindingClass(
-        "illegal_transition", (MAJOR,), PROVEN, "a state that may not follow the one before"
+        "illegal_transition", (MAJOR,), PROVEN, "A state cannot follow the state before it."
     ),
     FindingClass(
-        "partition_set_shrank", (MAJOR,), PROVEN, "a listed partition disappeared before the end"
+        "partition_set_shrank",
+        (MAJOR,),
+        PROVEN,
+        "A partition disappeared from a transaction before it ended.",
     ),
-    FindingClass("epoch_rule", (MAJOR,), PROVEN, "an epoch or producer id that may not follow"),
-    FindingClass("impossible_state_on_disk", (MAJOR,), PROVEN, "a state that is never written"),
-    FindingClass("wrong_partition", (MAJOR,), PROVEN, "the id's hash belongs to another partition"),
     FindingClass(
-        "producer_id_shared", (MAJOR,), PROVEN, "two transactional ids hold one producer id"
+        "epoch_rule", (MAJOR,), PROVEN, "An epoch or a producer id cannot follow the one before it."
     ),
-    FindingClass("timeout_changed", (MAJOR,), PROVEN, "the timeout changed outside InitProducerId"),
+    FindingClass(
+        "impossible_state_on_disk",
+        (MAJOR,),
+        PROVEN,
+        "A record has a state that Kafka never writes.",
+    ),
+    FindingClass(
+        "wrong_partition",
+        (MAJOR,),
+        PROVEN,
+        "A record is in another partition than the hash of its id requires.",
+    ),
+    FindingClass(
+        "producer_id_shared", (MAJOR,), PROVEN, "Two transactional ids have the same producer id."
+    ),
+    FindingClass(
+        "timeout_changed",
+        (MAJOR,),
+        PROVEN,
+        "The timeout changed without an InitProducerId request.",
+    ),
     FindingClass(
         "prepare_with_all_markers",
         (MAJOR,),
         PROVEN,
-        "all markers are there, and Complete* never came",
+        "All markers were written, but the coordinator never completed the transaction.",
     ),
-    FindingClass("double_epoch_bump", (MAJOR,), PROVEN, "the epoch was raised twice (KAFKA-19367)"),
+    FindingClass("double_epoch_bump", (MAJOR,), PROVEN, "The epoch was raised twice in one step."),
 )
 FIXED_IN = {
     "double_epoch_bump": "KAFKA-19367 in 4.0.1, 4.1.0",
@@ -82,16 +109,18 @@ FIXED_IN = {
     "*": "no defect known",
 }
 
-_BROKEN = {entry.name: entry.meaning for entry in CLASSES} | {
-    "wrong_partition": "a record is in a partition that the id does not hash to",
-    "timeout_changed": "its timeout changed outside InitProducerId",
-    "double_epoch_bump": "its epoch was raised twice at once",
-}
+_MEANINGS = {entry.name: entry.meaning.removesuffix(".") for entry in CLASSES}
 _DOUBLE_BUMP, _BUMP_ISSUE = "double_epoch_bump", 19367
-_UPGRADE = "KAFKA-19367: upgrade to 4.0.1 or 4.1.0. No record is lost; each fence uses up two of 32767 epochs."
-_RELOAD = (
-    "Keep a copy of this partition, compare with its other replicas, and restart the "
-    "broker that leads it so that the coordinator loads its state again."
+_UPGRADE = Advice(
+    "No record is lost, but each fence uses up two of the 32767 epochs. A known defect that does this is KAFKA-19367.",
+    Step("Upgrade the brokers to 4.0.1, 4.1.0 or later."),
+)
+_RELOAD = Advice(
+    Step("Keep a copy of this partition of __transaction_state."),
+    Step("Compare it with the partition's other replicas."),
+    Step(
+        "Restart the broker that leads the partition, so that the coordinator loads its state again."
+    ),
 )
 
 
@@ -143,8 +172,9 @@ def _find_violations(facts: Facts) -> Iterator[Finding]:
         yield Finding(
             copy=step.copy,
             label=label,
-            title=f"transactional id {step.transactional_id}: {_BROKEN.get(label, label)}",
-            explanation=f"Record at offset {step.offset} of {TXN_TOPIC}-{partition}: {format_value(step.explanation)}.",
+            title=f"{_MEANINGS.get(label, label)} (transactional id {step.transactional_id})",
+            explanation=f"The record at offset {step.offset} of {TXN_TOPIC}-{partition} breaks the coordinator's "
+            f"rules: {format_value(step.explanation)}.",
             advice=Advice(_UPGRADE if label == _DOUBLE_BUMP else _RELOAD),
             refuted_by="a record of the id between the two that is not in the copy",
             places=[Place(TXN_TOPIC, partition, step.offset, "offending record")],
@@ -165,15 +195,20 @@ def _describe_shared(owners: list[Owner]) -> Finding:
     return Finding(
         copy=first.copy,
         label="producer_id_shared",
-        title=f"producer id {first.producer_id} is held by {len(owners)} transactional ids",
-        explanation=f"Producer id {first.producer_id} was given to {first.transactional_id} and to "
-        f"{last.transactional_id}: their sequences and transactions mix.",
+        title=f"Producer id {first.producer_id} belongs to {len(owners)} transactional ids",
+        explanation=f"Producer id {first.producer_id} was given to both {first.transactional_id} and "
+        f"{last.transactional_id}. In a partition that both write to, the broker cannot tell their sequence "
+        "numbers and transactions apart.",
         advice=Advice(
-            "Give one of the two applications a new transactional.id: an id keeps its producer id over restarts "
-            "until it expires or its epochs end. Brokers before 3.5.2, 3.6.1 and 3.7.0 could give a block of producer "
-            "ids twice while they moved from ZooKeeper to KRaft (KAFKA-15552); those producer ids stay in use."
+            Step(
+                "Give one of the two applications a new transactional.id. A restart is not enough, because an id "
+                "keeps its producer id until it expires or runs out of epochs."
+            ),
+            "One possible cause is KAFKA-15552. Brokers before 3.5.2, 3.6.1 and 3.7.0 could hand out a block of "
+            "producer ids twice during a migration from ZooKeeper to KRaft. Those producer ids stay in use after "
+            "an upgrade.",
         ),
-        refuted_by="only a damaged record: both records are in the log",
+        refuted_by="only a damaged record, because both records are in the log",
         topic=TXN_TOPIC,
         partition=min(owner.coordinator_partition for owner in owners),
         producer_id=first.producer_id,
@@ -203,14 +238,19 @@ def _find_stuck(facts: Facts) -> Iterator[Finding]:
             yield Finding(
                 copy=txn.copy,
                 label="prepare_with_all_markers",
-                title=f"transactional id {txn.transactional_id} stays prepared although all markers are written",
-                explanation=f"Prepare* is at offset {txn.prepare_offset}. The same coordinator went on for "
-                f"{life.newest_ms - last_ms} ms after the last marker and wrote no Complete*.",
+                title=f"The coordinator has not completed a transaction of {txn.transactional_id}, although all its "
+                "markers are written",
+                explanation=f"The coordinator recorded its decision at offset {txn.prepare_offset}. It kept running "
+                f"for {format_span(life.newest_ms - last_ms)} after the last marker, but it wrote no "
+                "CompleteCommit or CompleteAbort.",
                 advice=Advice(
-                    "Restart the broker that leads this coordinator partition: it sends the markers again on "
-                    "loading and writes Complete*."
+                    "The producer cannot begin another transaction until this one is complete.",
+                    Step(
+                        "Restart the broker that leads this partition of __transaction_state. When the coordinator "
+                        "loads its state, it sends the markers again and completes the transaction."
+                    ),
                 ),
-                refuted_by="a Complete* record of the id that is not in the copy",
+                refuted_by="a CompleteCommit or CompleteAbort record of the id that is not in the copy",
                 places=[txn.cite_decision("Prepare*")],
                 topic=TXN_TOPIC,
                 partition=txn.coordinator_partition,

@@ -1,23 +1,25 @@
-"""`damaged_log`: bytes that cannot be what a broker wrote.
+"""`damaged_log`: log files, indexes or snapshots with contents that a broker cannot have written.
 
 Promise: A log holds whole batches with correct checksums, in the order of their offsets (Kafka:
 `DefaultRecordBatch.ensureValid`, `LogValidator`).
 
-Rule: Every batch is checked, and the files beside the log are compared with it.
-* `crc`, `unreadable`: A checksum is wrong, or bytes do not form a batch.
-* `torn_tail`, `zero_tail`: A segment ends inside a batch, or with zeroes.
+Rule: The audit checks every batch. It also compares the other files in the partition's folder with the log.
+* `crc`, `unreadable`: A checksum is wrong, or some bytes do not form a batch.
+* `torn_tail`, `zero_tail`: A segment ends in the middle of a batch, or with zeroes.
 * `segment_overlap`: The offsets of a segment are also in the segment before it.
 * `gap_between_segments`: A segment is missing between two others, although the topic was never compacted.
-* `index_mismatch`: An entry of `.index` points into a batch, or at a batch after its offset.
+* `index_mismatch`: An entry of `.index` points into the middle of a batch, or at a batch after the entry's offset.
 * `timeindex_mismatch`: An entry of `.timeindex` differs from the largest timestamp of its batch.
-* `snapshot_mismatch`: The batches before a `.snapshot` contradict one of its entries. It is info if the file may be
-  left of a deleted topic: it is not at the log's end, and no segment begins at it or the log lacks its producer.
-* `leader_epoch_mismatch`: The log begins a leader epoch that `leader-epoch-checkpoint` lacks or begins later.
+* `snapshot_mismatch`: An entry of a `.snapshot` does not match the batches before it. This is info if the file may be
+  left over from a deleted topic. The audit assumes that for a snapshot before the end of the log, if no segment begins
+  at its offset or the log does not have its producer.
+* `leader_epoch_mismatch`: A leader epoch begins in the log, but `leader-epoch-checkpoint` lacks it or gives a later
+  offset.
 
-Normal: In a copy of a running or killed broker, the newest segment may have a torn or zeroed tail, and the other files
-may be older or newer than their log. While the copy is taken, the cleaner may merge segments and retention may remove
-them. What brokers of different versions write differently is accepted. A file that the audit could not read, or that
-changed meanwhile, is no finding: the verdict is unknown.
+Normal: In a copy of a running or killed broker, the newest segment may end in the middle of a batch or with zeroes. The
+other files may be older or newer than their log. While the copy is taken, compaction may merge segments and retention
+may remove them. The audit accepts the differences between broker versions. If it could not read a file, or the file
+changed during the audit, there is no finding and the verdict is unknown.
 
 Refuted by: Another copy of the same file that is not damaged.
 """
@@ -50,7 +52,7 @@ from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.snapshot_check import find_wrong_entries
 from pipeline.ingest.segment_stats import NOTHING
 from pipeline.inputs.inventory import Replica
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import (
     INFO,
     MAJOR,
@@ -73,54 +75,85 @@ from schemas.codes import (
 
 CODE = "damaged_log"
 CLASSES = (
-    FindingClass("crc", (MAJOR,), PROVEN, "a batch whose checksum is wrong"),
-    FindingClass("unreadable", (MAJOR,), PROVEN, "bytes that do not form a batch"),
+    FindingClass("crc", (MAJOR,), PROVEN, "A batch has a wrong checksum."),
+    FindingClass("unreadable", (MAJOR,), PROVEN, "Some bytes do not form a batch."),
     FindingClass(
-        "torn_tail", (INFO, MAJOR), PROVEN, "the last batch is cut; info in the newest segment"
+        "torn_tail",
+        (INFO, MAJOR),
+        PROVEN,
+        "The last batch is incomplete. This is info in the newest segment.",
     ),
     FindingClass(
-        "zero_tail", (INFO, MAJOR), PROVEN, "zeroes at the end; info in the newest segment"
+        "zero_tail",
+        (INFO, MAJOR),
+        PROVEN,
+        "A segment ends with zeroes. This is info in the newest segment.",
     ),
     FindingClass(
         "gap_between_segments",
         (INFO, MAJOR),
         PROVEN,
-        "a segment is missing between two others; info in a copy taken from a running broker",
+        "A segment is missing between two others. This is info in a copy of a running broker.",
     ),
-    FindingClass("segment_overlap", (INFO,), PROVEN, "its offsets lie in the segment before it"),
+    FindingClass(
+        "segment_overlap",
+        (INFO,),
+        PROVEN,
+        "The offsets of a segment are also in the segment before it.",
+    ),
     FindingClass(
         "index_mismatch",
         (MAJOR, INFO),
         PROVEN,
-        "an entry of .index points at no batch; info if the broker was running or crashed",
+        "An entry of `.index` points at no batch. This is info if the broker was running or had crashed.",
     ),
     FindingClass(
         "snapshot_mismatch",
         (MAJOR, INFO),
         PROVEN,
-        "a producer's state differs from the batches before it; info in the same cases",
+        "A producer snapshot does not match the batches before it. This is info if the broker was running or had "
+        "crashed.",
     ),
     FindingClass(
         "leader_epoch_mismatch",
         (MAJOR, INFO),
         PROVEN,
-        "the log begins an epoch that the file does not; info in the same cases",
+        "The file `leader-epoch-checkpoint` does not match the log. This is info if the broker was running or had "
+        "crashed.",
     ),
     FindingClass(
         "timeindex_mismatch",
         (MINOR, INFO),
         PROVEN,
-        "an entry of .timeindex is not its batch's time; info in the same cases",
+        "An entry of `.timeindex` does not match its batch. This is info if the broker was running or had crashed.",
     ),
 )
 FIXED_IN = "no single cause: disk, copy, or a crash"
 TAILS = ("torn_tail", "zero_tail")
+_TITLES = {
+    "crc": "A batch has a wrong checksum",
+    "unreadable": "Some bytes cannot be read",
+    "torn_tail": "The last entry is incomplete",
+    "zero_tail": "The data ends with zeroes",
+    "segment_overlap": "Leftover data was skipped",
+    "gap_between_segments": "A segment is missing",
+}
+NORMAL_IN_A_COPY = (
+    "There is nothing to do. This is normal in a copy of a broker that was running or had crashed."
+)
 _ADVICE = {
-    "index_mismatch": f"Fetches may begin at the wrong place. {REBUILD_INDEXES}",
-    "timeindex_mismatch": f"Look-ups by time and retention may be wrong. {REBUILD_INDEXES}",
-    "snapshot_mismatch": "After a restart, the broker may accept duplicates or refuse good batches. "
-    + REPLAY_PRODUCERS,
-    "leader_epoch_mismatch": f"Followers may truncate at the wrong offset. {REBUILD_LEADER_EPOCHS}",
+    "index_mismatch": Advice("Fetches may begin at the wrong place.", REBUILD_INDEXES),
+    "timeindex_mismatch": Advice(
+        "Searches by timestamp may give wrong offsets, and retention may act at the wrong time.",
+        REBUILD_INDEXES,
+    ),
+    "snapshot_mismatch": Advice(
+        "After a restart, the broker may accept duplicates or refuse valid batches.",
+        REPLAY_PRODUCERS,
+    ),
+    "leader_epoch_mismatch": Advice(
+        "Followers may truncate their logs at the wrong offset.", REBUILD_LEADER_EPOCHS
+    ),
 }
 
 
@@ -166,18 +199,20 @@ def _check_snapshots(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator[F
             "The file may be left over from an earlier copy, taken before the topic was deleted or the log was "
             "truncated."
             if is_leftover
-            else "A broker that starts from this snapshot refuses or accepts the wrong batches."
+            else "A broker that starts from this snapshot may accept duplicates or refuse valid batches."
         )
         finding = _describe_mismatch(
             place,
             offset,
             label="snapshot_mismatch",
-            title=f"producer snapshot {offset} of {place.name} does not fit its log",
-            explanation=f"Producer {check.producer_id}: {check.describe_difference()}. {effect}",
+            title=f"The producer snapshot at offset {offset} of {place.name} does not match the log",
+            explanation=f"The entry of producer {check.producer_id} is wrong: {check.describe_difference()}. {effect}",
         )
         if is_leftover:
             finding = replace(
-                finding, severity=INFO, advice=Advice("Copy the broker into an empty folder.")
+                finding,
+                severity=INFO,
+                advice=Advice(Step("Copy the broker again into an empty folder.")),
             )
         yield replace(finding, producer_id=check.producer_id)
 
@@ -219,9 +254,12 @@ def list_damage(facts: Facts) -> Iterator[Damage]:
             )
     for segment in facts.segments:
         if segment.segment_id in facts.keep_from:
-            why = "its offsets lie in the segment before it"
+            why = "its offsets are also in the segment before it"
             if facts.keep_from[segment.segment_id] == NOTHING:
-                why = "an earlier copy left it: the log ended before it when its broker stopped"
+                why = (
+                    "the log ended before this segment when its broker stopped, so it may be left over from an "
+                    "earlier copy"
+                )
             yield Damage(
                 replica=replicas[segment.replica_id],
                 label="segment_overlap",
@@ -247,8 +285,8 @@ def _explain_cause(row: Unreadable) -> str:
     """Names a known cause if the damage is an offset that occurs twice."""
     is_twice = row.batch_offset is not None and row.batch_offset == row.after_offset
     return (
-        ": the offset occurs twice. Brokers before 2.2.1 do this after an ABORT marker when the transaction index "
-        "cannot be written (KAFKA-7866)"
+        ": the offset occurs twice. One possible cause is KAFKA-7866. Brokers before 2.2.1 repeat an offset after "
+        "an ABORT marker if they cannot write the transaction index"
         if row.reason == "offset_regression" and is_twice
         else ""
     )
@@ -274,7 +312,9 @@ def _describe_damage(damage: Damage) -> Finding:
     file = f"{damage.file} ({replica.topic}-{replica.partition})"
     skipped = f"{damage.size_bytes} {plural(damage.size_bytes, 'byte')}"
     explanation = f"The audit skipped {skipped} of {file} from byte {damage.position} on: {damage.explanation}."
+    where = f"in {damage.file} at byte {damage.position}"
     if damage.label == "gap_between_segments":
+        where = f"before {damage.file}"
         explanation = f"A segment is missing before {file}: {damage.explanation}."
     if replica.broker_id is not None:
         explanation += f" The file is from broker {replica.broker_id}."
@@ -282,13 +322,18 @@ def _describe_damage(damage: Damage) -> Finding:
         copy=replica.copy,
         label=damage.label,
         severity=INFO if is_normal else MAJOR,
-        title=f"{damage.label} in {damage.file} at byte {damage.position}",
+        title=f"{_TITLES[damage.label]} {where}",
         explanation=explanation,
-        advice=Advice("Nothing to do: this is normal in a copy of a running broker.")
+        advice=Advice(NORMAL_IN_A_COPY)
         if is_normal
         else Advice(
-            f"Copy the file again and compare. If the file on broker {format_value(replica.broker_id)} is damaged too: "
-            "",
+            Step("Copy the file again, and compare the two copies."),
+            Case(
+                "If the new copy is not damaged, only the first copy was. Audit the new copy, and skip the other steps."
+            ),
+            Case(
+                f"If the file on broker {format_value(replica.broker_id)} is damaged too, go to the next step."
+            ),
             advise_fetching_again(replica.topic),
         ),
         refuted_by="another copy of the same file that is not damaged",
@@ -320,7 +365,10 @@ def _describe_mismatch(
         explanation += f" The file is from broker {place.broker_id}."
     if not place.is_settled(offset):
         severity = INFO
-        explanation += " The file and its log may show different moments, because the broker was running or crashed."
+        explanation += (
+            " The file and its log may show different moments, because nothing shows that the broker "
+            "was stopped cleanly."
+        )
     return Finding(
         copy=place.copy,
         label=label,
@@ -349,9 +397,9 @@ def check_indexes(
             place,
             first.offset,
             label=f"{kind}_mismatch",
-            title=f".{kind} of {file} does not fit its log",
-            explanation=f"{count} {plural(count, 'entry does', 'entries do')} not fit. The first one gives offset "
-            f"{first.offset} the {detail}",
+            title=f"The .{kind} of {file} does not match the log",
+            explanation=f"{count} {plural(count, 'entry does', 'entries do')} not match. For offset {first.offset}, "
+            f"the first one has {detail}",
         )
 
 
@@ -376,7 +424,7 @@ def check_leader_epochs(
                 place,
                 offset,
                 label="leader_epoch_mismatch",
-                title=f"leader-epoch-checkpoint of {place.name} does not fit its log",
+                title=f"The leader-epoch-checkpoint of {place.name} does not match the log",
                 explanation=f"The batch at offset {offset} begins leader epoch {leader_epoch}, but the file {in_file}. "
                 "Followers truncate their logs according to this file (KIP-101).",
             )
@@ -397,7 +445,10 @@ def _count_damage(facts: Facts) -> Iterator[Doubt]:
         if damage.label != "segment_overlap" and not (damage.label in TAILS and damage.is_active)
     )
     for (topic, partition, label), count in sorted(damages.items()):
-        message = f"{topic}-{partition}: {count} damaged {plural(count, 'place')} ({label})"
+        message = (
+            f"{topic}-{partition} could not be read completely, because it has {count} damaged "
+            f"{plural(count, 'place')} ({label})"
+        )
         yield make_doubt(DoubtKind.DAMAGE, message, topic, partition)
 
 
@@ -418,7 +469,7 @@ DETECTOR = Detector(
     fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
-    refuted_by="another copy of the same files in which they fit",
+    refuted_by="another copy of the same files in which they match",
     list_doubts=lambda facts: [*_count_damage(facts), *describe_leftovers(facts)],
     list_exceptions=_list_exceptions,
 )

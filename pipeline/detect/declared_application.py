@@ -1,19 +1,21 @@
-"""`declared_application`: a declared application wrote more or fewer records than its input has to give.
+"""`declared_application`: a declared application wrote more or fewer records than its declaration allows.
 
-Promise: The team has [declared](../declared-applications.md) how many output records each input record gives.
+Promise: You have [declared](../declared-applications.md) how many output records the application writes for each input
+record.
 
-Rule: The audit sums the input and the output of the group's committed transactions. An input record counts once, even
-if it was read again. Only transactions whose commits, input and output were read whole and are not compacted take part.
-The sums begin again at each reset by a tool.
+Rule: The audit adds up the input and the output of the group's committed transactions. For example, if you declare one
+output for each input, then 100 consumed records and 98 written records mean that 2 are missing. An input record counts
+once, even if it was read again. A transaction is counted only if its commits, input and output were read completely and
+are not compacted. The sums start again each time that the group's offsets are reset.
 * `missing_output`: The output is below the declared minimum.
 * `extra_output`: The output is above the declared maximum.
 * `counted`: The count is right. The finding says what was counted, and what was not.
 
-An application that cannot be counted makes the verdict unknown.
+If a declared application cannot be counted, the verdict is unknown.
 
-Normal: A group's first commit does not show where the group began, and old transactions lose their history to retention
-and compaction. These are listed as not checked. A right count does not exclude a loss and a duplicate that cancel out;
-the [record rules](../records.md) find those.
+Normal: A group's first commit does not show where the group began to read. Retention and compaction remove the history
+of old transactions. The finding lists both kinds of transaction as not checked. A right count can still hide a loss and
+a duplicate that cancel out. The [record rules](../records.md) find those.
 
 Refuted by: A declaration that does not describe the application, such as one that leaves out a filter or an output
 topic.
@@ -35,6 +37,7 @@ from pipeline.detect.services.declared_counts import (
 )
 from pipeline.detect.services.deleted_input import find_deleted_input
 from pipeline.detect.services.profiles import Profile, read_profiles
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, FindingClass
 from pipeline.model.text import format_count, sanitise, suggest_nearest
 from pipeline.silver.facts import Facts
@@ -43,23 +46,50 @@ from schemas.codes import OFFSETS_TOPIC
 
 CODE = "declared_application"
 CLASSES = (
-    FindingClass("missing_output", (MAJOR,), PROVEN, "fewer output records than declared"),
-    FindingClass("extra_output", (MAJOR,), PROVEN, "more output records than declared"),
-    FindingClass("counted", (INFO,), PROVEN, "the counted transactions have the declared output"),
+    FindingClass(
+        "missing_output", (MAJOR,), PROVEN, "The application wrote fewer records than declared."
+    ),
+    FindingClass(
+        "extra_output", (MAJOR,), PROVEN, "The application wrote more records than declared."
+    ),
+    FindingClass(
+        "counted", (INFO,), PROVEN, "The counted transactions wrote as many records as declared."
+    ),
 )
 FIXED_IN = "no defect of Kafka"
 _LASTING = {InputReason.NOT_COPIED, OutputReason.MARKER_DISPUTED, SEVERAL_GROUPS}
 """These reasons come neither from the age of a transaction nor from the moment of the copy."""
-_FIND_RECORDS = "The rule `same_keys` of `gate.records` names the records."
+_FIND_RECORDS = Step("To find the affected records, use the rule `same_keys` of `gate.records`.")
 _ADVICE = {
-    "missing_output": "Look for code that commits the offset of a record without writing its output in the same "
-    "transaction: a caught exception, a buffer, or offsets taken from consumer.position(). Send the affected input "
-    f"again. {_FIND_RECORDS} If the application drops records on purpose, lower `outputs_per_input.min`.",
-    "extra_output": "Check that the application passes consumer.groupMetadata() to sendOffsetsToTransaction, that it "
-    "commits the offset of its last record plus one, and that it reads with isolation.level=read_committed. "
-    f"{_FIND_RECORDS} If it writes more on purpose, raise or remove `outputs_per_input.max`.",
-    "counted": "A right count does not exclude a loss and a duplicate that cancel out. To exclude them, compare the "
-    "records themselves with the rule `same_keys` of `gate.records`.",
+    "missing_output": Advice(
+        Step(
+            "If the application drops records on purpose, lower `outputs_per_input.min` and skip the other steps."
+        ),
+        Step(
+            "Look for code that commits the offset of a record without writing its output in the same transaction. "
+            "Common examples are a caught exception, a buffer, and offsets taken from consumer.position()."
+        ),
+        _FIND_RECORDS,
+        Step("Send the affected input again."),
+    ),
+    "extra_output": Advice(
+        Step(
+            "If the application writes more records on purpose, raise or remove `outputs_per_input.max` and skip "
+            "the other steps."
+        ),
+        Step(
+            "Check that the application passes consumer.groupMetadata() to sendOffsetsToTransaction."
+        ),
+        Step("Check that it commits the offset of its last record plus one."),
+        Step("Check that it reads with isolation.level=read_committed."),
+        _FIND_RECORDS,
+    ),
+    "counted": Advice(
+        "A right count can still hide a loss and a duplicate that cancel out.",
+        Step(
+            "To rule that out, compare the records themselves with the rule `same_keys` of `gate.records`."
+        ),
+    ),
 }
 
 
@@ -83,12 +113,15 @@ def _describe(count: Count, profile: Profile, tally: Tally, label: str, records:
     amount = format_count(records, "record")
     title, record_offset = {
         "missing_output": (
-            f"{group} wrote {amount} too few to {outputs}",
+            f"Group {group} wrote {amount} too few to {outputs}",
             tally.short_record_offset,
         ),
-        "extra_output": (f"{group} wrote {amount} too many to {outputs}", tally.long_record_offset),
+        "extra_output": (
+            f"Group {group} wrote {amount} too many to {outputs}",
+            tally.long_record_offset,
+        ),
         "counted": (
-            f"the counted transactions of {group} wrote as many records to {outputs} as declared",
+            f"The counted transactions of group {group} wrote as many records to {outputs} as declared",
             None,
         ),
     }[label]
@@ -98,7 +131,7 @@ def _describe(count: Count, profile: Profile, tally: Tally, label: str, records:
         f"Its declaration asks for {count.application.outputs_per_input} for each input.",
     ]
     if tally.reset_count:
-        sentences.append("The count began again where a tool had reset the group's offsets.")
+        sentences.append("The count started again where the group's offsets were reset.")
     if tally.loose_records and not records:
         title += f", and {tally.loose_records:,} more in transactions without offsets"
     if left_out := _list_left_out(count):

@@ -1,22 +1,23 @@
 """`duplicate_batch`: an idempotent producer's batch was written twice to one partition.
 
-Promise: With enable.idempotence, a record is written exactly once to its partition (KIP-98; Kafka:
-`ProducerStateManager`).
+Promise: With enable.idempotence, each record is written to its partition exactly once. The broker recognises a retry by
+its sequence numbers (KIP-98; Kafka: `ProducerStateManager`).
 
-Rule: Two batches of one producer id and epoch have sequence ranges that are equal (`exact`) or intersect (`overlap`).
-Both lie in the complete part of the log, and the sequences did not restart from 0 between them. In an overlap, the
-records that no earlier batch holds are called new only if the log holds the epoch from its first batch on.
+Rule: Two batches of the same producer id and epoch have the same sequence numbers (`exact`), or share some of them
+(`overlap`). For example, if one batch has sequences 0 to 4 and a later one has 3 to 6, then 3 and 4 are duplicates.
+Both batches must be in the complete part of the log, and the sequences must not have restarted from 0 between them. The
+finding calls the other records (5 and 6) new only if the log holds every batch of that epoch from the first one on.
 
-Normal: None of these is reported.
+Normal: The audit reports none of these cases:
 * One of the two batches was aborted.
-* Sequences restart after an epoch bump, or wrap at 2147483647.
-* Sequences restart in the same epoch, because DeleteRecords or retention made a broker up to 2.3 forget the producer
-  (KAFKA-7190). A batch at sequence 0 counts as such a restart if its checksum differs from that of the first one. Under
-  LogAppendTime it always differs.
-* The batches of `__consumer_offsets` always have base sequence 0.
+* Sequences restart in a new epoch, or wrap around at 2147483647.
+* Sequences restart in the same epoch. Brokers up to 2.3 forget a producer when DeleteRecords or retention removes its
+  batches (KAFKA-7190). A batch at sequence 0 counts as such a restart if its checksum differs from that of the first
+  batch. With LogAppendTime, the checksum always differs.
+* The batches are in `__consumer_offsets`, where the base sequence is always 0.
 * An application sends the same value twice.
 
-Refuted by: Only a damaged header, because both batches are in the log.
+Refuted by: Only a damaged batch header, because both batches are in the log.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from pipeline.detect.common.rows import (
     SEQUENCE_EVENTS,
     SequenceEvent,
 )
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CRITICAL,
     PROVEN,
@@ -47,15 +48,22 @@ from pipeline.wire.batch import CONTROL_ABORT
 
 CODE = "duplicate_batch"
 CLASSES = (
-    FindingClass("exact", (CRITICAL,), PROVEN, "first and last sequence are the same"),
-    FindingClass("overlap", (CRITICAL,), PROVEN, "the ranges intersect"),
+    FindingClass("exact", (CRITICAL,), PROVEN, "Two batches have the same sequence numbers."),
+    FindingClass(
+        "overlap", (CRITICAL,), PROVEN, "Two batches share some of their sequence numbers."
+    ),
 )
 FIXED_IN = "not a broker defect by itself; seen after producer.id.expiration.ms (KIP-854, 3.4) or lost producer state"
 EARLIER_NAMED = 10
 """The evidence of a finding names at most this many earlier batches."""
-_KEEP = (
-    "Keep producer.id.expiration.ms longer than delivery.timeout.ms of every producer, and look for a retry "
-    "after the broker had lost the producer's state."
+_PREVENT = Advice(
+    Step(
+        "Look for a retry in the producer's log at that time. A broker accepts a retry as a new batch if it has "
+        "lost the producer's state, for example because the producer id expired."
+    ),
+    Step(
+        "To prevent that, keep producer.id.expiration.ms longer than the delivery.timeout.ms of every producer."
+    ),
 )
 
 Ranges = list[tuple[int, int]]
@@ -117,10 +125,16 @@ def _describe_write(event: SequenceEvent) -> str:
 def _describe_exact(event: SequenceEvent) -> Finding:
     return event.describe(
         label="exact",
-        title=f"sequences {event.first_sequence}..{event.last_sequence} were written twice to {event.name}",
-        explanation=f"{_describe_write(event)}; they were written before, at offset {event.other_offset}. "
-        "Consumers read these records twice.",
-        advice=Advice("Skip the later offsets when reprocessing. ", _KEEP),
+        title=f"A batch was written twice to {event.name} (sequences {event.first_sequence}..{event.last_sequence})",
+        explanation=f"{_describe_write(event)}. The batch at offset {event.other_offset} has the same sequences, so "
+        "consumers read these records twice.",
+        advice=Advice(
+            "Consumers read these records twice.",
+            Step(
+                f"When you process the partition again, skip {format_offsets([(event.offset, event.last_offset)])}."
+            ),
+            _PREVENT,
+        ),
         places=[
             event.cite(event.other_offset, "first time"),
             event.cite(event.offset, "second time"),
@@ -139,29 +153,29 @@ def _describe_overlap(event: SequenceEvent) -> Finding:
     named = ", ".join(map(str, earlier[:EARLIER_NAMED])) + (
         ", ..." if earlier[EARLIER_NAMED:] else ""
     )
-    title = f"{again} of {event.name} " + (
+    title = f"{again.capitalize()} of {event.name} " + (
         "is a duplicate" if is_one_offset(duplicates) else "are duplicates"
     )
     explanation = (
         f"{_describe_write(event)}. The sequences of {again} are also in {len(earlier)} earlier "
         f"{plural(len(earlier), 'batch', 'batches')}, at offset {named}. Consumers read these records twice."
     )
-    advice = f"Skip {again} when reprocessing"
+    advice = f"When you process the partition again, skip {again}"
     if others and event.unknown_below is None:
         title += f", {rest} is new" if is_one_offset(others) else f", {rest} are new"
-        explanation += f" The records at {rest} were not delivered before."
+        explanation += f" The records at {rest} were not written before."
         advice += f", but not {rest}"
     elif others:
-        title += f", {rest} could not be judged"
+        title += f", and {rest} could not be checked"
         explanation += f" No remaining batch holds the sequences of {rest}, "
         explanation += f"but the log is incomplete below offset {event.unknown_below}."
-        advice += f". Compare {rest} with what was processed before: they may be duplicates too"
+        advice += f". Compare {rest} with what was processed before, because those records may be duplicates too"
     first_times = [event.cite(offset, "first time") for offset in earlier[:EARLIER_NAMED]]
     return event.describe(
         label="overlap",
         title=title,
         explanation=explanation,
-        advice=Advice(f"{advice}. {_KEEP}"),
+        advice=Advice(Step(f"{advice}."), _PREVENT),
         places=[*first_times, event.cite(event.offset, "second time")],
     )
 
@@ -183,5 +197,5 @@ DETECTOR = Detector(
     page=__doc__,
     fixed_in=FIXED_IN,
     classes=CLASSES,
-    refuted_by="only a damaged header: both batches are in the log",
+    refuted_by="only a damaged batch header, because both batches are in the log",
 )

@@ -1,17 +1,20 @@
-"""`fencing_storm`: instances of one transactional id that fence each other, and epochs that run out.
+"""`fencing_storm`: a transactional id is fenced again and again, or is running out of producer epochs.
 
-Promise: One instance at a time works under a transactional id; a new one fences the old (KIP-98, KIP-360; Kafka:
+Promise: Only one instance at a time uses a transactional id. A new instance fences the old one (KIP-98, KIP-360; Kafka:
 `TransactionCoordinator.handleInitProducerId`).
 
-Rule: A fence is a transaction that InitProducerId of another instance aborted. One id has `health.storm_fences` fences
-within `health.storm_window_ms` (`storm`), or `health.reuse_fences` within `health.reuse_window_ms` (`id_reuse_race`).
-At the observed rate, producer epochs that no transaction uses reach 32767 within `health.forecast_days` (`epoch_burn`).
+Rule: The audit counts a fence when an InitProducerId request aborts an open transaction. A producer sends that request
+when it calls `initTransactions`, and an administrator's tool can send it too.
+* `storm`: One id has at least `health.storm_fences` fences within `health.storm_window_ms`.
+* `id_reuse_race`: One id has at least `health.reuse_fences` fences within `health.reuse_window_ms`.
+* `epoch_burn`: An id uses up epochs without running transactions in them. At the observed rate, it reaches the last
+  epoch, 32767, within `health.forecast_days`.
 
-Normal: A rolling restart, or a deployment that restarts every instance a few times. InitProducerId is no fence while
-nothing is open; Flink with pooled ids sends it before each transaction. One epoch for each transaction is normal too,
-as under transaction.version 2.
+Normal: A rolling restart, or a deployment that restarts every instance a few times, causes a few fences. InitProducerId
+is not a fence if no transaction is open. Flink with pooled ids sends it before each transaction. One new epoch for each
+transaction is also normal, as under transaction.version 2.
 
-Refuted by: Logs of the application that show restarts one after the other, never two instances.
+Refuted by: Logs of the application that show one restart after another, and never two instances at once.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     MINOR,
     PROVEN,
@@ -49,23 +53,44 @@ CLASSES = (
         "storm",
         (MINOR,),
         PROVEN,
-        "InitProducerId aborted many transactions of one id in a short time",
+        "InitProducerId requests aborted many transactions of one id in a short time.",
     ),
-    FindingClass("epoch_burn", (MINOR,), PROVEN, "the producer epochs will be used up soon"),
+    FindingClass("epoch_burn", (MINOR,), PROVEN, "The id will soon run out of producer epochs."),
     FindingClass(
-        "id_reuse_race", (MINOR,), PROVEN, "instances of one id abort each other's transactions"
+        "id_reuse_race",
+        (MINOR,),
+        PROVEN,
+        "InitProducerId requests aborted transactions of one id in quick succession, as when two instances share "
+        "the id.",
     ),
 )
 FIXED_IN = "no defect: ids shared by instances, or instances that crash in a loop"
 _ADVICE = {
-    "storm": "Look for an application that restarts in a loop, or for two deployments with the same transactional.id "
-    "(Kafka Streams: application.id).",
-    "epoch_burn": "Find what calls initTransactions so often. Nothing is lost when the epochs end: the id gets a new "
-    "producer id; make sure that no old instance still runs then.",
-    "id_reuse_race": "Give every instance a transactional.id of its own, stable over restarts; Kafka Streams does it "
-    "by itself unless two clusters of instances share the application.id.",
+    "storm": Advice(
+        Step("Check whether the application restarts in a loop."),
+        Step(
+            "Check whether two deployments use the same transactional.id. In Kafka Streams, compare their "
+            "application.id."
+        ),
+    ),
+    "epoch_burn": Advice(
+        "No records are lost when the epochs run out, because the id then gets a new producer id.",
+        Step("Find out what calls initTransactions so often."),
+        Step("Make sure that no old instance is still running when the epochs run out."),
+    ),
+    "id_reuse_race": Advice(
+        Step("Check whether two instances run with this transactional.id at the same time."),
+        Step(
+            "If they do, give each instance its own id, which stays the same after a restart. Kafka Streams does "
+            "this by itself, unless two deployments share the application.id."
+        ),
+    ),
 }
 
+_POSSIBLE_CAUSES = (
+    "The logs do not show who sent the requests. Several instances may share the id, one instance "
+    "may restart repeatedly, or a tool may fence the id."
+)
 _EPOCHS_FOR_A_RATE = 100
 _NAMED_STEPS = 5
 
@@ -139,7 +164,10 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 def _find_storms(fenced: _FencedId, limits: Health) -> Iterator[Finding]:
     name = fenced.transactional_id
-    call = f"InitProducerId of {name}, application {identify_application(name, limits.application_pattern)},"
+    call = (
+        f"An InitProducerId request for {name} (application "
+        f"{identify_application(name, limits.application_pattern)})"
+    )
     burst, rate = _find_burst(fenced.fences, limits.storm_window_ms)
     if len(burst) >= limits.storm_fences:
         yield _describe(
@@ -147,9 +175,8 @@ def _find_storms(fenced: _FencedId, limits: Health) -> Iterator[Finding]:
             burst,
             burst[-1],
             label="storm",
-            title=f"{name} was fenced {rate}",
-            explanation=f"{rate} {call} aborted an open transaction: instances start again and again, or several share "
-            "the id.",
+            title=f"Transactional id {name} was fenced {rate}",
+            explanation=f"{call} aborted an open transaction {rate}. {_POSSIBLE_CAUSES}",
         )
     burst, rate = _find_burst(fenced.fences, limits.reuse_window_ms)
     if len(burst) >= limits.reuse_fences:
@@ -158,8 +185,8 @@ def _find_storms(fenced: _FencedId, limits: Health) -> Iterator[Finding]:
             burst,
             burst[-1],
             label="id_reuse_race",
-            title=f"instances of {name} abort each other's transactions",
-            explanation=f"{rate} {call} aborted a transaction that another instance had open.",
+            title=f"Two instances may share transactional id {name}, because it was fenced {rate}",
+            explanation=f"{call} aborted an open transaction {rate}. {_POSSIBLE_CAUSES}",
         )
 
 
@@ -183,11 +210,12 @@ def _forecast_burn(burn: _Burn, limits: Health) -> Iterator[Finding]:
             burn.earliest,
             burn.latest,
             label="epoch_burn",
-            title=f"{name} uses up its producer epochs within {days:.3g} days",
-            explanation=f"{name}, application {identify_application(name, limits.application_pattern)}: "
-            f"{format_count(burn.epoch_count, 'epoch')} used within {format_span(span_ms)}, epoch "
-            f"{producer_epoch} now. At that rate epoch {MAX_EPOCH} is reached in {days:.3g} days; the "
-            "coordinator then gives a new producer id, and instances with the old one are no longer fenced.",
+            title=f"At its current rate, transactional id {name} runs out of producer epochs within {days:.3g} days",
+            explanation=f"Transactional id {name} (application "
+            f"{identify_application(name, limits.application_pattern)}) used "
+            f"{format_count(burn.epoch_count, 'epoch')} within {format_span(span_ms)}, and is now at epoch "
+            f"{producer_epoch}. At that rate, it reaches epoch {MAX_EPOCH} in {days:.3g} days. The coordinator "
+            "then gives it a new producer id, and instances with the old producer id are no longer fenced.",
         )
 
 
@@ -227,7 +255,7 @@ DETECTOR = Detector(
     fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
-    refuted_by="logs of the application that show restarts one after the other, never two instances",
+    refuted_by="logs of the application that show one restart after another, and never two instances at once",
     is_about_health=True,
     second_instance=dict.fromkeys(("storm", "id_reuse_race"), "two instances may share it"),
 )

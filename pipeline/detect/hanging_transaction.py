@@ -1,31 +1,40 @@
-"""`hanging_transaction`: an open transaction that nobody will end.
+"""`hanging_transaction`: an open transaction that nothing will ever end.
 
-Promise: A marker ends every transaction within its timeout (KIP-98). Until then, read_committed consumers stop at its
-first offset, and the partition is not compacted (KIP-664).
+Promise: Every transaction ends with a COMMIT or ABORT marker within its timeout (KIP-98). Until the marker is written,
+read_committed consumers stop at the transaction's first offset, and compaction stops there too (KIP-664).
 
-Rule: Transactional batches have no marker, and the coordinator's log shows that none will come. That log has to
-continue past the time at which the batches were written. This time is known from a later marker, the timestamp of an
-offset commit, LogAppendTime, or an earlier copy that holds the batches. In a quiet partition, a checkpoint that names
-both logs shows the order too. The owner is the transactional id that holds the producer id. The time of
-the copy counts only for a replica that is shown to have been in sync. Where the first batch is deleted, the newest
-producer snapshot and the batches after it decide, as they do for a broker.
-The advice depends on whether the records were committed, which `record_outcome` states. They are `not_committed` only
-if the coordinator's history is unbroken since before the first batch, and each commit that lists the partition has its
-marker. They are `committed` only if every batch belongs to a commit whose marker was lost. Otherwise that is `unknown`.
-* `orphan_producer`: The producer id has no owner.
-* `not_in_transaction`: The owner's transaction does not list the partition, or it is complete.
-* `epoch_mismatch`: The owner has moved to a later epoch.
-* `prepare_stuck`: The coordinator decided, but it sent no marker.
-* `past_deadline`: The coordinator let the deadline pass.
-* `snapshot_only`: No batch is left, no coordinator owns the transaction, and only the producer snapshot holds it open.
-  This is info unless all coordinators were read.
+Rule: A partition has transactional batches without a marker, and the coordinator's log, `__transaction_state`, shows
+that no marker will come. For example, producer 7 wrote to `orders-0` at 10:00. Its coordinator's log continues until
+10:30, and it has no open transaction that includes `orders-0`. The transactional id that holds the producer id is
+called the owner. The class says what the coordinator knows:
+* `orphan_producer`: No transactional id holds the producer id.
+* `not_in_transaction`: The owner's transaction does not include the partition, or it is already complete.
+* `epoch_mismatch`: The owner has moved on to a later producer epoch.
+* `prepare_stuck`: The coordinator decided to commit or abort, but its marker never arrived.
+* `past_deadline`: The timeout passed long ago, and the coordinator did not abort the transaction.
+* `snapshot_only`: All batches were deleted and no coordinator knows the transaction, but the producer snapshot still
+  holds it open. This is info unless all partitions of `__transaction_state` were read.
+* `owner_not_copied`: The copy lacks the part of `__transaction_state` that would show whether the transaction hangs.
 
-Normal: A transaction may be open while its owner lists the partition and its deadline has not passed. A two-phase
-commit may be open for any time. Nothing is reported that may have been in flight while running brokers were copied.
-But if no transaction of the coordinator accounts for it, the verdict is unknown, with the step that decides it.
+The coordinator's log must continue past the time at which the batches were written. The audit does not trust the
+client's clock for that time. It uses a later marker, the timestamp of an offset commit, LogAppendTime, or an earlier
+copy that holds the batches. In a quiet partition, a checkpoint file that names both logs also shows the order. The time
+of the copy counts only for a replica that is known to have been in sync. If the first batch was deleted, the audit uses
+the newest producer snapshot and the batches after it, as a broker does.
 
-Refuted by: The marker, or a record of `__transaction_state` that lists the partition at that time, in a file that was
-not copied or was copied too early.
+The advice depends on whether the application committed the records. The column `record_outcome` gives the answer:
+* `not_committed`: The coordinator's history has no gap since before the first batch, and every commit that includes the
+  partition has its marker.
+* `committed`: Every batch belongs to a commit whose marker was lost. An abort would hide committed records.
+* `unknown`: Neither of these is proven.
+
+Normal: A transaction may stay open while its coordinator lists the partition and its timeout has not passed. A
+two-phase commit may stay open for any time. If running brokers were copied, a transaction that may have been in
+progress is not reported. But if the coordinator's log has no transaction for its batches, the verdict is unknown, and
+the report tells you how to find out.
+
+Refuted by: A file that was not copied, or was copied too early, and that holds the marker or a record of
+`__transaction_state` that lists the partition at that time.
 """
 
 from __future__ import annotations
@@ -65,7 +74,6 @@ from pipeline.model.finding import (
 from pipeline.model.text import (
     format_count,
     format_value,
-    plural,
 )
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
@@ -73,37 +81,45 @@ from pipeline.silver.facts import Facts, group_rows
 CODE = "hanging_transaction"
 CLASSES = (
     FindingClass(
-        "orphan_producer", (CRITICAL,), PROVEN, "no transactional id holds the producer id"
+        "orphan_producer", (CRITICAL,), PROVEN, "No transactional id holds the producer id."
     ),
     FindingClass(
         "not_in_transaction",
         (CRITICAL,),
         PROVEN,
-        "the owner lists other partitions, or its transaction is complete",
+        "The coordinator's transaction does not include the partition, or it is already complete.",
     ),
-    FindingClass("epoch_mismatch", (CRITICAL,), PROVEN, "the owner moved on to a later epoch"),
     FindingClass(
-        "prepare_stuck", (CRITICAL,), PROVEN, "the coordinator decided, its marker never came"
+        "epoch_mismatch",
+        (CRITICAL,),
+        PROVEN,
+        "The transactional id has moved on to a later producer epoch.",
+    ),
+    FindingClass(
+        "prepare_stuck",
+        (CRITICAL,),
+        PROVEN,
+        "The coordinator decided the outcome, but its marker never arrived.",
     ),
     FindingClass(
         "past_deadline",
         (CRITICAL,),
         PROVEN,
-        "the coordinator was alive long past the deadline and did not abort",
+        "The coordinator kept running long after the timeout, but it did not abort the transaction.",
     ),
     FindingClass(
         "snapshot_only",
         (CRITICAL, INFO),
         PROVEN,
-        "no batch is left, no coordinator owns it; only the producer snapshot holds it open; info "
-        "where not every coordinator partition was read",
+        "All batches were deleted, and only the producer snapshot holds the transaction open. This is info if some "
+        "partitions of `__transaction_state` were not read.",
     ),
     FindingClass(
         "owner_not_copied",
         (INFO, MAJOR),
         CONSISTENT_WITH,
-        "a partition of `__transaction_state` that may name its owner is not in the copy, or was "
-        "copied too early; major once it is open for longer than any transaction may be",
+        "The partition of `__transaction_state` that may know the transaction is not in the copy, or was copied "
+        "too early. This is major if the transaction has been open for longer than any timeout allows.",
     ),
 )
 FIXED_IN = {
@@ -116,13 +132,13 @@ FIXED_IN = {
     "*": "no single defect",
 }
 _WHY = {
-    "orphan_producer": "no transactional id holds this producer id",
-    "owner_not_copied": "the coordinator partition of its owner is not in the copy, or was copied too early",
-    "not_in_transaction": "its transactional id has no transaction that lists this partition",
+    "orphan_producer": "no transactional id holds its producer id",
+    "owner_not_copied": "its coordinator's log is not in the copy, or was copied too early",
+    "not_in_transaction": "its coordinator has no transaction for this partition",
     "epoch_mismatch": "its transactional id has moved on to a later epoch",
-    "prepare_stuck": "the coordinator decided, but its marker never came",
-    "past_deadline": "the coordinator was alive long past the transaction's deadline",
-    "snapshot_only": "no batch of it is left, only the producer snapshot holds it open",
+    "prepare_stuck": "its coordinator decided the outcome, but the marker never arrived",
+    "past_deadline": "its timeout passed long ago, but its coordinator did not abort it",
+    "snapshot_only": "its batches were deleted, but the producer snapshot still holds it open",
 }
 DESCRIBE_TRANSACTIONS = (3, 0)
 """The first release that can list and describe transactions (KIP-664), which the check before an abort needs."""
@@ -177,7 +193,7 @@ def _list_undecided(facts: Facts) -> Iterator[Doubt]:
     for step, places in sorted(by_step.items()):
         count = format_count(len(places), "open transaction")
         yield make_hang_doubt(
-            places, f" ({count} that no copied coordinator accounts for). To decide, {step}"
+            places, f" (the copied coordinator logs do not show {count}). To find out, {step}"
         )
 
 
@@ -191,20 +207,26 @@ def describe_hanging(hang: Hang) -> Finding:
     size = "records"
     if batches := txn.batch_count:
         records = txn.record_count or 0
-        size = f"{batches} {plural(batches, 'batch', 'batches')}, {records} {plural(records, 'record')},"
-    advice = join_instructions(hang.list_instructions())
+        size = f"{format_count(records, 'record')} in {format_count(batches, 'batch', 'batches')}"
+    subject = "An open" if judgement == "owner_not_copied" else "A hanging"
+    blocked = txn.name if hang.is_offsets else f"read_committed consumers of {txn.name}"
+    effect = (
+        "Groups cannot fetch the offsets that are pending in it."
+        if hang.is_offsets
+        else f"read_committed consumers cannot read beyond offset {txn.first_offset}."
+    )
+    detail = f" ({txn.reason})" if txn.reason else ""
     finding = txn.describe_data(
         label=label,
         severity=rate_open_transaction(txn.judgement)[0],
         certainty=CONSISTENT_WITH if judgement == "owner_not_copied" else PROVEN,
-        title=f"open transaction pins {txn.name} at offset {txn.first_offset}: {_WHY[label]}",
-        explanation=f"Producer {txn.producer_id} epoch {txn.max_epoch} (transactional id "
-        f"{format_value(txn.transactional_id)}) wrote {size} from offset {txn.first_offset} on, and no marker ends "
-        f"them: {_WHY[label]} ({format_value(txn.reason)}). read_committed consumers get nothing from offset "
-        f"{txn.first_offset} on. {outlook.deadline}",
-        advice=Advice(outlook.rescue and f"{outlook.rescue} ", advice),
-        refuted_by="a __transaction_state record that lists the partition at that time, or the marker itself, in a "
-        "file that was not copied or was copied earlier",
+        title=f"{subject} transaction blocks {blocked} at offset {txn.first_offset}: {_WHY[label]}",
+        explanation=f"Producer {txn.producer_id} (epoch {txn.max_epoch}, transactional id "
+        f"{format_value(txn.transactional_id)}) wrote {size}, starting at offset {txn.first_offset}. No marker has "
+        f"ended this transaction, and {_WHY[label]}{detail}. {effect} {outlook.deadline}",
+        advice=Advice(outlook.rescue, join_instructions(hang.list_instructions())),
+        refuted_by="a file that was not copied, or was copied too early, and that holds the marker or a "
+        "__transaction_state record that lists the partition at that time",
         places=[txn.cite(txn.first_offset, "first batch of the open transaction")],
         producer_epoch=txn.max_epoch,
         until_ms=txn.after_ms,

@@ -1,14 +1,18 @@
-"""`id_hygiene`: transactional ids that are used in a way that weakens their protection.
+"""`id_hygiene`: transactional ids are used in a way that weakens their protection.
 
-Promise: An id is stable over restarts, so that a new instance fences the old one (KIP-98, KIP-447; Kafka:
-`TransactionStateManager`).
+Promise: An application keeps its transactional id when it restarts, so that the new instance fences the old one
+(KIP-98, KIP-447; Kafka: `TransactionStateManager`).
 
-Rule: One application has at least `health.unbounded_ids` ids, and nine of ten had a single transaction
-(`unbounded_ids`). An id expired and was used again (`idle_expired`). The brokers allowed a timeout above
-`transaction_max_timeout_ms` of the settings (`timeout_above_max`, info). Two producer ids of one id wrote to one
-partition in turn (`interleaved_producers`).
+Rule: The audit looks at how each application uses its ids.
+* `unbounded_ids`: One application has at least `health.unbounded_ids` ids, and at least 90% of them had only one
+  transaction. For example, the application puts a random UUID into each id.
+* `idle_expired`: An id expired, and was then used again.
+* `timeout_above_max`: The brokers allowed a transaction timeout above the audit's setting `transaction_max_timeout_ms`.
+  This is info.
+* `interleaved_producers`: An id got a new producer id, but the old producer id still wrote to a partition after the new
+  one had begun to write there.
 
-Normal: Many ids in a short copy that happens to hold one transaction of each.
+Normal: A copy that covers only a short time may happen to hold one transaction for each of many ids.
 
 Refuted by: The application's configuration of transactional.id and transaction.timeout.ms.
 """
@@ -22,6 +26,7 @@ from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.rows import UNUSUAL_OWNERS
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     INFO,
     MINOR,
@@ -46,28 +51,51 @@ from schemas.codes import (
 
 CODE = "id_hygiene"
 CLASSES = (
-    FindingClass("unbounded_ids", (MINOR,), PROVEN, "many new ids, most of them used once"),
-    FindingClass("idle_expired", (MINOR,), PROVEN, "ids that expired and came back"),
     FindingClass(
-        "interleaved_producers", (MINOR,), PROVEN, "two producer ids of one id wrote in turn"
+        "unbounded_ids",
+        (MINOR,),
+        PROVEN,
+        "An application has many ids, and used most of them only once.",
+    ),
+    FindingClass("idle_expired", (MINOR,), PROVEN, "Ids expired and were then used again."),
+    FindingClass(
+        "interleaved_producers",
+        (MINOR,),
+        PROVEN,
+        "The old and the new producer id of one transactional id wrote at the same time.",
     ),
     FindingClass(
         "timeout_above_max",
         (INFO,),
         PROVEN,
-        "timeouts above transaction_max_timeout_ms of the settings, which the brokers allow",
+        "The brokers allowed timeouts above the setting `transaction_max_timeout_ms`.",
     ),
 )
 FIXED_IN = "no defect: how applications choose their ids"
 _ADVICE = {
-    "unbounded_ids": "Derive transactional.id from something stable (partition, task, instance number), never from a "
-    "fresh value. Flink makes new ids for each checkpoint unless its transaction naming strategy is POOLING.",
-    "idle_expired": "Raise transactional.id.expiration.ms of the brokers above the longest pause, or create a new "
-    "producer after such a pause.",
-    "timeout_above_max": "Nothing to do if the application needs that long. Flink does: what it wrote before a "
-    "failure is lost if the job is restored after the timeout.",
-    "interleaved_producers": "Stop the older instance: it works under a producer id that nobody fences any more. An id "
-    "gets another producer id when it expires, so set transactional.id.expiration.ms above the longest pause.",
+    "unbounded_ids": Advice(
+        Step(
+            "Build the transactional.id from something stable, such as a partition, a task or an instance number. "
+            "Never use a new value each time."
+        ),
+        "Flink makes new ids for each checkpoint, unless its transaction naming strategy is POOLING.",
+    ),
+    "idle_expired": Advice(
+        Step(
+            "Set the brokers' transactional.id.expiration.ms above the application's longest pause, or create a "
+            "new producer after such a pause."
+        )
+    ),
+    "timeout_above_max": "If the application needs such a long timeout, there is nothing to do. Flink needs it: if "
+    "a job is restored after the timeout, the records of its open transactions are lost.",
+    "interleaved_producers": Advice(
+        "Nothing fences the instance that uses the old producer id.",
+        Step("If that instance is still running, stop it."),
+        Step(
+            "An id gets a new producer id when it expires or runs out of epochs. To prevent the expiry, set "
+            "transactional.id.expiration.ms above the application's longest pause."
+        ),
+    ),
 }
 SINGLE_USE_SHARE = 0.9
 """If this share of ids had a single transaction, a new id is probably made for each transaction."""
@@ -191,10 +219,11 @@ def _find_unbounded(ids: Iterable[IdTotals], limits: Health) -> Iterator[Finding
             yield Finding(
                 copy=copy,
                 label="unbounded_ids",
-                title=f"{application.name} used {count} transactional ids, {once} of them once",
-                explanation=f"Application {application}: {count} transactional ids, {once} with a single transaction, "
-                f"for instance {', '.join(names)}. An instance that comes back under another id fences nobody, and the "
-                "coordinator keeps every id for transactional.id.expiration.ms.",
+                title=f"Application {application.name} used {count} transactional ids, {once} of them only once",
+                explanation=f"Application {application} used {count} transactional ids, for example "
+                f"{', '.join(names)}. Of these, {once} had only one transaction. An instance that restarts with "
+                "another id does not fence the old instance. The coordinator also keeps every id for "
+                "transactional.id.expiration.ms.",
                 topic=TXN_TOPIC,
                 transactional_id=names[0],
             )
@@ -209,12 +238,13 @@ def _describe_above_max(facts: Facts, timeouts: _LongTimeouts) -> Finding:
     return Finding(
         copy=timeouts.copy,
         label="timeout_above_max",
-        title=f"transactions may stay open for up to {longest}",
+        title=f"The brokers allow transactions to stay open for up to {longest}",
         explanation=f"{format_count(timeouts.transaction_count, 'transaction')} of "
-        f"{format_count(timeouts.id_count, 'id')}, for instance {name}, application "
-        f"{identify_application(name, config.health.application_pattern)}, had a timeout above "
-        f"{format_span(config.transaction_max_timeout_ms)}, the longest {longest}. So transaction.max.timeout.ms of "
-        "the brokers was at least that. If such a producer dies, consumers of committed data wait that long.",
+        f"{format_count(timeouts.id_count, 'id')} had a timeout above "
+        f"{format_span(config.transaction_max_timeout_ms)}. The longest timeout is {longest}, used by {name} "
+        f"(application {identify_application(name, config.health.application_pattern)}). So the brokers' "
+        "transaction.max.timeout.ms was at least that long. If such a producer dies, read_committed consumers may "
+        "have to wait that long.",
         places=[
             Place(
                 TXN_TOPIC,
@@ -234,11 +264,11 @@ def _describe_returned(ids: list[_ReturnedId]) -> Finding:
     return Finding(
         copy=first.copy,
         label="idle_expired",
-        title=f"{len(ids)} transactional ids expired and came back",
-        explanation=f"{', '.join(names)}{' and others' if len(ids) > len(names) else ''}: idle for "
-        "longer than transactional.id.expiration.ms, then in use again under another producer id. A producer "
-        "that only waited gets InvalidPidMapping: Java clients from 2.5 to 3.9 can abort and go on, others "
-        "have to be created again.",
+        title=f"{format_count(len(ids), 'transactional id')} expired and came back into use",
+        explanation=f"The coordinator removed {', '.join(names)}{' and others' if len(ids) > len(names) else ''} "
+        "after a pause longer than transactional.id.expiration.ms. Each id was then used again with a new "
+        "producer id. A producer that was only idle gets InvalidPidMappingException. Java clients from 2.5 to 3.9 "
+        "can then abort and continue. Other producers must be created again.",
         places=[
             Place(
                 TXN_TOPIC,
@@ -258,10 +288,12 @@ def _describe_interleaved(overlap: _Overlap, limits: Health) -> Finding:
     return Finding(
         copy=overlap.copy,
         label="interleaved_producers",
-        title=f"two producer ids of {name} wrote to {overlap.topic}-{overlap.partition} in turn",
-        explanation=f"{name}, application {identify_application(name, limits.application_pattern)}: producer id "
-        f"{overlap.producer_id} wrote up to {overlap.last_offset}, its successor {overlap.newer_producer_id} from "
-        f"{offset} on. An epoch fences within one producer id only.",
+        title=f"Two producer ids of {name} wrote to {overlap.topic}-{overlap.partition} at the same time",
+        explanation=f"Transactional id {name} (application "
+        f"{identify_application(name, limits.application_pattern)}) had two producer ids. The older one, "
+        f"{overlap.producer_id}, wrote up to offset {overlap.last_offset}. The newer one, "
+        f"{overlap.newer_producer_id}, had already begun at offset {offset}. A new epoch fences only instances "
+        "with the same producer id.",
         places=[
             Place(overlap.topic, overlap.partition, offset, "first batch of the newer producer id")
         ],

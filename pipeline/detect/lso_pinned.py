@@ -1,12 +1,15 @@
-"""`lso_pinned`: an open transaction at which read_committed consumers and the cleaner stop.
+"""`lso_pinned`: an open transaction that blocks read_committed consumers and compaction.
 
-Promise: The last stable offset follows the log as transactions end (KIP-98; Kafka: `UnifiedLog.lastStableOffset`).
+Promise: The last stable offset (LSO) of a partition moves forward as transactions end (KIP-98; Kafka:
+`UnifiedLog.lastStableOffset`). read_committed consumers can read only up to the LSO.
 
-Rule: The oldest open transaction of each partition is reported (`pinned`), with the records and bytes that wait, its
-age, and the compaction that it blocks. If the transaction hangs, both findings have the same severity; otherwise this
-one is `info`.
+Rule: The audit reports the oldest open transaction of each partition (`pinned`), because the LSO stays at its first
+offset. The finding says how many records and bytes wait behind the transaction, how long it has been open, and whether
+it blocks compaction. If the transaction hangs, this finding has the same severity as its `hanging_transaction` finding.
+Otherwise it is `info`.
 
-Normal: Every transaction pins while it is open; a copy of a running broker nearly always shows some.
+Normal: Every transaction holds the LSO while it is open. So a copy of a running broker nearly always has some of these
+findings.
 
 Refuted by: The marker of the transaction, in a file that was copied later.
 """
@@ -29,7 +32,7 @@ from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
     PartitionTxn,
 )
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CRITICAL,
     INFO,
@@ -55,16 +58,23 @@ CLASSES = (
         "pinned",
         (CRITICAL, MAJOR, INFO),
         PROVEN,
-        "the oldest open transaction of a partition; as severe as its own finding",
+        "The oldest open transaction of a partition. If it hangs, this is as severe as its `hanging_transaction` "
+        "finding.",
     ),
 )
 FIXED_IN = "as hanging_transaction: 3.6 (KIP-890 verification), transaction.version 2 in 4.0"
-_UNTIL = "Until it ends, more records wait behind it, and a compacted topic keeps growing."
-_WAIT = (
-    "Nothing yet: the transaction is not known to have passed its timeout. Wait for its deadline "
-    "(transaction.timeout.ms) and audit a later copy. "
-) + _UNTIL
-END_IT = "End the transaction as its finding hanging_transaction of the same offset says. " + _UNTIL
+_UNTIL = (
+    "Until the transaction ends, new records wait behind it, and a compacted topic keeps growing."
+)
+WAIT = Advice(
+    f"You do not need to act yet, because nothing shows that the transaction has passed its timeout. {_UNTIL}",
+    Step(
+        "Wait until its timeout (transaction.timeout.ms) has passed, and then audit a later copy."
+    ),
+)
+END_IT = Advice(
+    _UNTIL, Step("Follow the steps of the hanging_transaction finding for the same offset.")
+)
 
 
 class _Waiting(NamedTuple):
@@ -128,7 +138,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     }
     backlogs = measure_backlogs(facts, stable_offsets)
     for outlook in outlooks:
-        txn, waiting = outlook.txn, Advice(outlook.rescue or outlook.advise_deciding() or _WAIT)
+        txn, waiting = outlook.txn, Advice(outlook.rescue or outlook.advise_deciding() or WAIT)
         if outlook.rescue and (
             overtaken := left_behind.get((txn.copy, txn.transactional_id or ""))
         ):
@@ -168,24 +178,29 @@ def introduce_pin(txn: PartitionTxn, lso: int, log_end_offset: int) -> tuple[str
     """Returns the title, and the beginning of a sentence on who holds the last stable offset."""
     holder = (
         f"Producer {txn.producer_id} (transactional id {txn.transactional_id or 'none'}) holds the last stable "
-        f"offset at {lso}, the log ends at {log_end_offset}"
+        f"offset at {lso}, and the log ends at {log_end_offset}"
     )
     if lso > txn.open_offset:
-        holder += f" (its transaction began at {txn.first_offset}, the log starts at {lso})"
+        holder += (
+            f". Its transaction began at offset {txn.first_offset}, but the log now starts at {lso}"
+        )
     if txn.topic == OFFSETS_TOPIC:
-        return f"an open transaction holds the last stable offset of {txn.name} at {lso}", holder
-    return f"read_committed consumers of {txn.name} wait at offset {lso}", holder
+        return f"An open transaction holds the last stable offset of {txn.name} at {lso}", holder
+    return (
+        f"read_committed consumers of {txn.name} wait at offset {lso} for an open transaction",
+        holder,
+    )
 
 
 def _explain_backlog(txn: PartitionTxn, backlog: Backlog) -> str:
     """Names the records that consumers do not get or groups cannot fetch."""
-    size = "" if backlog.size_bytes is None else f" and {format_count(backlog.size_bytes, 'byte')}"
+    size = "" if backlog.size_bytes is None else f" ({format_count(backlog.size_bytes, 'byte')})"
     if txn.topic == OFFSETS_TOPIC:
         return (
-            f"{format_count(backlog.record_count, 'offset commit')}{size} lie there. Offsets that are pending in it "
-            "cannot be fetched with requireStable."
+            f"The blocked part holds {format_count(backlog.record_count, 'offset commit')}{size}. Consumers "
+            "cannot fetch the offsets that are pending in the transaction (OffsetFetch with requireStable)."
         )
-    return f"{format_count(backlog.record_count, 'record')}{size} cannot be seen by read_committed consumers."
+    return f"read_committed consumers cannot read {format_count(backlog.record_count, 'record')}{size}."
 
 
 def _describe_pin(
@@ -206,9 +221,11 @@ def _describe_pin(
     if log.is_current and not (replica.may_end_early or replica.is_one_instant):
         until_ms = max(until_ms, facts.config.copy_started_ms or 0)
     title, holder = introduce_pin(txn, lso, replica.log_end_offset)
-    sentences = [f"{holder}: {_explain_backlog(txn, backlog)}"]
+    sentences = [f"{holder}. {_explain_backlog(txn, backlog)}"]
     if since_ms is not None and until_ms > since_ms:
-        sentences.append(f"It is open for at least {format_span(until_ms - since_ms)}.")
+        sentences.append(
+            f"The transaction has been open for at least {format_span(until_ms - since_ms)}."
+        )
     sentences.append(outlook.deadline)
     if younger_count:
         words = plural(younger_count, "younger transaction is", "younger transactions are")
@@ -219,7 +236,7 @@ def _describe_pin(
         )
     if replica.local_log_start_offset is not None:
         sentences.append(
-            f"Tiered storage copies no segment that reaches offset {lso}: these stay on the broker's disk."
+            f"Tiered storage does not upload the segments from offset {lso} on, so they stay on the broker's disk."
         )
     return Finding(
         copy=txn.copy,

@@ -1,12 +1,13 @@
-"""`manual_abort`: an ABORT marker that an operator wrote with `kafka-transactions abort`.
+"""`manual_abort`: an ABORT marker that no coordinator decided, as `kafka-transactions.sh abort` writes it.
 
-Promise: No promise is broken. The marker is reported so that nobody takes it for a defect (KIP-664).
+Promise: No promise is broken. The audit reports the marker so that nobody mistakes it for a defect (KIP-664).
 
-Rule: The coordinator's log is complete at the time of an ABORT marker, and it holds no transaction for that marker.
+Rule: A partition has an ABORT marker. The coordinator's log is complete for that time, but it has no transaction for
+the marker.
 
-Normal: This is the usual way to end a hanging transaction.
+Normal: Operators write such a marker to end a hanging transaction.
 
-Refuted by: A Prepare* record at that time in a part of `__transaction_state` that is not in the copy.
+Refuted by: A PrepareAbort record of that time, in a part of `__transaction_state` that is not in the copy.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
 )
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     INFO,
     PROVEN,
@@ -30,12 +31,22 @@ from pipeline.model.text import (
 from pipeline.silver.facts import Facts
 
 CODE = "manual_abort"
-CLASSES = (FindingClass("manual_abort", (INFO,), PROVEN, "an operator's abort"),)
+CLASSES = (
+    FindingClass(
+        "manual_abort",
+        (INFO,),
+        PROVEN,
+        "An ABORT marker has no decision of the coordinator, which is what an abort by an operator looks like.",
+    ),
+)
 FIXED_IN = "no defect"
 _NOTHING = "If the abort was intended, there is nothing to do."
-_SEND_AGAIN = (
-    "This abort may have ended committed records whose marker was lost. Unless you have done so, send those records "
-    "again. In __consumer_offsets, set the group's offsets again."
+SEND_AGAIN = Advice(
+    "This abort may have hidden committed records whose COMMIT marker was lost.",
+    Step(
+        "If you have not done so yet, send those records again. If the partition belongs to __consumer_offsets, "
+        "set the group's offsets again instead."
+    ),
 )
 
 
@@ -45,15 +56,14 @@ def find(facts: Facts) -> Iterator[Finding]:
         if txn.alignment == "manual_abort":
             yield txn.describe_marker(
                 label="manual_abort",
-                title=f"{txn.name} offset {txn.marker_offset}: aborted by hand",
-                explanation=f"The ABORT marker of producer {txn.producer_id} epoch {txn.marker_epoch} (coordinator "
-                f"epoch {format_value(txn.marker_coordinator_epoch)}) has no record in __transaction_state: "
-                "kafka-transactions abort wrote it. It ended the transaction that began at offset "
+                title=f"A transaction in {txn.name} was aborted at offset {txn.marker_offset} without its coordinator",
+                explanation=f"The ABORT marker of producer {txn.producer_id} (epoch {txn.marker_epoch}, coordinator "
+                f"epoch {format_value(txn.marker_coordinator_epoch)}) has no record in __transaction_state. Such a "
+                "marker usually comes from an operator, through kafka-transactions.sh abort or "
+                "Admin.abortTransaction. It ended the transaction that began at offset "
                 f"{format_value(txn.first_offset)}.",
-                advice=Advice(
-                    _SEND_AGAIN if txn.basis and txn.basis.points_to_commit else _NOTHING
-                ),
-                refuted_by="a Prepare* record at that time that is not in the copy",
+                advice=Advice(SEND_AGAIN if txn.basis and txn.basis.points_to_commit else _NOTHING),
+                refuted_by="a PrepareAbort record of that time that is not in the copy",
                 places=[txn.cite(txn.marker_offset, "ABORT marker")],
             )
 

@@ -1,29 +1,34 @@
-"""`marker_audit`: markers that are missing, or that differ from what the coordinator decided.
+"""`marker_audit`: COMMIT and ABORT markers that are missing, or that differ from the coordinator's decision.
 
-Promise: Every partition of a transaction gets one marker with the decided outcome (KIP-98; Kafka:
+Promise: Every partition of a transaction gets a marker with the outcome that the coordinator decided (KIP-98; Kafka:
 `TransactionMarkerChannelManager`).
 
-Rule: Each decision is compared with its first marker in each partition.
-* `missing`: Complete* was written, but a listed partition has no marker.
-* `unexpected`: A COMMIT belongs to no transaction.
-* `wrong_outcome`: The marker has another outcome than the decision. A crash can cause this without any defect in the
-  client. A coordinator loads its log beyond the high watermark (`TransactionStateManager.loadTransactionMetadata`) and
-  writes markers for a Prepare* that no other replica has. A later leader truncates that record and decides again. The
-  records were exposed all the same.
-* `torn`: The outcome is wrong here and right in another partition. Or the marker ended records of another transaction
-  that was decided the other way: it was resent after the next transaction had begun to write, or the marker of the
-  previous transaction never came.
-* `wrong_epoch`: The marker has another epoch than the decision.
-* `early_completion`: The first marker came after Complete*. If the broker was running, it also has to follow the marker
-  of a transaction that was decided later.
+Rule: The coordinator first records its decision (PrepareCommit or PrepareAbort). Then it sends the markers, and finally
+it records that the transaction is complete (CompleteCommit or CompleteAbort). The audit compares each decision with its
+first marker in each partition.
+* `missing`: The transaction is complete, but one of its partitions has no marker.
+* `unexpected`: A COMMIT marker belongs to no transaction.
+* `wrong_outcome`: The marker says COMMIT and the decision says ABORT, or the other way round. A broker crash can cause
+  this without any fault of the client. A coordinator loads its log beyond the high watermark
+  (`TransactionStateManager.loadTransactionMetadata`), so it can send markers for a decision that no other replica has.
+  A later leader then truncates that decision and decides again. Consumers still act on the first marker.
+* `torn`: One transaction was partly committed and partly aborted. For example, it has a COMMIT marker in `orders-0` and
+  an ABORT marker in `payments-0`. It can also happen in one partition, when a marker ends the records of another
+  transaction that has the opposite outcome. That marker was sent again after the next transaction had begun to write,
+  or the marker of the previous transaction never arrived.
+* `wrong_epoch`: The marker has another producer epoch than the decision.
+* `early_completion`: The first marker arrived after the transaction was recorded as complete. If the broker was running
+  during the copy, the marker must also follow the marker of a transaction that was decided later.
 * `duplicate`: The marker was sent again.
-* `other_clock`: Markers are not judged, because the clocks differ by more than `clock_skew_ms`. The verdict says so.
-* `ambiguous`: A marker is not judged, because it fits two transactions.
+* `other_clock`: Markers were not checked, because their times fit no transaction within `clock_skew_ms`. The verdict
+  says so.
+* `ambiguous`: A marker was not checked, because it fits two transactions.
 
-Normal: A retry or a coordinator failover may send a marker twice, and a marker need not have data. Nothing is judged
-that is older than the complete part of the coordinator's log, or in flight at the end of the copy. Before
-transaction.version 2, a late EndTxn request can end the producer's next transaction early and split it in two
-(KAFKA-17754). That looks like two ordinary commits, so it is not reported.
+Normal: After a retry or a coordinator failover, a marker may be sent twice. A partition may get a marker without any
+records. The audit does not check markers that are older than the complete part of the coordinator's log, or
+transactions that were in progress at the end of the copy. Before transaction.version 2, a late EndTxn request can end
+the producer's next transaction early and split it in two (KAFKA-17754). The logs then show two ordinary commits, so the
+audit cannot report it.
 
 Refuted by: A record of `__transaction_state`, or a marker, in a file that is not in the copy.
 """
@@ -43,7 +48,7 @@ from pipeline.detect.common.rows import (
     PartitionTxn,
     TransactionPartition,
 )
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -76,29 +81,47 @@ CLASSES = (
         "torn",
         (CRITICAL,),
         PROVEN,
-        "one transaction ended both ways: in different partitions, or in one",
+        "One transaction was partly committed and partly aborted.",
     ),
-    FindingClass("wrong_outcome", (CRITICAL,), PROVEN, "the marker contradicts the decision"),
     FindingClass(
-        "missing", (MAJOR,), PROVEN, "declared complete, and a listed partition has no marker"
+        "wrong_outcome",
+        (CRITICAL,),
+        PROVEN,
+        "The marker has the opposite outcome of the coordinator's decision.",
     ),
-    FindingClass("unexpected", (MAJOR,), PROVEN, "a COMMIT without any coordinator transaction"),
-    FindingClass("wrong_epoch", (MAJOR,), PROVEN, "the marker's epoch is not the decided one"),
+    FindingClass(
+        "missing",
+        (MAJOR,),
+        PROVEN,
+        "The transaction is complete, but one of its partitions has no marker.",
+    ),
+    FindingClass(
+        "unexpected",
+        (MAJOR,),
+        PROVEN,
+        "A COMMIT marker belongs to no transaction of the coordinator.",
+    ),
+    FindingClass(
+        "wrong_epoch", (MAJOR,), PROVEN, "The marker has another producer epoch than the decision."
+    ),
     FindingClass(
         "early_completion",
         (MAJOR,),
         CONSISTENT_WITH,
-        "the partition's first marker came after the transaction was declared complete",
+        "The marker arrived after the coordinator had recorded the transaction as complete.",
     ),
-    FindingClass("duplicate", (INFO,), PROVEN, "the marker was sent again: legal"),
+    FindingClass("duplicate", (INFO,), PROVEN, "The marker was sent again, which Kafka allows."),
     FindingClass(
         "other_clock",
         (INFO,),
         CONSISTENT_WITH,
-        "markers not judged: the brokers' clocks differ by more than clock_skew_ms",
+        "Markers were not checked, because the brokers' clocks seem to differ by more than `clock_skew_ms`.",
     ),
     FindingClass(
-        "ambiguous", (INFO,), CONSISTENT_WITH, "markers not judged: each fits two transactions"
+        "ambiguous",
+        (INFO,),
+        CONSISTENT_WITH,
+        "Markers were not checked, because each of them fits two transactions.",
     ),
 )
 FIXED_IN = {
@@ -112,20 +135,54 @@ FIXED_IN = {
     "*": "no defect known",
 }
 _TITLES = {
-    "torn": "transaction torn: this partition ended the other way",
-    "wrong_outcome": "marker contradicts the coordinator's decision",
-    "wrong_epoch": "marker epoch is not the decided one",
-    "unexpected": "COMMIT without any coordinator transaction",
-    "early_completion": "marker written after the transaction was declared complete",
-    "duplicate": "marker sent again",
+    "torn": "A transaction was partly committed and partly aborted",
+    "wrong_outcome": "A marker has the opposite outcome of the coordinator's decision",
+    "wrong_epoch": "A marker has another epoch than the coordinator's decision",
+    "unexpected": "A COMMIT marker belongs to no transaction of the coordinator",
+    "early_completion": "A marker was written after its transaction was recorded as complete",
+    "duplicate": "A marker was sent again",
 }
-_EARLY = "marker in the middle of a transaction that is still open"
-_LEGAL = "Nothing to do: this is normal after a retry or a coordinator failover."
-_COMPARE = (
-    "Compare what read_committed consumers read here with the other partitions of the transaction; find out who wrote "
-    "the marker (kafka-transactions abort, a delayed WriteTxnMarkers)."
+_EARLY = "A marker ended a part of a transaction that is still open"
+_LEGAL = "There is nothing to do. This is normal after a retry or a coordinator failover."
+_COMPARE = Advice(
+    Step(
+        "Compare what read_committed consumers get in this partition with what they get in the other partitions of "
+        "the transaction."
+    ),
+    Step(
+        "Find out who wrote the marker. It may come from kafka-transactions.sh abort, from a delayed "
+        "WriteTxnMarkers request, or from a coordinator that crashed."
+    ),
 )
-_LATE = " Under transaction.version 2 brokers from 4.2.0 on refuse a marker that comes so late (KAFKA-19446)."
+_LATE = "Under transaction.version 2, brokers from 4.2.0 on refuse a marker that arrives so late (KAFKA-19446)."
+
+
+class Remedy(NamedTuple):
+    """What became of records that the wrong marker ended, and what to do in each situation."""
+
+    fate: str
+    while_open: str
+    after_end: str
+    for_offsets: str
+
+
+REMEDIES = {
+    True: Remedy(
+        fate="are committed permanently",
+        while_open="Let the application commit the rest of the transaction.",
+        after_end="Correct what consumers did with these records. No marker can hide them any more.",
+        for_offsets="Check the committed offsets of this application's groups. They may skip records that were "
+        "never processed.",
+    ),
+    False: Remedy(
+        fate="are permanently hidden from read_committed consumers",
+        while_open="Let the application abort the rest of the transaction, and then send all its records again.",
+        after_end="Send these records again. A read_uncommitted consumer can still read them.",
+        for_offsets="Check the committed offsets of this application's groups. They continue from older offsets "
+        "and process records again.",
+    ),
+}
+"""By whether the wrong marker is a COMMIT."""
 
 
 class _Obstacle(NamedTuple):
@@ -133,21 +190,28 @@ class _Obstacle(NamedTuple):
 
     why: str
     detail: str
-    advice: str
+    advice: Advice
 
 
 _OBSTACLES = {
     "other_clock": _Obstacle(
-        "the brokers' clocks differ",
-        "their times and those of their neighbours fit no transaction. The clocks of this partition's leader "
-        "and of the transaction coordinator differ by more than clock_skew_ms, or one of them jumped",
-        "Synchronise the brokers' clocks; set clock_skew_ms above their difference and audit again.",
+        "the brokers' clocks seem to differ",
+        "Their times, and the times of the markers next to them, fit no transaction. The clocks of this "
+        "partition's leader and of the transaction coordinator may differ by more than clock_skew_ms, or one of "
+        "the clocks may have jumped",
+        Advice(
+            Step("Compare the brokers' clocks, and synchronise them if they differ."),
+            Step("Set clock_skew_ms above the difference, and run the audit again."),
+        ),
     ),
     "ambiguous": _Obstacle(
-        "two transactions fit",
-        "each fits two transactions of its producer, one right after the other, within the tolerance of the "
-        "clocks. Therefore neither transaction is reported as missing its marker",
-        "Nothing to do. If the clocks allow it, a smaller clock_skew_ms lets the audit judge more of them.",
+        "each fits two transactions",
+        "Each marker fits two consecutive transactions of its producer, within the tolerance for the clocks. So "
+        "neither transaction is reported as missing its marker",
+        Advice(
+            "There is nothing to do. If the brokers' clocks agree closely, a smaller clock_skew_ms lets the audit "
+            "check more of these markers."
+        ),
     ),
 }
 
@@ -222,15 +286,21 @@ def _describe_missing(marker: TransactionPartition) -> Finding:
     return Finding(
         copy=marker.copy,
         label="missing",
-        title=f"no {decided} marker in {name}",
-        explanation=f"Transactional id {marker.transactional_id} decided {decided} at offset "
-        f"{format_value(marker.prepare_offset)} of {TXN_TOPIC}-{marker.coordinator_partition} and declared the "
-        f"transaction complete; {name} has no marker for it.",
+        title=f"The {decided} marker of a completed transaction is missing in {name}",
+        explanation=f"The coordinator of transactional id {marker.transactional_id} decided {decided} at offset "
+        f"{format_value(marker.prepare_offset)} of {TXN_TOPIC}-{marker.coordinator_partition}, and then recorded "
+        f"the transaction as complete. But {name} has no marker for it.",
         advice=Advice(
-            f"If its records in {name} are still open, follow the advice of their finding hanging_transaction. If a "
-            "later marker has ended them with the same outcome, there is nothing to repair. A marker is lost if the "
-            "partition had no leader at that time (KAFKA-20734: from 4.3.0 on, open in 4.4.0) or if the cleaner "
-            "removed it."
+            Step(f"Check whether the records of the transaction in {name} are still open."),
+            Case(
+                "If they are, this report has a hanging_transaction finding for them. Follow its steps."
+            ),
+            Case(
+                "If a later marker has ended them with the same outcome, there is nothing to repair."
+            ),
+            "The logs do not show why the marker is missing. The coordinator may have skipped the partition while "
+            "it had no leader (KAFKA-20734, from 4.3.0 on, still open in 4.4.0), or the log cleaner may have "
+            "removed the marker.",
         ),
         refuted_by="the marker, in a segment that is not in the copy",
         places=[marker.cite_decision("decision")],
@@ -252,8 +322,8 @@ def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
         _EARLY if (label, txn.reason_code) == ("unexpected", Reason.LATE_COPY) else _TITLES[label]
     )
     explanation = (
-        f"{'COMMIT' if txn.marker_type == CONTROL_COMMIT else 'ABORT'} marker of producer {txn.producer_id} epoch "
-        f"{txn.marker_epoch} at offset {txn.marker_offset} of {txn.name}: {what}"
+        f"{what}. The {'COMMIT' if txn.marker_type == CONTROL_COMMIT else 'ABORT'} marker at offset "
+        f"{txn.marker_offset} of {txn.name} belongs to producer {txn.producer_id} epoch {txn.marker_epoch}"
     )
     if txn.transaction_offset is not None:
         explanation += (
@@ -265,35 +335,27 @@ def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
     return txn.describe_marker(
         label=label,
         title=f"{what} ({txn.name} offset {txn.marker_offset})",
-        explanation=explanation + (f": {txn.reason}." if is_foreign else "."),
+        explanation=explanation + (f". The logs show that {txn.reason}." if is_foreign else "."),
         advice=Advice(_LEGAL if label == "duplicate" else advice),
         refuted_by="a record of __transaction_state that is not in the copy and decided otherwise",
         places=[txn.cite(txn.marker_offset, "marker"), txn.cite_transaction()],
     )
 
 
-def _choose_foreign_advice(txn: PartitionTxn, label: str) -> str:
+def _choose_foreign_advice(txn: PartitionTxn, label: str) -> Advice:
     """Says what became of the records that the marker of another transaction ended, and what is left to do."""
-    is_open = label == "unexpected"
-    if txn.marker_type == CONTROL_COMMIT:
-        fate = " are committed for good. "
-        effect_on_groups = "Their groups may skip records that were never processed: "
-        action = "Correct what consumers did with them: no marker can hide them any more."
-        if is_open:
-            action = "Let the application commit the rest."
-    else:
-        fate = " are hidden from read_committed consumers for good. "
-        effect_on_groups = "Their groups go on from older offsets and process records again: "
-        action = "Have them sent again; a read_uncommitted consumer still gets them."
-        if is_open:
-            action = "Let the application abort the rest, and send all of it again."
-    if txn.topic == OFFSETS_TOPIC:
-        action = effect_on_groups + "check the committed offsets of this application's groups."
+    remedy = REMEDIES[txn.marker_type == CONTROL_COMMIT]
+    action = remedy.while_open if label == "unexpected" else remedy.after_end
+    step = Step(remedy.for_offsets if txn.topic == OFFSETS_TOPIC else action)
     first, last = format_value(txn.first_offset), format_value(txn.last_offset)
     if txn.reason_code != Reason.SKIPPED:
-        cause = _LATE if txn.reason_code == Reason.LATE_COPY else " " + _COMPARE
-        return f"The records at offsets {first}..{last}{fate}{action}{cause}"
-    return f"The records of that transaction, from offset {first} on,{fate}{action} {SKIPPED_PARTITION}"
+        ending = _LATE if txn.reason_code == Reason.LATE_COPY else _COMPARE
+        return Advice(f"The records at offsets {first}..{last} {remedy.fate}.", step, ending)
+    return Advice(
+        f"The records of that transaction, from offset {first} on, {remedy.fate}.",
+        step,
+        SKIPPED_PARTITION,
+    )
 
 
 def _describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
@@ -303,8 +365,9 @@ def _describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
     return Finding(
         copy=markers.copy,
         label=markers.alignment,
-        title=f"{subject} not judged: {obstacle.why}",
-        explanation=f"{subject}, offsets {markers.first_offset}..{markers.last_offset}: {obstacle.detail}.",
+        title=f"{subject} could not be checked, because {obstacle.why}",
+        explanation=f"The audit could not check {subject}, at offsets "
+        f"{markers.first_offset}..{markers.last_offset}. {obstacle.detail}.",
         advice=Advice(obstacle.advice),
         refuted_by="clocks that were never further apart than clock_skew_ms",
         places=[
@@ -312,7 +375,7 @@ def _describe_unjudged(markers: _UnjudgedMarkers) -> Finding:
                 markers.topic,
                 markers.partition,
                 markers.first_offset,
-                "first marker that was not judged",
+                "first marker that was not checked",
             )
         ],
         topic=markers.topic,
@@ -331,8 +394,8 @@ def _list_untimed(facts: Facts) -> Iterator[Doubt]:
         count = sum(row.marker_count for row in rows)
         yield Doubt(
             DoubtKind.CLOCKS_DIFFER,
-            f"{format_count(count, 'marker')} of {topic} not judged: "
-            "the brokers' clocks differ by more than clock_skew_ms",
+            f"{format_count(count, 'marker')} of {topic} could not be checked, because the brokers' clocks seem to "
+            "differ by more than clock_skew_ms",
             frozenset((topic, row.partition) for row in rows),
         )
 

@@ -1,25 +1,26 @@
-"""`offset_race`: offset commits that were exposed to the race of KAFKA-17507, and signs that it happened.
+"""`offset_race`: offset commits that the race KAFKA-17507 could have affected, and signs that it did.
 
 Promise: A transactional offset commit takes effect with the marker of its own transaction (KIP-98). The old group
-coordinator applied a marker asynchronously, so it could mix up two consecutive transactions of one producer
-(KAFKA-17507).
+coordinator applied markers asynchronously. If a producer's next commit arrived quickly, the coordinator could mix up
+the two transactions and give consumers a wrong offset (KAFKA-17507).
 
-Rule: The log cannot prove the race: only the broker's memory was wrong, until it read the log again. Each class is one
-kind of sign.
-* `window`: The producer's next transactional commit followed its marker within `race_window_ms`, under the same leader
-  epoch. One finding sums this up for each group and producer.
-* `bypass`: A commit has an earlier timestamp than that marker.
-* `early_completion`: A marker came after its transaction's Complete*, so the next transaction could begin before the
-  group coordinator had read the end of this one.
-* `regression`: A commit was in a window, the group got a new generation, and its next transactional commit is lower. A
-  consumer that received the stale offset leaves these records.
+Rule: The log cannot prove that the race happened. Only the broker's memory was wrong, and only until the broker read
+the log again. So each class is one kind of sign.
+* `window`: A producer's next transactional commit followed its previous marker within `race_window_ms`, under the same
+  leader epoch. The race is possible in such a window. There is one finding for each group and producer.
+* `bypass`: A commit has an earlier timestamp than the producer's previous marker.
+* `early_completion`: A marker arrived after its transaction was recorded as complete. So the next transaction could
+  begin before the group coordinator had seen the end of this one.
+* `regression`: A commit was in a window, then the group got a new generation, and its next transactional commit is
+  lower. For example, the group commits 100, rebalances, and commits 95. A consumer that was given an outdated offset
+  leaves such records.
 * `healed`: The same happened under a later leader, which had read the log again.
 
-Normal: Every busy group has windows of a few milliseconds, also on brokers with the fix. A client that seeks back
-leaves the same records as a stale offset does. Administrators and the reset tool of Kafka Streams go back with a plain
-commit, which is not reported here.
+Normal: Every busy group has windows of a few milliseconds, also on brokers that have the fix. A client that seeks back
+leaves the same records as a client that was given an outdated offset. Administrators and the reset tool of Kafka
+Streams move offsets back outside a transaction, and this detector does not report that.
 
-Refuted by: Brokers at 3.9.1, 4.0.0 or later (`--kafka-version`), or the new group coordinator.
+Refuted by: Brokers of version 3.9.1, 4.0.0 or later (`--kafka-version`), or the new group coordinator.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
     CommittedOffset,
 )
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -63,22 +64,35 @@ from schemas.codes import (
 
 CODE = "offset_race"
 CLASSES = (
-    FindingClass("window", (INFO,), PROVEN, "how soon commits followed the previous marker"),
-    FindingClass("bypass", (MAJOR,), CONSISTENT_WITH, "a commit stamped before that marker"),
+    FindingClass(
+        "window",
+        (INFO,),
+        PROVEN,
+        "Commits followed the previous marker so quickly that the race was possible.",
+    ),
+    FindingClass(
+        "bypass",
+        (MAJOR,),
+        CONSISTENT_WITH,
+        "A commit has an earlier timestamp than the previous marker.",
+    ),
     FindingClass(
         "early_completion",
         (MAJOR,),
         CONSISTENT_WITH,
-        "offsets whose marker came after the transaction was declared complete",
+        "The marker of an offset commit arrived after its transaction was recorded as complete.",
     ),
     FindingClass(
         "regression",
         (INFO,),
         CONSISTENT_WITH,
-        "a lower commit and a new generation after a commit that was in a window",
+        "After a commit in a window, the group got a new generation and committed a lower offset.",
     ),
     FindingClass(
-        "healed", (INFO,), SUSPICION, "the same, under a leader that had read the log again"
+        "healed",
+        (INFO,),
+        SUSPICION,
+        "This is like `regression`, but under a later leader that had read the log again.",
     ),
 )
 FIXED_IN = {
@@ -87,9 +101,13 @@ FIXED_IN = {
 }
 
 _ADVICE = Advice(
-    "If the brokers are older, upgrade to 3.9.1 or 4.0.0. If a group seems to have resumed too early or too late, "
-    "compare its position with the committed offsets of this audit. The log is correct, and a restart of the group's "
-    "coordinator makes the broker read it again."
+    "The log itself is correct. The race affects only the memory of the group's coordinator.",
+    Step("If the brokers are older than 3.9.1, upgrade them to 3.9.1, 4.0.0 or later."),
+    Step(
+        "If a group seems to have resumed too early or too late, compare its position with the committed offsets "
+        "in this audit."
+    ),
+    Step("If they differ, restart the group's coordinator. It then reads the log again."),
 )
 _RACE, _EARLY_ANSWER = 17507, 17877
 """The numbers of the two defects in Kafka's tracker."""
@@ -258,10 +276,10 @@ def _describe_windows(windows: _Windows) -> Finding:
         copy=windows.copy,
         label="window",
         title=f"{count} {plural(count, 'commit')} of group {group} came within {longest} ms of the previous marker",
-        explanation=f"Producer {windows.producer_id} sent {count} {plural(count, 'offset record')} for group {group} "
-        f"shortly after its previous marker: shortest {windows.shortest_ms} ms, median {windows.median_ms} ms, longest "
-        f"{longest} ms, {windows.within_10_count} within 10 ms. On brokers before 3.9.1 this is when KAFKA-17507 can "
-        "happen; it does not say that it did.",
+        explanation=f"Producer {windows.producer_id} sent {count} {plural(count, 'offset record')} for group "
+        f"{group} shortly after its previous marker. The shortest gap was {windows.shortest_ms} ms, the median "
+        f"{windows.median_ms} ms and the longest {longest} ms. {windows.within_10_count} of them came within 10 "
+        "ms. On brokers before 3.9.1, KAFKA-17507 can happen in such a gap. The logs do not show that it did.",
         advice=_ADVICE,
         refuted_by="brokers at 3.9.1, 4.0.0 or later, or the new group coordinator",
         topic=OFFSETS_TOPIC,
@@ -277,10 +295,13 @@ def _describe_windows(windows: _Windows) -> Finding:
 def _describe_bypass(commit: CommittedOffset) -> Finding:
     return commit.describe(
         label="bypass",
-        title=f"offset of {commit.group_id} on {commit.name} was committed before the previous marker",
-        explanation=f"Record at offset {commit.record_offset} commits {format_value(commit.committed_offset)} (before: "
-        f"{format_value(commit.previous_committed_offset)}), {format_value(commit.race_ms)} ms after the producer's "
-        "previous marker.",
+        title=f"A commit of group {commit.group_id} for {commit.name} has an earlier timestamp than the previous "
+        "marker",
+        explanation=f"The record at offset {commit.record_offset} commits offset "
+        f"{format_value(commit.committed_offset)}, and the previous commit was "
+        f"{format_value(commit.previous_committed_offset)}. Its timestamp minus that of the producer's previous "
+        f"marker is {format_value(commit.race_ms)} ms. KAFKA-17507 can happen in this situation, but the logs do "
+        "not show that it did.",
         advice=_ADVICE,
         refuted_by="brokers at 3.9.1, 4.0.0 or later",
         places=[commit.cite(commit.record_offset, "commit")],
@@ -300,15 +321,20 @@ def _find_early_completions(facts: Facts) -> Iterator[Finding]:
         txn = early[marker]
         yield txn.describe_marker(
             label="early_completion",
-            title=f"offsets of {txn.transactional_id} were declared complete before their marker (offset "
-            f"{txn.marker_offset} of {txn.name})",
-            explanation=f"The coordinator wrote Complete* of the transaction begun at offset {txn.transaction_offset} "
-            f"of {TXN_TOPIC}-{txn.coordinator_partition} before the marker at offset {txn.marker_offset} was "
-            "appended: the producer could commit the next offsets while these were still pending. The two "
-            "times come from different brokers.",
+            title=f"A transaction of {txn.transactional_id} was recorded as complete before its marker reached "
+            f"{txn.name} at offset {txn.marker_offset}",
+            explanation=f"The transaction began at offset {txn.transaction_offset} of "
+            f"{TXN_TOPIC}-{txn.coordinator_partition}. According to the timestamps, its coordinator completed it "
+            f"before the marker at offset {txn.marker_offset} was written. So the producer could commit its next "
+            "offsets while these were still pending. The two timestamps come from different brokers.",
             advice=Advice(
-                "Compare the clocks of the two brokers. If they agree and brokers from 3.7 to 3.9 run the new "
-                "group coordinator, upgrade to 4.0.0 (KAFKA-17877: it could answer a marker too early)."
+                Step(
+                    "Compare the clocks of the two brokers. A difference between them can explain this finding."
+                ),
+                Step(
+                    "If the clocks agree, and brokers from 3.7 to 3.9 run the new group coordinator, upgrade to "
+                    "4.0.0. That coordinator could confirm a marker too early (KAFKA-17877)."
+                ),
             ),
             refuted_by="clocks that differ by more than clock_skew_ms",
             places=[txn.cite(txn.marker_offset, "marker"), txn.cite_transaction()],
@@ -340,13 +366,15 @@ def _describe_regression(commit: CommittedOffset, rewind: _Rewind) -> Finding:
     higher, lower = commit.previous_committed_offset, commit.committed_offset
     return commit.describe(
         label="healed" if now is not None and before is not None and now > before else "regression",
-        title=f"{commit.group_id} went back on {commit.name} after a race window: {higher} -> {lower}",
+        title=f"The offset of group {commit.group_id} for {commit.name} went back from {higher} to {lower} after a "
+        "race window",
         explanation=f"The commit of {higher} (offset {commit.previous_record_offset} of "
-        f"{OFFSETS_TOPIC}-{commit.offsets_partition}) came {rewind.window_ms} ms after its producer's previous marker, "
-        f"under leader epoch {format_value(before)}. Then the group had a new generation (offset "
-        f"{rewind.generation_offset}), and the next commit, at offset {commit.record_offset} under leader epoch "
-        f"{format_value(now)}, is {lower}. A consumer that received a stale offset leaves these records, and so does a "
-        "client that seeks back. A later leader has read the log again and answers correctly.",
+        f"{OFFSETS_TOPIC}-{commit.offsets_partition}) came {rewind.window_ms} ms after its producer's previous "
+        f"marker, under leader epoch {format_value(before)}. Then the group got a new generation (offset "
+        f"{rewind.generation_offset}). Its next commit, at offset {commit.record_offset} under leader epoch "
+        f"{format_value(now)}, is {lower}. The consumer may have been given an outdated offset, or the application "
+        "may have gone back with seek. The logs look the same in both cases. A later leader has read the log "
+        "again, so it gives the correct offset.",
         advice=_ADVICE,
         refuted_by="brokers at 3.9.1, 4.0.0 or later, the new group coordinator, or a client that sought back",
         places=[
@@ -375,8 +403,8 @@ def _explain_unjudged(facts: Facts) -> str | None:
     if not (count := sum(row.commit_count for row in rows)):
         return None
     return (
-        f"not judged for {format_count(count, 'older commit')}: the records are gone that would tell whether the "
-        "brokers had the fix by then; give --kafka-version if they had"
+        f"not judged for {format_count(count, 'older commit')}: the logs no longer show whether the brokers had "
+        "the fix at that time. If they had it, pass --kafka-version"
     )
 
 

@@ -1,11 +1,12 @@
 """`producer_id_block`: the controller handed out the same producer ids twice.
 
-Promise: Each block of 1,000 producer ids goes to one broker, once (KIP-730; Kafka: `ProducerIdControlManager`).
+Promise: The controller gives producer ids to brokers in blocks of 1,000, and it gives out each block only once
+(KIP-730; Kafka: `ProducerIdControlManager`).
 
-Rule: A block in `__cluster_metadata` shares ids with an earlier block, or with those that a snapshot or migration from
-ZooKeeper counts as used (`overlap`).
+Rule: A block in `__cluster_metadata` shares ids with an earlier block (`overlap`). The audit also compares each block
+with the ids that a metadata snapshot, or a migration from ZooKeeper, records as used.
 
-Normal: Ids are skipped, because a broker takes a new block at each start.
+Normal: Some ids are never used, because a broker takes a new block each time that it starts.
 
 Refuted by: A metadata log that was put together from the files of different clusters.
 """
@@ -16,6 +17,7 @@ from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.metadata_evidence import cite_metadata
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     MAJOR,
     PROVEN,
@@ -32,12 +34,13 @@ from schemas.codes import (
 )
 
 CODE = "producer_id_block"
-CLASSES = (FindingClass("overlap", (MAJOR,), PROVEN, "two blocks of producer ids overlap"),)
+CLASSES = (FindingClass("overlap", (MAJOR,), PROVEN, "Two blocks of producer ids overlap."),)
 FIXED_IN = "KAFKA-15552 (migration from ZooKeeper) in 3.5.2, 3.6.1, 3.7.0"
-_ADVICE = (
-    "Look for these producer ids in the other findings and in silver.owner. Find out whether the metadata log was "
-    "restored or migrated at that time. A broker takes a new block when it restarts, and a producer without a "
-    "transactional id takes a new id; a transactional id keeps its producer id over restarts."
+_ADVICE = Advice(
+    Step("Look for these producer ids in the other findings and in the table silver.owner."),
+    Step("Find out whether the metadata log was restored or migrated at that time."),
+    "A broker takes a new block when it restarts, and a producer without a transactional id takes a new id when it "
+    "restarts. A transactional id keeps its producer id.",
 )
 
 
@@ -53,9 +56,10 @@ def find(facts: Facts) -> Iterator[Finding]:
             yield Finding(
                 copy=copy,
                 label="overlap",
-                title=f"two blocks of producer ids overlap: {first}..{last} were handed out twice",
-                explanation=f"{_describe(earlier)} {_describe(later)} If two producers with one id write to the same "
-                "partition, a broker may drop batches as duplicates, and one's marker ends the other's transaction.",
+                title=f"The producer ids {first}..{last} were handed out twice",
+                explanation=f"{_describe(earlier)} {_describe(later)} If two producers with the same id write to "
+                "one partition, the broker may drop batches as duplicates. A marker of one producer also ends the "
+                "transaction of the other.",
                 places=[
                     places[block.offset] for block in (later, earlier) if not block.is_snapshot
                 ],

@@ -1,19 +1,24 @@
-"""`replica_divergence`: two replicas of one partition hold different histories.
+"""`replica_divergence`: two replicas of one partition hold different records.
 
-Promise: What lies below the high watermark is the same on every replica and is never lost (Kafka replication protocol,
-KIP-101, KIP-279).
+Promise: The records below the high watermark are the same on every replica, and they are never lost (Kafka replication
+protocol, KIP-101, KIP-279).
 
-Rule: Replicas are compared at and above their cleaner offsets. They differ if one offset has another CRC or leader
-epoch (`same_offset_other_bytes`), or if the replica with the newer leader epoch lacks the other's tail (`lost_tail`).
-That is critical if the offset lies below the high watermark of the older replica, or if a COMMIT shows that the tail
-was acknowledged. `__cluster_metadata` names the cause if the new leader was elected outside the ISR. Such an election
-is reported on its own once the old leader has truncated its log, or if it was not copied (`unclean_election`).
+Rule: The audit compares the replicas in the part of the log that has not been compacted.
+* `same_offset_other_bytes`: The same offset has another checksum or another leader epoch on two replicas.
+* `lost_tail`: The replica with the newer leader epoch lacks the last records of the other replica.
+* `unclean_election`: `__cluster_metadata` shows that a leader was elected while it was outside the ISR. This is a
+  finding of its own if the old leader has already truncated its log, or was not copied. Otherwise the finding about the
+  difference names the election.
 
-Normal: A follower may lag. A clean election may truncate a tail above the high watermark (`uncommitted_tail`, info).
-Brokers before 2.8 have no topic ids, so a directory may be left over from a deleted topic of the same name
-(`other_incarnation`, info). Then the replicas share no batch, and their leader epochs do not follow each other.
+A difference is critical if the records had been acknowledged. That is the case if they are below the high watermark of
+the older replica, or if a COMMIT marker shows it.
 
-Refuted by: A copy of the older replica that was taken before it truncated its tail.
+Normal: A follower may lag behind. After a clean election, a replica may truncate records above the high watermark
+(`uncommitted_tail`, info). Brokers before 2.8 have no topic ids, so a directory may be left over from a deleted topic
+of the same name (`other_incarnation`, info). In that case the replicas share no batch, and their leader epochs do not
+follow each other.
+
+Refuted by: A copy of the older replica that was taken before it truncated its log.
 """
 
 from __future__ import annotations
@@ -26,7 +31,7 @@ from typing import NamedTuple
 from pipeline.coverage.fetched_copies import is_fetched
 from pipeline.detect.common.detector import Detector
 from pipeline.detect.common.elections import UncleanElection, find_unclean_elections
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -57,26 +62,31 @@ CLASSES = (
         "same_offset_other_bytes",
         (CRITICAL,),
         PROVEN,
-        "the same offset has other bytes or another leader epoch",
+        "The same offset has other bytes or another leader epoch on two replicas.",
     ),
     FindingClass(
         "lost_tail",
         (CRITICAL,),
         PROVEN,
-        "the replica of the newer leader epoch lacks an acknowledged tail",
+        "The replica with the newer leader epoch lacks acknowledged records.",
     ),
     FindingClass(
         "unclean_election",
         (MAJOR,),
         CONSISTENT_WITH,
-        "a leader was elected outside the ISR, so records may be lost",
+        "A leader was elected while it was outside the ISR, so records may be lost.",
     ),
-    FindingClass("uncommitted_tail", (INFO,), PROVEN, "the difference was never acknowledged"),
+    FindingClass(
+        "uncommitted_tail",
+        (INFO,),
+        PROVEN,
+        "The replicas differ, but nothing shows that those records were acknowledged.",
+    ),
     FindingClass(
         "other_incarnation",
         (INFO,),
         CONSISTENT_WITH,
-        "without topic ids: perhaps left over from a deleted topic of the same name",
+        "The replicas have no topic ids, and one may be left over from a deleted topic of the same name.",
     ),
 )
 FIXED_IN = {
@@ -87,10 +97,15 @@ FIXED_IN = {
 WRITERS_NAMED = 3
 """A finding names at most this many writers of lost records."""
 _NEEDS_PAIR = "needs the same partition from two brokers"
-_ADVICE = {
-    "other_incarnation": "Nothing shows that these directories ever held the same topic. If it was deleted and created "
-    "again, leave the old directory out of the copy; if not, the older replica's files hold lost records.",
-    "uncommitted_tail": "Nothing to do: under acks=all, records that were not replicated were not acknowledged.",
+_ADVICE: dict[str, str | Advice] = {
+    "other_incarnation": Advice(
+        "Nothing shows that these two directories ever held the same topic.",
+        Step("Find out whether the topic was deleted and created again."),
+        Case("If it was, leave the old directory out of the copy."),
+        Case("If it was not, keep the older replica's files, because they hold lost records."),
+    ),
+    "uncommitted_tail": "There is nothing to do. With acks=all, records that were not replicated were not "
+    "acknowledged to the producer.",
 }
 """The advice of the classes that show no loss."""
 
@@ -271,9 +286,15 @@ def _select_losses(facts: Facts, differences: list[_Difference]) -> defaultdict[
 
 def _advise_after_election(name: str) -> Advice:
     return Advice(
-        f"If a broker that was in sync has not run since, save its {name} before it starts, and audit it with "
-        "this copy. Otherwise compare what the producers sent before the election with what the partition holds. Set "
-        "unclean.leader.election.enable=false, unless an operator forced the election."
+        Step(
+            f"If a broker that was in sync has not run since the election, save its folder {name} before it starts. "
+            "Then audit that folder together with this copy."
+        ),
+        Step(
+            "If there is no such broker, compare what the producers sent before the election with what the "
+            "partition holds."
+        ),
+        Step("Unless an operator forced the election, set unclean.leader.election.enable=false."),
     )
 
 
@@ -292,19 +313,28 @@ def _describe_difference(
     broker, other_broker = format_value(replayed.broker_id), format_value(other.broker_id)
     advice = Advice(
         _ADVICE.get(label)
-        or f"Save {name} of broker {other_broker} before that broker runs again: as a follower it truncates what "
-        "differs. These files hold acknowledged records that the leader lost. From them, write again the committed "
-        "records that no producer has resent since. Set unclean.leader.election.enable=false."
+        or Advice(
+            f"The files of broker {other_broker} hold acknowledged records that the leader has lost.",
+            Step(
+                f"Save the folder {name} of broker {other_broker} before that broker runs again. As a follower, it "
+                "truncates the records that differ."
+            ),
+            Step(
+                "From the saved files, write the committed records again, unless their producer has already sent "
+                "them again."
+            ),
+            Step("Set unclean.leader.election.enable=false."),
+        )
     )
     if cause and label == "uncommitted_tail":
         advice = _advise_after_election(
             name
         )  # The checkpoint of the high watermark may be some seconds old.
-    title = f"replicas {broker} and {other_broker} of {name} differ from offset {offset} on"
+    title = f"The replicas of {name} on brokers {broker} and {other_broker} differ from offset {offset} on"
     explanation = (
-        f"Broker {broker} (leader epoch {format_value(replayed.max_leader_epoch)}) and broker {other_broker} (leader "
-        f"epoch {format_value(other.max_leader_epoch)}) hold different batches from offset {offset} on; the older "
-        f"replica's high watermark is {other.high_watermark or 0}."
+        f"Broker {broker} (leader epoch {format_value(replayed.max_leader_epoch)}) and broker "
+        f"{other_broker} (leader epoch {format_value(other.max_leader_epoch)}) hold different batches from offset "
+        f"{offset} on. The high watermark of the older replica is {other.high_watermark or 0}."
     )
     if losses:
         count, writers = (
@@ -322,8 +352,11 @@ def _describe_difference(
         )
     places = [Place(replayed.topic, replayed.partition, offset, "first offset that differs")]
     if cause:
-        title += f": {cause.describe()}"
-        explanation += f" The cause: {cause.describe()}."
+        title += f", and {cause.describe()}"
+        explanation += (
+            f" Between these two leader epochs, {cause.describe()}. Such an unclean election can cause "
+            "this difference."
+        )
         places.append(cause.place)
     return Finding(
         copy=replayed.copy,
@@ -360,7 +393,7 @@ def _describe_election(copy: int, election: UncleanElection) -> Finding:
     return Finding(
         copy=copy,
         label="unclean_election",
-        title=f"{name}: {election.describe()}",
+        title=f"Partition {name} had an unclean leader election: {election.describe()}",
         explanation=f"In {name}, {election.describe()}. It continued the log at {where}, in leader epoch "
         f"{state.leader_epoch}. Any records and markers that {old_leader} had acknowledged from there on are lost. The "
         "election alone does not show whether there were any.",

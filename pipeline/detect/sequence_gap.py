@@ -1,18 +1,21 @@
-"""`sequence_gap`: sequence numbers that are missing inside one epoch, or that restart.
+"""`sequence_gap`: a producer's sequence numbers have a gap, or restart unexpectedly.
 
-Promise: A producer's sequence numbers follow one another in a partition (KIP-98; Kafka:
-`ProducerAppendInfo.checkSequence`).
+Promise: The sequence numbers of a producer follow each other without a gap in each partition (KIP-98; Kafka:
+`ProducerAppendInfo.checkSequence`). A gap can mean that records were lost.
 
-Rule: In the complete part of a log, a batch skips sequence numbers of its producer epoch (`lost`), or it restarts them
-without repeating a batch (`reset`). The finding names the probable cause: an epoch bump, a leader change, the first
-request to a new partition, or the expiry of the producer, which a snapshot between the two batches shows. A gap is
-major at a leader change, after an expiry, and if nothing explains it. Under transaction version 2, each transaction
-has a new epoch. If its first batch is not at 0, the numbers before it are `lost` in the same way.
+Rule: In the complete part of a log, a batch skips sequence numbers of its producer epoch (`lost`). For example, one
+batch ends with sequence 4 and the next begins with 8. Or the numbers restart without repeating a batch (`reset`). Under
+transaction.version 2, each transaction has a new epoch and must begin at 0. If it does not, the numbers before its
+first batch are `lost` too.
 
-Normal: Sequences wrap at 2147483647, and a new epoch begins at 0. If the cleaner, retention or DeleteRecords removed
-batches, the producer's next batch may have any sequence.
+The finding also says what else the log shows at that place, because it may be the cause: a new epoch, a leader change,
+the producer's first batch in the partition, or a snapshot that no longer lists the producer. A gap between two batches
+is major. A first batch that does not begin at 0 is info.
 
-Refuted by: A batch with the missing numbers in a segment that is not in the copy.
+Normal: Sequences wrap around at 2147483647, and a new epoch begins at 0. If compaction, retention or DeleteRecords
+removed batches, the producer's next batch may have any sequence number.
+
+Refuted by: A batch with the missing numbers, in a segment that is not in the copy.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from pipeline.detect.common.rows import (
     SEQUENCE_EVENTS,
     SequenceEvent,
 )
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -44,25 +48,36 @@ CLASSES = (
         "lost",
         (MAJOR, INFO),
         PROVEN,
-        "sequence numbers are missing; info for the first batch in a partition (consistent_with)",
+        "Sequence numbers are missing. For a producer's first batch in a partition, this is info and only "
+        "consistent_with.",
     ),
-    FindingClass("reset", (INFO,), PROVEN, "sequences restart at another number"),
+    FindingClass("reset", (INFO,), PROVEN, "The sequence numbers restart at an unexpected number."),
 )
 FIXED_IN = (
     "depends on the cause: producer expiry (KIP-854, 3.4), unclean election (configuration), a batch in the wrong "
     "topic (KAFKA-19012 in the Java clients 4.0.2, 4.1.2, 4.2.0)"
 )
 _ADVICE = {
-    "lost": "Look for delivery errors in the producer's log at that time, and send what is missing again. "
-    "If the leader changed, set unclean.leader.election.enable=false, min.insync.replicas=2 and acks=all. If the "
-    "producer expired, set producer.id.expiration.ms above its longest pause (before 3.4: "
-    "transactional.id.expiration.ms).",
-    "reset": "Nothing to do, unless the producer's log shows delivery errors at that time.",
+    "lost": Advice(
+        "Records may have been lost. Only the producer can tell.",
+        Step(
+            "Look for delivery errors in the producer's log at that time, and send any missing records again."
+        ),
+        Step(
+            "If the leader changed at that time, set unclean.leader.election.enable=false, min.insync.replicas=2 "
+            "and acks=all."
+        ),
+        Step(
+            "If the producer had been idle, set producer.id.expiration.ms above its longest pause. Before Kafka "
+            "3.4, the setting is transactional.id.expiration.ms."
+        ),
+    ),
+    "reset": "There is nothing to do, unless the producer's log shows delivery errors at that time.",
 }
 
 
 class GapCause(StrEnum):
-    """The probable cause of a gap. Titles print the value."""
+    """What else the log shows at a gap. It may be the cause."""
 
     EPOCH_BUMP = "epoch bump"
     PRODUCER_EXPIRY = "producer expiry"
@@ -72,14 +87,16 @@ class GapCause(StrEnum):
 
 
 CAUSES = {
-    GapCause.EPOCH_BUMP: "a new producer epoch that does not begin at 0",
-    GapCause.PRODUCER_EXPIRY: "a snapshot in between does not list the producer. The broker forgot it and "
-    "accepted any sequence",
-    GapCause.LEADER_CHANGE: "the partition's leader changed in between: what was not replicated may be lost",
-    GapCause.FIRST_BATCH: "the first batch of the producer in a log that is complete from offset 0: earlier requests "
-    "were refused, the topic was recreated (KAFKA-15591), or a Java client from 2.8.0 on sent a batch meant for "
-    "another topic (KAFKA-19012, fixed in 4.0.2, 4.1.2, 4.2.0)",
-    GapCause.UNEXPLAINED: "the log does not show it; a broker accepts this only if it has lost the producer's state",
+    GapCause.EPOCH_BUMP: "A new producer epoch begins here, but not at sequence 0",
+    GapCause.PRODUCER_EXPIRY: "A snapshot between the two batches does not list the producer. So the broker had "
+    "forgotten the producer, and accepted any sequence number",
+    GapCause.LEADER_CHANGE: "The partition's leader changed between the two batches, so records that were not "
+    "replicated may have been lost",
+    GapCause.FIRST_BATCH: "The log is complete from offset 0, and it does not show the cause. The broker may have "
+    "refused earlier requests, or the topic may have been created again (KAFKA-15591). A Java client from 2.8.0 "
+    "on may also have sent a batch that was meant for another topic (KAFKA-19012, fixed in 4.0.2, 4.1.2, 4.2.0)",
+    GapCause.UNEXPLAINED: "The log does not show the cause. A broker accepts such a batch only if it has lost the "
+    "producer's state",
 }
 
 _KINDS = ("gap", "first", "reset", "bump_not_zero")
@@ -150,12 +167,12 @@ def _choose_cause(event: SequenceEvent, has_expired: bool) -> GapCause:
 
 def _describe(event: SequenceEvent, cause: GapCause) -> Finding:
     kind, producer = event.kind, f"producer {event.producer_id}"
-    title = f"sequences of {producer} restart in {event.name}: {cause}"
+    title = f"The sequence numbers of {producer} restart in {event.name}"
     if kind == "gap":
         first_missing = 0 if event.previous_sequence is None else event.previous_sequence + 1
-        title = f"sequences {first_missing}..{event.first_sequence - 1} are missing in {event.name}: {cause}"
+        title = f"Sequences {first_missing}..{event.first_sequence - 1} of {producer} are missing in {event.name}"
     elif kind == "first":
-        title = f"the first batch of {producer} in {event.name} begins at sequence {event.first_sequence}"
+        title = f"The first batch of {producer} in {event.name} begins at sequence {event.first_sequence} instead of 0"
     before = "The log has no earlier batch of this producer"
     if event.previous_offset is not None and event.previous_sequence is None:
         before = f"Its previous batch, at offset {event.previous_offset}, has another epoch, and each epoch begins at 0"
@@ -169,9 +186,9 @@ def _describe(event: SequenceEvent, cause: GapCause) -> Finding:
         severity=MAJOR if kind == "gap" else INFO,
         certainty=CONSISTENT_WITH if kind == "first" else PROVEN,
         title=title,
-        explanation=f"Producer {event.producer_id} epoch {event.producer_epoch} wrote sequence {event.first_sequence} "
-        f"at offset {event.offset}. {before}. Probable cause: {CAUSES[cause]}. Only the client can tell whether "
-        "records were lost.",
+        explanation=f"Producer {event.producer_id} epoch {event.producer_epoch} wrote sequence "
+        f"{event.first_sequence} at offset {event.offset}. {before}. {CAUSES[cause]}. Only the client can tell "
+        "whether records were lost.",
         places=[
             event.cite(event.previous_offset, "last batch before it"),
             event.cite(

@@ -1,19 +1,22 @@
-"""`slow_transaction`: transactions that time out or nearly do, stay open long, or are marked late.
+"""`slow_transaction`: transactions that time out, nearly time out, stay open for long, or get their markers late.
 
-Promise: None is broken, but read_committed consumers wait for the slowest transaction of a partition (KIP-98; Kafka:
-`TransactionMetadata`).
+Promise: No promise is broken. But read_committed consumers must wait for the slowest transaction of a partition
+(KIP-98; Kafka: `TransactionMetadata`).
 
-Rule: The coordinator aborted the transaction after transaction.timeout.ms (`timed_out`). Any other transaction took
-more than `health.long_running_ms` from its first Ongoing to Prepare* (`long_running`). More than
-`health.commit_latency_ms` passed from Prepare* to Complete* (`slow_markers`). The client ended the transaction after
-more than `health.near_timeout_share` of its timeout (`near_timeout`). Times are compared only between records of one
-leader epoch, because these come from one clock.
+Rule: The audit measures each transaction in the coordinator's log. It compares times only between records of one leader
+epoch, because those come from the same clock.
+* `timed_out`: The coordinator aborted the transaction after transaction.timeout.ms.
+* `long_running`: The transaction did not time out, but more than `health.long_running_ms` passed from its start to the
+  decision to commit or abort.
+* `slow_markers`: More than `health.commit_latency_ms` passed from that decision until all markers were written.
+* `near_timeout`: The client ended the transaction after more than `health.near_timeout_share` of its timeout.
 
-Normal: A batch job with few large transactions, or a broker that was down while markers were due. A two-phase commit
-(KIP-939, a timeout of 2147483647 ms) is never long-running, because another system decides when it ends. If the
-coordinator had to append a step again, the delay is not the fault of the client or the partitions, and is not reported.
+Normal: A batch job may have a few large transactions, and a broker may have been down while markers were due. A
+two-phase commit (KIP-939, with a timeout of 2147483647 ms) is never long-running, because another system decides when
+it ends. If the coordinator had to write a step again, neither the client nor the partitions caused the delay, so it is
+not reported.
 
-Refuted by: A clock of the coordinator's broker that was set in between.
+Refuted by: A change of the clock on the coordinator's broker during the transaction.
 """
 
 from __future__ import annotations
@@ -29,6 +32,7 @@ from pipeline.detect.common.left_behind import select_left_behind
 from pipeline.detect.common.rows import (
     ONGOING_TRANSACTIONS,
 )
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     MINOR,
     PROVEN,
@@ -40,7 +44,6 @@ from pipeline.model.query import Query, format_list
 from pipeline.model.text import (
     format_count,
     format_span,
-    plural,
 )
 from pipeline.replay.application import Framework, identify_application
 from pipeline.replay.columns import NONE
@@ -62,15 +65,15 @@ CLASSES = (
         "timed_out",
         (MINOR,),
         PROVEN,
-        "aborted by the coordinator at their timeout; their records are hidden for good",
+        "The coordinator aborted transactions at their timeout, so their records are permanently hidden.",
     ),
-    FindingClass("long_running", (MINOR,), PROVEN, "open for long before they were ended"),
-    FindingClass("slow_markers", (MINOR,), PROVEN, "long from the decision to Complete*"),
+    FindingClass("long_running", (MINOR,), PROVEN, "Transactions stayed open for a long time."),
+    FindingClass("slow_markers", (MINOR,), PROVEN, "Writing the markers took a long time."),
     FindingClass(
         "near_timeout",
         (MINOR,),
         PROVEN,
-        "ended shortly before the coordinator would have aborted them",
+        "Transactions ended shortly before their timeout.",
     ),
 )
 FIXED_IN = {
@@ -78,16 +81,41 @@ FIXED_IN = {
     "*": "no defect: client and broker settings, load, or a broker that was down",
 }
 _ADVICE = {
-    "timed_out": "Find out whether these records were sent again. Kafka Streams and Kafka Connect do that by "
-    "themselves; a Flink job that was restored after the timeout does not. Then raise transaction.timeout.ms of the "
-    "producer above the longest time that it needs, restarts included; transaction.max.timeout.ms of the brokers has "
-    "to be as long.",
-    "long_running": "Commit more often (Kafka Streams: commit.interval.ms; Connect and Flink: checkpoint interval), or "
-    "look for an application that hangs between its first send and its commit.",
-    "slow_markers": "Look at the brokers that lead the written partitions at that time: markers wait for their "
-    "replicas (min.insync.replicas). Many partitions in one transaction make it slower.",
-    "near_timeout": "Commit sooner, or raise transaction.timeout.ms of the producer up to the brokers' "
-    "transaction.max.timeout.ms: beyond it the coordinator aborts and fences the producer.",
+    "timed_out": Advice(
+        Step(
+            "Find out whether these records were sent again. Kafka Streams and Kafka Connect do that by "
+            "themselves. A Flink job that was restored after the timeout does not."
+        ),
+        Step(
+            "Set the producer's transaction.timeout.ms above the longest time that it needs, including restarts. "
+            "The brokers' transaction.max.timeout.ms must be at least as long."
+        ),
+    ),
+    "long_running": Advice(
+        "read_committed consumers wait while a transaction is open.",
+        Step("Check whether the application stalls between its first send and its commit."),
+        Step(
+            "If it does not, commit more often. In Kafka Streams, lower commit.interval.ms. In Kafka Connect and "
+            "Flink, shorten the flush or checkpoint interval."
+        ),
+    ),
+    "slow_markers": Advice(
+        "read_committed consumers wait until the markers are written.",
+        Step(
+            "Check the brokers that led the transaction's partitions at that time. A marker has to wait for the "
+            "replicas (min.insync.replicas)."
+        ),
+        Step(
+            "Check how many partitions each transaction writes to. More partitions make a commit slower."
+        ),
+    ),
+    "near_timeout": Advice(
+        "If a transaction reaches its timeout, the coordinator aborts it and fences the producer.",
+        Step(
+            "Commit sooner, or raise the producer's transaction.timeout.ms. The limit is the brokers' "
+            "transaction.max.timeout.ms."
+        ),
+    ),
 }
 _NEVER_ENDED_MS = 120_000
 """A running coordinator that has not ended a transaction this long after its timeout never will."""
@@ -249,32 +277,28 @@ def _describe_slow(slow: _Slow, subject: str, limits: Health) -> Finding:
     longest, timeout = format_span(slowest.took_ms), format_span(slowest.txn_timeout_ms)
     ending = f", with a timeout of {timeout}."
     if slow.label == "slow_markers":
-        title = f"markers of transactions of {name} take up to {longest}"
-        fault = (
-            f"took more than {format_span(limits.commit_latency_ms)} from the decision to Complete*"
-        )
+        title = f"The markers of transactions of {name} take up to {longest}"
+        fault = f"took more than {format_span(limits.commit_latency_ms)} from the decision to the last marker"
         ending = "."
     elif slow.label == "near_timeout":
-        title = f"transactions of {name} take up to {longest}, their timeout is {timeout}"
+        title = f"Transactions of {name} take up to {longest}, and their timeout is {timeout}"
         if margin_ms > 0:
-            title = f"transactions of {name} come within {format_span(margin_ms)} of their timeout"
+            title = f"Transactions of {name} come within {format_span(margin_ms)} of their timeout"
         fault = f"used more than {limits.near_timeout_share:.0%} of transaction.timeout.ms"
     else:
-        title = f"transactions of {name} stay open for up to {longest}"
+        title = f"Transactions of {name} stay open for up to {longest}"
         fault = f"stayed open for more than {format_span(limits.long_running_ms)}"
         if slowest.is_open and -margin_ms > _NEVER_ENDED_MS:
             ending += (
-                " It is still open, and its coordinator did not end it. Brokers before 2.5.0 forget the timeout of a "
-                "transaction that began while their clock went back (KAFKA-8803): the id is blocked then until the "
-                "coordinator's broker starts again."
+                " It is still open, and its coordinator did not end it. One possible cause is KAFKA-8803. "
+                "Brokers before 2.5.0 forget the timeout of a transaction that began while their clock went back. The "
+                "id then stays blocked until the coordinator's broker restarts."
             )
-    times = f"it took {longest}"
+    times = f"It took {longest}"
     if slow.transaction_count > 1:
-        times = (
-            f"half of these took {format_span(int(slow.median_ms))} or more, the longest {longest}"
-        )
+        times = f"Half of them took {format_span(int(slow.median_ms))} or more, and the longest took {longest}"
     application = identify_application(name, limits.application_pattern)
-    explanation = f"{subject}, application {application}, {fault}; {times}{ending}"
+    explanation = f"{subject} (application {application}) {fault}. {times}{ending}"
     return _describe(slow, title, explanation, "first record of the slowest transaction")
 
 
@@ -285,7 +309,7 @@ def _describe_timed_out(
         ("was", "its", "it") if slow.transaction_count == 1 else ("were", "their", "them")
     )
     application = identify_application(slow.transactional_id, limits.application_pattern)
-    of_application = f", application {application}," if application.framework else ""
+    of_application = f" (application {application})" if application.framework else ""
     title = f"{subject}{of_application} {was} aborted at {its} timeout"
     timeouts = " or ".join(map(format_span, slow.timeouts_ms[-2:]))
     fault = f"{was} aborted by the coordinator at {its} timeout of {timeouts}. "
@@ -299,11 +323,8 @@ def _describe_timed_out(
         if len(hidden) > len(named):
             ranges += f"; and {len(hidden) - len(named)} more partitions"
         where = ranges if len(hidden) == 1 else f"{len(hidden)} partitions"
-        title += f"; {format_count(count, 'record')} hidden for good ({where})"
-        fault += (
-            f"{format_count(count, 'record')} of {them} {plural(count, 'is', 'are')} "
-            f"hidden from read_committed consumers for good: {ranges}."
-        )
+        title += f", which permanently hides {format_count(count, 'record')} ({where})"
+        fault += f"read_committed consumers will never see {format_count(count, 'record')} of {them}: {ranges}."
         if application.framework is Framework.FLINK:
             fault += " If a Flink job was restored later from a checkpoint that includes them, they are lost."
     else:
@@ -312,7 +333,7 @@ def _describe_timed_out(
         Place(part.topic, part.partition, part.first_offset, "first hidden record")
         for part in named
     )
-    explanation = f"{subject}, application {application}, {fault}"
+    explanation = f"{subject} (application {application}) {fault}"
     return _describe(slow, title, explanation, "first record of the first one", *places)
 
 
@@ -349,6 +370,6 @@ DETECTOR = Detector(
     fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
-    refuted_by="a clock of the coordinator's broker that was set in between",
+    refuted_by="a change of the clock on the coordinator's broker during the transaction",
     is_about_health=True,
 )

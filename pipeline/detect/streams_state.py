@@ -1,28 +1,32 @@
-"""`streams_state`: Kafka Streams stores that their changelog cannot rebuild, or that differ from it.
+"""`streams_state`: Kafka Streams stores that their changelog cannot rebuild, or that differ from their changelog.
 
-Promise: A store is a copy of its committed changelog, so an instance that loses the store can restore it. After a crash
-under exactly-once, Kafka Streams wipes a store that may hold aborted writes (KIP-129).
+Promise: A store holds the same data as the committed records of its changelog topic. So an instance that loses the
+store can restore it. After a crash under exactly-once, Kafka Streams wipes a store that may hold aborted writes
+(KIP-129).
 
-Rule: The changelogs are checked in every audit. The stores are checked with `--state-dir`, and their contents with
-`deep: true`. The page "Kafka Streams state" of the manual has the details.
-* `changelog_trimmed`: The changelog of a key-value store has or had `delete` as its cleanup, and its start has moved.
-* `changelog_recreated`: The topic was deleted and created again, but the group went on from its old offsets.
-* `unsafe_changelog`: The topic deletes old records of a key-value store, allows unclean elections, or replaces the
-  timestamps of its records.
+Rule: Every audit checks the changelogs. With `--state-dir` it also checks the stores, and with `deep: true` it compares
+their contents. The manual's page on Kafka Streams state has the details.
+* `changelog_trimmed`: The changelog of a key-value store has or had `delete` in its cleanup.policy, and its oldest
+  records are gone.
+* `changelog_recreated`: The topic was deleted and created again, but the group continued from its old offsets.
+* `unsafe_changelog`: The topic deletes old records of a key-value store, allows unclean leader elections, or replaces
+  the timestamps of its records.
 * `offset_beyond_end`: A store has applied an offset that the changelog has not reached.
-* `checkpoint_outlived_crash`: A `.checkpoint` lies before records that the same process wrote in an aborted
-  transaction, and the store has not been wiped since.
-* `aborted_writes`: A store that Kafka Streams will trust holds the value of an aborted record.
-* `store_differs`: Such a store differs in another way from the committed changelog up to its offset.
-* `changed_after_abort`: A process wrote the keys of its aborted transaction again, with other values. It is info
-  unless the last of those keys got the same value after the same number of records.
+* `checkpoint_outlived_crash`: A process wrote a `.checkpoint` file, and later wrote records in a transaction that was
+  aborted. The store has not been wiped since.
+* `aborted_writes`: A store holds the value of an aborted record, and Kafka Streams will use the store without restoring
+  it.
+* `store_differs`: Such a store differs in another way from the committed changelog, up to the store's offset.
+* `changed_after_abort`: A process wrote the keys of its aborted transaction again, but with other values. For example,
+  a count was 5 in the aborted transaction and is 6 in the retry. This is info, unless the last of those keys got the
+  same value after the same number of records, which suggests that the processing is repeatable.
 
-Normal: The changelog of a window store loses its old records. A standby is behind its changelog. A key that has a
-committed record after the stored offset is not compared, because a restore overwrites it. A store that RocksDB marks
-as open, or that has no checkpoint, is restored anyway. A store that may be newer than the copy of the logs, or whose
-process the logs do not name, is reported as not checked.
+Normal: The changelog of a window store loses its old records. A standby store is behind its changelog. If a key has a
+committed record after the store's offset, the key is not compared, because a restore overwrites it. Kafka Streams
+restores a store anyway if RocksDB marks it as open, or if it has no checkpoint. A store is reported as not checked if
+it may be newer than the copy of the logs, or if the logs do not name its process.
 
-Refuted by: A topic that only has the name of a changelog, or results that depend on more than the input.
+Refuted by: A topic that is named like a changelog but is not one, or results that depend on more than the input.
 """
 
 from __future__ import annotations
@@ -58,42 +62,48 @@ CLASSES = (
         "changelog_trimmed",
         (MAJOR,),
         PROVEN,
-        "the changelog of a key-value store has lost its start; consistent_with if only its retention suggests "
-        "that the store has no windows",
+        "The changelog of a key-value store has lost its oldest records. This is only consistent_with if nothing "
+        "but the topic's retention suggests that the store has no windows.",
     ),
     FindingClass(
         "changelog_recreated",
         (MAJOR,),
         CONSISTENT_WITH,
-        "the changelog was deleted and created again without a reset of the application",
+        "The changelog was deleted and created again, and the logs show no reset of the application.",
     ),
     FindingClass(
-        "unsafe_changelog", (MINOR,), PROVEN, "a setting of the topic endangers the store"
+        "unsafe_changelog",
+        (MINOR,),
+        PROVEN,
+        "A setting of the changelog topic puts the store at risk.",
     ),
     FindingClass(
-        "offset_beyond_end", (MAJOR,), PROVEN, "a store is ahead of the end of its changelog"
+        "offset_beyond_end", (MAJOR,), PROVEN, "A store is ahead of the end of its changelog."
     ),
     FindingClass(
         "checkpoint_outlived_crash",
         (MINOR,),
         PROVEN,
-        "a store will not be wiped although its process had a transaction aborted; this proves only the risk",
+        "A store will not be wiped, although its process had a transaction aborted. This proves only the risk.",
     ),
     FindingClass(
-        "aborted_writes", (MAJOR,), PROVEN, "a store that will be trusted holds aborted values"
+        "aborted_writes",
+        (MAJOR,),
+        PROVEN,
+        "A store holds aborted values, and Kafka Streams will use it as it is.",
     ),
     FindingClass(
         "store_differs",
         (MAJOR,),
         PROVEN,
-        "a store has other keys or values than its committed changelog",
+        "A store has other keys or values than its committed changelog.",
     ),
     FindingClass(
         "changed_after_abort",
         (MAJOR, INFO),
         SUSPICION,
-        "a process computed other values when it repeated an aborted transaction; info if a record cache or a "
-        "clock explains that as well",
+        "A process computed other values when it repeated an aborted transaction. This is info if a record cache "
+        "or a clock can also explain it.",
     ),
 )
 _AFTER_CRASH = ("checkpoint_outlived_crash", "aborted_writes", "changed_after_abort")

@@ -1,16 +1,19 @@
-"""`version_inferred`: what formats and feature levels prove about the versions that wrote the log.
+"""`version_inferred`: what the logs prove about the Kafka versions that wrote them.
 
-Promise: None is broken; a defect is never reported for brokers that are proven to have its fix (Kafka:
-`TransactionLogValue`, `OffsetCommitValue`, `FeatureLevelRecord`; KIP-584, KIP-848, KIP-890, KIP-1022).
+Promise: No promise is broken. The audit uses these facts so that it never blames a defect on brokers that are proven to
+have its fix (Kafka: `TransactionLogValue`, `OffsetCommitValue`, `FeatureLevelRecord`; KIP-584, KIP-848, KIP-890,
+KIP-1022).
 
-Rule: The transactions show their transaction.version (`transaction_version`). Records such as metadata.version in
-`__cluster_metadata` prove a lowest version of all brokers, or a higher one of the broker that led one leader epoch
-(`broker_version`). Some records are written only by the newer group coordinator (`group_coordinator`). A feature level
-proves the first release that knows it, even if only for tests: the level of 4.3 proves 4.2.
+Rule: Newer releases of Kafka write records that older releases cannot write.
+* `transaction_version`: The coordinator's records show which transaction.version each transaction used.
+* `broker_version`: A record such as metadata.version in `__cluster_metadata` proves a minimum version of all brokers.
+  Other records prove a higher version, but only of the broker that led a partition in one leader epoch. A feature level
+  proves the first release that knows the level, even if only for tests. For example, the level of 4.3 proves only 4.2.
+* `group_coordinator`: Some records are written only by the new group coordinator.
 
-Normal: Always. A log without such records proves nothing, which does not mean that its brokers are old.
+Normal: These findings are always normal. If a log has no such records, that does not mean that its brokers are old.
 
-Refuted by: Only a copy that is not of this cluster.
+Refuted by: Only a copy that comes from another cluster.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.model.advice import Advice, make_command
+from pipeline.model.advice import Advice, Step, make_command
 from pipeline.model.finding import (
     INFO,
     PROVEN,
@@ -37,28 +40,31 @@ from pipeline.silver.totals import TRANSACTION_TOTALS, TransactionTotals
 CODE = "version_inferred"
 CLASSES = (
     FindingClass(
-        "transaction_version", (INFO,), PROVEN, "which transaction.version the transactions have"
+        "transaction_version",
+        (INFO,),
+        PROVEN,
+        "This says which transaction.version the transactions use.",
     ),
     FindingClass(
         "broker_version",
         (INFO,),
         PROVEN,
-        "a lower bound of all brokers' version, or of one that led a partition",
+        "This gives the minimum version of all brokers, or of one broker that led a partition.",
     ),
     FindingClass(
-        "group_coordinator", (INFO,), PROVEN, "the group coordinator of KIP-848 led a partition"
+        "group_coordinator", (INFO,), PROVEN, "The new group coordinator (KIP-848) led a partition."
     ),
 )
 FIXED_IN = "no defect"
 
 _ADVICE: dict[str, str | Advice] = {
     "transaction_version": Advice(
-        "Nothing to do if all use version 2. If some do not, and all brokers and clients are 4.0 or later: ",
+        "If all transactions use version 2, there is nothing to do.",
+        Step("If some do not, and all brokers and clients are 4.0 or later, enable version 2:"),
         make_command("kafka-features.sh", "upgrade --feature transaction.version=2"),
-        ".",
     ),
-    "broker_version": "Give --kafka-version if the brokers are newer than this proves.",
-    "group_coordinator": "Nothing to do.",
+    "broker_version": "If the brokers are newer than this, pass their version with --kafka-version.",
+    "group_coordinator": "There is nothing to do.",
 }
 
 
@@ -83,18 +89,18 @@ def describe_versions(
             yield _describe_record(
                 proof.evidence,
                 "broker_version",
-                f"brokers are of Kafka {version} or later",
-                f"which needs all brokers of the cluster to be of Kafka {version} or later",
+                f"All brokers run Kafka {version} or later",
+                f"which requires all brokers of the cluster to run Kafka {version} or later",
             )
         if leader is not None and (proof is None or leader.version > proof.version):
             version = format_version(leader.version)
             yield _describe_record(
                 leader.evidence,
                 "broker_version",
-                f"a broker is of Kafka {version} or later",
-                f"which Kafka {version} and later write. It was written in leader epoch "
-                f"{leader.evidence.leader_epoch}: this is proven of the broker that led then, not of the others, which "
-                "an upgrade may not have reached",
+                f"At least one broker runs Kafka {version} or later",
+                f"which only Kafka {version} and later write. It was written in leader epoch "
+                f"{leader.evidence.leader_epoch}, so it proves the version of the broker that was the leader then. "
+                "An upgrade may not have reached the other brokers",
             )
         if records := [
             record
@@ -108,9 +114,9 @@ def describe_versions(
             yield _describe_record(
                 first._replace(timestamp_ms=None),
                 "group_coordinator",
-                "the new group coordinator was in use",
-                f"in leader epoch {first.leader_epoch}. Only the group coordinator of KIP-848 writes it, which is free "
-                "of the race KAFKA-17507",
+                "The new group coordinator was in use",
+                f"in leader epoch {first.leader_epoch}. Only the new group coordinator (KIP-848) writes such a "
+                "record, and that coordinator does not have the race KAFKA-17507",
             )
 
 
@@ -137,10 +143,11 @@ def _describe_transactions(counts: list[TransactionTotals]) -> Finding:
     return Finding(
         copy=counts[0].copy,
         label="transaction_version",
-        title=f"transactions run under transaction.version {counts[-1].transaction_version}"
+        title=f"Transactions use transaction.version {counts[-1].transaction_version}"
         + ("" if len(counts) == 1 else " and below"),
-        explanation=f"Transactions: {listed}. Below version 2 a late write can join the producer's next transaction "
-        "(KIP-890); clients older than 4.0 and librdkafka keep the older behaviour on newer brokers.",
+        explanation=f"The logs hold these transactions: {listed}. Below version 2, a late write can become part of "
+        "the producer's next transaction (KIP-890). Clients older than 4.0 and librdkafka keep the older "
+        "behaviour, even on newer brokers.",
     )
 
 
@@ -152,5 +159,5 @@ DETECTOR = Detector(
     fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
-    refuted_by="only a copy that is not of this cluster",
+    refuted_by="only a copy that comes from another cluster",
 )

@@ -1,20 +1,25 @@
-"""`visibility`: aborted records that are shown to read_committed consumers, or committed ones that are hidden.
+"""`visibility`: read_committed consumers get aborted records, or do not get committed ones.
 
-Promise: A consumer with isolation.level=read_committed gets all that was committed and nothing that was aborted
-(KIP-98; Kafka: `TransactionIndex`).
+Promise: A consumer with isolation.level=read_committed gets every committed record and no aborted record (KIP-98;
+Kafka: `TransactionIndex`).
 
-Rule: The `.txnindex` files are compared with the markers. A transaction is judged if it begins in the retained log,
-above the cleaner's offset, and if it ends below the recovery point or the broker stopped cleanly. A broker with a log
-that is cut short is not judged, and the detector's state says so.
-* `aborted_exposed`: An ABORT marker ends data, and the segment's `.txnindex` has other entries but none for it.
-* `committed_hidden`: An entry covers a transaction that ends with COMMIT.
-* `index_wrong`: The log does not have the first offset or the marker of an entry. It is minor if the entry is right but
-  ends before its file's segment, because a broker rebuilds such a file when it starts (`TransactionIndex.sanityCheck`).
-  It is info if its producer has no transaction in the log: it hides nothing, and may be left of a deleted topic.
-* A missing or empty `.txnindex` beside an aborted transaction is no finding, because it may not have been copied. The
-  detector's state names it. If the segment's indexes were copied and the marker was flushed, the verdict is unknown.
+Rule: A broker uses its `.txnindex` files to tell consumers which records were aborted. The audit compares these files
+with the markers in the log. It checks a transaction that begins in the retained and uncompacted part of the log. The
+transaction must also end below the recovery point, unless the broker was stopped cleanly. If one of a broker's logs is
+cut short, that broker is not checked, and the detector's state says so.
+* `aborted_exposed`: An ABORT marker ends records, and the segment's `.txnindex` has other entries but none for this
+  transaction.
+* `committed_hidden`: An entry marks a committed transaction as aborted.
+* `index_wrong`: The first offset or the marker of an entry does not match the log. This is minor if the entry is
+  correct but ends before the segment of its file, because a broker rebuilds such a file when it starts
+  (`TransactionIndex.sanityCheck`). It is info if the entry's producer has no transaction in the log. Such an entry
+  hides nothing, and may be left over from a deleted topic.
 
-Normal: Brokers up to 2.7 write entries for empty transactions. An entry may remain after the cleaner removed its
+If a segment has an aborted transaction and its `.txnindex` is missing or empty, that is not a finding, because the file
+may not have been copied. The detector's state names the segment. If the segment's indexes were copied and the marker
+had been flushed to disk, the verdict is unknown.
+
+Normal: Brokers up to 2.7 write entries for empty transactions. An entry may remain after compaction has removed its
 transaction. In a copy of a running broker, the file may be older or newer than its log.
 
 Refuted by: Another copy of the same `.txnindex` that is correct.
@@ -40,7 +45,7 @@ from pipeline.detect.common.broker_files import (
 )
 from pipeline.detect.common.detector import Detector, Need
 from pipeline.detect.common.txn_index_gaps import find_index_gaps
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CRITICAL,
     INFO,
@@ -63,20 +68,20 @@ CLASSES = (
         "aborted_exposed",
         (CRITICAL,),
         PROVEN,
-        "an aborted transaction that .txnindex does not list",
+        "The `.txnindex` does not list an aborted transaction.",
     ),
     FindingClass(
         "committed_hidden",
         (CRITICAL,),
         PROVEN,
-        "a committed transaction that .txnindex lists as aborted",
+        "The `.txnindex` lists a committed transaction as aborted.",
     ),
     FindingClass(
         "index_wrong",
         (CRITICAL, MINOR, INFO),
         PROVEN,
-        "an entry of .txnindex with another beginning or without its marker; minor in the file of "
-        "another segment, info if its producer is not in the log",
+        "An entry of `.txnindex` has the wrong first offset, or no marker. This is minor if the entry is only in "
+        "the file of another segment, and info if its producer is not in the log.",
     ),
 )
 FIXED_IN = {
@@ -85,10 +90,16 @@ FIXED_IN = {
     "*": "no single cause: a lost or restored .txnindex, a segment copied without it",
 }
 _ADVICE = {
-    "aborted_exposed": "Consumers may have processed aborted records: check downstream. "
-    + REBUILD_TXN_INDEXES,
-    "committed_hidden": "Consumers have skipped committed records: read them again after the repair. "
-    + REBUILD_TXN_INDEXES,
+    "aborted_exposed": Advice(
+        "Consumers may have processed aborted records.",
+        REBUILD_TXN_INDEXES,
+        Step("Check what downstream systems did with the aborted records."),
+    ),
+    "committed_hidden": Advice(
+        "Consumers that read from this broker have skipped committed records.",
+        REBUILD_TXN_INDEXES,
+        Step("Let those consumers read the records again."),
+    ),
     "index_wrong": REBUILD_TXN_INDEXES,
 }
 Segments = list[tuple[int, bool]]
@@ -226,7 +237,7 @@ def _judge_marker(place: LogPlace, segments: Segments, abort: Abort) -> Iterator
         misplaced = _describe_entry(
             place,
             abort,
-            f"an entry of .txnindex of {place.name} is in the file of another segment",
+            f"An entry in the .txnindex of {place.name} is in the file of another segment",
             f"the file belongs to the segment that begins at {abort.segment_offset}. Until the broker restarts, its "
             "fetch responses may lack this entry.",
         )
@@ -235,9 +246,7 @@ def _judge_marker(place: LogPlace, segments: Segments, abort: Abort) -> Iterator
 
 def _describe_exposed(place: LogPlace, abort: Abort) -> Finding:
     first = abort.data_offset
-    title = (
-        f"aborted records of {place.name} from offset {first} are shown to read_committed consumers"
-    )
+    title = f"read_committed consumers get aborted records of {place.name} from offset {first}"
     return replace(
         _describe_entry(place, abort._replace(listed_offset=first), title, ""),
         label="aborted_exposed",
@@ -249,7 +258,7 @@ def _describe_exposed(place: LogPlace, abort: Abort) -> Finding:
 
 def _describe_unmatched(place: LogPlace, abort: Abort, covered: _Covered | None) -> Finding:
     if covered is None:
-        title = f"an entry of .txnindex of {place.name} is of a producer that is not in its log"
+        title = f"An entry in the .txnindex of {place.name} names a producer that is not in the log"
         return replace(
             _describe_entry(
                 place,
@@ -259,14 +268,15 @@ def _describe_unmatched(place: LogPlace, abort: Abort, covered: _Covered | None)
             ),
             severity=INFO,
             advice=Advice(
-                "The file may be left over from an earlier copy of a deleted topic: copy into an empty folder."
+                "The file may be left over from an earlier copy of a topic that was deleted since.",
+                Step("Copy the broker again into an empty folder."),
             ),
         )
     if covered.hidden_offset is None:
         return _describe_wrong(
             place, abort, f"there is no ABORT marker at offset {abort.marker_offset}"
         )
-    title = f"committed records of {place.name} from offset {covered.hidden_offset} are hidden"
+    title = f"read_committed consumers do not get committed records of {place.name} from offset {covered.hidden_offset}"
     hiding = _describe_entry(
         place, abort, title, f"the marker at {covered.commit_offset} is a COMMIT."
     )
@@ -274,12 +284,12 @@ def _describe_unmatched(place: LogPlace, abort: Abort, covered: _Covered | None)
 
 
 def _describe_wrong(place: LogPlace, abort: Abort, contradiction: str) -> Finding:
-    title = f"an entry of .txnindex of {place.name} does not fit its log"
+    title = f"An entry in the .txnindex of {place.name} does not match the log"
     return _describe_entry(
         place,
         abort,
         title,
-        f"{contradiction}. read_committed consumers skip too much or too little.",
+        f"{contradiction}. So read_committed consumers may skip committed records or get aborted ones.",
     )
 
 
@@ -288,7 +298,7 @@ def _describe_entry(place: LogPlace, abort: Abort, title: str, contradiction: st
         copy=place.copy,
         label="index_wrong",
         title=title,
-        explanation=f".txnindex lists offsets {abort.listed_offset} to {abort.marker_offset} of producer "
+        explanation=f"The .txnindex lists offsets {abort.listed_offset} to {abort.marker_offset} of producer "
         f"{abort.producer_id} as aborted, but {contradiction}",
         places=[
             Place(place.topic, place.partition, abort.listed_offset, "first batch"),
@@ -306,8 +316,9 @@ def _describe_index_gaps(facts: Facts) -> Iterator[Doubt]:
     for gap in find_index_gaps(facts):
         if gap.is_due:
             message = (
-                f"{gap.file} aborts a transaction at offset {gap.marker_offset}, but its .txnindex is missing or "
-                "empty: copy it again; if the broker lacks it too, read_committed consumers get aborted records"
+                f"{gap.file} has an ABORT marker at offset {gap.marker_offset}, but its .txnindex is missing "
+                "or empty. Copy that file again. If the broker lacks it too, read_committed consumers get aborted "
+                "records"
             )
             yield make_doubt(DoubtKind.MISSING_TXN_INDEX, message, gap.topic, gap.partition)
 
@@ -329,7 +340,7 @@ DETECTOR = Detector(
     fixed_in=FIXED_IN,
     classes=CLASSES,
     advice=_ADVICE,
-    refuted_by="the .txnindex of the same segment in another copy that lists it right",
+    refuted_by="another copy of the same .txnindex that is correct",
     explain_skip=lambda facts: (
         "needs the brokers' .txnindex files" if is_fetched(facts.plan) else None
     ),

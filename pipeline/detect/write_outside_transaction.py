@@ -1,17 +1,18 @@
-"""`write_outside_transaction`: transactional data that no transaction of its producer covers.
+"""`write_outside_transaction`: transactional records that belong to no transaction of their producer.
 
-Promise: A transactional batch is written only to a partition that the coordinator has added to the running transaction
-(KIP-98). Brokers verify this from 3.6 on (KIP-890).
+Promise: A producer writes a transactional batch only to a partition that the coordinator has added to the current
+transaction (KIP-98). Brokers verify this from Kafka 3.6 on (KIP-890).
 
-Rule: The coordinator's log has no transaction that can own the data.
-* `partition_not_added`: The partition was never added.
-* `after_completion`: The data came after the marker of its transaction, and no new transaction had begun.
-* `swallowed`: A transaction ended the data, but added the partition only after the data was appended. Only topics with
-  LogAppendTime can show this.
+Rule: The coordinator's log has no transaction to which the records can belong. Such records hang, or they share the
+outcome of the producer's next transaction.
+* `partition_not_added`: The partition was never added to the transaction.
+* `after_completion`: The records came after the marker of their transaction, and no new transaction had begun.
+* `swallowed`: The marker of a transaction ended the records, but that transaction added the partition only after they
+  were written. Only topics with LogAppendTime can show this.
 
-Normal: CreateTime comes from the client's clock, so it may be earlier than the previous marker or than AddPartitions.
-Data that is older than the complete part of the coordinator's log is not judged. Neither is data that may belong
-to a transaction whose marker was lost.
+Normal: CreateTime comes from the client's clock, so it may be earlier than the previous marker or than the moment at
+which the partition was added. The audit does not check records that are older than the complete part of the
+coordinator's log. It also does not check records that may belong to a transaction whose marker was lost.
 
 Refuted by: An Ongoing record that lists the partition, in a part of `__transaction_state` that is not in the copy.
 """
@@ -28,7 +29,7 @@ from pipeline.detect.common.open_transactions import (
 from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
 )
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CRITICAL,
     MAJOR,
@@ -48,21 +49,22 @@ CLASSES = (
         "partition_not_added",
         (CRITICAL,),
         PROVEN,
-        "the partition was never added to the transaction",
+        "The partition was never added to the transaction.",
     ),
     FindingClass(
         "after_completion",
         (CRITICAL,),
         PROVEN,
-        "the data came after the marker, and no new transaction had begun",
+        "The records came after the marker, and no new transaction had begun.",
     ),
     FindingClass(
         "swallowed",
         (MAJOR,),
         SUSPICION,
-        "the producer's next transaction ended late data; LogAppendTime topics only",
+        "The producer's next transaction seems to have ended records that were written before it added the partition.",
     ),
 )
+_MEANINGS = {entry.name: entry.meaning for entry in CLASSES}
 FIXED_IN = {
     "partition_not_added": "KIP-890: verification in 3.6, of offsets in 3.7; transaction.version 2 in 4.0",
     "after_completion": "KIP-890: verification in 3.6, of offsets in 3.7; transaction.version 2 in 4.0",
@@ -77,15 +79,23 @@ def find(facts: Facts) -> Iterator[Finding]:
             continue
         yield txn.describe_data(
             label=txn.outside,
-            title=f"{txn.name} offset {txn.first_offset} was written outside a transaction",
-            explanation=f"Producer {txn.producer_id} epoch {txn.max_epoch} of transactional id "
-            f"{format_value(txn.transactional_id)} wrote offsets {txn.first_offset}..{format_value(txn.last_offset)}, "
-            f"and no transaction of that id lists {txn.name} there: {txn.outside}.",
+            title=f"Transactional records at offset {txn.first_offset} of {txn.name} were written outside a "
+            "transaction",
+            explanation=f"Producer {txn.producer_id} (epoch {txn.max_epoch}, transactional id "
+            f"{format_value(txn.transactional_id)}) wrote offsets "
+            f"{txn.first_offset}..{format_value(txn.last_offset)}. At that time, no transaction of this id "
+            f"included {txn.name}. {_MEANINGS[txn.outside]}",
             advice=Advice(
-                "Set transaction.partition.verification.enable=true (3.6 or later) and move to "
-                "transaction.version 2 (4.0). Check whether the application counts these records as written."
+                "Such records stay open, or the producer's next marker commits or aborts them together with "
+                "another transaction.",
+                Step("Check whether the application counts these records as written."),
+                Step(
+                    "To prevent this, set transaction.partition.verification.enable=true (Kafka 3.6 or later), and "
+                    "move to transaction.version 2 (Kafka 4.0)."
+                ),
             ),
-            refuted_by="an Ongoing record that lists the partition, in a part of __transaction_state not in the copy",
+            refuted_by="an Ongoing record that lists the partition, in a part of __transaction_state that is not "
+            "in the copy",
             places=[
                 txn.cite(txn.first_offset, "first batch outside a transaction"),
                 txn.cite(txn.marker_offset, "marker that ended it"),

@@ -1,21 +1,23 @@
-"""`zombie_write`: data or a marker of an epoch or coordinator that had been fenced.
+"""`zombie_write`: a producer or a coordinator wrote to a partition after it had been fenced.
 
-Promise: Once a newer instance has called InitProducerId, nothing of an older epoch enters the log (KIP-98, KIP-588).
-Once a newer coordinator has written a marker, no marker of an older one follows (Kafka: `ProducerAppendInfo`).
+Promise: After a producer's epoch has been raised, nothing with an older epoch enters the log (KIP-98, KIP-588). The
+epoch is raised, for example, when a new instance calls `initTransactions`. In the same way, no marker of an older
+coordinator follows a marker of a newer one (Kafka: `ProducerAppendInfo`).
 
-Rule: The order in the logs counts, never a client's timestamp.
-* `epoch_regressed`: A data batch has a lower epoch than an earlier batch or marker of its producer in the partition.
-* `after_fence`: Two epochs have no marker between them; or the marker of a later epoch's transaction ended the data; or
-  the transactional id has moved on, and no transaction of the old epoch is left. The coordinator's unbroken history
-  has to show that no transaction wrote the data.
-* `stale_coordinator`: A marker has a lower coordinator epoch than an earlier one.
+Rule: The audit uses only the order of the records in the logs, and never a client's timestamp.
+* `epoch_regressed`: A data batch has a lower epoch than an earlier batch or marker of the same producer in the
+  partition. For example, a batch of epoch 4 follows a marker of epoch 5.
+* `after_fence`: Data of an old epoch belongs to no transaction. The coordinator's history must show this without a gap.
+  In addition, one of these must be true: no marker separates the data from data of a later epoch; the marker of a later
+  epoch's transaction ended the data; or the transactional id has moved on and has no transaction of the old epoch left.
+* `stale_coordinator`: A marker has a lower coordinator epoch than an earlier marker.
 
-Normal: An ABORT with the next epoch right after the data is the fence itself. A new producer id starts at epoch 0.
-CreateTime may have any value. If a transaction never got its marker here, data of a later epoch may follow it;
-`marker_audit` reports that. Where compaction has removed the coordinator's records of that time, or they were not
-copied, a lost marker cannot be excluded, and `after_fence` is not reported.
+Normal: An ABORT marker with the next epoch directly after the data is how the coordinator fences a producer. A new
+producer id starts at epoch 0. CreateTime may have any value. If a transaction never got its marker in a partition, data
+of a later epoch may follow it there, and `marker_audit` reports that. If the coordinator's records of that time were
+compacted or not copied, the marker may have been lost, so `after_fence` is not reported.
 
-Refuted by: A marker between the two epochs that was removed from the copy.
+Refuted by: A marker between the two epochs that is missing from the copy.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ from pipeline.detect.common.rows import (
     PartitionTxn,
     SequenceEvent,
 )
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CRITICAL,
     PROVEN,
@@ -51,16 +53,19 @@ CLASSES = (
         "epoch_regressed",
         (CRITICAL,),
         PROVEN,
-        "data below an epoch already seen for the producer in the partition",
+        "A batch has a lower epoch than an earlier batch or marker of its producer in the partition.",
     ),
     FindingClass(
         "after_fence",
         (CRITICAL,),
         PROVEN,
-        "records of the old epoch that no transaction of its epoch can own",
+        "Records of an old epoch belong to no transaction of that epoch.",
     ),
     FindingClass(
-        "stale_coordinator", (CRITICAL,), PROVEN, "a marker whose coordinator epoch goes back"
+        "stale_coordinator",
+        (CRITICAL,),
+        PROVEN,
+        "A marker has a lower coordinator epoch than an earlier marker.",
     ),
 )
 FIXED_IN = {
@@ -73,8 +78,15 @@ FIXED_IN = {
 def _advise(epoch: int | None) -> Advice:
     """Names the epoch, because records of the newer instance can lie among the offsets of a finding."""
     return Advice(
-        f"Find the old instance and stop it; treat the records of epoch {epoch} at these offsets as not written by the "
-        "application. To prevent this, give each instance its own transactional id and use transaction.version 2 (4.0)."
+        "The write may come from an old instance that was still running, or from a request that was delayed on its "
+        "way to the broker.",
+        Step("If an old instance of the application is still running, stop it."),
+        Step(
+            f"Treat the records of epoch {epoch} at these offsets as if the application had not written them."
+        ),
+        Step(
+            "To prevent this, give each instance its own transactional id, and use transaction.version 2 (Kafka 4.0)."
+        ),
     )
 
 
@@ -95,12 +107,13 @@ def find(facts: Facts) -> Iterator[Finding]:
 def _describe_regressed(event: SequenceEvent) -> Finding:
     return event.describe(
         label="epoch_regressed",
-        title=f"epoch {event.producer_epoch} after epoch {event.previous_epoch} in {event.name}",
+        title=f"A producer wrote to {event.name} with epoch {event.producer_epoch} after epoch "
+        f"{event.previous_epoch} had fenced it",
         explanation=f"Producer {event.producer_id} wrote offsets {event.offset}..{format_value(event.last_offset)} "
-        f"with epoch {event.producer_epoch} although epoch {event.previous_epoch} had been seen in this partition "
-        "before.",
+        f"with epoch {event.producer_epoch}. The partition already held a batch or marker of its later epoch "
+        f"{event.previous_epoch}, so the broker should have refused the write.",
         advice=_advise(event.producer_epoch),
-        refuted_by="only a damaged header: the order of epochs is in the log",
+        refuted_by="only a damaged batch header, because the order of the epochs is in the log",
         places=[
             event.cite(event.previous_offset, "the producer's batch before it"),
             event.cite(event.offset, "write of the older epoch"),
@@ -112,18 +125,18 @@ def _describe_fenced(txn: PartitionTxn, label: str) -> Finding:
     if txn.marker_offset is not None:
         ending_epoch = txn.marker_epoch if txn.transaction_epoch is None else txn.transaction_epoch
         how = (
-            f"in a transaction that reaches epoch {txn.max_epoch} and whose marker at offset {txn.marker_offset} "
-            f"belongs to epoch {ending_epoch}"
+            f"The records are part of a transaction that reaches epoch {txn.max_epoch}, and its marker at offset "
+            f"{txn.marker_offset} belongs to epoch {ending_epoch}"
         )
     elif txn.min_epoch != txn.max_epoch:
-        how = f"in an open transaction that reaches epoch {txn.max_epoch}"
+        how = f"The records are part of an open transaction that reaches epoch {txn.max_epoch}"
     else:
-        how = f"and no transaction of that epoch is left ({format_value(txn.reason)})"
+        how = f"The coordinator has no transaction of that epoch any more ({format_value(txn.reason)})"
     return txn.describe_data(
         label=label,
-        title=f"epoch {txn.min_epoch} wrote to {txn.name} after it was fenced",
-        explanation=f"Producer {txn.producer_id} wrote from offset {txn.first_offset} on with epoch {txn.min_epoch}, "
-        f"{how}: the newer instance had already started.",
+        title=f"A producer wrote to {txn.name} with epoch {txn.min_epoch} after that epoch was fenced",
+        explanation=f"Producer {txn.producer_id} wrote with epoch {txn.min_epoch}, starting at offset "
+        f"{txn.first_offset}. {how}. No transaction of epoch {txn.min_epoch} includes these records.",
         advice=_advise(txn.min_epoch),
         refuted_by="a marker between the two epochs that is missing from the copy",
         places=[
@@ -138,13 +151,15 @@ def _describe_fenced(txn: PartitionTxn, label: str) -> Finding:
 def _describe_stale(txn: PartitionTxn) -> Finding:
     return txn.describe_marker(
         label="stale_coordinator",
-        title=f"marker of an older coordinator in {txn.name}",
-        explanation=f"The marker at offset {txn.marker_offset} carries coordinator epoch "
-        f"{txn.marker_coordinator_epoch} although {txn.coordinator_epoch_before} had been seen for producer "
-        f"{txn.producer_id}.",
+        title=f"An outdated coordinator wrote a marker to {txn.name}",
+        explanation=f"The marker at offset {txn.marker_offset} has coordinator epoch "
+        f"{txn.marker_coordinator_epoch}. An earlier marker of producer {txn.producer_id} already had coordinator "
+        f"epoch {txn.coordinator_epoch_before}, so the broker should have refused this one.",
         advice=Advice(
-            "A coordinator that had lost its partition still wrote markers: check the brokers' clocks and leader "
-            "changes."
+            "A late marker can end a transaction for which it was not meant.",
+            Step(
+                "Look for leader changes of __transaction_state at that time, and check the brokers' clocks."
+            ),
         ),
         refuted_by="only a damaged marker",
         places=[txn.cite(txn.marker_offset, "marker of the older coordinator")],
@@ -171,6 +186,7 @@ DETECTOR = Detector(
     get_cause_key=_get_cause_key,
     kafka_issues={"stale_coordinator": (9144,)},
     second_instance=dict.fromkeys(
-        ("after_fence", "epoch_regressed"), "an older instance of the id was still running"
+        ("after_fence", "epoch_regressed"),
+        "an older instance with this id may still have been running",
     ),
 )

@@ -1,65 +1,141 @@
-"""What to do about a finding: instructions, and the commands that carry them out."""
+"""What to do about a finding: notes, numbered steps, and the commands that carry them out."""
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
+from itertools import count
 from typing import NamedTuple
 
 ANY_CLUSTER = "--bootstrap-server <host:port>"
 """Commands hold this where the cluster's address is not known."""
 CONSOLE_CONSUMER = "kafka-console-consumer.sh"
-END_OF_PARAGRAPH = ""
-"""In the place of a command, this keeps the words of a step apart from those of the next."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]*")
+_STORED_WORDS = re.compile(r"\.? ?(?:(?P<number>\d+\. )|(?P<dash>- ))?(?P<text>.*)", re.DOTALL)
+
+StoredPiece = tuple[str, str | None]
+"""An element of the column `advice_steps`: words, and the command after them. Together they give the column `advice`."""
 
 
 class Step(NamedTuple):
-    """Words, and the command that follows them. The words hold the spaces and punctuation of the running text."""
+    """One thing to do, which gets a number. A step without words gives its command to the paragraph before it."""
 
     instruction: str
     command: str | None = None
 
 
+class Case(NamedTuple):
+    """A possible result of the step before it, and how to go on after that result."""
+
+    text: str
+
+
+class Role(Enum):
+    """What a paragraph of advice is."""
+
+    NOTE = auto()
+    """A fact, a cost or a warning."""
+    STEP = auto()
+    CASE = auto()
+    RUNNING_TEXT = auto()
+    """A part of advice that an earlier release stored. It keeps the spaces and punctuation around its command."""
+
+
+class Paragraph(NamedTuple):
+    role: Role
+    text: str
+    command: str | None = None
+
+
 @dataclass(frozen=True, init=False)
 class Advice:
-    """Steps in their order. It is made of texts, steps and other advice, and `str` gives it as one text."""
+    """Notes, steps and their cases, in their order. A plain text is a note, and `str` gives everything as one text."""
 
-    steps: tuple[Step, ...]
+    paragraphs: tuple[Paragraph, ...]
 
-    def __init__(self, *parts: str | Step | Advice) -> None:
-        steps: list[Step] = []
+    def __init__(self, *parts: str | Step | Case | Paragraph | Advice) -> None:
+        paragraphs: list[Paragraph] = []
         for part in parts:
-            step = Step(part) if isinstance(part, str) else part
-            for instruction, command in step.steps if isinstance(step, Advice) else [step]:
-                if steps and steps[-1].command is None:
-                    instruction = steps.pop().instruction + instruction
-                if instruction or command:
-                    steps.append(Step(instruction, command))
-        object.__setattr__(self, "steps", tuple(steps))
+            match part:
+                case Advice():
+                    paragraphs += part.paragraphs
+                case Paragraph():
+                    paragraphs.append(part)
+                case Step("", command) if paragraphs and not paragraphs[-1].command:
+                    paragraphs[-1] = paragraphs[-1]._replace(command=command)
+                case Step(instruction, command):
+                    paragraphs.append(Paragraph(Role.STEP, instruction.strip(), command))
+                case Case(text):
+                    paragraphs.append(Paragraph(Role.CASE, text))
+                case str():
+                    paragraphs.append(Paragraph(Role.NOTE, part.strip()))
+        filled = (paragraph for paragraph in paragraphs if paragraph.text or paragraph.command)
+        object.__setattr__(self, "paragraphs", tuple(filled))
 
     def __str__(self) -> str:
-        return "".join(step.instruction + (step.command or "") for step in self.steps)
+        return "".join(words + (command or "") for words, command in self.to_pieces())
 
     def __bool__(self) -> bool:
-        return bool(self.steps)
+        return bool(self.paragraphs)
+
+    @property
+    def commands(self) -> list[str]:
+        return [paragraph.command for paragraph in self.paragraphs if paragraph.command]
+
+    def number_steps(self) -> Iterator[tuple[int | None, Paragraph]]:
+        """Yields each paragraph with its number, which only a step has."""
+        numbers = count(1)
+        for paragraph in self.paragraphs:
+            yield next(numbers) if paragraph.role is Role.STEP else None, paragraph
+
+    def to_pieces(self) -> list[StoredPiece]:
+        """Returns the stored form, in which a step begins with its number and a case with a dash."""
+        pieces: list[StoredPiece] = []
+        for number, (role, words, command) in self.number_steps():
+            if role is not Role.RUNNING_TEXT:
+                separator = "" if not pieces else ". " if pieces[-1][1] else " "
+                mark = f"{number}. " if number else "- " if role is Role.CASE else ""
+                words = separator + mark + words + (" " if words and command else "")
+            pieces.append((words, command))
+        return pieces
+
+    @classmethod
+    def from_pieces(cls, pieces: Sequence[StoredPiece]) -> Advice:
+        """Reverses `to_pieces`. Pieces that it cannot have written are kept as running text."""
+        advice = cls(*(_parse_piece(*piece) for piece in pieces))
+        if advice.to_pieces() == list(pieces):
+            return advice
+        return cls(*(Paragraph(Role.RUNNING_TEXT, *piece) for piece in pieces))
 
     def convert(self, change: Callable[[str], str]) -> Advice:
-        """Applies a function to each instruction and each command."""
+        """Applies a function to each text and each command."""
         return Advice(
-            *(Step(change(words), command and change(command)) for words, command in self.steps)
+            *(
+                Paragraph(role, change(text), command and change(command))
+                for role, text, command in self.paragraphs
+            )
         )
 
     def fill_address(self, bootstrap_server: str, command_config: str | None = None) -> Advice:
         """Puts the options that reach a cluster into the commands. Words and names stay as they are."""
         return Advice(
             *(
-                Step(words, command and fill_command(command, bootstrap_server, command_config))
-                for words, command in self.steps
+                Paragraph(
+                    role, text, command and fill_command(command, bootstrap_server, command_config)
+                )
+                for role, text, command in self.paragraphs
             )
         )
+
+
+def _parse_piece(words: str, command: str | None) -> Paragraph:
+    match = _STORED_WORDS.fullmatch(words)
+    assert match is not None  # Every part of the pattern is optional.
+    role = Role.STEP if match["number"] else Role.CASE if match["dash"] else Role.NOTE
+    return Paragraph(role, match["text"].rstrip(), command)
 
 
 def fill_command(command: str, bootstrap_server: str, command_config: str | None) -> str:

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from pipeline.model.advice import ANY_CLUSTER, Advice, Step, are_plain
+from pipeline.model.advice import ANY_CLUSTER, Advice, Paragraph, Role, are_plain
 from schemas import applications, gold, silver, streams
 from schemas.table import Table
 
@@ -127,13 +127,14 @@ def recover_advice(row: Mapping[str, Any]) -> Advice:
     """Finds the commands in a finding that has only the text of its advice, and no `advice_steps`."""
     text = row["advice"] or ""
     if not are_plain(row["topic"], row["transactional_id"], row["group_id"]):
-        return Advice(text)  # Such a name could pass for a command.
+        # Such a name could pass for a command.
+        return Advice(Paragraph(Role.RUNNING_TEXT, text))
     steps, end = [], 0
     for match in _COMMAND.finditer(text):
         command = match[0].rstrip(".:")
-        steps.append(Step(text[end : match.start()], command))
+        steps.append(Paragraph(Role.RUNNING_TEXT, text[end : match.start()], command))
         end = match.start() + len(command)
-    return Advice(*steps, text[end:])
+    return Advice(*steps, Paragraph(Role.RUNNING_TEXT, text[end:]))
 
 
 def add_gate_facts(summary: Any) -> None:

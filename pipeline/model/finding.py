@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, NamedTuple, NotRequired, TypedDict
 
-from pipeline.model.advice import END_OF_PARAGRAPH, Advice, Step, are_plain
+from pipeline.model.advice import Advice, are_plain
 from pipeline.model.earlier_formats import recover_advice
 from schemas import gold
 
@@ -149,8 +149,8 @@ class Finding:
             "class": self.label,
             "advice": str(self.advice),
             "advice_steps": [
-                {"instruction": words, "command": command or None}
-                for words, command in self.advice.steps
+                {"instruction": words, "command": command}
+                for words, command in self.advice.to_pieces()
             ],
             "evidence": [item._asdict() for item in self.evidence],
         }
@@ -173,7 +173,4 @@ class Finding:
 def _read_advice(row: Mapping[str, Any]) -> Advice:
     if (steps := row.get("advice_steps")) is None:
         return recover_advice(row)
-    paragraphs = (
-        Step(step["instruction"], step["command"] or END_OF_PARAGRAPH) for step in steps[:-1]
-    )
-    return Advice(*paragraphs, *(Step(**step) for step in steps[-1:]))
+    return Advice.from_pieces([(step["instruction"], step["command"] or None) for step in steps])

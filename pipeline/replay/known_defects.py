@@ -70,6 +70,9 @@ def add_known_causes(advice: Advice, issues: Iterable[int], version: Version | N
             causes.append(f"KAFKA-{issue} ({condition}fixed in {defect.fixed_in})")
     if not causes:
         return advice
-    # If the advice ends with a command, a semicolon shows where the command ends.
-    opening = " Known" if str(advice).endswith(".") else "; known"
-    return Advice(advice, f"{opening} causes in older brokers: {'; '.join(causes)}.")
+
+    opening = (
+        "The logs do not show whether a defect of Kafka caused this. Older brokers have these known defects, "
+        "which can cause it:"
+    )
+    return Advice(advice, f"{opening} {'; '.join(causes)}.")

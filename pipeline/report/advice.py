@@ -6,21 +6,35 @@ import shlex
 from dataclasses import replace
 from typing import NamedTuple
 
+from pipeline.model.advice import Role
 from pipeline.model.finding import Finding
 from pipeline.model.installation import LAUNCHER, get_launcher
 from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 
 EARLIER_ADVICE = {
-    "resolved": "This is resolved. The earlier advice was",
-    "not_seen": "This run could not check it. The earlier advice was",
+    "resolved": "This finding is resolved. The earlier advice was",
+    "not_seen": "This run could not check this finding. The earlier advice was",
 }
 """The heading of the advice for a finding of an earlier run. Its commands must not be run as they are."""
 
 
-class Piece(NamedTuple):
-    is_command: bool
+class Block(NamedTuple):
+    """A note or a numbered step, ready to be printed.
+
+    Attributes:
+        command: A line that is safe to copy. Any other command is part of `text`.
+        cases: What the possible results of the step mean.
+    """
+
+    number: int | None
     text: str
+    command: str | None = None
+    cases: tuple[str, ...] = ()
+
+    @property
+    def mark(self) -> str:
+        return f"{self.number}. " if self.number else ""
 
 
 def hide_output(summary: Summary, output: str) -> str:
@@ -44,19 +58,26 @@ def format_question(
 
 def extract_commands(finding: Finding) -> list[str]:
     """Returns the commands of the advice. There are none if a shell or a reader could misread one of the names."""
-    steps = finding.advice.steps if finding.has_plain_names else ()
-    return [sanitise(step.command) for step in steps if step.command]
+    return list(map(sanitise, finding.advice.commands)) if finding.has_plain_names else []
 
 
-def split_advice(finding: Finding) -> list[Piece]:
-    """Returns the commands of the advice and the words between them, or one text if no command may be copied."""
-    if finding.status in EARLIER_ADVICE or not extract_commands(finding):
-        pieces = [Piece(False, str(finding.advice))]
-    else:
-        pieces = []
-        for instruction, command in finding.advice.steps:
-            pieces += [Piece(False, _trim(instruction)), Piece(True, command or "")]
-    return [Piece(is_command, sanitise(text)) for is_command, text in pieces if text]
+def lay_out_advice(finding: Finding) -> list[Block]:
+    """Returns the notes and steps of the advice. Commands that must not be copied as they are stay inside the text."""
+    can_copy = finding.status not in EARLIER_ADVICE and finding.has_plain_names
+    advice = finding.advice.convert(sanitise)
+    blocks: list[Block] = []
+    for number, (role, text, command) in advice.number_steps():
+        if role is Role.RUNNING_TEXT:
+            if not can_copy:
+                return [Block(None, str(advice))]
+            text = _trim(text)
+        if command and not can_copy:
+            text, command = f"{text} {command}", None
+        if role is Role.CASE and blocks and not command:
+            blocks[-1] = blocks[-1]._replace(cases=(*blocks[-1].cases, text))
+        elif text or command:
+            blocks.append(Block(number, text, command))
+    return blocks
 
 
 def _trim(words: str) -> str:

@@ -9,7 +9,7 @@ from rich.console import Console
 from pipeline.model.advice import Advice
 from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
-from pipeline.report.advice import EARLIER_ADVICE, format_show_command, split_advice
+from pipeline.report.advice import EARLIER_ADVICE, format_show_command, lay_out_advice
 from pipeline.report.examples import (
     format_evidence,
     format_location,
@@ -23,6 +23,7 @@ from pipeline.report.words import format_instant, format_utc, join_some, mention
 from schemas.gold import CURRENT
 
 MAX_LISTED = 40
+_INDENT = " " * 10
 
 
 def print_list_entry(
@@ -36,26 +37,25 @@ def print_list_entry(
     head = f"{finding.code}/{finding.label}  {format_location(finding)}  {state}"
     print_labelled(target, [(finding.severity.upper(), head), ("", finding.title)])
     if finding.advice and finding.advice == advice_above:
-        print_labelled(target, [("", "-> as above")])
+        print_labelled(target, [("", "The advice is the same as for the finding above.")])
     elif finding.advice:
         _print_advice(target, finding)
     if consequences:
         names = join_some(list(map(format_reference, consequences)), "; ")
-        print_labelled(target, [("", f"Of the same cause: {names}")])
+        print_labelled(target, [("", f"These findings have the same cause: {names}")])
 
 
 def _print_advice(target: Console, finding: Finding) -> None:
     """Prints each command on a line of its own, so that it can be copied whole."""
-    pieces, indent = split_advice(finding), " " * 13
-    opening = "Run:" if pieces[0].is_command else pieces.pop(0).text
     if heading := EARLIER_ADVICE.get(finding.status):
-        opening = f"{heading}: {opening}"
-    print_labelled(target, [("", f"-> {opening}")])
-    for is_command, text in pieces:
-        if is_command:
-            print_whole(target, indent + text)
-        else:
-            print_line(target, text, prefix=indent)
+        print_line(target, f"{heading}:", prefix=_INDENT)
+    for block in lay_out_advice(finding):
+        indent = _INDENT + " " * len(block.mark)
+        print_line(target, block.text or "Run:", prefix=_INDENT + block.mark)
+        if block.command:
+            print_whole(target, f"{indent}  {block.command}")
+        for case in block.cases:
+            print_line(target, case, prefix=f"{indent}- ")
 
 
 def print_details(
@@ -64,9 +64,9 @@ def print_details(
     """Prints all columns of a finding. `pattern` is the run's `health.application_pattern`."""
     print_list_entry(target, finding)
     if cause is not None:
-        print_line(target, f"Begin with the cause, {format_reference(cause)}:", prefix="  ")
+        print_line(target, f"This finding follows from {format_reference(cause)}. Start there:", prefix="  ")
         print_whole(target, f"         {format_show_command(cause, output, get_launcher())}")
-    fields = {"explanation": finding.explanation, "refuted by": finding.refuted_by}
+    fields = {"explanation": finding.explanation, "would be disproved by": finding.refuted_by}
     fields |= list_fields(finding, pattern)
     for name in ("first_timestamp_ms", "last_timestamp_ms"):
         if (time_ms := finding.get_column(name)) is not None:
@@ -81,7 +81,7 @@ def print_details(
 def print_timeline(target: Console, timeline: Timeline) -> None:
     if timeline.events:
         has_subject = any(event.is_subject for event in timeline.events)
-        print_whole(target, "  timeline (> marks this place):" if has_subject else "  timeline:")
+        print_whole(target, "  timeline (> marks the event that you asked about):" if has_subject else "  timeline:")
     for event in timeline.events:
         style, prefix = ("bold", "  > ") if event.is_subject else ("", "    ")
         print_line(target, f"{format_instant(event.time_ms)}  {event.text}", style, prefix)

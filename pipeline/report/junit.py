@@ -17,6 +17,7 @@ from pipeline.model.finding import Finding
 from pipeline.model.summary import Check, Summary, read_detector_states
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import run_text
+from pipeline.report.advice import lay_out_advice
 from pipeline.report.examples import (
     format_evidence,
     format_location,
@@ -116,8 +117,11 @@ def _format_findings(summary: Summary, failing: list[Finding], limit: int) -> It
         if application := name_application(finding, summary.get("application_pattern")):
             yield f"  application: {application}"
         yield f"  {finding.explanation}"
-        if finding.advice:
-            yield f"  -> {finding.advice}"
+        for block in lay_out_advice(finding):
+            yield f"  {block.mark}{block.text}"
+            if block.command:
+                yield f"       {block.command}"
+            yield from (f"     - {case}" for case in block.cases)
         yield from (f"  {format_evidence(evidence)}" for evidence in finding.evidence)
     for (code, name), count in examples.left_out.items():
         yield f"... and {count} more {code}/{name} in findings.jsonl"

@@ -6,13 +6,14 @@ All text from the logs is in code spans or blocks, where Markdown, HTML, links a
 from __future__ import annotations
 
 import re
+import textwrap
 from collections.abc import Iterable, Iterator
 
 from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 from pipeline.report import run_text
-from pipeline.report.advice import format_show_command, hide_output, split_advice
+from pipeline.report.advice import format_show_command, hide_output, lay_out_advice
 from pipeline.report.examples import (
     format_reference,
     group_by_cause,
@@ -49,6 +50,17 @@ def _quote(text: str) -> str:
     fence = "`" * (1 + max(map(len, re.findall("`+", text)), default=0))
     pad = " " if "`" in (text[0], text[-1]) or (text[0] == text[-1] == " ") else ""
     return f"{fence}{pad}{text}{pad}{fence}"
+
+
+def _format_advice(finding: Finding) -> Iterator[str]:
+    """Yields the notes as paragraphs, and the steps as a numbered list inside the finding's list item."""
+    for block in lay_out_advice(finding):
+        indent = " " * len(block.mark)
+        if block.text:
+            yield f"\n  {block.mark}{_quote(block.text)}"
+        if block.command:
+            yield textwrap.indent(_format_command(block.command), indent)
+        yield from (f"  {indent}- {_quote(case)}" for case in block.cases)
 
 
 def _format_command(command: str) -> str:
@@ -123,8 +135,7 @@ def _render_findings(
             yield f"\n  Of the same cause: {join_some([_quote(format_reference(row)) for row in consequences])}"
         if finding.advice:
             yield "\n  What to do:"
-            for is_command, text in split_advice(finding):
-                yield _format_command(text) if is_command else f"  {_quote(text)}"
+            yield from _format_advice(finding)
         yield "\n  Details:"
         yield _format_command(format_show_command(finding, output))
     yield from (f"- {line}" for line in mention_rest(len(current) - len(shown), "`findings.jsonl`"))

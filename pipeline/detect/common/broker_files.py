@@ -18,26 +18,40 @@ from pipeline.coverage.clean_stops import identify_broker
 from pipeline.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.coverage.gaps import find_cleaned_topics
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED
-from pipeline.model.advice import Advice, format_option, make_command
+from pipeline.model.advice import Advice, Case, Step, format_option, make_command
 from pipeline.silver.facts import Facts
 
-REBUILD_INDEXES = (
-    "Stop the broker, move the segment's .index, .timeindex and .txnindex away and start it: it rebuilds them from "
-    "the log. Never move the other two without the .index: then they stay empty."
+_START_AND_REBUILD = Step("Start the broker. It rebuilds the files from the log.")
+REBUILD_INDEXES = Advice(
+    Step("Stop the broker."),
+    Step(
+        "Move the segment's .index, .timeindex and .txnindex out of the partition's folder. Never move the other "
+        "two files without the .index, because the broker then leaves them empty."
+    ),
+    _START_AND_REBUILD,
 )
-REBUILD_TXN_INDEXES = (
-    "Stop the broker, move all .txnindex and all .index files of the partition away and start it: it rebuilds them "
-    "from the log. Never move the .txnindex files alone: consumers then get aborted records."
+REBUILD_TXN_INDEXES = Advice(
+    Step("Stop the broker."),
+    Step(
+        "Move all .txnindex and all .index files out of the partition's folder. Never move only the .txnindex "
+        "files, because consumers then get aborted records."
+    ),
+    _START_AND_REBUILD,
 )
 """A transaction may span segments, and a wrong entry may be in the file of any of them."""
-REPLAY_PRODUCERS = (
-    "Stop the broker, move all .snapshot and all .index files of the partition away and start it: it replays the log. "
-    "Never move the .snapshot files alone: after a clean shutdown the broker then forgets all producers, shows "
-    "open transactions to consumers and accepts duplicates."
+REPLAY_PRODUCERS = Advice(
+    Step("Stop the broker."),
+    Step(
+        "Move all .snapshot and all .index files out of the partition's folder. Never move only the .snapshot "
+        "files. After a clean shutdown, the broker would then forget all producers, show open transactions to "
+        "consumers and accept duplicates."
+    ),
+    _START_AND_REBUILD,
 )
-REBUILD_LEADER_EPOCHS = (
-    "Stop the broker, move leader-epoch-checkpoint and all .index files of the partition away and start it: it "
-    "rebuilds them from the log."
+REBUILD_LEADER_EPOCHS = Advice(
+    Step("Stop the broker."),
+    Step("Move leader-epoch-checkpoint and all .index files out of the partition's folder."),
+    _START_AND_REBUILD,
 )
 
 
@@ -127,10 +141,19 @@ def find_log_places(facts: Facts) -> dict[int, LogPlace]:
 def advise_fetching_again(topic: str) -> Advice:
     """Says how a broker replaces its damaged log."""
     return Advice(
+        Step("Check whether another broker has an in-sync replica of the partition:"),
         make_command("kafka-topics.sh", "--describe", format_option("--topic", topic)),
-        "; only when Isr lists another broker: stop this one, move the partition's folder away and start it: it "
-        "fetches the partition again. Keep the old folder until Isr lists this broker, too. If no other broker is in "
-        "sync, change nothing: a start without the .index or .kafka_cleanshutdown cuts the log off at the damage.",
+        Case("If Isr lists another broker, go to the next step."),
+        Case(
+            "If it does not, stop here and change nothing. A broker that starts without the .index or without "
+            ".kafka_cleanshutdown truncates the log at the damage."
+        ),
+        Step(
+            "Stop the broker with the damaged file, and move the partition's folder out of the log directory."
+        ),
+        Step(
+            "Start the broker. It fetches the partition again. Keep the old folder until Isr lists this broker too."
+        ),
     )
 
 
@@ -139,8 +162,8 @@ def describe_distrusted(facts: Facts) -> Iterator[str]:
     brokers = {place.broker_id for place in find_log_places(facts).values() if place.is_distrusted}
     if names := sorted("without an id" if broker is None else str(broker) for broker in brokers):
         yield (
-            f"the indexes and snapshots of broker {', '.join(names)}: a log there is cut short, or files of two copies "
-            "are mixed; copy the broker again into an empty folder"
+            f"the indexes and snapshots of broker {', '.join(names)}, because one of its logs is cut short or the "
+            "files of two copies are mixed (copy the broker again into an empty folder)"
         )
 
 
@@ -157,7 +180,7 @@ def describe_leftovers(facts: Facts) -> Iterator[Doubt]:
             )
     for file, place in firsts.values():
         message = (
-            f"{file} may be left over from an earlier copy, so the indexes and snapshots of its broker were not "
-            "judged; copy the broker into an empty folder"
+            f"{file} may be left over from an earlier copy, so the indexes and snapshots of its broker were "
+            "not checked. Copy the broker again into an empty folder"
         )
         yield make_doubt(DoubtKind.LEFTOVER_SEGMENT, message, place.topic, place.partition)

@@ -7,7 +7,7 @@ from functools import partial
 from operator import attrgetter
 
 from pipeline.detect.common.store_findings import KEEP_DIRECTORIES, RESTORE_LOST_ENTRIES, UPGRADE
-from pipeline.model.advice import END_OF_PARAGRAPH, Advice, Step, format_option, make_command
+from pipeline.model.advice import Advice, Step, format_option, make_command
 from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, Place
 from pipeline.model.text import format_count, format_utc
 from pipeline.silver.changelog_settings import CLEANUP_POLICY, TIMESTAMP_TYPE
@@ -18,9 +18,11 @@ from schemas.streams import ChangelogStatus, StoreKind
 
 _SAFE_VALUES = {CLEANUP_POLICY: "compact", UNCLEAN_ELECTION: "false", TIMESTAMP_TYPE: "CreateTime"}
 _DANGERS = {
-    CLEANUP_POLICY: "Its cleanup.policy includes delete, so retention will remove keys that are not written again.",
-    UNCLEAN_ELECTION: "It allows unclean leader elections, which can remove committed records.",
-    TIMESTAMP_TYPE: "It has LogAppendTime, so a restored store gets other timestamps than the original had.",
+    CLEANUP_POLICY: "The topic's cleanup.policy includes delete, so retention will remove keys that are not "
+    "written again.",
+    UNCLEAN_ELECTION: "The topic allows unclean leader elections, which can remove committed records.",
+    TIMESTAMP_TYPE: "The topic uses LogAppendTime, so a restored store gets other timestamps than the original "
+    "store had.",
 }
 _IS_INTENDED = "a store whose entries are meant to expire, or a topic that is no changelog"
 
@@ -63,23 +65,24 @@ def _change_settings(topic: str, names: Sequence[str]) -> Step:
 
 def _describe_trimmed(row: ChangelogRow) -> Finding:
     stop_deleting = Advice(
-        "If the store is not meant to expire its entries, stop further deletion: ",
+        Step("If the entries of the store are not meant to expire, stop further deletion:"),
         _change_settings(row.topic, [CLEANUP_POLICY]),
-        " ",
     )
     return _start_finding(row)(
         label="changelog_trimmed",
         certainty=_decide_certainty(row),
-        title=f"{row.topic}-{row.partition} has lost its start, so it cannot rebuild its store",
+        title=f"The changelog {row.topic}-{row.partition} has lost its oldest records, so it may not be able to "
+        "rebuild its store",
         explanation=f"The changelog begins at offset {row.log_start_offset}, because retention or DeleteRecords "
-        "removed the earlier records. A restore gets no key that was last written before that offset. If an instance "
-        f"of {row.group_id} has restored this store since, its counts and other aggregates began again for those keys.",
+        "removed the earlier records. A restored store lacks every key that was last written before that offset. "
+        f"If an instance of {row.group_id} has restored this store since the deletion, its counts and other "
+        "aggregates started again for those keys.",
         advice=Advice(
-            Step(f"{KEEP_DIRECTORIES} ", END_OF_PARAGRAPH),
+            KEEP_DIRECTORIES,
             stop_deleting if CLEANUP_POLICY in row.unsafe_settings else "",
             RESTORE_LOST_ENTRIES,
         ),
-        refuted_by=f"every key having been written again since, {_IS_INTENDED}",
+        refuted_by=f"a later write of every key, {_IS_INTENDED}",
         first_offset=0,
         last_offset=row.log_start_offset - 1,
         places=[Place(row.topic, row.partition, row.log_start_offset, "start of the changelog")],
@@ -89,11 +92,13 @@ def _describe_trimmed(row: ChangelogRow) -> Finding:
 def _describe_recreated(row: ChangelogRow) -> Finding:
     return _start_finding(row)(
         label="changelog_recreated",
-        title=f"{row.topic}-{row.partition} was deleted and created again, but its application was not reset",
-        explanation=f"An earlier topic of this name was deleted at {format_utc(row.recreated_ms or 0)}. Group "
-        f"{row.group_id} had consumed input before that, and the logs show no reset of its offsets. So the changelog "
-        "lacks what that input had put into the store. A store that was wiped since began again without it.",
-        advice=Advice(Step(f"{KEEP_DIRECTORIES} ", END_OF_PARAGRAPH), RESTORE_LOST_ENTRIES),
+        title=f"The changelog {row.topic}-{row.partition} was deleted and created again, and the logs show no reset "
+        "of its application",
+        explanation=f"An earlier topic with this name was deleted at {format_utc(row.recreated_ms or 0)}. Group "
+        f"{row.group_id} had consumed input before that, and the logs show no reset of its offsets. So the "
+        "changelog lacks the entries that came from that input. If the store has been wiped since, it lacks them "
+        "too.",
+        advice=Advice(KEEP_DIRECTORIES, RESTORE_LOST_ENTRIES),
         refuted_by="a store that was empty at that time, or that was meant to begin again",
         first_offset=0,
         first_timestamp_ms=row.recreated_ms,
@@ -107,10 +112,14 @@ def _describe_settings(row: ChangelogRow, names: Sequence[str]) -> Finding:
     return _start_finding(row)(
         label="unsafe_changelog",
         certainty=_decide_certainty(row) if CLEANUP_POLICY in names else PROVEN,
-        title=f"the changelog {row.topic} has an unsafe {' and '.join(names)}",
-        explanation=f"{row.group_id} restores a store from this topic. {dangers}",
+        title=f"The changelog {row.topic} has an unsafe {' and '.join(names)}",
+        explanation=f"Application {row.group_id} restores a store from this topic. {dangers}",
         advice=Advice(
-            "Unless this is intended, correct it in the application's configuration and in the topic: ",
+            dangers,
+            Step(
+                "If this is not intended, correct the setting in the application's configuration."
+            ),
+            Step("Make the same change in the topic:"),
             _change_settings(row.topic, names),
         ),
         refuted_by=_IS_INTENDED,
@@ -121,24 +130,27 @@ def _describe_settings(row: ChangelogRow, names: Sequence[str]) -> Finding:
 def _describe_changed(row: ChangelogRow) -> Finding:
     keys = format_count(row.changed_key_count or 0, "key")
     meaning = (
-        "The last of them got the same value after the same number of records, so the processing seems to be "
-        "repeatable. This is what happens if the store kept aborted writes (KAFKA-20685): the input is applied twice, "
-        "and the store, the changelog and the output all carry the wrong values."
+        "The last of these keys got the same value after the same number of records, so the processing seems to be "
+        "repeatable. One possible cause is a store that kept aborted writes (KAFKA-20685). In that case the input "
+        "was applied twice, and the store, the changelog and the output all have wrong values."
         if row.is_end_repeated
-        else "A record cache, another order of the input, or values that depend on the clock explain this. "
-        "So would a store that kept aborted writes (KAFKA-20685)."
+        else "The logs do not show why. Harmless causes are a record cache, another order of the input, and values "
+        "that depend on the clock. A store that kept aborted writes (KAFKA-20685) is also possible."
     )
     return _start_finding(row)(
         label="changed_after_abort",
         severity=MAJOR if row.is_end_repeated else INFO,
-        title=f"{keys} of {row.topic}-{row.partition} got other values when an aborted transaction was repeated",
+        title=f"{keys} of {row.topic}-{row.partition} got different values when an aborted transaction was repeated",
         explanation=f"The transaction from offset {row.abort_offset} was aborted. The same process then wrote "
         f"{row.rewritten_key_count or 0:,} of its keys again, and for {keys} the first committed value differs from "
         f"the first aborted one. {meaning}",
         advice=Advice(
-            "Check some of the application's results against its input. If they are wrong, correct them or compute "
-            "them again from the input. Deleting the state directory does not help, because the changelog holds the "
-            f"same values. {UPGRADE}"
+            Step("Check some of the application's results against its input."),
+            Step(
+                "If they are wrong, correct them or compute them again from the input. Deleting the state "
+                "directory does not help, because the changelog holds the same values."
+            ),
+            UPGRADE,
         ),
         refuted_by="results that depend on more than the input, such as the clock",
         first_offset=row.abort_offset,

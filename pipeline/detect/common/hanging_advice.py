@@ -10,7 +10,6 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum, auto
-from itertools import count
 from typing import NamedTuple
 
 from pipeline.cluster.sasl import MSK_IAM
@@ -18,8 +17,8 @@ from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, Outlook
 from pipeline.detect.common.rows import CommittedOffset, PartitionTxn
 from pipeline.model.advice import (
     CONSOLE_CONSUMER,
-    END_OF_PARAGRAPH,
     Advice,
+    Case,
     Step,
     format_option,
     make_command,
@@ -41,14 +40,15 @@ _MOST_MESSAGES = 2**31 - 1
 _WHY_UNKNOWN = {
     Basis.PARTLY_LOST_COMMIT: "A commit lost its marker in {partition}, but some of the {records} may not belong "
     "to that commit.",
-    Basis.SIGNS_OF_LOST_COMMIT: "There are signs of a lost COMMIT marker: {owner} committed a transaction "
-    "that fits the last batch.",
-    Basis.MARKERS_UNKNOWN: "The producer has committed to {partition} before, and it could not be shown that each of "
+    Basis.SIGNS_OF_LOST_COMMIT: "A COMMIT marker may have been lost: {owner} committed a transaction "
+    "to which the last batch could belong.",
+    Basis.MARKERS_UNKNOWN: "The producer has committed to {partition} before, and the logs do not show that each of "
     "those commits got its marker.",
-    Basis.HISTORY_CUT: "The history that was read from __transaction_state does not cover the time at which they "
-    "were written.",
-    Basis.HISTORY_NOT_READ: "The history in __transaction_state could not be read.",
+    Basis.HISTORY_CUT: "The part of __transaction_state that was read does not cover the time at which the "
+    "{records} were written.",
+    Basis.HISTORY_NOT_READ: "The coordinator's history in __transaction_state could not be read.",
 }
+_ALREADY_DELETED = "The records have already been deleted, so an abort does not hide any of them."
 
 
 class Stage(IntEnum):
@@ -72,24 +72,27 @@ class Stage(IntEnum):
 
 
 class Instruction(NamedTuple):
-    """Whole sentences, perhaps a command to which they lead, and what the output of that command means."""
+    """Whole sentences, perhaps a command to which they lead, and what each possible output of that command means."""
 
     stage: Stage
     text: str
     command: str | None = None
-    result: str = ""
+    cases: tuple[str, ...] = ()
+
+    @property
+    def result(self) -> str:
+        """The cases as one text."""
+        return " ".join(self.cases)
 
 
 def join_instructions(instructions: Iterable[Instruction]) -> Advice:
     """Makes the advice of one finding."""
-    parts: list[Step] = []
-    numbers = count(1)
-    for stage, text, command, result in instructions:
-        separator = ". " if parts and parts[-1].command else " " if parts else ""
-        opening = f"{separator}{next(numbers)}. {text}" if stage.is_step else separator + text
-        parts.append(Step(f"{opening} ", command) if command else Step(opening, END_OF_PARAGRAPH))
-        parts += [Step(f". {result}", END_OF_PARAGRAPH)] if result else []
-    return Advice(*parts[:-1], parts[-1]._replace(command=parts[-1].command or None))
+    return Advice(
+        *(
+            Advice(Step(text, command) if stage.is_step else text, *map(Case, cases))
+            for stage, text, command, cases in instructions
+        )
+    )
 
 
 @dataclass(frozen=True)
@@ -149,33 +152,56 @@ class Hang:
         if judgement in UNLISTED:
             yield Instruction(
                 Stage.FACT,
-                f"Do not abort: {self._owner} has a live transaction in {self._partition}, which an abort could tear. "
-                f"{self._explain_next_marker()}",
+                f"Do not abort. An active transaction of {self._owner} includes {self._partition}, and an abort "
+                f"could discard a part of that transaction. {self._explain_next_marker()}",
             )
         elif judgement in ("prepare_stuck", "past_deadline"):
-            problem = (
-                "Do not abort by hand: the outcome is decided. Bring the partition's leader back, then restart the "
-                "broker that leads the coordinator's partition: it resends the markers on loading."
-                if judgement == "prepare_stuck"
-                else "Look at the coordinator: its abort scan does not run or its appends fail. Restart the leader of "
-                "its __transaction_state partition."
-            )
-            text = f"{problem} CoordinatorId in the output of this command is that broker:"
-            yield Instruction(Stage.CHECK, text, self._describe())
+            yield from self._restart_coordinator(is_decided=judgement == "prepare_stuck")
         else:
-            text = (
-                f"Do not abort: it could tear a live transaction. To decide, {self.outlook.step}."
+            yield Instruction(
+                Stage.FACT,
+                "Do not abort. The transaction may still be active, and an abort could discard a part of it.",
             )
-            yield Instruction(Stage.FACT, text)
+            yield Instruction(Stage.CHECK, f"To find out whether it hangs, {self.outlook.step}.")
+
+    def _restart_coordinator(self, *, is_decided: bool) -> Iterator[Instruction]:
+        if is_decided:
+            yield Instruction(
+                Stage.FACT,
+                "Do not abort by hand. The coordinator has already decided the outcome, and only its marker is "
+                "missing.",
+            )
+            yield Instruction(
+                Stage.CHECK, f"If {self._partition} has no leader, bring its leader back."
+            )
+        else:
+            yield Instruction(
+                Stage.FACT,
+                "The coordinator should have aborted this transaction at its timeout. The logs do not show why it "
+                "did not. For example, its check for timeouts may not be running, or its writes to "
+                "__transaction_state may fail.",
+            )
+        yield Instruction(
+            Stage.CHECK,
+            "Find the transaction's coordinator. It is the broker in the column CoordinatorId:",
+            self._describe(),
+        )
+        effect = "sends the markers again" if is_decided else "checks the timeouts again"
+        yield Instruction(
+            Stage.REPAIR,
+            "Look for errors in the log of that broker, and then restart the broker. A coordinator that loads its "
+            f"state {effect}.",
+        )
 
     def _resolve(self, basis: Basis) -> Iterator[Instruction]:
         if self._is_stuck:
             yield Instruction(
                 Stage.CAUSE,
-                "Restarting the coordinator does not help: brokers from 4.0.0 to 4.2.2 can neither end nor abort a "
-                "transaction of epoch 32767 (KAFKA-20090), and may leave others open that are over their timeout. "
-                "Upgrade all brokers to 4.3.0 or later, and the coordinator aborts it. The steps below are for "
-                "consumers that cannot wait for that.",
+                "Restarting the coordinator does not help. The transaction has producer epoch 32767, and brokers "
+                "from 4.0.0 to 4.2.2 can neither commit nor abort such a transaction (KAFKA-20090). They may also "
+                "leave other transactions open beyond their timeout. If you upgrade all brokers to 4.3.0 or "
+                "later, the coordinator aborts it. Follow the steps below only if the consumers cannot wait for "
+                "the upgrade.",
             )
             yield Instruction(
                 Stage.STOP, "Stop the application, and give it another transactional.id."
@@ -195,15 +221,16 @@ class Hang:
         yield Instruction(Stage.COST, self._explain_plain_abort())
         if self._txn.zombie:
             yield Instruction(
-                Stage.STOP, "Stop the fenced instance that wrote them, if it is still running."
+                Stage.STOP,
+                f"If the fenced instance that wrote the {self._records} is still running, stop it.",
             )
         if self._txn.can_commit:
             yield Instruction(
                 Stage.COST,
-                f"The next commit of {self._owner} in {self._partition} would commit these {self._records} too. If "
-                "you cannot abort before that, stop its application.",
+                f"If {self._owner} commits another transaction in {self._partition}, that also commits these "
+                f"{self._records}. If you cannot abort before that happens, stop the application.",
             )
-        yield from self._check_and_abort("Only then abort the transaction")
+        yield from self._check_and_abort("If the check allows it, abort the transaction")
 
     def _resolve_committed(self) -> Iterator[Instruction]:
         yield Instruction(
@@ -217,24 +244,26 @@ class Hang:
             return
         yield Instruction(
             Stage.COST,
-            "No commit can end them any more, because the transactional id has expired or has a new producer id. Only "
-            "an abort frees the consumers, so you have to repair its effect.",
+            f"The {self._records} can no longer be committed, because the transactional id has expired or has a new "
+            f"producer id. Only an abort unblocks the consumers. The abort discards the {self._records}, so you "
+            "have to restore them afterwards.",
         )
-        yield from self._check_and_abort("Only then abort the transaction")
+        yield from self._check_and_abort("If the check allows it, abort the transaction")
         yield Instruction(
             Stage.REPAIR,
             f"Before the group starts again, set its offsets to the saved ones{self._name_commits()}, with "
             "kafka-consumer-groups.sh --reset-offsets. Otherwise it processes committed input again."
             if self.is_offsets
-            else "From the saved file, send the records of this application again. Consumers get them after the "
-            "records that were written in between.",
+            else "Take the records of this application from the saved file, and send them again. Consumers will "
+            "get them after the records that were written in the meantime.",
         )
 
     def _resolve_unknown(self, basis: Basis) -> Iterator[Instruction]:
         records = self._records
         yield Instruction(
             Stage.FACT,
-            f"It is not known what became of the {records}: they may have been committed, with only the marker lost.",
+            f"The outcome of the {records} is not known. They may have been committed, and only the marker may have "
+            "been lost.",
         )
         why = _WHY_UNKNOWN[basis].format(
             records=records, partition=self._partition, owner=self._owner
@@ -244,61 +273,69 @@ class Hang:
         if not self._txn.can_commit:
             yield Instruction(
                 Stage.COST,
-                f"No commit can end them any more, so consumers wait until you abort. {self._explain_wrong_abort()}",
+                f"The {records} can no longer be committed, so consumers stay blocked until you abort. "
+                f"{self._explain_wrong_abort()}",
             )
-            yield from self._check_and_abort("Only then abort the transaction")
+            yield from self._check_and_abort("If the check allows it, abort the transaction")
             return
         wrong_commit = (
-            "A commit applies all these offsets, so the group skips input if they were never committed."
+            "If you commit, all these offsets take effect. If the application never committed them, the group then "
+            "skips input."
             if self.is_offsets
-            else "A commit shows all these records to consumers, including any that were never committed."
+            else "If you commit, consumers see all these records, including any that the application never committed."
         )
         costs = f"{self._explain_wrong_abort()} {wrong_commit}"
         if basis.points_to_commit:
             yield Instruction(Stage.COST, f"Do not abort. {costs}")
             yield self._finish_commit(
-                "Commit them, unless you learn that none of them was committed."
+                f"Commit the {records}, unless you learn that the application committed none of them."
             )
             return
         yield Instruction(
             Stage.COST,
-            f"You can commit them or abort them. {costs} The application's own logs may show which is right.",
+            f"You can commit the {records} or abort them. {costs} The application's own logs may show which choice "
+            "is right.",
         )
         yield self._finish_commit(
-            "If you choose to commit, do this and skip the steps that follow."
+            "If you choose to commit, follow this step and skip the later ones."
         )
-        yield from self._check_and_abort("Only then, if you choose to abort")
+        yield from self._check_and_abort(
+            "If you choose to abort and the check allows it, abort the transaction"
+        )
 
     def _explain_next_marker(self) -> str:
         return (
-            f"The next marker of {self._owner} in {self._partition} also ends these {self._records}: a COMMIT "
-            "commits them, and an ABORT drops them permanently."
+            f"The next marker of {self._owner} in {self._partition} also ends these {self._records}. A COMMIT "
+            "marker commits them, and an ABORT marker discards them permanently."
         )
 
     def _explain_wrong_abort(self) -> str:
         if self.is_offsets:
-            return "An abort drops the offsets. If they were committed, the group then processes input a second time."
+            return (
+                "If you abort, the offsets are discarded. If the application had committed them, the group then "
+                "processes input a second time."
+            )
         if self.outlook.are_records_deleted:
-            return "The records are already deleted, so an abort hides none."
+            return _ALREADY_DELETED
         return (
-            "An abort hides the records from read_committed consumers permanently. Committed records are then lost, "
-            "unless you send them again."
+            "If you abort, read_committed consumers will never see the records. Committed records are then "
+            "lost, unless you send them again."
         )
 
     def _explain_plain_abort(self) -> str:
         if self.is_offsets:
             groups = ", ".join(sorted({commit.group_id for commit in self._named_commits}))
+            group = f"Consumer group {groups}" if groups else "The consumer group"
             return (
-                "An abort drops them, and no record is lost: "
-                f"{f'consumer group {groups}' if groups else 'the consumer group'} goes on from its last commit and "
-                f"reads again what follows{self._name_restarts()}."
+                f"If you abort, the offsets are discarded, and no record is lost. {group} continues from its "
+                f"last commit and reads the later records again{self._name_restarts()}."
             )
         if self.outlook.are_records_deleted:
-            return "The records are already deleted, so an abort hides none."
+            return _ALREADY_DELETED
         record_count = self._txn.record_count or 0
         records = f"the {record_count:,} records" if record_count > 1 else "the records"
         return (
-            f"An abort hides {records} from read_committed consumers permanently. If you need the data, the "
+            f"If you abort, read_committed consumers will never see {records}. If you need the data, the "
             "application must send it again."
         )
 
@@ -340,10 +377,14 @@ class Hang:
         tools = ", with the tools of Kafka 3.9 or later" if self.is_offsets else ""
         yield Instruction(
             Stage.SAVE,
-            f"First save the {self._records}{tools}:",
+            f"Save the {self._records} to a file{tools}:",
             command.command,
-            "A TimeoutException at the end is normal, but check that the file has the hanging offset. The file can "
-            "also hold records of other producers, committed or not, so do not send it again as it is.",
+            (
+                "A TimeoutException at the end is normal. Check that the file includes the offset at which the "
+                "transaction hangs.",
+                "The file can also hold records of other producers, committed or not. So do not send it again as "
+                "it is.",
+            ),
         )
 
     def _finish_commit(self, opening: str) -> Instruction:
@@ -355,9 +396,13 @@ class Hang:
         )
         return Instruction(
             Stage.COMMIT,
-            f"{opening} {self._explain_next_marker()} So keep the application running until it has committed a "
-            f"transaction with {content}. If it will not do that, make sure that it is stopped, start a producer with "
-            f"the same transactional.id, and commit {by_hand}. If an ABORT comes first, you need the saved file.",
+            f"{opening} {self._explain_next_marker()}",
+            cases=(
+                f"If the application will commit a transaction with {content}, keep it running until it has done so.",
+                "If it will not, make sure that it is stopped. Then start a producer with the same "
+                f"transactional.id, and commit {by_hand}.",
+                "If an ABORT marker comes first, you need the saved file.",
+            ),
         )
 
     def _describe(self) -> str | None:
@@ -380,14 +425,17 @@ class Hang:
         is_known = epoch is not None and epoch >= 0
         yield Instruction(
             Stage.OLD_ABORT,
-            "Brokers older than 2.8 refuse that command. There, use this one with the tools of Kafka 3.9:",
+            "Brokers older than 2.8 refuse that command. If yours do, run this one instead, with the tools of "
+            "Kafka 3.9:",
             self._make_abort(
                 f"--producer-id {txn.producer_id} --producer-epoch {txn.max_epoch} "
                 f"--coordinator-epoch {epoch if is_known else 0}"
             ),
-            ""
+            ()
             if is_known
-            else "If the broker refuses coordinator epoch 0, its log names the current one.",
+            else (
+                "If the broker refuses coordinator epoch 0, use the current epoch from the broker's log.",
+            ),
         )
 
     def _make_abort(self, transaction: str) -> str | None:
@@ -398,59 +446,73 @@ class Hang:
     def _name_permission(self) -> str:
         if self.sasl_mechanism == MSK_IAM:
             return (
-                ". Before Kafka 3.8, IAM cannot grant that on Amazon MSK, so change --command-config to a SCRAM or "
-                "mTLS login there"
+                ". Before Kafka 3.8, IAM cannot grant the permission for this on Amazon MSK. With such brokers, "
+                "change --command-config to a SCRAM or mTLS login"
             )
         if self.has_config or self.sasl_mechanism:
             return (
-                ". That needs other permissions than reading, so use a --command-config whose login has ClusterAction "
+                ". This needs more than read permissions. Use a --command-config whose login has ClusterAction "
                 "on the cluster or, from Kafka 3.8 on, Alter on the cluster"
             )
         return ""
 
     def _check(self) -> Instruction:
         txn, name = self._txn, self._txn.transactional_id
-        opening = "Before an abort, check that the transaction is not active:"
         if self._is_stuck:
-            result = (
-                'After an error ("could not be found" too), another state or another epoch, do not abort. Go on only '
-                "if it is still Ongoing with ProducerEpoch 32767."
+            return Instruction(
+                Stage.CHECK,
+                "Check the state of the transaction:",
+                self._describe(),
+                (
+                    "If it is still Ongoing with ProducerEpoch 32767, go to the next step.",
+                    'If it has another state or epoch, or you get any error (also "could not be found"), stop. Do '
+                    "not abort.",
+                ),
             )
-            return Instruction(Stage.CHECK, "Then check its state:", self._describe(), result)
+        opening = "Check whether the transaction is still active:"
         producer = "the hanging producer's id" if self.is_one_of_many else txn.producer_id
         command = make_command(_TOOL, "list").command
+        is_listed = f"If the output lists {self._partition}, the transaction is active. Stop, and do not abort."
         if not (name and txn.can_commit):
-            opening = "Before an abort, check that no transactional id has the producer id:"
-            result = (
-                f"If a row has {producer} as its ProducerId, the transaction may be active: do not abort. An error, or "
-                "an offline partition of __transaction_state, proves nothing."
-            )
+            opening = "Check whether a transactional id still uses the producer id:"
+            cases = [
+                f"If a row has {producer} as its ProducerId, the transaction may be active. Stop, and do not abort.",
+                "If you get an error, or a partition of __transaction_state is offline, fix that and repeat this step.",
+                "Otherwise, go to the next step.",
+            ]
         elif self.is_redacted or sanitise(name) != name:
             # A pseudonym or an escaped name would look like an id that has expired.
-            result = (
-                f"Describe the TransactionalId of the row that has {producer} as its ProducerId, not the name in this "
-                f"report. If the output lists {self._partition}, the transaction is active: do not abort. If it does "
-                "not, or there is no such row, go on. An error proves nothing."
-            )
+            cases = [
+                f"If a row has {producer} as its ProducerId, run the tool's command describe for the "
+                "TransactionalId of that row. Do not use the name in this report.",
+                is_listed,
+                "If it does not list the partition, or there is no such row, go to the next step.",
+                "If you get an error, fix it and repeat this step.",
+            ]
         else:
             command = self._describe()
-            result = (
-                f"If the output lists {self._partition}, the transaction is active: do not abort. If it does not, or "
-                'the id "could not be found", go on. Any other error proves nothing.'
-            )
+            cases = [
+                is_listed,
+                'If it does not list the partition, or says "could not be found", go to the next step.',
+                "If you get any other error, fix it and repeat this step.",
+            ]
         if name and txn.can_commit and (self.has_config or self.sasl_mechanism):
-            result += " The login needs Describe on the topic, or the output silently omits the partition."
+            cases.insert(
+                0,
+                "The login needs the Describe permission on the topic. Without it, the output omits the partition "
+                "and shows no error.",
+            )
         if not self.has_new_brokers:
             wait = (
                 f"stop the producer of {self._owner} and wait for its transaction timeout"
                 if name and txn.can_commit
                 else "wait for transaction.max.timeout.ms"
             )
-            result += (
-                f" But brokers older than 3.0 do not support this check. There, {wait} instead, and go on if the last "
-                "stable offset has not moved."
+            cases.append(
+                f"Brokers older than 3.0 do not support this check. With such brokers, {wait} instead. Go to the "
+                "next step only if the last stable offset has not moved."
             )
-        return Instruction(Stage.CHECK, opening, command, result)
+        return Instruction(Stage.CHECK, opening, command, tuple(cases))
 
 
 def _describe_restart(commit: CommittedOffset) -> str:

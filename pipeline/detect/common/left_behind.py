@@ -28,8 +28,8 @@ _MIN_AGE_MS = 30_000
 """Producers that only have similar ids overtake each other all the time, but not by so much."""
 _TOOL = "kafka-transactions.sh"
 LEFT_BEHIND = (
-    "Ids with the same prefix and subtask have committed later transactions. If this is a Flink job, it went on and "
-    "left this one behind, and a restore will not commit it."
+    "Transactional ids with the same prefix and subtask have committed later transactions. If this is a "
+    "Flink job, the job has moved on and left this transaction behind, and a restore will not commit it."
 )
 
 
@@ -44,13 +44,14 @@ class LeftBehind(NamedTuple):
         name = shlex.quote(self.transactional_id)
         return [
             Step(
-                "Ending it before its deadline aborts its records for good, as the deadline would: they are lost "
-                "unless the job wrote them again. First make sure that the id belongs to a Flink job, and that it "
-                f"is still Ongoing with start time {self.start_ms}:",
+                "You can end the transaction before its deadline. This aborts its records permanently, as the "
+                "deadline would, so they are lost unless the job wrote them again. First make sure that the id "
+                f"belongs to a Flink job, and check that it is still Ongoing with start time {self.start_ms}:",
                 make_command(_TOOL, "describe", f"--transactional-id={name}").command,
             ),
             Step(
-                "only then fence the id, by initTransactions of any producer or with the tools of Kafka 4.1 or later:",
+                "Only if both are true, fence the id. Call initTransactions with this id in any producer, or use "
+                "the tools of Kafka 4.1 or later:",
                 make_command(
                     _TOOL, "forceTerminateTransaction", f"--transactionalId={name}"
                 ).command,
@@ -59,8 +60,7 @@ class LeftBehind(NamedTuple):
 
     def advise(self) -> Advice:
         """Returns the advice of a finding."""
-        check, fence = (Step(f"{words} ", command) for words, command in self.list_steps())
-        return Advice(f"{LEFT_BEHIND} ", check, "; ", fence)
+        return Advice(LEFT_BEHIND, *self.list_steps())
 
 
 class LastCommit(NamedTuple):

@@ -14,6 +14,7 @@ from pipeline.detect.common.rows import (
     ONGOING_TRANSACTIONS,
     PartitionTxn,
 )
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     CRITICAL,
@@ -57,22 +58,23 @@ ENDS_WITH_MARKER = Ending(
     is_open_transaction=True,
 )
 SKIPPED_PARTITION = (
-    "One known cause of a lost marker is KAFKA-20734 (from 4.3.0 on, open in 4.4.0): a coordinator skips a partition "
-    "that has no leader at that moment. To prevent it, keep replicas in sync on several brokers."
+    "The logs do not show why the marker was lost. One possible cause is KAFKA-20734 (from 4.3.0 "
+    "on, still open in 4.4.0): a coordinator skips a partition that has no leader at that moment. To prevent that, "
+    "keep replicas in sync on several brokers."
 )
 _ONGOING = ("open", "past_deadline")
 """Judgements of a transaction that its coordinator holds open, so that its producer can still commit it."""
-FETCH_AGAIN = "fetch again when this is resolved"
-_SECOND_COPY = "take a second copy at least a minute later and audit it into the same --output"
+FETCH_AGAIN = "fetch again after this problem is solved"
+_SECOND_COPY = "take a second copy at least a minute later, and audit it with the same --output"
 _ASK_CLUSTER = "ask the running cluster with the command `blocked`"
 _ALL_BROKERS = (
-    "copy all brokers, with __cluster_metadata, and audit again, because a copied replica may be out of sync; "
-    f"if the copy has all brokers and they use ZooKeeper, {_ASK_CLUSTER}"
+    "copy all brokers, including __cluster_metadata, and audit again, because a copied replica may be "
+    f"out of sync. If the copy already has all brokers and they use ZooKeeper, {_ASK_CLUSTER}"
 )
 """Without the metadata log, the checkpoint of a broker that gave a partition away looks like a missing replica."""
 _RESTORE = (
-    "The transactional id looks like Flink's. If the job is down, first restore the job from its checkpoint; an abort "
-    "loses these records if the checkpoint includes them."
+    "The transactional id looks like that of a Flink job. If the job is down, first restore the job from "
+    "its checkpoint. If the checkpoint includes these records, an abort loses them."
 )
 
 
@@ -112,9 +114,14 @@ class Outlook(NamedTuple):
             return self.txn.last_offset
         return self.seen.high_watermark - 1
 
-    def advise_deciding(self) -> str:
-        """Returns the advice if it may hang, or else an empty text."""
-        return f"Do not abort yet. It may hang; to decide, {self.step}." if self.step else ""
+    def advise_deciding(self) -> Advice:
+        """Returns the advice if the transaction may hang. Otherwise the advice is empty."""
+        if not self.step:
+            return Advice()
+        return Advice(
+            "Do not abort yet. The transaction may hang, but it may also still be active.",
+            Step(f"To find out, {self.step}."),
+        )
 
 
 def is_deleted(seen: OpenTransaction) -> bool:
@@ -223,17 +230,17 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
 
 def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
     if txn.reason_code == Reason.LISTED_LATER:
-        return "The marker of that later transaction will end it."
+        return "The marker of the later transaction will end it."
     if txn.judgement in HANGING and txn.judgement not in _ONGOING:
-        return "It has no deadline: no timeout will end it."
+        return "No timeout will end this transaction."
     start_ms, timeout_ms = timing or Timing(None, 0)
     if timeout_ms == TWO_PHASE_TIMEOUT_MS:
-        return "It is a two-phase commit and has no deadline."
+        return "The transaction is part of a two-phase commit, so it has no deadline."
     if start_ms is None or start_ms <= 0 or not timeout_ms:
-        return "No deadline is known for it."
+        return "The deadline of the transaction is not known."
     day, time = str(np.datetime64((start_ms + timeout_ms) // 1000, "s")).split("T")
     verb = "was" if txn.judgement == "past_deadline" else "is"
-    return f"Its deadline {verb} {day} {time}Z, {format_span(timeout_ms)} after it began."
+    return f"The deadline of the transaction {verb} {day} {time}Z, {format_span(timeout_ms)} after it began."
 
 
 def rate_open_transaction(judgement: str | None) -> tuple[str, str]:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from operator import attrgetter
 
-from pipeline.model.advice import END_OF_PARAGRAPH, Advice, Step
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding, Place
 from pipeline.model.text import format_count
 from pipeline.silver.changelogs import ChangelogRow
@@ -19,14 +19,22 @@ from pipeline.silver.state_stores import StoreRow
 from schemas.streams import StoreStatus
 
 AFFECTED_RELEASES = "a defect of the Kafka Streams library from 3.8 to 4.2; 4.3 does not have it"
-UPGRADE = "Kafka Streams 4.3 does not have the defect KAFKA-20685."
-KEEP_DIRECTORIES = (
-    "Do not delete any state directory of this application, because it may hold the only copy of some entries. "
-    "Back the directories up before an instance starts or a task moves, because Kafka Streams may wipe them then."
+UPGRADE = "One known cause of aborted writes in a store is the defect KAFKA-20685. Kafka Streams 4.3 does not have it."
+KEEP_DIRECTORIES = Advice(
+    "Do not delete any state directory of this application, because it may hold the only copy of some entries.",
+    Step(
+        "Back up the state directories before an instance starts or a task moves. Kafka Streams may wipe them at "
+        "those moments."
+    ),
 )
-RESTORE_LOST_ENTRIES = (
-    "Then write the lost entries into the changelog again from a store that still has them, or compute them again "
-    "from the input if that is still complete."
+RESTORE_LOST_ENTRIES = Step(
+    "If a store still has the lost entries, write them into the changelog again. Otherwise, if the input is still "
+    "complete, compute them again from the input."
+)
+NO_REPAIR = "This store needs no repair."
+DELETE_TASK = (
+    "Delete the task's folder {folder}. The comparison shows that the changelogs in this copy can "
+    "rebuild all stores of the task."
 )
 _OTHER_DIRECTORY = "a state directory that was changed after the application had stopped"
 _get_task = attrgetter("instance", "folder", "task")
@@ -82,20 +90,22 @@ def _describe_store(
     if row.status == StoreStatus.BEYOND_END:
         yield start_finding(
             label="offset_beyond_end",
-            title=f"the store {path} is ahead of the end of its changelog",
+            title=f"The store {path} is ahead of the end of its changelog",
             explanation=f"The store has applied offset {row.stored_offset} of {changelog}, but that partition ends "
-            f"before offset {end_offset}. The store was written before the logs were copied, so the changelog has "
-            f"lost records. At its next start, Kafka Streams may wipe the store, or keep it unnoticed.{differences}",
-            advice=Advice(Step(f"{KEEP_DIRECTORIES} ", END_OF_PARAGRAPH), RESTORE_LOST_ENTRIES),
+            f"before offset {end_offset}. The store was written before the logs were copied, so the changelog "
+            "lacks records that the store has applied. The changelog may have been truncated or created again, or "
+            "the store may come from another cluster. At its next start, Kafka Streams may wipe the store, or "
+            f"keep it without noticing the difference.{differences}",
+            advice=Advice(KEEP_DIRECTORIES, RESTORE_LOST_ENTRIES),
             refuted_by="an instance that was moved to another cluster together with its state directory",
             record_count=wrong_count,
         )
     elif row.status == StoreStatus.DIFFERS:
         yield start_finding(
             label="store_differs",
-            title=f"the store {path} differs from its changelog in {format_count(wrong_count or 0, 'key')}",
-            explanation=f"The store does not hold what the committed records of {changelog} say.{differences} "
-            "The application's results therefore depend on whether it uses this store or restores a new one.",
+            title=f"The store {path} differs from its changelog in {format_count(wrong_count or 0, 'key')}",
+            explanation=f"The store does not match the committed records of {changelog}.{differences} So the "
+            "application's results depend on whether it uses this store or restores a new one.",
             advice=_advise_on_differences(row),
             record_count=wrong_count,
         )
@@ -103,21 +113,23 @@ def _describe_store(
         keys = format_count(row.aborted_key_count or 0, "key")
         yield start_finding(
             label="aborted_writes",
-            title=f"the store {path} holds aborted writes of {keys}",
-            explanation=f"For {keys}, the store holds what an aborted transaction wrote to {changelog}. It also has "
-            "a valid offset, so Kafka Streams will not wipe it, and no later record corrects these keys. An instance "
-            f"that starts on this directory applies the same input to them a second time.{differences}",
+            title=f"The store {path} holds aborted writes of {keys}",
+            explanation=f"For {keys}, the store holds the value that an aborted transaction wrote to {changelog}, "
+            "and no later record corrects it. The store also has a valid offset, so Kafka Streams will not wipe "
+            "it. An instance that starts on this directory applies the same input to these keys a second "
+            f"time.{differences}",
             advice=_advise_after_crash(row, can_delete),
             record_count=row.aborted_key_count,
         )
     if row.abort_offset is not None and row.status != StoreStatus.ABORTED_WRITES:
         yield start_finding(
             label="checkpoint_outlived_crash",
-            title=f"the checkpoint of the store {path} outlived an aborted transaction",
-            explanation=f"After this checkpoint, the same process wrote to {changelog} from offset "
-            f"{row.abort_offset} in a transaction that was aborted. Kafka Streams should wipe such a store, but it "
-            f"trusts one that has a checkpoint (KAFKA-20685). {_describe_harm(row)}",
-            advice=Advice(f"This store needs no repair. {UPGRADE}")
+            title=f"The store {path} kept its checkpoint although its process had a transaction aborted",
+            explanation=f"After it wrote this checkpoint, the same process wrote to {changelog} from offset "
+            f"{row.abort_offset} in a transaction that was aborted. Such a store should be wiped, but Kafka "
+            "Streams trusts a store that has a checkpoint. The defect KAFKA-20685 is a known way for the "
+            f"checkpoint to survive. {_describe_harm(row)}",
+            advice=Advice(NO_REPAIR, UPGRADE)
             if row.status == StoreStatus.OUTLIVED_CRASH and row.key_count is not None
             else _advise_after_crash(row, can_delete),
             record_count=row.aborted_key_count,
@@ -152,26 +164,35 @@ def _describe_harm(row: StoreRow) -> str:
 
 def _advise_after_crash(row: StoreRow, can_delete: bool) -> Advice:
     folder = "/".join(_get_task(row))
+    warning = "Do not start an instance on this store as it is."
     if can_delete:
-        remedy = (
-            f"Delete the task's folder {folder} first. The comparison shows that the changelogs in this copy can "
-            "rebuild all stores of the task."
+        return Advice(
+            warning,
+            Step(DELETE_TASK.format(folder=folder)),
+            Step("Start the instance. Kafka Streams restores the task."),
+            UPGRADE,
         )
-    else:
-        remedy = (
-            f"Do not delete the task's folder {folder} either, because the audit has no proof that the changelogs "
-            "can rebuild all its stores. If you are sure that they are complete, move the folder to a safe place. "
-            "Kafka Streams then restores the task, and you keep the old entries."
+    return Advice(
+        f"{warning} Do not delete the task's folder {folder} either, because the audit has no proof that the "
+        "changelogs can rebuild all its stores.",
+        Step(
+            "For a key-value store, run the audit again with deep: true. It shows whether a restore is needed and safe."
         )
-        if row.key_count is None:
-            remedy += " For key-value stores, an audit with deep: true shows whether that is needed and safe."
-    return Advice(f"Do not start an instance on this store as it is. {remedy} {UPGRADE}")
+        if row.key_count is None
+        else "",
+        Step(
+            "If you are sure that the changelogs are complete, move the folder to a safe place. Kafka Streams then "
+            "restores the task, and you keep the old entries."
+        ),
+        UPGRADE,
+    )
 
 
 def _advise_on_differences(row: StoreRow) -> Advice:
     if row.extra_key_count:
-        return Advice(Step(f"{KEEP_DIRECTORIES} ", END_OF_PARAGRAPH), RESTORE_LOST_ENTRIES)
+        return Advice(KEEP_DIRECTORIES, RESTORE_LOST_ENTRIES)
     return Advice(
-        "Back up the state directory, and check against the input whether the store or the changelog is right. "
-        "Also check the results that the application has published from this store."
+        Step("Back up the state directory."),
+        Step("Use the input to check whether the store or the changelog is right."),
+        Step("Check the results that the application has published from this store."),
     )

@@ -87,4 +87,4 @@ def list_visit_doubts(facts: Facts) -> Iterator[Doubt]:
         if txn.judgement == UNACCOUNTED:
             by_reason[txn.reason].add((txn.topic, txn.partition, txn.open_offset))
     for reason, places in by_reason.items():
-        yield make_hang_doubt(places, f". To decide, {FETCH_AGAIN}: {reason}")
+        yield make_hang_doubt(places, f". To find out, {FETCH_AGAIN}: {reason}")

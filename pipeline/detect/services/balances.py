@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
 from pipeline.detect.services.steps import STEPS
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import MAJOR, MINOR, Finding
 from pipeline.model.query import Query
 from pipeline.model.text import format_count
@@ -20,14 +20,22 @@ _MIN_STARTS = 3
 _MIN_SINGLE_DELAY = 3
 """Output that is late only once has to have so many records. A timer could make up for fewer by chance."""
 _COMMIT_PROCESSED = Advice(
-    "Send only the offsets of records whose output is in the same transaction: for each partition, the offset of the "
-    "last processed record plus one. Do not send consumer.position() while polled records still wait to be processed. "
-    "To confirm a loss, declare the application in the setting `applications`, or compare the records with "
-    "`gate.records`."
+    Step(
+        "Send only the offsets of records whose output is in the same transaction. For each partition, that is the "
+        "offset of the last processed record plus one. Do not send consumer.position() while polled records still "
+        "wait to be processed."
+    ),
+    Step(
+        "To confirm a loss, declare the application in the setting `applications`, or compare the records with "
+        "`gate.records`."
+    ),
 )
 _ADD_ONE = Advice(
-    "Commit the offset of the next record to read, which is record.offset() + 1. Until that is fixed, every start and "
-    "every rebalance processes one record of each partition again."
+    "If the offsets are one too low, every start and every rebalance processes one record of each partition again.",
+    Step(
+        "Check which offset the application commits. It must be the offset of the next record to read, which is "
+        "record.offset() + 1."
+    ),
 )
 
 
@@ -139,16 +147,16 @@ def find_offsets_ahead(facts: Facts, profiles: Profiles) -> Iterator[Finding]:
 
 def _describe_ahead(delays: _Delays, profile: Profile) -> Finding:
     harm = (
-        f"The output of {format_count(delays.lost_records, 'record')} was still missing when an instance stopped, so "
-        "it is probably lost. A filter would give the same counts."
+        f"The output of {format_count(delays.lost_records, 'record')} was still missing when an instance stopped. "
+        "It may be lost, but an application that filters records would give the same counts."
         if delays.lost_records
-        else "No loss shows so far, but a crash between two such transactions would lose records."
+        else "The counts show no loss so far, but a crash between two such transactions would lose records."
     )
     return profile.describe(
         delays.lost_records,
         label="ahead_of_output",
         severity=MAJOR if delays.lost_records else MINOR,
-        title=f"{profile.group_id} commits offsets before it has written their output",
+        title=f"Group {profile.group_id} seems to commit offsets before it has written their output",
         explanation=f"Transactions of group {profile.group_id} committed more input than they wrote output, and later "
         f"ones made up the difference exactly. This happened {format_count(delays.repaid_count, 'time')}. {harm}",
         advice=_COMMIT_PROCESSED,
@@ -208,12 +216,12 @@ def _describe_plus_one(profile: Profile, starts: _Starts | None) -> Finding:
             f"All {profile.located_count:,} commits of the group point at the last record of a batch, and not past it."
         )
     if profile.max_lag == 1:
-        signs.append("The group stands one record before the end of its input.")
+        signs.append("The committed offset is one record before the end of the input.")
     return profile.describe(
         starts.repeated_records if starts else None,
         label="without_plus_one",
         severity=MAJOR if starts else MINOR,
-        title=f"{profile.group_id} commits the offset of its last record without adding one",
+        title=f"Group {profile.group_id} seems to commit the offset of its last record without adding one",
         explanation=" ".join(signs),
         advice=_ADD_ONE,
         refuted_by="an application that skips the first record after each start, or writes one of its own then",

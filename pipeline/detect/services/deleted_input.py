@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.replica_facts import has_stood_still
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
-from pipeline.model.advice import Advice, format_option, make_command
+from pipeline.model.advice import Advice, Step, format_option, make_command
 from pipeline.model.finding import (
     CONSISTENT_WITH,
     INFO,
@@ -31,10 +31,13 @@ from schemas.codes import OFFSETS_TOPIC
 _ACTIVE_MS = 300_000
 """The default of `max.poll.interval.ms`. A running consumer commits at least this often if it has records."""
 _PLACES_CITED = 5
-_RESEND = (
-    "If the deleted records matter, have their producer send them again. To prevent this, keep retention.ms and "
-    "retention.bytes above the longest outage, alert on the group's lag, and set auto.offset.reset=none so that the "
-    "application stops and does not skip."
+_RESEND = Advice(
+    Step("If you need the deleted records, have their producer send them again."),
+    Step(
+        "To prevent this, set retention.ms and retention.bytes high enough for the longest outage, and alert on "
+        "the group's lag."
+    ),
+    Step("Set auto.offset.reset=none, so that the application stops instead of skipping records."),
 )
 
 
@@ -242,7 +245,7 @@ def _describe_overtaken(
     severity = INFO if certainty != PROVEN else MAJOR if is_in_use else MINOR
     remarks = {
         PROVEN: "",
-        CONSISTENT_WITH: " The group may have gone on while the brokers were copied, so audit a later copy.",
+        CONSISTENT_WITH: " The group may have committed again while the brokers were copied, so audit a later copy.",
         SUSPICION: " The copy may lack the group's newest commits, so audit a later copy before you act.",
     }[certainty]
     if not offsets.are_records:
@@ -255,14 +258,16 @@ def _describe_overtaken(
         label="overtaken",
         severity=severity,
         certainty=certainty if offsets.are_records or certainty != PROVEN else CONSISTENT_WITH,
-        title=f"{deleted} of {topic} {'was' if gap == 1 else 'were'} deleted before {group} committed them as read",
-        explanation=f"Group {group} stands below the log start in {format_count(len(commits), 'partition')} of "
-        f"{topic}. In partition {widest.partition} it has committed offset {widest.committed_offset}, and the log "
-        f"starts at {widest.log_start_offset}. Retention or DeleteRecords removed what lies between, so the group "
-        f"cannot read it any more.{remarks}",
+        title=f"{deleted} of {topic} {'was' if gap == 1 else 'were'} deleted before group {group} committed them as "
+        "read",
+        explanation=f"The committed offset of group {group} is below the log start in "
+        f"{format_count(len(commits), 'partition')} of {topic}. In partition {widest.partition}, the group has "
+        f"committed offset {widest.committed_offset}, and the log starts at {widest.log_start_offset}. Retention "
+        f"or DeleteRecords removed the offsets in between, so the group can no longer read them.{remarks}",
         advice=Advice(
-            f"{_RESEND} To see whether the group is still in use: ",
+            Step("Check whether the group is still in use:"),
             make_command("kafka-consumer-groups.sh", "--describe", format_option("--group", group)),
+            _RESEND,
         ),
         refuted_by="a later commit that is not in the copy, or an application that keeps its position elsewhere",
         places=[
@@ -276,7 +281,7 @@ def _describe_overtaken(
 def _describe_jump(jump: _Jump, profile: Profile, offsets: _Offsets, is_declared: bool) -> Finding:
     count = jump.deleted_count + jump.unwritten_count
     basis = (
-        "By its declaration, every input has to give output."
+        "According to its declaration, every input record must produce output."
         if is_declared
         else "At other times it writes one record for each that it reads."
     )
@@ -284,13 +289,16 @@ def _describe_jump(jump: _Jump, profile: Profile, offsets: _Offsets, is_declared
         count if offsets.are_records else None,
         label="skipped_deleted_input",
         certainty=PROVEN if is_declared and offsets.are_records else CONSISTENT_WITH,
-        title=f"{jump.group_id} skipped input of {jump.topic} that was deleted before it was read",
+        title=f"Group {jump.group_id} "
+        f"{'skipped' if is_declared and offsets.are_records else 'seems to have skipped'} input of {jump.topic} "
+        "that was deleted before it was read",
         explanation=f"Group {jump.group_id} committed past {format_count(jump.deleted_count, 'deleted offset')} and "
         f"{format_count(jump.retained_count, 'remaining record')}, but wrote only "
         f"{format_count(jump.output_count, 'record')} with that commit. {basis} So "
         f"{'' if offsets.are_records else 'up to '}{format_count(count, 'record')} got no output.",
         advice=Advice(_RESEND),
-        refuted_by="the deleted offsets having held only markers, aborted records, or records that the service drops",
+        refuted_by="proof that the deleted offsets held only markers, aborted records, or records that the "
+        "application drops",
         places=[profile.cite(jump.record_offset, "commit past the deleted offsets")],
     )
     return replace(

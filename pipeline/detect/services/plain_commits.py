@@ -13,7 +13,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import INFO, MAJOR, MINOR, Finding
 from pipeline.model.query import Query
 from pipeline.model.text import format_count
@@ -24,11 +24,16 @@ _MIN_STEPS, _MATCHING_SHARE, _MAX_CHANCE = 5, 0.6, 1e-4
 _NEWEST_STEPS, _NEAREST_WRITERS = 300, 20
 """To bound the work, a group's newest commits are compared with the writers whose rate is closest to its own."""
 _ADVICE = Advice(
-    "Set enable.auto.commit=false and remove the calls of commitSync and commitAsync. Call "
-    "producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata()) before each commitTransaction, so that "
-    "offsets and output commit together."
+    Step("Set enable.auto.commit=false, and remove the calls of commitSync and commitAsync."),
+    Step(
+        "Before each commitTransaction, call producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata()). "
+        "The offsets and the output are then committed together."
+    ),
 )
-_OWN_OFFSETS = "Nothing, if the application restores its position from its own checkpoints, as Flink does. Otherwise: "
+_OWN_OFFSETS = (
+    "If the application restores its position from its own checkpoints, as Flink does, there is nothing "
+    "to do. Otherwise, follow these steps."
+)
 
 
 class _Step(NamedTuple):
@@ -225,16 +230,22 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
     group, topic = profile.group_id, link.pair.topic
     is_doubtful = bool(rivals) or not profile.has_members
     surplus = link.surplus if link.pair.is_whole_group and not is_doubtful else None
-    title = f"{group} seems to commit its offsets outside the transactions that write {topic}"
+    title = f"Group {group} seems to commit its offsets outside the transactions that write {topic}"
     if rivals:
-        harm = f"Group {rivals[0]} fits that topic too, so one of the two may only read the same input."
+        harm = (
+            f"The counts of group {rivals[0]} match that topic too, so one of the two groups may only read the "
+            "same input."
+        )
     elif not profile.has_members:
         harm = (
             "The group had no members, which is usual for frameworks that keep their own offsets."
         )
     elif surplus:
-        difference, effect = ("more", "duplicates") if surplus > 0 else ("fewer", "lost")
-        harm = f"The output has {format_count(abs(surplus), 'record')} {difference} than the input, probably {effect}."
+        difference, effect = ("more", "duplicated") if surplus > 0 else ("fewer", "lost")
+        harm = (
+            f"The output has {format_count(abs(surplus), 'record')} {difference} than the input, so records may "
+            f"have been {effect}."
+        )
         title += f", and to have {'duplicated' if surplus > 0 else 'lost'} records"
     else:
         effect = "lose" if link.is_commit_first else "duplicate"
@@ -244,9 +255,10 @@ def _describe(link: _Link, profile: Profile, rivals: Sequence[str]) -> Finding:
         label="outside_transaction",
         severity=INFO if is_doubtful else MAJOR if surplus else MINOR,
         title=title,
-        explanation=f"Group {group} makes plain commits, and {topic} is written in transactions without offsets. For "
-        f"{link.match_count:,} of {link.step_count:,} commits, the topic grew by exactly the consumed records just "
-        f"{'after' if link.is_commit_first else 'before'} the commit. Only these counts link the two. {harm}",
+        explanation=f"Group {group} commits its offsets outside transactions, and {topic} is written in "
+        f"transactions without offsets. For {link.match_count:,} of {link.step_count:,} commits, the topic grew by "
+        f"exactly the number of consumed records just {'after' if link.is_commit_first else 'before'} the commit. "
+        f"Only these counts link the group to the topic. {harm}",
         advice=_ADVICE if profile.has_members else Advice(_OWN_OFFSETS, _ADVICE),
         refuted_by="another application writing that topic, or one that restores its position from its own checkpoints",
         places=[profile.cite(profile.last_record_offset, "last plain commit")],

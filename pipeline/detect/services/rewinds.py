@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from operator import attrgetter
 
 from pipeline.detect.common.rows import UNUSUAL_COMMITS, CommittedOffset
-from pipeline.model.advice import Advice, format_option, make_command
+from pipeline.model.advice import Advice, Step, format_option, make_command
 from pipeline.model.finding import Finding
 from pipeline.silver.facts import Facts, group_rows
 
@@ -35,7 +35,10 @@ def _describe(commits: list[CommittedOffset], log_start: int) -> Finding:
     first, last = commits[0], commits[-1]
     offset, higher = last.committed_offset or 0, last.previous_committed_offset
     is_one_target = all(commit.committed_offset == offset for commit in commits)
-    title = f"{last.group_id} went back {len(commits):,} times on {last.name} while it had members"
+    title = (
+        f"The offset of group {last.group_id} for {last.name} went back {len(commits):,} times while the group "
+        "had members"
+    )
     effect = "A consumer that starts from such a commit processes records again."
     if offset < log_start:
         title += f", and offset {offset} is now below the log start"
@@ -49,16 +52,20 @@ def _describe(commits: list[CommittedOffset], log_start: int) -> Finding:
         title=title,
         explanation=f"Group {last.group_id} committed a lower offset for {last.name} {len(commits):,} times, the last "
         f"time from {higher} to {offset}. It had members each time, and a tool cannot reset such a group. "
-        + "The offset was always the same, as if a leftover consumer kept committing its old position. "
-        * is_one_target
-        + effect,
+        + "The lower offset was always the same. One possible cause is a leftover consumer that keeps committing "
+        "its old position. " * is_one_target + effect,
         advice=Advice(
-            "Commit only the partitions that a consumer owns at that moment, and drop its stored offsets when a "
-            "partition is revoked. Stop any member that should not be running. To list the members and their hosts: ",
+            effect,
+            Step("List the members of the group and their hosts:"),
             make_command(
                 "kafka-consumer-groups.sh",
                 "--describe --members --verbose",
                 format_option("--group", last.group_id),
+            ),
+            Step("Stop any member that should not be running."),
+            Step(
+                "Make sure that each consumer commits only the partitions that it owns at that moment. It must "
+                "drop its stored offsets when a partition is revoked."
             ),
         ),
         refuted_by="an application that goes back on purpose, for example to retry records",

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pipeline.detect.services.profiles import GROUPS, Profile, Profiles, index_profiles
 from pipeline.detect.services.steps import STEPS
-from pipeline.model.advice import Advice
+from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query
 from pipeline.model.text import format_count
@@ -21,9 +21,12 @@ from pipeline.silver.facts import Facts, group_rows
 _MIN_OWN, _LONG_HISTORY, _MAX_BRIEF = 3, 20, 3
 """Numbers of transactions: those that tie a producer to a member, those that rule out a pool, and a short visit."""
 _ADVICE = Advice(
-    "Pass consumer.groupMetadata() to sendOffsetsToTransaction, and not only the group id. The broker then refuses "
-    "the offsets of an instance that has lost its partitions (KIP-447), and that instance has to abort. "
-    "To find the duplicates in the output, use the rule `unique` of `gate.records`."
+    Step(
+        "Pass consumer.groupMetadata() to sendOffsetsToTransaction, and not only the group id. The broker then "
+        "refuses the offsets of an instance that has lost its partitions (KIP-447), and that instance has to "
+        "abort."
+    ),
+    Step("To find duplicates in the output, use the rule `unique` of `gate.records`."),
 )
 
 
@@ -149,13 +152,13 @@ def _describe(visit: _Visit, profile: Profile) -> Finding:
     finding = profile.describe(
         duplicates,
         label="stale_owner",
-        title=f"a former owner of {name} committed offsets for {visit.group_id}",
-        explanation=f"{producer} is the producer of member {visit.former_member_id} in "
-        f"{format_count(visit.former_transaction_count, 'transaction')}. It committed offset "
-        f"{visit.committed_offset} of {name} when that partition belonged to member {visit.member_id}, which "
-        f"uses another producer. {harm}",
+        title=f"A former owner of {name} seems to have committed offsets for group {visit.group_id}",
+        explanation=f"{producer} committed for member {visit.former_member_id} in "
+        f"{format_count(visit.former_transaction_count, 'transaction')}. It then committed offset "
+        f"{visit.committed_offset} of {name} when that partition belonged to member {visit.member_id}, which uses "
+        f"another producer. {harm}",
         advice=_ADVICE,
-        refuted_by="both members running in one process that shares its producers between them",
+        refuted_by="a process that runs both members and shares its producers between them",
         places=[
             profile.cite(visit.former_record_offset, "last commit as the owner"),
             profile.cite(visit.first_record_offset, "commit for another member's partition"),

@@ -39,7 +39,10 @@ def find_violation(last: TxnRecord, record: TxnRecord, version: int) -> tuple[st
     state = record.state
     if state is None:
         if last.state in IN_PROGRESS:
-            return "illegal_transition", f"tombstone while {get_state_name(last.state)}"
+            return (
+                "illegal_transition",
+                f"the id was removed while it was in state {get_state_name(last.state)}",
+            )
         return None
     if last.state not in LEGAL_PREVIOUS[state]:
         return "illegal_transition", f"{get_state_name(last.state)} -> {get_state_name(state)}"
@@ -53,12 +56,19 @@ def find_violation(last: TxnRecord, record: TxnRecord, version: int) -> tuple[st
         return violation
     if last.state == ONGOING and record.partitions != last.partitions:
         if state in PREPARE:
-            return "partition_set_shrank", "Prepare* has to list what Ongoing listed"
+            return (
+                "partition_set_shrank",
+                "the decision must list the same partitions as the Ongoing record before it",
+            )
         if not set(list_partitions(record)).issuperset(list_partitions(last)):
-            return "partition_set_shrank", "a later Ongoing has to list what the earlier one listed"
+            return (
+                "partition_set_shrank",
+                "an Ongoing record must list all partitions of the Ongoing record before it",
+            )
     if state != EMPTY and record.txn_timeout_ms != last.txn_timeout_ms:
         detail = (
-            f"timeout {last.txn_timeout_ms} ms -> {record.txn_timeout_ms} ms outside InitProducerId"
+            f"the timeout changed from {last.txn_timeout_ms} ms to {record.txn_timeout_ms} ms without "
+            "InitProducerId"
         )
         return "timeout_changed", detail
     return None

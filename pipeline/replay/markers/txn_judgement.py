@@ -38,7 +38,7 @@ UNACCOUNTED = "unaccounted"
 _NOT_FAR_ENOUGH = (
     "no transaction lists it, but it may have begun after the copied coordinator log ends"
 )
-_CUT = "begins below the partition's complete history"
+_CUT = "it begins before the complete part of the partition's log"
 _OLDER_FILE = "the coordinator's file is older than the data"
 
 
@@ -340,7 +340,10 @@ class PartitionTransaction(NamedTuple):
         # Under version 2 the epoch names the transaction. Otherwise the producer may have begun another one since.
         is_certain = expected.transaction_version == 2 or self._would_show_owner()
         if expected.status != "missing" or not is_certain:
-            return Judgement("in_flight", f"its transaction is complete, marker {expected.status}")
+            return Judgement(
+                "in_flight",
+                f"its transaction is complete, and the status of its marker is {expected.status}",
+            )
         is_fenced = self.owner and self.owner.has_fenced(self.max_epoch)
         reason = Reason.LOST_COMMIT if expected.outcome == COMMIT else Reason.LOST_ABORT
         return Judgement("epoch_mismatch" if is_fenced else "not_in_transaction").with_reason(
@@ -350,10 +353,10 @@ class PartitionTransaction(NamedTuple):
     def _judge_ongoing(self, expected: ExpectedMarker) -> Judgement:
         """It is legally open, unless a coordinator that was provably alive let the deadline pass."""
         if expected.txn_timeout_ms == TWO_PHASE_TIMEOUT_MS:
-            return Judgement("open", "two-phase commit: no deadline")
+            return Judgement("open", "it is part of a two-phase commit, which has no deadline")
         start_ms = expected.added_ms if expected.start_ms is None else expected.start_ms
         if expected.leader_epoch is None or start_ms is None:
-            return Judgement("open", "listed by its coordinator")
+            return Judgement("open", "its coordinator lists it")
         deadline_ms = start_ms + expected.txn_timeout_ms
         # The next coordinators read the transaction when they began, and have to abort it as well.
         waits_ms = (
@@ -365,10 +368,12 @@ class PartitionTransaction(NamedTuple):
         )
         overdue_ms = max(waits_ms, default=0)
         if overdue_ms <= self.tolerances.abort_scan_ms + self.tolerances.patience_ms:
-            return Judgement("open", "listed by its coordinator, deadline not reached")
+            return Judgement("open", "its coordinator lists it, and its deadline has not passed")
         if expected.producer_epoch == MAX_EPOCH:
             return Judgement("past_deadline").with_reason(Reason.LAST_EPOCH)
-        return Judgement("past_deadline", f"coordinator lived {overdue_ms} ms beyond its deadline")
+        return Judgement(
+            "past_deadline", f"the coordinator was still running {overdue_ms} ms after the deadline"
+        )
 
     def _judge_unlisted(self, owner: OwnerState) -> Judgement:
         if not self.coordinator.is_read:
@@ -381,11 +386,13 @@ class PartitionTransaction(NamedTuple):
             if not self._would_show_owner():
                 return self._judge_undecided(_NOT_FAR_ENOUGH)
             if not self._is_one_instant() and self._may_be_cleaned(owner.append_ms):
-                return self._judge_undecided("the transaction may have been cleaned away since")
+                return self._judge_undecided(
+                    "compaction may have removed the coordinator's records of the transaction"
+                )
         state = (
             "no known state" if owner.state is None else STATE_NAMES.get(owner.state, owner.state)
         )
-        reason = f"owner in {state}, epoch {owner.producer_epoch}"
+        reason = f"the transactional id is in state {state} with epoch {owner.producer_epoch}"
         if owner.has_fenced(self.max_epoch):
             return Judgement("epoch_mismatch", reason, zombie="after_fence")
         return Judgement("not_in_transaction", reason, self._classify_outside(owner.state))
@@ -394,7 +401,9 @@ class PartitionTransaction(NamedTuple):
         if not self.coordinator.is_read:
             return self._judge_not_copied("not every coordinator partition is in the copy")
         if self._may_be_cleaned(None):
-            return self._judge_not_copied("the coordinator's history was cut since it began")
+            return self._judge_not_copied(
+                "a part of the coordinator's history is missing since the transaction began"
+            )
         if not self._would_show_owner():
             return self._judge_undecided(_NOT_FAR_ENOUGH)
         return Judgement("orphan_producer", "every coordinator partition was read")
@@ -410,7 +419,7 @@ class PartitionTransaction(NamedTuple):
         age_ms = 0 if self.after_ms is None else max(seen_open_ms - self.after_ms, 0)
         limit_ms = self.tolerances.transaction_max_timeout_ms + self.tolerances.late_buffer_ms
         label = "owner_not_copied_late" if age_ms > limit_ms else "owner_not_copied"
-        return Judgement(label, f"{reason}; open for at least {age_ms} ms")
+        return Judgement(label, f"{reason}; it has been open for at least {age_ms} ms")
 
     def _would_show_owner(self) -> bool:
         """Whether the coordinator's log continues after the first batch, so that it would show the transaction.

@@ -32,13 +32,13 @@ def judge_visited(
     if owner.lists_partition:
         if owner.producer_epoch > seen.producer_epoch:
             return Judgement("epoch_mismatch").with_reason(Reason.LISTED_LATER)
-        return Judgement("open", "listed by its coordinator")
+        return Judgement("open", "its coordinator lists it")
     state = OwnerState(
         True, _STATES.get(owner.state), owner.producer_epoch, transaction_version, None
     )
     return Judgement(
         "epoch_mismatch" if state.has_fenced(seen.producer_epoch) else "not_in_transaction",
-        f"owner in {owner.state}, epoch {owner.producer_epoch}",
+        f"the transactional id is in state {owner.state} with epoch {owner.producer_epoch}",
         outcome_basis=decide_outcome(
             records,
             has_just_committed=state.has_just_committed(seen.producer_epoch),
