@@ -7,6 +7,7 @@ setting. A test compares what stands here with what this module makes.
 from __future__ import annotations
 
 import re
+from itertools import takewhile
 from pathlib import Path
 
 from jobs import explain
@@ -145,14 +146,19 @@ def render_detector_page(code: str, text: str) -> str:
 
 
 def _find_part(name: str, paragraphs: list[str], code: str) -> str:
-    """The paragraph that begins with a name; what stands between name and colon stays."""
-    for paragraph in paragraphs:
-        match = re.match(rf"{name}(, [^:]*)?: ", paragraph)
-        if match:
-            opening, *items = map(_join_lines, paragraph[match.end() :].split("\n* "))
-            rest = "\n* ".join([opening + "\n", *items]).strip()
+    """The paragraphs from one that begins with a name up to the next part. What stands between name and colon stays."""
+    starts = tuple(f"{part}{mark}" for part in (*PARTS, "Fixed in") for mark in ":,")
+    for index, paragraph in enumerate(paragraphs):
+        if match := re.match(rf"{name}(, [^:]*)?: ", paragraph):
+            later = takewhile(lambda text: not text.startswith(starts), paragraphs[index + 1 :])
+            rest = "\n\n".join(map(_format_paragraph, (paragraph[match.end() :], *later)))
             return _capitalise(f"{match[1][2:]}: {rest}" if match[1] else rest)
     raise ValueError(f"the docstring of {code} has no paragraph that begins with {name}:")
+
+
+def _format_paragraph(text: str) -> str:
+    opening, *items = map(_join_lines, text.split("\n* "))
+    return "\n* ".join([opening + "\n", *items]).strip()
 
 
 def _join_lines(text: str) -> str:
