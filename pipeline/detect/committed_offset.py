@@ -115,7 +115,7 @@ _HANGS = Advice(
         "Follow the steps of the hanging_transaction finding for this producer in __consumer_offsets."
     ),
 )
-WAIT = Advice(
+_WAIT = Advice(
     "You do not need to act yet, because nothing shows that the transaction has passed its timeout.",
     Step(
         "Wait until its timeout (transaction.timeout.ms) has passed, and then audit a later copy. The coordinator "
@@ -299,7 +299,7 @@ def describe_blocked(commit: CommittedOffset, outlook: Outlook | None) -> Findin
     severity, certainty = rate_open_transaction(judgement)
     hangs = f" and will not end by itself ({judgement})" if judgement in HANGING else ""
     deadline = f" {outlook.deadline}" if outlook else ""
-    waiting = (outlook.advise_deciding() if outlook else "") or WAIT
+    waiting = (outlook.advise_deciding() if outlook else "") or _WAIT
     offset = format_value(commit.committed_offset)
     finding = commit.describe(
         label="blocked",

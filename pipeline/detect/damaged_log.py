@@ -138,7 +138,7 @@ _TITLES = {
     "segment_overlap": "Leftover data was skipped",
     "gap_between_segments": "A segment is missing",
 }
-NORMAL_IN_A_COPY = (
+_NORMAL_IN_A_COPY = (
     "There is nothing to do. This is normal in a copy of a broker that was running or had crashed."
 )
 _ADVICE = {
@@ -324,7 +324,7 @@ def _describe_damage(damage: Damage) -> Finding:
         severity=INFO if is_normal else MAJOR,
         title=f"{_TITLES[damage.label]} {where}",
         explanation=explanation,
-        advice=Advice(NORMAL_IN_A_COPY)
+        advice=Advice(_NORMAL_IN_A_COPY)
         if is_normal
         else Advice(
             Step("Copy the file again, and compare the two copies."),

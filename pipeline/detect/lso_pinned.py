@@ -66,7 +66,7 @@ FIXED_IN = "as hanging_transaction: 3.6 (KIP-890 verification), transaction.vers
 _UNTIL = (
     "Until the transaction ends, new records wait behind it, and a compacted topic keeps growing."
 )
-WAIT = Advice(
+_WAIT = Advice(
     f"You do not need to act yet, because nothing shows that the transaction has passed its timeout. {_UNTIL}",
     Step(
         "Wait until its timeout (transaction.timeout.ms) has passed, and then audit a later copy."
@@ -138,7 +138,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     }
     backlogs = measure_backlogs(facts, stable_offsets)
     for outlook in outlooks:
-        txn, waiting = outlook.txn, Advice(outlook.rescue or outlook.advise_deciding() or WAIT)
+        txn, waiting = outlook.txn, Advice(outlook.rescue or outlook.advise_deciding() or _WAIT)
         if outlook.rescue and (
             overtaken := left_behind.get((txn.copy, txn.transactional_id or ""))
         ):

@@ -41,7 +41,7 @@ CLASSES = (
 )
 FIXED_IN = "no defect"
 _NOTHING = "If the abort was intended, there is nothing to do."
-SEND_AGAIN = Advice(
+_SEND_AGAIN = Advice(
     "This abort may have hidden committed records whose COMMIT marker was lost.",
     Step(
         "If you have not done so yet, send those records again. If the partition belongs to __consumer_offsets, "
@@ -62,7 +62,9 @@ def find(facts: Facts) -> Iterator[Finding]:
                 "marker usually comes from an operator, through kafka-transactions.sh abort or "
                 "Admin.abortTransaction. It ended the transaction that began at offset "
                 f"{format_value(txn.first_offset)}.",
-                advice=Advice(SEND_AGAIN if txn.basis and txn.basis.points_to_commit else _NOTHING),
+                advice=Advice(
+                    _SEND_AGAIN if txn.basis and txn.basis.points_to_commit else _NOTHING
+                ),
                 refuted_by="a PrepareAbort record of that time that is not in the copy",
                 places=[txn.cite(txn.marker_offset, "ABORT marker")],
             )

@@ -157,7 +157,7 @@ _COMPARE = Advice(
 _LATE = "Under transaction.version 2, brokers from 4.2.0 on refuse a marker that arrives so late (KAFKA-19446)."
 
 
-class Remedy(NamedTuple):
+class _Remedy(NamedTuple):
     """What became of records that the wrong marker ended, and what to do in each situation."""
 
     fate: str
@@ -166,15 +166,15 @@ class Remedy(NamedTuple):
     for_offsets: str
 
 
-REMEDIES = {
-    True: Remedy(
+_REMEDIES = {
+    True: _Remedy(
         fate="are committed permanently",
         while_open="Let the application commit the rest of the transaction.",
         after_end="Correct what consumers did with these records. No marker can hide them any more.",
         for_offsets="Check the committed offsets of this application's groups. They may skip records that were "
         "never processed.",
     ),
-    False: Remedy(
+    False: _Remedy(
         fate="are permanently hidden from read_committed consumers",
         while_open="Let the application abort the rest of the transaction, and then send all its records again.",
         after_end="Send these records again. A read_uncommitted consumer can still read them.",
@@ -344,7 +344,7 @@ def _describe_marker(txn: PartitionTxn, label: str) -> Finding:
 
 def _choose_foreign_advice(txn: PartitionTxn, label: str) -> Advice:
     """Says what became of the records that the marker of another transaction ended, and what is left to do."""
-    remedy = REMEDIES[txn.marker_type == CONTROL_COMMIT]
+    remedy = _REMEDIES[txn.marker_type == CONTROL_COMMIT]
     action = remedy.while_open if label == "unexpected" else remedy.after_end
     step = Step(remedy.for_offsets if txn.topic == OFFSETS_TOPIC else action)
     first, last = format_value(txn.first_offset), format_value(txn.last_offset)

@@ -17,7 +17,7 @@ _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]*")
 _STORED_WORDS = re.compile(r"\.? ?(?:(?P<number>\d+\. )|(?P<dash>- ))?(?P<text>.*)", re.DOTALL)
 
 StoredPiece = tuple[str, str | None]
-"""An element of the column `advice_steps`: words, and the command after them. Together they give the column `advice`."""
+"""An element of `advice_steps`: words, and the command after them. Joined, the pieces give the column `advice`."""
 
 
 class Step(NamedTuple):

@@ -64,7 +64,11 @@ def print_details(
     """Prints all columns of a finding. `pattern` is the run's `health.application_pattern`."""
     print_list_entry(target, finding)
     if cause is not None:
-        print_line(target, f"This finding follows from {format_reference(cause)}. Start there:", prefix="  ")
+        print_line(
+            target,
+            f"This finding follows from {format_reference(cause)}. Start there:",
+            prefix="  ",
+        )
         print_whole(target, f"         {format_show_command(cause, output, get_launcher())}")
     fields = {"explanation": finding.explanation, "would be disproved by": finding.refuted_by}
     fields |= list_fields(finding, pattern)
@@ -81,7 +85,12 @@ def print_details(
 def print_timeline(target: Console, timeline: Timeline) -> None:
     if timeline.events:
         has_subject = any(event.is_subject for event in timeline.events)
-        print_whole(target, "  timeline (> marks the event that you asked about):" if has_subject else "  timeline:")
+        print_whole(
+            target,
+            "  timeline (> marks the event that you asked about):"
+            if has_subject
+            else "  timeline:",
+        )
     for event in timeline.events:
         style, prefix = ("bold", "  > ") if event.is_subject else ("", "    ")
         print_line(target, f"{format_instant(event.time_ms)}  {event.text}", style, prefix)

@@ -8,6 +8,7 @@ from tests import harness
 from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
 from tests.shared_spark import map_together
+from tests.texts import find_numbers
 
 pytestmark = [pytest.mark.full, pytest.mark.spark]
 
@@ -335,8 +336,8 @@ def test_the_detector_says_what_compaction_hid(results):
 
 def test_transactions_whose_commits_are_gone_are_listed_as_not_checked(results):
     (note,) = results["twelve_transactions_lost_their_commits"].findings
-    assert "In 5 transactions" in note.explanation
-    assert "Not checked: 13 transactions" in note.explanation
+    assert find_numbers(note.explanation)[0] == "5"
+    assert "13" in find_numbers(note.explanation)
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ import pytest
 from tests import harness
 from tests.applications.service_findings import DETECTORS, judge
 from tests.shared_spark import map_together
+from tests.texts import find_numbers
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]
 
@@ -113,7 +114,7 @@ def test_a_declared_fault_is_proven(declared, service):
 def test_a_right_count_passes_and_says_what_it_does_not_exclude(declared, service):
     judged, group = declared[service["recording"]], service["group"]
     (note,) = (row for row in judged.findings if (row.group_id, row.label) == (group, "counted"))
-    assert "a loss and a duplicate that cancel out" in str(note.advice)
+    assert "same_keys" in str(note.advice)
     assert "Not checked: " in note.explanation
     assert ("reset" in note.explanation) == (service["kind"] == "correct_reset_by_operator")
     assert judged.decide_exit_code(group) == 0
@@ -131,8 +132,9 @@ def test_a_leftover_member_that_rewinds_is_one_finding(undeclared):
         "minor",
         "proven",
     )
-    assert "5 times" in finding.title
-    assert "offset 20 is now below the log start" in finding.title
+    assert find_numbers(finding.title) == ["5", "20"], (
+        "the rewinds, and the offset below the log start"
+    )
 
 
 def test_the_recordings_show_each_class(undeclared, declared):

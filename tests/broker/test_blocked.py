@@ -109,7 +109,7 @@ def test_the_printed_commands_end_a_hang(lab):
     RawProducer(lab.routed, "late").produce(lab.create_topic("stuck", 1), 0)
     options = [*lab.build_options("SASL_SSL", lab.build_login()), "--topics", "stuck"]
     (hang,) = select_hangs(ask_blocked(*options)["findings"]).values()
-    assert "The records were not committed" in hang["advice"]
+    assert hang["record_outcome"] == "not_committed"
     check, abort = extract_commands(Finding.from_row(hang))
     assert {check, abort} <= {line.strip() for line in run_blocked(*options).out.splitlines()}
     run_tool(lab.cluster.jars, "org.apache.kafka.tools.TransactionsCommand", abort.split()[1:])

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from kafka.protocol.metadata import ApiVersionsRequest
 
+from pipeline.detect.common.broker_files import advise_fetching_again
 from tests.broker.conftest import VERSIONS, run_lab
 from tests.lab.lab import Lab, wait_until
 from tests.lab.questions import find_commands
@@ -53,7 +54,7 @@ def test_a_damaged_replica_is_fetched_again(lab: Lab, tmp_path: Path) -> None:
         file.write(b"VALUE")
     advice = lab.copy_and_audit(is_live=True).find("damaged_log", class_="crc")["advice"]
     assert f"broker {broker.node} " in advice
-    assert "move the partition's folder away" in advice
+    assert advise_fetching_again("").paragraphs[-1].text in advice
     (describe,) = find_commands(advice)
 
     def fetch_isr() -> set[str]:

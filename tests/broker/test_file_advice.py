@@ -129,7 +129,7 @@ def _delete_hanging_records(lab: Lab) -> None:
 
 def _read_file_patterns(finding: Finding) -> list[str]:
     """Reads the files from the advice. Where it speaks of a segment, the finding has to name one."""
-    (files,) = re.findall(r"Stop the broker, move (.+?) away and start it", finding["advice"])
+    (files,) = re.findall(r"Move (.+?) out of the partition's folder", finding["advice"])
     stem = "*"
     if "segment" in files:
         (stem,) = re.findall(r"\d{20}", finding["title"])

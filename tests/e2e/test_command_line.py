@@ -290,7 +290,7 @@ def test_explain_alone_lists_every_detector(capsys: Capture) -> None:
     printed = capsys.readouterr().out
     listed = [line.split()[0] for line in printed.split("\n\n")[0].splitlines() if line[0] != " "]
     assert listed == list(explain.PAGES)
-    assert "hanging_transaction        an open transaction that nobody will end\n" in printed
+    assert f" {explain.get_first_sentence(explain.PAGES['hanging_transaction'])}\n" in printed
 
 
 @pytest.mark.parametrize(

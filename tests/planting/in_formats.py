@@ -6,6 +6,7 @@ from tests import builders
 from tests.planting.expected import expect
 from tests.planting.in_offsets import find_commits
 from tests.planting.transactions import Coordinator
+from tests.texts import NamesNumbers
 
 PROVEN = {"severity": "info", "certainty": "proven"}
 
@@ -22,15 +23,15 @@ def _upgrade_last_txn(logs):
 def transaction_version(logs):
     """transaction.version is raised to 1 before an id's last transaction."""
     _upgrade_last_txn(logs)
-    title = "transactions run under transaction.version 1 and below"
-    return expect("version_inferred/transaction_version", title=title, **PROVEN)
+    return expect("version_inferred/transaction_version", title=NamesNumbers("1"), **PROVEN)
 
 
 def broker_version(logs):
     """A coordinator record has a format that only Kafka 4.0 or later writes."""
     log, offset = _upgrade_last_txn(logs)
-    title = "brokers are of Kafka 4.0 or later"
-    return log.expect("version_inferred/broker_version", first_offset=offset, title=title, **PROVEN)
+    return log.expect(
+        "version_inferred/broker_version", first_offset=offset, title=NamesNumbers("4.0"), **PROVEN
+    )
 
 
 def group_coordinator(logs):

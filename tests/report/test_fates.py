@@ -13,6 +13,7 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.mentions import find_mentions
 from pipeline.answers.overview import build_overview
 from pipeline.answers.questions import answer, list_questions
+from pipeline.detect.common.open_transactions import UNKNOWN_DEADLINE
 from pipeline.replay.application import find_connect_groups, identify_application
 from pipeline.storage import workers
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
@@ -70,7 +71,7 @@ def _write(root: Path, changes: dict[str, Row]) -> str:
         ("@0", {"partition_txn": {"marker_type": 0, "alignment": "manual_abort"}}, "ABORTED", "by an operator"),
         ("@0", {"partition_txn": {"alignment": "torn"}}, "COMMITTED", "decided the opposite"),
         ("", {"partition_txn": {"marker_type": 0}}, "CLEAR", "Offsets 0 to 1 hold only markers or aborted"),
-        ("@0", {"partition_txn": OPEN | {"judgement": "owner_not_copied"}}, "OPEN", "No deadline is known"),
+        ("@0", {"partition_txn": OPEN | {"judgement": "owner_not_copied"}}, "OPEN", UNKNOWN_DEADLINE),
         ("@0", {"partition_txn": OPEN | {"judgement": "in_flight"}, "transaction": ONGOING}, "OPEN", "is unknown"),
         (
             "@0", {"partition_txn": OPEN, "transaction": ONGOING | {"transactional_id": "sink-0-6"}},

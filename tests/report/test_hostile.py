@@ -21,7 +21,7 @@ from markdown_it import MarkdownIt
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
 from pipeline.report import screen, terminal
-from pipeline.report.advice import extract_commands, split_advice
+from pipeline.report.advice import Block, extract_commands, lay_out_advice
 from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
@@ -204,15 +204,15 @@ def test_advice_in_pieces_has_each_word_once() -> None:
         advice=f"First: {first}; only when empty: {then} "
         f"(brokers older than 3.0 cannot: there stop a first, then: {old})"
     )
-    assert split_advice(advised) == [
-        (False, "First:"), (True, first), (False, "only when empty:"), (True, then),
-        (False, "brokers older than 3.0 cannot: there stop a first, then:"), (True, old),
+    assert lay_out_advice(advised) == [
+        Block(None, "First:", first), Block(None, "only when empty:", then),
+        Block(None, "brokers older than 3.0 cannot: there stop a first, then:", old),
     ]  # fmt: skip
-    assert split_advice(replace(advised, status="resolved")) == [(False, str(advised.advice))]
+    assert lay_out_advice(replace(advised, status="resolved")) == [Block(None, str(advised.advice))]
     cause = make_finding(advice=f"{first}; known cause: KAFKA-9777 (fixed in 2.6.0).")
-    assert split_advice(cause)[1:] == [(False, "known cause: KAFKA-9777 (fixed in 2.6.0).")]
+    assert lay_out_advice(cause)[1:] == [Block(None, "known cause: KAFKA-9777 (fixed in 2.6.0).")]
     hostile = replace(advised, topic="a;rm")
-    assert split_advice(hostile) == [(False, str(advised.advice))]
+    assert lay_out_advice(hostile) == [Block(None, str(advised.advice))]
 
 
 def test_junit_says_where_its_run_came_from() -> None:

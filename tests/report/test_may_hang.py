@@ -17,9 +17,9 @@ from tests.report.rendered import change_summary, render_page, render_screen
 pytestmark = pytest.mark.spark
 
 LINES = """\
-May hang  h-topic-1@6 (1 open transaction that no copied coordinator accounts
-          for). To decide, copy every partition of __transaction_state, from all
-          brokers, and audit again
+May hang  h-topic-1@6 (the copied coordinator logs do not show 1 open
+          transaction). To find out, copy every partition of
+          __transaction_state, from all brokers, and audit again
 """
 TEXT = " ".join(LINES.split()[2:])
 

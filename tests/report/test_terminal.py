@@ -53,7 +53,8 @@ CRITICAL  hanging_transaction/orphan_producer  orders-0 offset 0  proven, new
           open transaction pins orders-0
           -> Run:
              {KAFKA_TOOL} abort --topic orders --partition 0 --start-offset 0
-          Of the same cause: lso_pinned/pinned orders-0 offset 0
+          These findings have the same cause: lso_pinned/pinned orders-0 offset
+          0
 Findings  2 critical, 1 info
 Changed   since run r0: 3 new, 0 open, 1 resolved, 0 not seen
 Resolved  hanging_transaction/orphan_producer orders-0 offset 20

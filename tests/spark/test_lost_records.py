@@ -10,6 +10,7 @@ from pyspark.sql import SparkSession
 from tests import builders
 from tests.log_layout import LogDir
 from tests.spark.audits import list_findings, run_audit
+from tests.texts import find_numbers
 
 pytestmark = pytest.mark.spark
 
@@ -38,12 +39,13 @@ def test_what_only_the_older_replica_has_is_reported(spark: SparkSession, tmp_pa
     old.finish(high_watermarks=old.log_ends)
     new.finish(high_watermarks=new.log_ends)
     explanations = {
-        finding["topic"]: finding["explanation"].partition("high watermark is 4.")[2]
+        finding["topic"]: find_numbers(finding["explanation"])[5:]
         for finding in list_findings(run_audit(spark, tmp_path / "in", tmp_path / "out"))
         if finding["code"] == "replica_divergence"
     }
+    # The high watermark. Then the broker that lacks records, their number, the other broker, offsets and producer.
     assert explanations == {
-        "lost": " Broker 2 lacks 2 records that broker 1 has at offsets 2..3, written by producer 1.",
-        "partly": " Broker 2 lacks 1 record that broker 1 has at offset 3, written by producer 1.",
-        "resent": "",
+        "lost": ["4", "2", "2", "1", "2..3", "1"],
+        "partly": ["4", "2", "1", "1", "3", "1"],
+        "resent": ["4"],
     }

@@ -14,6 +14,7 @@ import pytest
 import kafka_transaction_audit as kta
 from pipeline import audit
 from pipeline.detect import streams_state
+from pipeline.detect.common.store_findings import DELETE_TASK
 from pipeline.gold.findings import run_detector
 from pipeline.inputs.rocksdb import TIMESTAMPED
 from pipeline.inputs.state_dirs import read_state_dirs
@@ -296,7 +297,9 @@ def test_only_an_exact_repetition_with_other_values_is_above_info(facts):
 def test_deleting_is_advised_only_if_every_store_of_the_task_can_be_rebuilt(facts):
     def advises_deleting(instance):
         findings = find_in(facts, instance)
-        return {row.partition for row in findings if "Delete the" in str(row.advice)}
+        return {
+            row.partition for row in findings if DELETE_TASK.partition("{")[0] in str(row.advice)
+        }
 
     assert advises_deleting("catalog-a") == {0, 1}
     for instance in ("unlogged", "renamed", "own-file", "linked"):

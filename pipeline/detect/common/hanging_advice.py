@@ -48,6 +48,10 @@ _WHY_UNKNOWN = {
     "{records} were written.",
     Basis.HISTORY_NOT_READ: "The coordinator's history in __transaction_state could not be read.",
 }
+FIND_COORDINATOR_EPOCH = (
+    "If the broker refuses coordinator epoch 0, use the current epoch from the broker's log."
+)
+OUTCOME_UNKNOWN = "The outcome of the {records} is not known. They may have been committed, and only the marker may have been lost."
 _ALREADY_DELETED = "The records have already been deleted, so an abort does not hide any of them."
 
 
@@ -262,8 +266,7 @@ class Hang:
         records = self._records
         yield Instruction(
             Stage.FACT,
-            f"The outcome of the {records} is not known. They may have been committed, and only the marker may have "
-            "been lost.",
+            OUTCOME_UNKNOWN.format(records=records),
         )
         why = _WHY_UNKNOWN[basis].format(
             records=records, partition=self._partition, owner=self._owner
@@ -431,11 +434,7 @@ class Hang:
                 f"--producer-id {txn.producer_id} --producer-epoch {txn.max_epoch} "
                 f"--coordinator-epoch {epoch if is_known else 0}"
             ),
-            ()
-            if is_known
-            else (
-                "If the broker refuses coordinator epoch 0, use the current epoch from the broker's log.",
-            ),
+            () if is_known else (FIND_COORDINATOR_EPOCH,),
         )
 
     def _make_abort(self, transaction: str) -> str | None:

@@ -65,14 +65,18 @@ SKIPPED_PARTITION = (
 _ONGOING = ("open", "past_deadline")
 """Judgements of a transaction that its coordinator holds open, so that its producer can still commit it."""
 FETCH_AGAIN = "fetch again after this problem is solved"
-_SECOND_COPY = "take a second copy at least a minute later, and audit it with the same --output"
-_ASK_CLUSTER = "ask the running cluster with the command `blocked`"
-_ALL_BROKERS = (
+SECOND_COPY = "take a second copy at least a minute later, and audit it with the same --output"
+ASK_CLUSTER = "ask the running cluster with the command `blocked`"
+ALL_BROKERS = (
     "copy all brokers, including __cluster_metadata, and audit again, because a copied replica may be "
-    f"out of sync. If the copy already has all brokers and they use ZooKeeper, {_ASK_CLUSTER}"
+    f"out of sync. If the copy already has all brokers and they use ZooKeeper, {ASK_CLUSTER}"
 )
 """Without the metadata log, the checkpoint of a broker that gave a partition away looks like a missing replica."""
-_RESTORE = (
+NO_TIMEOUT = "No timeout will end this transaction."
+TWO_PHASE = "The transaction is part of a two-phase commit, so it has no deadline."
+UNKNOWN_DEADLINE = "The deadline of the transaction is not known."
+GIVE_COPY_TIME = "audit this copy again with --copy-started and the time at which copying began"
+RESTORE = (
     "The transactional id looks like that of a Flink job. If the job is down, first restore the job from "
     "its checkpoint. If the checkpoint includes these records, an abort loses them."
 )
@@ -195,7 +199,7 @@ def advise_rescue(txn: PartitionTxn, application_pattern: str | None) -> str:
         and txn.reason_code != Reason.LAST_EPOCH
         and txn.topic != OFFSETS_TOPIC
     )
-    return _RESTORE if can_commit and owner.framework is Framework.FLINK else ""
+    return RESTORE if can_commit and owner.framework is Framework.FLINK else ""
 
 
 def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
@@ -212,7 +216,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
     if not coordinator.is_read or coordinator.lacks_segment:
         return "copy every partition of __transaction_state, from all brokers, and audit again"
     if not (coordinator.is_current and log.is_current):
-        return _ALL_BROKERS
+        return ALL_BROKERS
     earlier, was_read_beyond = log.earlier, coverage.tolerances.was_read_beyond
     was_seen_twice = (
         earlier is not None
@@ -220,24 +224,24 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
         and was_read_beyond(earlier.copied_ms, min(coordinator.copied_ms, log.copied_ms))
     )
     if was_seen_twice or txn.reason_code == Reason.DISPUTED:
-        return _ASK_CLUSTER
+        return ASK_CLUSTER
     if facts.config.copy_started_ms is not None:
-        return _SECOND_COPY
+        return SECOND_COPY
     if txn.after_ms is not None and was_read_beyond(txn.after_ms, log.seen_ms):
-        return "audit this copy again with --copy-started and the time at which copying began"
-    return _SECOND_COPY + (" with --copy-started" if earlier else "")
+        return GIVE_COPY_TIME
+    return SECOND_COPY + (" with --copy-started" if earlier else "")
 
 
 def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
     if txn.reason_code == Reason.LISTED_LATER:
         return "The marker of the later transaction will end it."
     if txn.judgement in HANGING and txn.judgement not in _ONGOING:
-        return "No timeout will end this transaction."
+        return NO_TIMEOUT
     start_ms, timeout_ms = timing or Timing(None, 0)
     if timeout_ms == TWO_PHASE_TIMEOUT_MS:
-        return "The transaction is part of a two-phase commit, so it has no deadline."
+        return TWO_PHASE
     if start_ms is None or start_ms <= 0 or not timeout_ms:
-        return "The deadline of the transaction is not known."
+        return UNKNOWN_DEADLINE
     day, time = str(np.datetime64((start_ms + timeout_ms) // 1000, "s")).split("T")
     verb = "was" if txn.judgement == "past_deadline" else "is"
     return f"The deadline of the transaction {verb} {day} {time}Z, {format_span(timeout_ms)} after it began."

@@ -31,7 +31,6 @@ RESTORE_LOST_ENTRIES = Step(
     "If a store still has the lost entries, write them into the changelog again. Otherwise, if the input is still "
     "complete, compute them again from the input."
 )
-NO_REPAIR = "This store needs no repair."
 DELETE_TASK = (
     "Delete the task's folder {folder}. The comparison shows that the changelogs in this copy can "
     "rebuild all stores of the task."
@@ -129,7 +128,7 @@ def _describe_store(
             f"{row.abort_offset} in a transaction that was aborted. Such a store should be wiped, but Kafka "
             "Streams trusts a store that has a checkpoint. The defect KAFKA-20685 is a known way for the "
             f"checkpoint to survive. {_describe_harm(row)}",
-            advice=Advice(NO_REPAIR, UPGRADE)
+            advice=Advice("This store needs no repair.", UPGRADE)
             if row.status == StoreStatus.OUTLIVED_CRASH and row.key_count is not None
             else _advise_after_crash(row, can_delete),
             record_count=row.aborted_key_count,

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from pipeline.detect import hanging_transaction
+from pipeline.detect.common.open_transactions import FETCH_AGAIN
 from pipeline.ingest.redaction import redact_plan
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.wire.sidecars.visit_file import VISIT_FILE, OpenTransaction, Owner, Visit
@@ -102,7 +103,7 @@ def test_a_doubt_stays_a_doubt(audit_with_doubts):
     findings, doubts = audit_with_doubts
     assert select_hangs(findings) == {}
     assert "may hang: orders-0@10" in doubts
-    assert "fetch again when this is resolved: a right is missing" in doubts
+    assert f"{FETCH_AGAIN}: a right is missing" in doubts
     assert "a topic is hidden" in doubts
 
 

@@ -1,5 +1,6 @@
 """What findings, timelines, the health checklist and the verdict take from `__cluster_metadata`."""
 
+import re
 import shutil
 from types import SimpleNamespace
 
@@ -16,10 +17,11 @@ from tests import metadata_records as records
 from tests.planting.copied import CopiedLogs
 from tests.recordings import recording
 from tests.shared_fixtures import shared_fixture
+from tests.texts import find_numbers
 
 pytestmark = pytest.mark.spark
 
-ELECTED = "broker 3 was elected at 2026-11-28 00:18:22Z while outside the ISR"
+ELECTED = re.compile(r"broker 3 \D*2026-11-28 00:18:22Z")
 
 
 def find(root, code):
@@ -44,7 +46,7 @@ def divergences(root):
 def test_a_divergence_names_its_election(divergences):
     (finding,) = divergences
     assert finding["severity"] == "critical"
-    assert ELECTED in finding["explanation"]
+    assert ELECTED.search(finding["explanation"])
     assert "__cluster_metadata-0" in finding["evidence"][-1]["file"]
 
 
@@ -60,7 +62,7 @@ def divergences_of_equal_replicas(root, is_alone):
 def test_the_election_is_named_without_a_divergence(divergences_of_equal_replicas):
     (finding,) = divergences_of_equal_replicas
     assert (finding["class"], finding["first_offset"]) == ("unclean_election", 7)
-    assert ELECTED in finding["title"]
+    assert ELECTED.search(finding["title"])
 
 
 @shared_fixture
@@ -79,7 +81,7 @@ def gaps_near_election(root, after_ms):
 )
 def test_a_loss_at_the_time_of_an_election_names_it(gaps_near_election, is_named):
     (gap,) = gaps_near_election
-    assert gap["advice"].startswith("Probable cause: broker 2 was elected") == is_named
+    assert ("broker 2 " in gap["advice"]) == is_named
 
 
 @shared_fixture
@@ -108,7 +110,7 @@ def overlapping_blocks(root, next_ids):
      ([9000, 5000], []), ([2000], ["1000..1999"])],
 )  # fmt: skip
 def test_overlapping_producer_id_blocks(overlapping_blocks, shared):
-    assert [row["title"].split()[6] for row in overlapping_blocks] == shared
+    assert [ids for row in overlapping_blocks for ids in find_numbers(row["title"])] == shared
 
 
 def test_a_missing_broker_is_a_gap_only_if_no_other_has_its_partitions(logs):

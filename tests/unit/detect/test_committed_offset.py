@@ -5,6 +5,7 @@ import pytest
 from pipeline.detect import committed_offset, offset_race
 from schemas.codes import GROUP_RECORDS
 from tests.shared_fixtures import shared_fixture
+from tests.texts import find_numbers
 from tests.unit.detect.handmade import make_facts
 
 pytestmark = pytest.mark.spark
@@ -51,7 +52,7 @@ def windows():
 
 def test_a_window_is_summed_up_across_pieces(windows):
     (window,) = windows
-    assert "shortest 3 ms, median 9 ms, longest 40 ms, 2 within 10 ms" in window.explanation
+    assert find_numbers(window.explanation)[2:7] == ["3", "9", "40", "2", "10"]
 
 
 @shared_fixture
@@ -109,4 +110,4 @@ def test_turns_and_last_commits_are_found_across_pieces(findings_of_turns):
         ("mixed", "beyond", 4),
         ("mixed", "corrected", 2),
     ]
-    assert "2 times" in findings_of_turns[0].explanation
+    assert find_numbers(findings_of_turns[0].explanation)[0] == "2"

@@ -2,10 +2,12 @@
 
 import pytest
 
+from pipeline.model.finding import Finding
 from tests import builders, harness
 from tests.builders import ABORT, COMMIT
 from tests.log_layout import LogDir
 from tests.shared_fixtures import shared_fixture
+from tests.texts import find_numbers
 from tests.unit.detect.small import Small, find_alarms, list_findings
 
 pytestmark = pytest.mark.spark
@@ -43,14 +45,20 @@ def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(findings_o
         for finding in findings_of_overlaps
         if finding["class"] == "overlap"
     }
-    assert {topic: finding["title"] for topic, finding in by_topic.items()} == {
-        "known": "offsets 10..11 of known-0 are duplicates, offset 12 is new",
-        "all-of-it": "offsets 3..4 of all-of-it-0 are duplicates",
-        "one-of-each": "offset 2 of one-of-each-0 is a duplicate, offset 3 is new",
-        "cut": "offset 101 of cut-0 is a duplicate, offsets 102..103 could not be judged",
-        "cut-before-the-epoch": "offset 102 of cut-before-the-epoch-0 is a duplicate, offset 103 is new",
-        "many": "offsets 12..22 of many-0 are duplicates, offset 23 is new",
+    assert {topic: find_numbers(finding["title"]) for topic, finding in by_topic.items()} == {
+        "known": ["10..11", "12"],
+        "all-of-it": ["3..4"],
+        "one-of-each": ["2", "3"],
+        "cut": ["101", "102..103"],
+        "cut-before-the-epoch": ["102", "103"],
+        "many": ["12..22", "23"],
     }
+    # Only where the other offsets are not known to be new, the explanation ends with the start of the complete log.
+    assert [
+        topic
+        for topic, finding in by_topic.items()
+        if find_numbers(finding["explanation"])[-1] == "100"
+    ] == ["cut"]
     assert {
         topic: [place["offset"] for place in finding["evidence"]]
         for topic, finding in by_topic.items()
@@ -62,15 +70,8 @@ def test_each_offset_of_an_overlap_is_a_duplicate_or_new_or_not_known(findings_o
         "cut-before-the-epoch": [100, 102],
         "many": [*range(1, 11), 12],
     }
-    advice = {
-        topic: finding["advice"].partition(" Keep ")[0] for topic, finding in by_topic.items()
-    }
-    assert advice["known"] == "Skip offsets 10..11 when reprocessing, but not offset 12."
-    assert advice["all-of-it"] == "Skip offsets 3..4 when reprocessing."
-    assert advice["cut"] == (
-        "Skip offset 101 when reprocessing. Compare offsets 102..103 with what was processed before: "
-        "they may be duplicates too."
-    )
+    for finding in map(Finding.from_row, by_topic.values()):
+        assert find_numbers(finding.advice.paragraphs[0].text) == find_numbers(finding.title)
 
 
 @shared_fixture

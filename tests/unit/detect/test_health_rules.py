@@ -13,6 +13,7 @@ from pipeline.settings.config import Config
 from pipeline.settings.sections import Health
 from schemas.codes import TXN_TOPIC
 from tests.shared_fixtures import shared_fixture
+from tests.texts import find_numbers
 from tests.unit.detect.handmade import make_facts
 
 pytestmark = pytest.mark.spark
@@ -125,19 +126,19 @@ def slow_findings(fields):
 
 
 @pytest.mark.parametrize(
-    ("fields", "title", "times"),
+    ("fields", "label", "title", "times"),
     [
         ({"prepare_ms": NOW + 49_000, "complete_ms": NOW + 49_010},
-         "transactions of pay-0 come within 11 s of their timeout", "; it took 49 s, with a timeout of 60 s."),
+         "near_timeout", ["11"], ["49", "60"]),
         ({"prepare_ms": NOW + 9_880, "complete_ms": NOW + 9_900, "txn_timeout_ms": 9_000},
-         "transactions of pay-0 take up to 9.88 s, their timeout is 9 s", "; it took 9.88 s, with a timeout of 9 s."),
-        ({"complete_ms": NOW + 6_100}, "markers of transactions of pay-0 take up to 6 s", "Complete*; it took 6 s."),
+         "near_timeout", ["9.88", "9"], ["9.88", "9"]),
+        ({"complete_ms": NOW + 6_100}, "slow_markers", ["6"], ["6"]),
     ],
 )  # fmt: skip
-def test_slow_transactions_are_reported_with_their_times(slow_findings, title, times):
+def test_slow_transactions_are_reported_with_their_times(slow_findings, label, title, times):
     (finding,) = slow_findings
-    assert finding.title == title
-    assert finding.explanation.endswith(times)
+    assert (finding.label, find_numbers(finding.title)) == (label, title)
+    assert find_numbers(finding.explanation)[-len(times) :] == times
 
 
 HIDDEN = {
@@ -149,7 +150,7 @@ HIDDEN = {
 def _find_timed_out(transactions, *aborted):
     rows = [HIDDEN | {"marker_type": 0} | row for row in aborted]
     findings = _find(slow_transaction, transactions, partition_txn=rows)
-    return [finding.title for finding in findings]
+    return [find_numbers(finding.title) for finding in findings]
 
 
 @shared_fixture
@@ -166,10 +167,13 @@ def timeout_titles():
 
 def test_what_a_timeout_hides_is_counted(timeout_titles):
     none, one, two, offsets, labels = timeout_titles
-    first = "1 of 2 transactions of pay-0 was aborted at its timeout"
+    first = [
+        "1",
+        "2",
+    ]  # One of two transactions. Then come the records, and their offsets or partitions.
     assert none == []
-    assert one == [f"{first}; 3 records hidden for good (orders-2, offsets 10 to 12)"]
-    assert two == [f"{first}; 7 records hidden for good (2 partitions)"]
+    assert one == [[*first, "3", "10", "12"]]
+    assert two == [[*first, "7", "2"]]
     assert offsets == [first]
     assert labels == ["timed_out"]
 
@@ -183,7 +187,7 @@ def titles_across_blocks():
 
 def test_hidden_records_are_added_up_across_blocks_of_offsets(titles_across_blocks):
     (title,) = titles_across_blocks
-    assert title.endswith("6 records hidden for good (orders-2, offsets 10 to 22)")
+    assert title[-3:] == ["6", "10", "22"]
 
 
 @shared_fixture

@@ -2,6 +2,7 @@
 
 import pytest
 
+from pipeline.detect.common.open_transactions import ALL_BROKERS, GIVE_COPY_TIME, SECOND_COPY
 from pipeline.gold.lifecycle import find_resolved
 from pipeline.model.finding import Finding
 from pipeline.settings.config import Config
@@ -111,10 +112,9 @@ def undecided_transaction(root, has_markers, config, partition):
 @pytest.mark.parametrize(
     ("has_markers", "config", "partition", "step"),
     [
-        (False, STARTED, 0, "take a second copy"),
-        (True, None, 0, "audit this copy again with --copy-started"),
-        (True, STARTED, 3, "copy all brokers"),
-        (True, STARTED, 3, "they use ZooKeeper, ask the running cluster"),
+        (False, STARTED, 0, SECOND_COPY),
+        (True, None, 0, GIVE_COPY_TIME),
+        (True, STARTED, 3, ALL_BROKERS),
     ],
 )
 def test_an_undecided_transaction_is_named_with_the_deciding_step(undecided_transaction, step):

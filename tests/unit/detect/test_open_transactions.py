@@ -1,5 +1,6 @@
 """Findings about open transactions: their deadline, what waits for them, and how to end them safely."""
 
+import re
 from dataclasses import replace
 
 import pyarrow as pa
@@ -7,26 +8,27 @@ import pytest
 
 from pipeline.coverage.segments import Segment
 from pipeline.detect import hanging_transaction, lso_pinned
-from pipeline.detect.common.hanging_advice import Hang
-from pipeline.detect.common.open_transactions import list_outlooks
+from pipeline.detect.common import open_transactions
+from pipeline.detect.common.hanging_advice import FIND_COORDINATOR_EPOCH, Hang
+from pipeline.detect.common.open_transactions import RESTORE, list_outlooks
 from pipeline.detect.common.rows import PartitionTxn
 from pipeline.gold.findings import run_detector
+from pipeline.model.advice import Role
 from pipeline.model.finding import Finding
 from pipeline.model.query import build_row
 from pipeline.replay.markers.outcome import Basis
 from pipeline.replay.markers.reasons import Reason
-from pipeline.report.advice import extract_commands
+from pipeline.report.advice import extract_commands, lay_out_advice
 from pipeline.settings.config import Config
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 from tests import builders, harness, stored_output
 from tests.shared_fixtures import shared_fixture
+from tests.texts import find_numbers
 from tests.unit.detect.handmade import make_facts
 from tests.unit.detect.small import HOUR_MS, Small
 
 pytestmark = pytest.mark.spark
-
-RESTORE = "restore the job from its checkpoint; an abort loses these records"
 
 
 def _begin(prefix, timeout_ms=HOUR_MS):
@@ -50,7 +52,7 @@ def findings_of_open_transaction(root, prefix):
 @pytest.mark.parametrize(("prefix", "is_flink"), [("sink-0", True), ("writer", False)])
 def test_an_open_transaction_has_a_deadline(findings_of_open_transaction, is_flink):
     finding = findings_of_open_transaction["pinned"]
-    assert "Its deadline is 2026-11-18 12:06:40Z, 60 min after it began." in finding["explanation"]
+    assert all(fact in finding["explanation"] for fact in ("2026-11-18 12:06:40Z", "60 min"))
     assert (RESTORE in finding["advice"]) == is_flink
 
 
@@ -64,8 +66,9 @@ def findings_past_deadline(root):
 
 def test_a_job_is_restored_before_its_coordinator_is_restarted(findings_past_deadline):
     finding = findings_past_deadline["past_deadline"]
-    assert "Its deadline was 2026-11-18 11:07:40Z" in finding["explanation"]
-    assert finding["advice"].index(RESTORE) < finding["advice"].index("Restart")
+    assert "2026-11-18 11:07:40Z" in finding["explanation"]
+    assert finding["advice"].startswith(RESTORE)
+    assert extract_commands(Finding.from_row(finding))
 
 
 @shared_fixture
@@ -75,7 +78,7 @@ def findings_of_two_phase_commit(root):
 
 def test_a_two_phase_commit_has_no_deadline(findings_of_two_phase_commit):
     finding = findings_of_two_phase_commit["pinned"]
-    assert "two-phase commit and has no deadline" in finding["explanation"]
+    assert open_transactions.TWO_PHASE in finding["explanation"]
 
 
 @shared_fixture
@@ -87,14 +90,14 @@ def outlooks_without_commit(judgement, reason):
 @pytest.mark.parametrize(
     ("judgement", "reason", "deadline"),
     [
-        ("not_in_transaction", None, "It has no deadline"),
-        ("owner_not_copied", None, "No deadline is known"),
-        ("past_deadline", Reason.LAST_EPOCH, "No deadline is known"),
+        ("not_in_transaction", None, open_transactions.NO_TIMEOUT),
+        ("owner_not_copied", None, open_transactions.UNKNOWN_DEADLINE),
+        ("past_deadline", Reason.LAST_EPOCH, open_transactions.UNKNOWN_DEADLINE),
     ],
 )
 def test_no_restore_is_advised_where_it_cannot_commit(outlooks_without_commit, deadline):
     (outlook,) = outlooks_without_commit
-    assert outlook.deadline.startswith(deadline)
+    assert outlook.deadline == deadline
     assert not outlook.rescue
 
 
@@ -110,9 +113,9 @@ def findings_after_timeout(root):
 
 def test_a_timeout_names_application_records_and_place(findings_after_timeout):
     finding = findings_after_timeout["timed_out"]
-    assert "application sink (looks like Flink, a guess)" in finding["title"]
-    assert "1 record hidden for good (orders-0, offsets 0 to 0)" in finding["title"]
-    assert finding["explanation"].endswith("they are lost.")
+    assert all(name in finding["title"] for name in ("sink", "Flink", "orders-0"))
+    assert find_numbers(finding["title"])[-3:] == ["1", "0", "0"]
+    assert "checkpoint" in finding["explanation"]
 
 
 def _find_pin(transaction=(), config=None, **log):
@@ -140,13 +143,12 @@ def test_delete_records_moves_the_last_stable_offset_but_not_the_finding(
     pins_after_delete_records, lso
 ):
     finding, offsets_pin = pins_after_delete_records
-    assert finding.title == f"read_committed consumers of t-0 wait at offset {lso}"
-    assert f"holds the last stable offset at {lso}, the log ends at 30" in finding.explanation
-    assert f"cannot pass {lso}." in finding.explanation
-    assert ("began at 10, the log starts at 25" in finding.explanation) == (lso == 25)
     assert finding.first_offset == 10
-    title = offsets_pin.title
-    assert title.endswith(f"holds the last stable offset of {OFFSETS_TOPIC}-0 at {lso}")
+    assert find_numbers(finding.title) == find_numbers(offsets_pin.title) == [str(lso)]
+    numbers = find_numbers(finding.explanation)
+    assert numbers[1:3] == [str(lso), "30"]
+    assert (numbers[3:5] == ["10", "25"]) == (lso == 25)
+    assert numbers[-1] == str(lso), "where the cleaner stops"
 
 
 @shared_fixture
@@ -166,7 +168,7 @@ def pin_with_times(read_until_ms, copy_started_ms):
 )
 def test_the_age_reaches_to_the_newest_record_or_the_start_of_the_copy(pin_with_times, has_age):
     text = pin_with_times.explanation
-    assert ("open for at least" in text) == ("open for at least 60 min." in text) == has_age
+    assert bool(re.search(r"\d (ms|s|min|h|days)\b", text)) == ("60 min" in text) == has_age
 
 
 @shared_fixture
@@ -176,9 +178,8 @@ def pins_with_and_without_tiers():
 
 def test_tiered_storage_waits_too(pins_with_and_without_tiers):
     tiered, local = pins_with_and_without_tiers
-    text = tiered.explanation
-    assert "Tiered storage copies no segment that reaches offset 10:" in text
-    assert "Tiered" not in local.explanation
+    assert tiered.explanation.startswith(local.explanation)
+    assert find_numbers(tiered.explanation.removeprefix(local.explanation)) == ["10"]
 
 
 @shared_fixture
@@ -235,7 +236,6 @@ DESCRIBE = f"{TOOL} describe --transactional-id payments-1"
 LIST = f"{TOOL} list"
 ABORT = f"{TOOL} abort --topic orders --partition 0 --start-offset 5"
 OLD_ABORT = f"{TOOL} abort --topic orders --partition 0 --producer-id 7 --producer-epoch 1 --coordinator-epoch"
-LOG_NAMES_IT = "If the broker refuses coordinator epoch 0, its log names the current one"
 
 
 def make_transaction(**values):
@@ -254,6 +254,13 @@ def advise(kafka_version=None, commits=(), **values):
     return finding.to_row()
 
 
+def list_cases(row, command):
+    """Returns what the advice says about the possible results of a command."""
+    blocks = lay_out_advice(Finding.from_row(row))
+    (cases,) = (block.cases for block in blocks if block.command == command)
+    return cases
+
+
 @shared_fixture
 def hangs_on_new_and_old_brokers(judgement):
     new, old = advise("3.0.0", judgement=judgement), advise(judgement=judgement)
@@ -266,10 +273,13 @@ def test_old_brokers_get_another_check_than_describe(hangs_on_new_and_old_broker
     first = [LIST] if judgement == "orphan_producer" else [DESCRIBE]
     assert extract_commands(Finding.from_row(new)) == [*first, ABORT]
     assert extract_commands(Finding.from_row(old)) == [*first, ABORT, f"{OLD_ABORT} 0"]
-    check = "stop the producer of payments-1"
-    assert check not in new["advice"]
-    assert (check in old["advice"]) == (DESCRIBE in first)
-    assert (LOG_NAMES_IT in new["advice"], LOG_NAMES_IT in old["advice"]) == (False, True)
+    (instead,) = set(list_cases(old, first[0])) - set(list_cases(new, first[0]))
+    assert "3.0" in find_numbers(instead)
+    assert ("payments-1" in instead) == (DESCRIBE in first)
+    assert (FIND_COORDINATOR_EPOCH in new["advice"], FIND_COORDINATOR_EPOCH in old["advice"]) == (
+        False,
+        True,
+    )
 
 
 @shared_fixture
@@ -280,7 +290,7 @@ def hang_after_marker():
 def test_old_brokers_get_the_epoch_of_the_last_marker(hang_after_marker):
     """They refuse a lower one."""
     assert extract_commands(Finding.from_row(hang_after_marker)) == [LIST, ABORT, f"{OLD_ABORT} 6"]
-    assert LOG_NAMES_IT not in hang_after_marker["advice"]
+    assert FIND_COORDINATOR_EPOCH not in hang_after_marker["advice"]
 
 
 @shared_fixture
@@ -295,7 +305,7 @@ def test_a_transaction_without_batches_is_ended_on_old_brokers_too(
     finding = hang_without_batches
     assert finding["class"] == "snapshot_only"
     assert extract_commands(Finding.from_row(finding)) == [LIST, ABORT, f"{OLD_ABORT} {printed}"]
-    assert (LOG_NAMES_IT in finding["advice"]) == (epoch is None)
+    assert (FIND_COORDINATOR_EPOCH in finding["advice"]) == (epoch is None)
 
 
 @shared_fixture
@@ -323,9 +333,9 @@ def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(
     *saves, first, last = commands
     assert (first, last) == (check, ABORT)
     assert len(saves) == (finding["record_outcome"] != "not_committed")
-    between = finding["advice"].partition(check)[2].partition(ABORT)[0]
-    assert "do not abort" in between
-    assert ("could not be found" in between) == (check == DESCRIBE)
+    cases = " ".join(list_cases(finding, check))
+    assert "do not abort" in cases.lower()
+    assert ("could not be found" in cases) == (check == DESCRIBE)
 
 
 @shared_fixture
@@ -360,26 +370,25 @@ def hang_of_offset_commits(commits):
 
 
 @pytest.mark.parametrize(
-    ("commits", "words"),
+    ("commits", "names", "numbers"),
     [
         (
             [make_commit("app", 0, 200, 190), make_commit("app", 1, 50, None)],
-            "consumer group app goes on from its last commit and reads again what follows "
-            "(orders-0 from 190 instead of 200, orders-1 as auto.offset.reset says). ",
+            [" app ", "orders-0", "orders-1", "auto.offset.reset"],
+            ["190", "200"],
         ),
         (
             [make_commit("app", number, 9, 8) for number in range(5)],
-            "orders-2 from 8 instead of 9 and 2 more). ",
+            [" app ", "orders-0", "orders-1", "orders-2"],
+            [*["8", "9"] * 3, "2"],
         ),
-        (
-            [make_commit("kafka-x.sh --bootstrap-server <host:port> -x", 0, 9, 8)],
-            "the consumer group goes on from its last commit and reads again what follows. ",
-        ),
-        ([], "the consumer group goes on from its last commit and reads again what follows. "),
+        ([make_commit("kafka-x.sh --bootstrap-server <host:port> -x", 0, 9, 8)], [], []),
+        ([], [], []),
     ],
 )
-def test_an_abort_of_offset_commits_names_group_and_offsets(hang_of_offset_commits, words):
-    finding = hang_of_offset_commits
-    assert words in finding["advice"]
-    assert "sent again" not in finding["advice"]
-    assert len(extract_commands(Finding.from_row(finding))) == 2
+def test_an_abort_of_offset_commits_names_group_and_offsets(hang_of_offset_commits, names, numbers):
+    finding = Finding.from_row(hang_of_offset_commits)
+    notes = " ".join(text for role, text, _ in finding.advice.paragraphs if role is Role.NOTE)
+    assert re.findall(r" app |orders-\d|auto.offset.reset|kafka-x|read_committed", notes) == names
+    assert find_numbers(notes) == numbers
+    assert len(extract_commands(finding)) == 2

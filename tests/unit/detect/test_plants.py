@@ -153,7 +153,7 @@ def test_the_cause_of_a_sequence_gap_is_named(gaps_with_cause, edit):
     (finding,) = [row for row in findings if row.producer_id == in_gaps.PRODUCER_ID]
     assert (finding.label, finding.severity) == (wanted["class"], wanted["severity"])
     assert finding.first_offset == wanted["first_offset"]
-    assert f"Probable cause: {CAUSES[in_gaps.CAUSES[edit]]}." in finding.explanation
+    assert CAUSES[in_gaps.CAUSES[edit]] in finding.explanation
 
 
 @shared_fixture

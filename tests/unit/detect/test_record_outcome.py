@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from pipeline.detect.common.hanging_advice import OUTCOME_UNKNOWN
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.gold import lifecycle
 from pipeline.gold.findings import assign_statuses
@@ -189,7 +190,9 @@ def test_the_advice_follows_from_what_is_proven(audit_of_hang, basis, actions, a
     }
     assert (row["outcome_basis"], hang["record_outcome"]) == (basis, outcomes.get(basis, "unknown"))
     assert list_actions(hang) == actions
-    assert hang["advice"].startswith("It is not known") == (hang["record_outcome"] == "unknown")
+    assert hang["advice"].startswith(OUTCOME_UNKNOWN.format(records="records")) == (
+        hang["record_outcome"] == "unknown"
+    )
     if accusation is not ...:
         accused = [row["code"] for row in findings if row["code"] in ACCUSATIONS]
         assert accused == ([accusation] if accusation else [])

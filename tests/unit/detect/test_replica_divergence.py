@@ -11,6 +11,7 @@ from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
 from tests.log_layout import LogDir
 from tests.shared_fixtures import shared_fixture
+from tests.texts import find_numbers
 from tests.unit.detect.handmade import make_facts
 from tests.unit.detect.small import TOPIC, list_faults, list_findings, start
 
@@ -44,12 +45,10 @@ def findings_of_three_replicas(root):
 def test_each_replica_names_its_own_lost_records_without_those_that_were_resent(
     findings_of_three_replicas,
 ):
+    # The broker that lacks records, their number, the broker that has them, their offsets, and their producer.
     assert sorted(
-        finding.explanation.partition(". ")[2] for finding in findings_of_three_replicas
-    ) == [
-        "Broker 3 lacks 1 record that broker 2 has at offset 1, written by producer 7.",
-        "Broker 3 lacks 2 records that broker 1 has at offsets 1..2, written by producer 7.",
-    ]
+        find_numbers(finding.explanation)[-5:] for finding in findings_of_three_replicas
+    ) == [["3", "1", "2", "1", "7"], ["3", "2", "1", "1..2", "7"]]
 
 
 @shared_fixture
@@ -181,7 +180,7 @@ def findings_of_long_difference(root):
 
 def test_a_difference_of_many_batches_is_one_finding(findings_of_long_difference):
     (finding,) = findings_of_long_difference
-    assert finding["title"] == "replicas 2 and 1 of orders-0 differ from offset 2 on"
+    assert (finding["first_offset"], find_numbers(finding["title"])) == (2, ["2", "1", "2"])
     assert (finding["class"], finding["last_offset"]) == ("same_offset_other_bytes", 8)
 
 

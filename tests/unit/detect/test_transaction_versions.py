@@ -6,6 +6,7 @@ from pipeline.settings.config import Config
 from tests import builders, harness
 from tests.builders import NOW_MS, Rec
 from tests.log_layout import LogDir
+from tests.texts import find_numbers
 
 pytestmark = pytest.mark.spark
 
@@ -59,4 +60,4 @@ def test_doubled_and_lost_records(tmp_path):
     assert {key: (row["class"], row["severity"]) for key, row in findings.items()} == {
         (topic, version): answer for topic, answer in expected.items() for version in (0, 2)
     }
-    assert findings["lost-batch", 2]["title"].startswith("sequences 0..1 are missing")
+    assert "0..1" in find_numbers(findings["lost-batch", 2]["title"])

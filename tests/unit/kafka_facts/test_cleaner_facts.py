@@ -22,6 +22,7 @@ from tests.producer_history import History, find_history_start
 from tests.segments import read_segment
 from tests.shared_fixtures import shared_fixture
 from tests.shared_spark import map_together
+from tests.texts import find_numbers
 from tests.unit.detect.handmade import make_facts
 from tests.unit.replay.rows import ABORT, data, marker
 
@@ -199,7 +200,7 @@ def test_what_the_cleaner_leaves(replayed_passes: list[SimpleNamespace], case: C
 
 
 def judge_index(left: Left, history: History, start: int) -> list[str]:
-    """Returns the titles of the findings about the transaction index."""
+    """Returns the class of each finding about the transaction index, and the offset that its title names."""
     if left.index is None:
         return []
     end = left.batches[-1].last_offset + 1
@@ -218,7 +219,8 @@ def judge_index(left: Left, history: History, start: int) -> list[str]:
     runs = [run._asdict() | {"replica_id": replica_id} for run in history.runs]
     select = make_facts(sidecar=entries, partition_txn=runs).select
     return [
-        finding.title for finding in visibility.judge(select, {replica_id: (place, [(0, True)])})
+        (finding.label, *find_numbers(finding.title))
+        for finding in visibility.judge(select, {replica_id: (place, [(0, True)])})
     ]
 
 
@@ -234,11 +236,8 @@ def titles_for_wrong_index(number):
 @pytest.mark.parametrize("number", range(4))
 def test_a_wrong_index_of_the_same_log_is_seen(titles_for_wrong_index):
     left, index = titles_for_wrong_index
-    hidden = ["committed records of test-0 from offset 17 are hidden"]
-    shown = [
-        f"aborted records of test-0 from offset {first} are shown to read_committed consumers"
-        for _, first, _, _ in left.aborted
-    ]
+    hidden = [("committed_hidden", "17")]
+    shown = [("aborted_exposed", str(first)) for _, first, _, _ in left.aborted]
     assert sorted(index) == sorted(shown + hidden)
 
 

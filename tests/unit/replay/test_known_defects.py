@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -51,10 +52,11 @@ def test_the_page_of_a_class_names_the_same_defects():
 
 
 def test_a_transaction_that_is_stuck_under_old_brokers_may_have_met_any_of_them() -> None:
-    assert _advice(UNKNOWN) == (
-        "Restart. Known causes in older brokers: KAFKA-6052 (only with brokers on Windows, fixed in 1.0.2, 1.1.1, "
-        "2.0.0); KAFKA-9749 (only with a failed disk, fixed in 2.5.0); KAFKA-9777 (fixed in 2.6.0); KAFKA-16352 (fixed "
-        "in 3.8.0); KAFKA-17877 (only with the new group coordinator, a preview from 3.7 to 3.9, fixed in 4.0.0)."
+    advice = _advice(UNKNOWN)
+    issues = [6052, 9749, 9777, 16352, 17877]
+    assert list(map(int, re.findall(r"KAFKA-(\d+)", advice))) == issues
+    assert all(
+        DEFECTS[issue].fixed_in in advice and DEFECTS[issue].only_with in advice for issue in issues
     )
 
 
@@ -71,7 +73,7 @@ def test_a_command_at_the_end_is_copied_without_them() -> None:
         STUCK, advice=Advice(Step("Restart. ", command)), topic="t", transactional_id="a-1"
     )
     finding = replace(stuck, advice=complete_advice(stuck, UNKNOWN))
-    assert f"{command}; known causes in older brokers: KAFKA-6052" in str(finding.advice)
+    assert "KAFKA-6052" in str(finding.advice).partition(f"{command}. ")[2]
     assert extract_commands(finding) == [command]
 
 

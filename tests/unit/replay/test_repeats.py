@@ -8,6 +8,7 @@ import pytest
 
 from pipeline.detect.content_duplicate import find_in_partition
 from pipeline.replay.producer.repeats import Written, add_step_records, find_repeats
+from tests.texts import find_numbers
 
 A, A_BUMPED, B, C, NO_ID = (7, 0, 0), (7, 1, 0), (8, 0, 0), (9, 0, 0), (-1, -1, 0)
 IN_TXN, NEXT_TXN = (7, 0, 1), (7, 1, 1)
@@ -109,7 +110,7 @@ def test_one_finding_for_each_batch() -> None:
     assert [(finding.label, finding.first_offset, finding.last_offset) for finding in findings] == [
         ("resent", 4, 5)
     ]
-    assert findings[0].title.startswith("2 records of the batch at offset 4 of t-1")
+    assert find_numbers(findings[0].title) == ["2", "4"]
     assert [place.offset for place in findings[0].places] == [0, 4]
     assert (findings[0].severity, findings[0].certainty) == ("major", "consistent_with")
     assert (findings[0].producer_id, findings[0].producer_epoch) == A_BUMPED[:2]

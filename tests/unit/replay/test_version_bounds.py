@@ -20,6 +20,7 @@ from pipeline.replay.version_bounds import (
 )
 from pipeline.replay.version_times import prove_versions
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from tests.texts import find_numbers
 
 NOW = 1_795_000_000_000
 
@@ -28,10 +29,18 @@ def _make_evidence(topic: str, name: str, leader_epoch: int = 0, offset: int = 9
     return Evidence(0, topic, 1, leader_epoch, name, offset, NOW + offset)
 
 
-def _list_titles(*evidence: Evidence) -> list[tuple[str, str]]:
+def _list_proofs(*evidence: Evidence) -> list[tuple[str, ...]]:
+    """Returns each class with its version, and with its leader epoch if it is about a single broker."""
     brokers = prove_versions(0, (), evidence, has_all_levels=False, has_all_states=True, skew_ms=0)
     findings = version_inferred.describe_versions(evidence, {0: brokers})
-    return [(finding.label, finding.title) for finding in findings]
+    return [
+        (
+            finding.label,
+            *find_numbers(finding.title),
+            *re.findall(r"epoch \d+", finding.explanation),
+        )
+        for finding in findings
+    ]
 
 
 @pytest.mark.parametrize(
@@ -64,20 +73,20 @@ def test_a_commit_of_version_4_proves_the_one_broker_that_wrote_it() -> None:
     ]
     leaders = version_bounds.find_leader_bounds(evidence)
     assert {leader[3]: bound.version for leader, bound in leaders.items()} == {5: (4, 1), 6: (2, 1)}
-    assert _list_titles(*evidence) == [
-        ("broker_version", "a broker is of Kafka 4.1 or later"),
-        ("group_coordinator", "the new group coordinator was in use"),
+    assert _list_proofs(*evidence) == [
+        ("broker_version", "4.1", "epoch 5"),
+        ("group_coordinator", "epoch 5"),
     ]
 
 
 def test_a_transaction_version_proves_every_broker() -> None:
-    assert _list_titles(_make_evidence(TXN_TOPIC, name_value_format(1))) == [
-        ("broker_version", "brokers are of Kafka 4.0 or later")
+    assert _list_proofs(_make_evidence(TXN_TOPIC, name_value_format(1))) == [
+        ("broker_version", "4.0")
     ]
-    assert _list_titles(_make_evidence(TXN_TOPIC, name_value_format(0))) == []
-    assert _list_titles(_make_evidence(TXN_TOPIC, NAMES_PREVIOUS_ID)) == [
-        ("broker_version", "brokers are of Kafka 4.0 or later"),
-        ("broker_version", "a broker is of Kafka 4.3 or later"),
+    assert _list_proofs(_make_evidence(TXN_TOPIC, name_value_format(0))) == []
+    assert _list_proofs(_make_evidence(TXN_TOPIC, NAMES_PREVIOUS_ID)) == [
+        ("broker_version", "4.0"),
+        ("broker_version", "4.3", "epoch 5"),
     ]
 
 

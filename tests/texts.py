@@ -1,0 +1,26 @@
+"""Reads the facts out of a message, so that a test does not depend on its words."""
+
+import re
+
+_NUMBER = re.compile(r"(?<![\w.-])\d+(?:\.\d+)?(?:\.\.\d+)?(?![\w-])")
+
+
+def find_numbers(text: str) -> list[str]:
+    """Returns the numbers, versions and ranges such as `3..5`, in their order. Digits inside a name are left out."""
+    return _NUMBER.findall(text)
+
+
+class NamesNumbers:
+    """Equals every text that names exactly these numbers."""
+
+    def __init__(self, *numbers: str) -> None:
+        self._numbers = list(numbers)
+
+    def __eq__(self, text: object) -> bool:
+        return isinstance(text, str) and find_numbers(text) == self._numbers
+
+    def __hash__(self) -> int:
+        return hash(tuple(self._numbers))
+
+    def __repr__(self) -> str:
+        return f"a text with {self._numbers}"
