@@ -165,8 +165,8 @@ def find(facts: Facts) -> Iterator[Finding]:
 def _find_storms(fenced: _FencedId, limits: Health) -> Iterator[Finding]:
     name = fenced.transactional_id
     call = (
-        f"An InitProducerId request for {name} (application "
-        f"{identify_application(name, limits.application_pattern)})"
+        f"An InitProducerId request for {name} in application "
+        f"{identify_application(name, limits.application_pattern)}"
     )
     burst, rate = _find_burst(fenced.fences, limits.storm_window_ms)
     if len(burst) >= limits.storm_fences:
@@ -211,8 +211,8 @@ def _forecast_burn(burn: _Burn, limits: Health) -> Iterator[Finding]:
             burn.latest,
             label="epoch_burn",
             title=f"At its current rate, transactional id {name} runs out of producer epochs within {days:.3g} days",
-            explanation=f"Transactional id {name} (application "
-            f"{identify_application(name, limits.application_pattern)}) used "
+            explanation=f"Transactional id {name} in application "
+            f"{identify_application(name, limits.application_pattern)} used "
             f"{format_count(burn.epoch_count, 'epoch')} within {format_span(span_ms)}, and is now at epoch "
             f"{producer_epoch}. At that rate, it reaches epoch {MAX_EPOCH} in {days:.3g} days. The coordinator "
             "then gives it a new producer id, and instances with the old producer id are no longer fenced.",

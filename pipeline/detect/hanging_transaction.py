@@ -213,7 +213,7 @@ def describe_hanging(hang: Hang) -> Finding:
     effect = (
         "Groups cannot fetch the offsets that are pending in it."
         if hang.is_offsets
-        else f"read_committed consumers cannot read beyond offset {txn.first_offset}."
+        else f"read_committed consumers get no records from offset {txn.first_offset} on."
     )
     detail = f" ({txn.reason})" if txn.reason else ""
     finding = txn.describe_data(

@@ -72,7 +72,7 @@ CLASSES = (
     ),
 )
 FIXED_IN = "no defect: how applications choose their ids"
-_ADVICE = {
+_ADVICE: dict[str, str | Advice] = {
     "unbounded_ids": Advice(
         Step(
             "Build the transactional.id from something stable, such as a partition, a task or an instance number. "
@@ -241,8 +241,8 @@ def _describe_above_max(facts: Facts, timeouts: _LongTimeouts) -> Finding:
         title=f"The brokers allow transactions to stay open for up to {longest}",
         explanation=f"{format_count(timeouts.transaction_count, 'transaction')} of "
         f"{format_count(timeouts.id_count, 'id')} had a timeout above "
-        f"{format_span(config.transaction_max_timeout_ms)}. The longest timeout is {longest}, used by {name} "
-        f"(application {identify_application(name, config.health.application_pattern)}). So the brokers' "
+        f"{format_span(config.transaction_max_timeout_ms)}. The longest timeout is {longest}, used by {name} in "
+        f"application {identify_application(name, config.health.application_pattern)}. So the brokers' "
         "transaction.max.timeout.ms was at least that long. If such a producer dies, read_committed consumers may "
         "have to wait that long.",
         places=[
@@ -289,8 +289,8 @@ def _describe_interleaved(overlap: _Overlap, limits: Health) -> Finding:
         copy=overlap.copy,
         label="interleaved_producers",
         title=f"Two producer ids of {name} wrote to {overlap.topic}-{overlap.partition} at the same time",
-        explanation=f"Transactional id {name} (application "
-        f"{identify_application(name, limits.application_pattern)}) had two producer ids. The older one, "
+        explanation=f"Transactional id {name} in application "
+        f"{identify_application(name, limits.application_pattern)} had two producer ids. The older one, "
         f"{overlap.producer_id}, wrote up to offset {overlap.last_offset}. The newer one, "
         f"{overlap.newer_producer_id}, had already begun at offset {offset}. A new epoch fences only instances "
         "with the same producer id.",

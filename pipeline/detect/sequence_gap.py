@@ -57,7 +57,7 @@ FIXED_IN = (
     "depends on the cause: producer expiry (KIP-854, 3.4), unclean election (configuration), a batch in the wrong "
     "topic (KAFKA-19012 in the Java clients 4.0.2, 4.1.2, 4.2.0)"
 )
-_ADVICE = {
+_ADVICE: dict[str, str | Advice] = {
     "lost": Advice(
         "Records may have been lost. Only the producer can tell.",
         Step(

@@ -298,7 +298,7 @@ def _describe_slow(slow: _Slow, subject: str, limits: Health) -> Finding:
     if slow.transaction_count > 1:
         times = f"Half of them took {format_span(int(slow.median_ms))} or more, and the longest took {longest}"
     application = identify_application(name, limits.application_pattern)
-    explanation = f"{subject} (application {application}) {fault}. {times}{ending}"
+    explanation = f"{subject} in application {application} {fault}. {times}{ending}"
     return _describe(slow, title, explanation, "first record of the slowest transaction")
 
 
@@ -309,7 +309,7 @@ def _describe_timed_out(
         ("was", "its", "it") if slow.transaction_count == 1 else ("were", "their", "them")
     )
     application = identify_application(slow.transactional_id, limits.application_pattern)
-    of_application = f" (application {application})" if application.framework else ""
+    of_application = f" in application {application}" if application.framework else ""
     title = f"{subject}{of_application} {was} aborted at {its} timeout"
     timeouts = " or ".join(map(format_span, slow.timeouts_ms[-2:]))
     fault = f"{was} aborted by the coordinator at {its} timeout of {timeouts}. "
@@ -333,7 +333,7 @@ def _describe_timed_out(
         Place(part.topic, part.partition, part.first_offset, "first hidden record")
         for part in named
     )
-    explanation = f"{subject} (application {application}) {fault}"
+    explanation = f"{subject} in application {application} {fault}"
     return _describe(slow, title, explanation, "first record of the first one", *places)
 
 

@@ -79,8 +79,8 @@ def find(facts: Facts) -> Iterator[Finding]:
             continue
         yield txn.describe_data(
             label=txn.outside,
-            title=f"Transactional records at offset {txn.first_offset} of {txn.name} were written outside a "
-            "transaction",
+            title=f"Transactional records at offset {txn.first_offset} of {txn.name} "
+            f"{'may have been' if txn.outside == 'swallowed' else 'were'} written outside a transaction",
             explanation=f"Producer {txn.producer_id} (epoch {txn.max_epoch}, transactional id "
             f"{format_value(txn.transactional_id)}) wrote offsets "
             f"{txn.first_offset}..{format_value(txn.last_offset)}. At that time, no transaction of this id "

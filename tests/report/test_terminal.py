@@ -51,8 +51,8 @@ Timeouts  One timed out.
 Waiting   Some wait.
 CRITICAL  hanging_transaction/orphan_producer  orders-0 offset 0  proven, new
           open transaction pins orders-0
-          -> Run:
-             {KAFKA_TOOL} abort --topic orders --partition 0 --start-offset 0
+          Run:
+            {KAFKA_TOOL} abort --topic orders --partition 0 --start-offset 0
           These findings have the same cause: lso_pinned/pinned orders-0 offset
           0
 Findings  2 critical, 1 info

@@ -51,7 +51,10 @@ _WHY_UNKNOWN = {
 FIND_COORDINATOR_EPOCH = (
     "If the broker refuses coordinator epoch 0, use the current epoch from the broker's log."
 )
-OUTCOME_UNKNOWN = "The outcome of the {records} is not known. They may have been committed, and only the marker may have been lost."
+OUTCOME_UNKNOWN = (
+    "The outcome of the {records} is not known. They may have been committed, and only the marker "
+    "may have been lost."
+)
 _ALREADY_DELETED = "The records have already been deleted, so an abort does not hide any of them."
 
 
@@ -428,8 +431,8 @@ class Hang:
         is_known = epoch is not None and epoch >= 0
         yield Instruction(
             Stage.OLD_ABORT,
-            "Brokers older than 2.8 refuse that command. If yours do, run this one instead, with the tools of "
-            "Kafka 3.9:",
+            "Brokers older than 2.8 refuse that command. Only if your brokers are that old, run this one instead, "
+            "with the tools of Kafka 3.9:",
             self._make_abort(
                 f"--producer-id {txn.producer_id} --producer-epoch {txn.max_epoch} "
                 f"--coordinator-epoch {epoch if is_known else 0}"

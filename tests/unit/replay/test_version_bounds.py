@@ -86,7 +86,7 @@ def test_a_transaction_version_proves_every_broker() -> None:
     assert _list_proofs(_make_evidence(TXN_TOPIC, name_value_format(0))) == []
     assert _list_proofs(_make_evidence(TXN_TOPIC, NAMES_PREVIOUS_ID)) == [
         ("broker_version", "4.0"),
-        ("broker_version", "4.3", "epoch 5"),
+        ("broker_version", "4.3", "epoch 0"),
     ]
 
 
