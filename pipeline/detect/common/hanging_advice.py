@@ -52,7 +52,7 @@ FIND_COORDINATOR_EPOCH = (
     "If the broker refuses coordinator epoch 0, use the current epoch from the broker's log."
 )
 OUTCOME_UNKNOWN = (
-    "The outcome of the {records} is not known. They may have been committed, and only the marker "
+    "The outcome is not known. The {records} may have been committed, and only the marker "
     "may have been lost."
 )
 _ALREADY_DELETED = "The records have already been deleted, so an abort does not hide any of them."

@@ -195,7 +195,9 @@ def test_a_hanging_offset_commit_blocks_compaction(pins_of_offset_commit):
     """The case that strimzi-debugging published: `__consumer_offsets-27`, June 2022."""
     offset, hang, legal = pins_of_offset_commit
     assert (hang.severity, hang.certainty, hang.first_offset) == ("critical", "proven", offset)
-    assert find_numbers(hang.explanation)[-2:] == [str(offset)] * 2, "where the cleaner is and stops"
+    assert find_numbers(hang.explanation)[-2:] == [str(offset)] * 2, (
+        "where the cleaner is and stops"
+    )
     assert legal.severity == "info"
     assert find_numbers(legal.explanation)[-2:] != [str(legal.first_offset)] * 2
 
