@@ -99,7 +99,12 @@ CLASSES = (
         PROVEN,
         "All markers were written, but the coordinator never completed the transaction.",
     ),
-    FindingClass("double_epoch_bump", (MAJOR,), PROVEN, "The epoch was raised twice in one step."),
+    FindingClass(
+        "double_epoch_bump",
+        (MAJOR,),
+        PROVEN,
+        "The epoch was raised twice in one step, as the defect KAFKA-19367 does.",
+    ),
 )
 FIXED_IN = {
     "double_epoch_bump": "KAFKA-19367 in 4.0.1, 4.1.0",
