@@ -20,6 +20,8 @@ from pathlib import Path
 from benchmarks import peer
 
 REPOSITORY = Path(__file__).resolve().parent.parent
+_SMALL_RECORDING = REPOSITORY / "tests/recordings/06-hanging-transaction-3.9/logs"
+"""Every release is timed on this one, whichever sample it audits by default."""
 _PARTS = ("peer", "all-cores", "scan", "audit", "sample", "cluster")
 _PARTS_HELP = """\
 peer and all-cores run kafka-dump-log on one core and on all; sample and cluster are the two audits of --beside"""
@@ -56,16 +58,14 @@ def scan(files: list[Path]) -> dict[str, float]:
     }  # fmt: skip
 
 
-def audit(
-    cluster: Path | None, options: list[str], checkout: Path = REPOSITORY
-) -> dict[str, float]:
-    """Run the whole audit of a cluster, or of the sample, into a temporary folder, start of Spark included.
+def audit(cluster: Path, options: list[str], checkout: Path = REPOSITORY) -> dict[str, float]:
+    """Run the whole audit of a cluster into a temporary folder, start of Spark included.
 
     Raises:
         RuntimeError: the audit ended with another exit code than 0 or 1.
     """
     with tempfile.TemporaryDirectory() as output:
-        source = ["--input", str(cluster.absolute())] if cluster else []
+        source = ["--input", str(cluster.absolute())]
         command = ["./spark-submit.sh", *source, "--output", output, *options]
         started = time.monotonic()
         run = subprocess.run(command, cwd=checkout, capture_output=True, text=True, check=False)
@@ -137,7 +137,7 @@ def main() -> None:
             marginal = whole["seconds"] - audit(args.tenth, args.option)["seconds"]
             result["marginal_seconds"] = marginal
             print("marginal", _format_ratio(marginal, printed or marginal))
-    for name, source in (("sample", None), ("cluster", args.cluster)):
+    for name, source in (("sample", _SMALL_RECORDING), ("cluster", args.cluster)):
         if args.beside and name in wanted:
             ours, other = (
                 audit(source, args.option, checkout)["seconds"]

@@ -6,8 +6,9 @@ import json
 import sys
 from typing import TYPE_CHECKING
 
+from jobs.messages import print_message
 from pipeline.model.errors import SelfCheckFailed
-from pipeline.model.installation import SAMPLE, get_launcher
+from pipeline.model.installation import DEFAULT_SAMPLE, get_launcher
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import BROKEN_TABLES
 from pipeline.report.expectation import find_mismatches
@@ -18,10 +19,36 @@ if TYPE_CHECKING:
     from pipeline.audit import AuditResult
 
 
+SAMPLE = DEFAULT_SAMPLE
+CLUSTER_ID = "sample-shop-cluster-0A"
+_FOLDER, _SECOND_FOLDER = "self-check", "self-check-shop"
+
+
+def list_roots(output: str) -> list[str]:
+    """Returns the folders of an output that can hold a self-check. The one that would be newer comes first."""
+    return [store.join(output, name) for name in (_SECOND_FOLDER, _FOLDER)]
+
+
 def configure(config: Config) -> Config:
-    """Sets the sample as input. It gets its own output root, because a root belongs to one cluster."""
-    output = store.join(config.output, "self-check")
-    return config.model_copy(update={"inputs": (str(SAMPLE / "logs"),), "output": output})
+    """Sets the sample as input. It gets its own output root, because a root belongs to one cluster.
+
+    Earlier releases audited a sample of another cluster. If the usual root holds such runs, it stays as it is.
+    """
+    second, root = list_roots(config.output)
+    if _holds_other_cluster(root, config.cluster_id or CLUSTER_ID):
+        print_message(
+            "note",
+            f"{root} holds audits of another cluster, such as the sample of an earlier release. "
+            f"That folder is not changed, and this audit is written to {second}.",
+        )
+        root = second
+    return config.model_copy(update={"inputs": (str(SAMPLE / "logs"),), "output": root})
+
+
+def _holds_other_cluster(root: str, cluster_id: str) -> bool:
+    from pipeline.storage import stored  # It imports Arrow, which --help should not wait for.
+
+    return any(row["cluster_id"] != cluster_id for row in stored.read_completed_runs(root))
 
 
 def compute_exit_code(result: AuditResult) -> int:
@@ -32,9 +59,13 @@ def compute_exit_code(result: AuditResult) -> int:
     wrong = find_mismatches(result.examples, expected)
     if wrong:
         raise SelfCheckFailed("self-check failed: " + "; ".join(sanitise(line) for line in wrong))
+    launcher = sanitise(get_launcher())
     print(
-        "self-check passed: the bundled sample holds exactly these findings. Audit your own: "
-        f"{sanitise(get_launcher())} --input PATH",
+        "self-check passed: the audit found exactly the faults that the sample contains.\n"
+        "That is why its report says FAILED, while this command exits with 0.\n"
+        "On your own logs, FAILED exits with 1. To audit them, run one of these:\n"
+        f"  {launcher} --bootstrap-server HOST:PORT\n"
+        f"  {launcher} --input PATH",
         file=sys.stderr,
     )
     return 0

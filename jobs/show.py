@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from jobs import self_check
 from pipeline.answers import client_errors, questions
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.mentions import find_mentions, parse_place
@@ -204,7 +205,7 @@ def _list_runs(output: str) -> list[StoredRun]:
     """
     runs = [
         (file.modified_ns, StoredRun(root, folder.name))
-        for root in (output, store.join(output, "self-check"))
+        for root in (output, *self_check.list_roots(output))
         for folder in store.list_folder(store.join(root, "runs"))
         if folder.is_folder
         for file in store.list_folder(store.join(root, "runs", folder.name))

@@ -14,12 +14,13 @@ from pathlib import Path
 from textwrap import TextWrapper
 from typing import TYPE_CHECKING, NamedTuple
 
+from jobs import self_check
 from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
 from pipeline.spark.tuning import override_settings
 from pipeline.spark_compat import PARAMETER_SETTINGS, silence_query_log
-from pipeline.storage import store, stored, unfinished
+from pipeline.storage import stored, unfinished
 from pipeline.storage.lost_tables import find_lost_tables
 
 if TYPE_CHECKING:
@@ -86,7 +87,7 @@ def resolve_question(question: str) -> str:
 
 def choose_run(output: str, run_id: str | None) -> ChosenRun:
     """Returns the named or the newest completed run. An output without one stands for its self-check."""
-    for root in (output, store.join(output, "self-check")):
+    for root in (output, *self_check.list_roots(output)):
         runs = [row["run_id"] for row in stored.read_completed_runs(root)]
         if not runs:
             continue

@@ -120,7 +120,8 @@ def test_pip_keeps_the_spark_and_doctor_accepts_it(platform: Platform, tmp_path:
 
 def test_the_command_passes_its_self_check(platform: Platform, tmp_path: Path) -> None:
     command = platform.python.with_name("kafka-transaction-audit")
-    assert "8 critical" in platform.run(tmp_path, command)
+    platform.run(tmp_path, command)  # It exits with 0 only if the findings are the expected ones.
+    assert list(tmp_path.glob("audit-output/self-check/runs/*/summary.json"))
 
 
 def test_a_running_session_gives_the_same_results(

@@ -20,7 +20,7 @@ from pipeline.cluster import fetch_input
 from pipeline.inputs.inventory import Plan, SourceFile
 from pipeline.inputs.plan import build_plan
 from pipeline.model.errors import AuditError
-from pipeline.model.installation import SAMPLE
+from pipeline.model.installation import DEFAULT_SAMPLE
 from pipeline.run import handover, run_state
 from pipeline.run.expiry import expire_runs
 from pipeline.settings import secret
@@ -107,7 +107,7 @@ def test_three_steps_give_what_one_audit_gives(outputs, replayed):
 def test_a_step_says_what_it_wrote_and_what_comes_next(tmp_path, capsys):
     assert cli.run(["ingest", "--output", str(tmp_path)]) == 0
     message = read_message(capsys)
-    assert "bronze.batch: 110 rows" in message
+    assert "bronze.batch: 398 rows" in message
     assert f"replay --output {tmp_path}/self-check --run-id 2026" in message
     assert "UNKNOWN" not in message
 
@@ -119,7 +119,7 @@ def test_only_a_bare_step_reads_the_sample(outputs, tmp_path, monkeypatch):
         return [call.args[0].inputs for call in start.call_args_list]
 
     monkeypatch.chdir(tmp_path)
-    assert list_inputs("replay") == [(str(SAMPLE / "logs"),)]
+    assert list_inputs("replay") == [(str(DEFAULT_SAMPLE / "logs"),)]
     assert list_inputs("replay", "--run-id", RUN) == []
     shutil.copytree(outputs / "ingested", "audit-output", dirs_exist_ok=True)
     assert list_inputs("replay") == [()]

@@ -247,7 +247,7 @@ def test_the_sample_is_audited_into_a_bucket_and_asked_in_sql(output: str) -> No
     root = f"{output}/self-check"
     assert cli.run(["report", "--output", root]) == 0
     answer = run_module("docs.ask", root, "SELECT count(*) FROM bronze_batch")
-    assert answer.stdout.split()[-1:] == ["110"], answer.stderr
+    assert answer.stdout.split()[-1:] == ["398"], answer.stderr
 
 
 @on_seaweedfs
