@@ -7,7 +7,13 @@ import os
 import shutil
 import sys
 
-from pipeline.model.installation import DISTRIBUTION, LAUNCHER_VARIABLE, ONLY_AUDIT_VARIABLE
+from jobs.messages import print_message
+from pipeline.model.installation import (
+    DISTRIBUTION,
+    LAUNCHER_VARIABLE,
+    ONLY_AUDIT_VARIABLE,
+    get_launcher,
+)
 from pipeline.spark.allocator import ALLOCATOR_SETTINGS, FETCH_SETTINGS
 
 UNFORESEEN = 4
@@ -43,9 +49,7 @@ def main() -> int:
     code = UNFORESEEN
     try:
         _open_streams()
-        from jobs.cli import run
-
-        code = run(sys.argv[1:])
+        code = _run_command()
         sys.stdout.flush()
     except BrokenPipeError:
         # The reader closed the pipe. That is not an error, and a verdict that was reached remains the exit code.
@@ -57,6 +61,21 @@ def main() -> int:
         traceback.print_exc()
         code = UNFORESEEN
     return code
+
+
+def _run_command() -> int:
+    """Runs the command. If one of its options needs a package that a clone has not installed yet, that is added."""
+    from jobs import cli, levels, set_up
+
+    try:
+        return cli.run(sys.argv[1:])
+    except ModuleNotFoundError as error:
+        if not set_up.is_partial():
+            raise
+        set_up.extend_and_restart(levels.find_for_module(error.name or ""))
+        message = f"this command needs the Python module {error.name}. To install it, run {get_launcher()} set-up"
+        print_message("error", message)
+        return UNFORESEEN
 
 
 def _open_streams() -> None:

@@ -28,15 +28,14 @@ def run(inputs: Sequence[str], output: str) -> int:
     Returns:
         0 if all is well, 2 if a run cannot start, and 3 if a copy is incomplete or cannot be checked.
     """
-    checks = (
-        _check_java,
-        _check_python,
-        _check_packages,
-        _check_spark,
-        _check_jars,
-        lambda: _check_disk(output),
-        lambda: _check_lock(output),
-    )
+    installation = [_check_java, _check_python, _check_packages, _check_spark, _check_jars]
+    if set_up.is_partial():
+        installation = [_check_python]
+        print("later  Spark and Java were not checked, because Spark is not installed yet.")
+        print(
+            f"       The first audit installs it. To do that now: {sanitise(get_launcher())} set-up"
+        )
+    checks = (*installation, lambda: _check_disk(output), lambda: _check_lock(output))
     results = [_print_check(check) for check in checks]
     gap_count = sum(map(_check_copy, inputs))
     return 2 if not all(results) else 3 if gap_count else 0

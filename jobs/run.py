@@ -18,7 +18,8 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from jobs import lock, self_check
+from jobs import lock, self_check, set_up
+from jobs.levels import Level
 from jobs.progress import StageCallback, show_progress
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.installation import CONF
@@ -158,13 +159,18 @@ def execute(
 
 def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
     """Runs `gate` or `report` on a finished run. Only `gate` returns the verdict as its exit code."""
-    if job == "gate":
+    if job == "gate" and not set_up.is_partial():
         _check_spark(spark)
     if not store.list_folder(store.join(config.output, "gold")):
         raise UsageError(
             unfinished.describe_next_step(config.output, config.run_id)
             or f"--output {config.output}: no finished run in it; audit something first"
         )
+    if set_up.is_partial() and _lacks_figures(config):
+        print(
+            "note: this run lacks the figures of its page, and Spark computes them", file=sys.stderr
+        )
+        set_up.extend_and_restart(Level.SPARK)
     with lock.hold(config.output, wait_s):
         try:
             from pipeline.run import rejudge
@@ -182,6 +188,14 @@ def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence
         print(f"warning: {describe_loss(lost)}", file=sys.stderr)
     _show(result, style)
     return result.exit_code if job == "gate" else 0
+
+
+def _lacks_figures(config: Config) -> bool:
+    """Whether the chosen run was stored without figures, as the runs of earlier releases were."""
+    from pipeline.gold.figures import read_figures
+    from pipeline.run import rejudge
+
+    return read_figures(config.output, rejudge.load(config.output, config.run_id).run_id) is None
 
 
 def _has_spark() -> bool:

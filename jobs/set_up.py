@@ -1,11 +1,11 @@
-"""Sets the checkout up once: environment, Delta JARs, class archive.
+"""Sets up the environment of a clone, as far as a command needs it.
 
-Runs on any supported Python with nothing installed. What pip cannot install is added by `complete_environment`,
-which is also the job `set-up` of an installed wheel.
+This runs on any supported Python with nothing installed. `spark-submit.sh` calls it when the stamp in `.venv` does not
+match `setup.cfg` and `constraints.txt`, or does not cover the command. `complete_environment` adds what pip cannot
+install, and is also the command `set-up` of an installed wheel.
 
-`spark-submit.sh` calls it when the stamp in `.venv` does not match `setup.cfg` and
-`constraints.txt`. An operating system lock keeps two first starts apart; the stamp is written last,
-so an interrupted set-up is simply done again.
+A lock of the operating system keeps two set-ups apart. The stamp is written last, so the next start repeats a set-up
+that was interrupted. A later level only adds packages, so the commands of the earlier levels work meanwhile.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from collections.abc import Sequence
 from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
 from pathlib import Path
 
+from jobs import levels
+from jobs.levels import Level
 from jobs.messages import print_message
 from pipeline import spark_compat
 from pipeline.model.errors import AuditError, UnsupportedEnvironment
@@ -28,20 +30,32 @@ from pipeline.spark import java
 VENV = ROOT / ".venv"
 PYTHON = VENV / "bin" / "python"
 STAMP = VENV / "ready"
+_FOR, _ONLY = "--for=", " only "
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Set up, with the tools of a developer too when `--dev` is given.
+    """Sets up for an audit, for the command in `--for=COMMAND`, or with `--dev` for a developer.
 
     Returns:
         0; 2 when this user cannot set up here; 4 when something could not be fetched or built.
     """
-    is_dev = "--dev" in arguments
+    if "--dev" in arguments:
+        return _reach(Level.DEV)
+    command = next((word.removeprefix(_FOR) for word in arguments if word.startswith(_FOR)), "")
+    return _reach(levels.find_for_command(command))
+
+
+def _reach(level: Level) -> int:
     try:
-        with (ROOT / ".venv.lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            if not is_ready(is_dev):
-                _set_up(is_dev)
+        if not _has_reached(level):
+            with (ROOT / ".venv.lock").open("w") as lock:
+                try:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    _say("waiting for another set-up in this folder to finish")
+                    fcntl.flock(lock, fcntl.LOCK_EX)
+                if not _has_reached(level):
+                    _set_up(level)
     except AuditError as error:
         print_message("error", str(error))
         return error.exit_code
@@ -52,7 +66,29 @@ def main(arguments: Sequence[str]) -> int:
     except OSError as error:
         print_message("error", f"cannot set up in {ROOT}: {error}")
         return 4
+    except KeyboardInterrupt:
+        print_message("error", "the set-up was interrupted. Run the same command to continue it.")
+        return 4
     return 0
+
+
+def is_partial() -> bool:
+    """Whether this process runs in the environment of a clone that has no Spark yet."""
+    if Path(sys.prefix).resolve() != VENV.resolve():
+        return False
+    level = _read_level()
+    return level is not None and level < Level.SPARK
+
+
+def extend_and_restart(level: Level) -> None:
+    """Installs a level that the running command turns out to need, and starts the command again.
+
+    This returns only if there is nothing to add, or if the set-up has failed and has printed why. A new process is
+    needed because libraries remember which of their optional packages were missing.
+    """
+    if is_partial() and not _has_reached(level) and _reach(level) == 0:
+        sys.stdout.flush()
+        os.execv(sys.executable, sys.orig_argv)
 
 
 def _explain_refusal(error: PermissionError) -> UnsupportedEnvironment:
@@ -73,15 +109,32 @@ def _explain_refusal(error: PermissionError) -> UnsupportedEnvironment:
 
 
 def is_ready(is_dev: bool) -> bool:
-    """Whether the last set-up ended and was made for these versions."""
-    lines = STAMP.read_text().split("\n") if STAMP.exists() else []
-    is_stamped = bool(lines) and lines[0] == _compute_stamp() and (not is_dev or "dev" in lines)
-    return (
-        is_stamped and PYTHON.exists()
-    )  # An upgrade may have removed the Python that it links to.
+    """Whether a set-up for audits, or for a developer, has finished with the present versions."""
+    return _has_reached(Level.DEV if is_dev else Level.SPARK)
 
 
-def _compute_stamp() -> str:
+def _has_reached(level: Level) -> bool:
+    reached = _read_level()
+    return reached is not None and reached >= level
+
+
+def _read_level() -> Level | None:
+    """Returns the level of the last finished set-up, or None if there is none for the present versions."""
+    # An upgrade may have removed the Python that the environment links to.
+    if not STAMP.exists() or not os.access(PYTHON, os.X_OK):
+        return None
+    stamp, checksum = STAMP.read_text().strip(), _compute_checksum()
+    return next((level for level in Level if stamp == _format_stamp(checksum, level)), None)
+
+
+def _format_stamp(checksum: str, level: Level) -> str:
+    """The launcher reads the first line. Below `Level.SPARK`, that line lists the commands that can start."""
+    if level < Level.SPARK:
+        return checksum + _ONLY + " ".join(levels.list_commands(level))
+    return checksum + ("\ndev" if level is Level.DEV else "")
+
+
+def _compute_checksum() -> str:
     """Returns the output of `cat setup.cfg constraints.txt | cksum`, which the launcher compares."""
     done = subprocess.run(
         ["cksum"],
@@ -92,25 +145,37 @@ def _compute_stamp() -> str:
     return done.stdout.decode().strip()
 
 
-def _set_up(is_dev: bool) -> None:
-    _say(f"setting up in {VENV}, once; this takes a few minutes")
-    STAMP.unlink(missing_ok=True)
+def _set_up(level: Level) -> None:
+    if level < Level.SPARK:
+        _say(f"installing the Python packages for this command in {VENV}")
+        _say("this happens once; Spark is added when a command first needs it")
+    else:
+        _say(f"installing Spark and all Python packages in {VENV}")
+        _say("this happens once, and takes a few minutes")
+    if _read_level() is None:
+        STAMP.unlink(missing_ok=True)
     log = VENV.with_name(".venv.log")
     log.write_bytes(b"")
     if not _is_working():
         _run("python", [sys.executable, "-m", "venv", "--clear", str(VENV)], log)
-    _say("Python packages")
     pip = [str(PYTHON), "-m", "pip", "--quiet", "--disable-pip-version-check", "--no-input"]
     constraints = ("--constraint", str(ROOT / "constraints.txt"))
-    _run("pip", [*pip, "install", *constraints, *_choose_packages(is_dev)], log)
+    _run("pip", [*pip, "install", *constraints, *_choose_packages(level)], log)
+    if level >= Level.SPARK:
+        _complete_in_new_process(level)
+    written = STAMP.with_suffix(".new")  # A launcher may read the stamp at any time.
+    written.write_text(_format_stamp(_compute_checksum(), level))
+    written.replace(STAMP)
+    _say("ready")
+
+
+def _complete_in_new_process(level: Level) -> None:
     if subprocess.run([str(PYTHON), "-m", "jobs", "set-up"], cwd=ROOT, check=False).returncode != 0:
-        if is_dev:
+        if level is Level.DEV:
             raise AuditError("the tests need the Delta JARs; see the error above")
         _say(
-            f"going on, because an audit needs no Delta JARs; to try again: {get_launcher()} set-up"
+            f"continuing, because an audit needs no Delta JARs; to try again: {get_launcher()} set-up"
         )
-    STAMP.write_text(_compute_stamp() + ("\ndev" if is_dev else ""))
-    _say("ready")
 
 
 def complete_environment() -> None:
@@ -127,17 +192,20 @@ def complete_environment() -> None:
         raise UnsupportedEnvironment(
             f"cannot write to {environment} ({error.strerror}): run set-up as its owner"
         ) from None
-    _say("Delta JARs")
+    _say("fetching the JARs of Delta Lake")
     _fetch_jars(environment, log)
     # The bundled Java lacks the base archive that ours would extend.
     if java.find() != java.find_bundled():
-        _say("class archive")
+        _say("running a small audit, so that Spark starts faster from now on")
         _archive_classes(environment, log)
 
 
-def _choose_packages(is_dev: bool) -> list[str]:
+def _choose_packages(level: Level) -> list[str]:
     """Returns the requirements. They include Java only for the tests, or if the machine has no suitable one."""
+    is_dev = level is Level.DEV
     packages = read_requirements(is_dev)
+    if level < Level.SPARK:
+        return levels.select_requirements(level, packages)
     try:
         java.find_on_machine(spark_compat.NEWEST)  # That is the release in constraints.txt.
     except UnsupportedEnvironment:

@@ -21,7 +21,6 @@ import pyarrow.parquet as pq
 
 from pipeline.inputs.file_tasks import map_files
 from pipeline.model.errors import StorageError
-from pipeline.storage import commits as delta_log
 from pipeline.storage.files import EXPORT, encode_place
 from pipeline.wire.errors import WireError
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
@@ -53,14 +52,16 @@ def list_parquet_files(folder: str) -> list[str]:
 
 
 def _has_delta_log(folder: str) -> bool:
-    return Path(folder, delta_log.LOG).is_dir()
+    return Path(folder, "_delta_log").is_dir()
 
 
 @contextmanager
 def _open_delta(folder: str) -> Iterator[Any]:
     """Opens a Delta table. The library's own message is left out: it holds paths, which `redact` hides."""
+    from pipeline.storage import commits  # A clone runs `doctor` before it has installed deltalake.
+
     try:
-        with delta_log.open_table(folder) as table:
+        with commits.open_table(folder) as table:
             yield table
     except (StorageError, pa.ArrowException):
         raise WireError(

@@ -18,7 +18,7 @@ LAUNCHER = Path(__file__).resolve().parents[2] / "spark-submit.sh"
 def launcher() -> Path:
     """The path of the launcher. It is set up here unless `make test` has done that."""
     if not set_up.is_ready(is_dev=False):
-        subprocess.run([str(LAUNCHER), "--help"], check=True, capture_output=True)
+        subprocess.run([str(LAUNCHER), "sql"], check=True, capture_output=True)
     return LAUNCHER
 
 

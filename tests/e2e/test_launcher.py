@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from jobs import set_up
+from jobs.levels import Level
 from tests.e2e.processes import (
     build_environment,
     copy_checkout,
@@ -45,6 +47,31 @@ def test_an_unfit_python_is_2_unless_another_fits(tmp_path: Path, minor: int) ->
     assert run_command(launcher, PATH=path).stdout == "3.12 -P -m jobs.set_up\n"
 
 
+@pytest.mark.parametrize(
+    ("arguments", "set_up_for"),
+    [
+        ("blocked --topics a", None),
+        ("explain", None),
+        ("audit --help", None),
+        ("show orders", "--for=show"),
+        ("--input logs", "--for=--input"),
+        ("sql --spark --help", "--for=sql"),
+        ("", "jobs.set_up"),
+    ],
+)
+def test_only_a_command_that_the_stamp_lacks_starts_the_set_up(
+    tmp_path: Path, arguments: str, set_up_for: str | None
+) -> None:
+    for name in ("spark-submit.sh", "setup.cfg", "constraints.txt"):
+        shutil.copy2(set_up.ROOT / name, tmp_path)
+    write_script(tmp_path / ".venv/bin/python", "")
+    stamp = set_up._format_stamp(set_up._compute_checksum(), Level.CLUSTER)
+    (tmp_path / ".venv/ready").write_text(stamp)
+    python = write_script(tmp_path / "python", 'echo "$*"')
+    done = run_command(tmp_path / "spark-submit.sh", *arguments.split(), PYTHON=str(python))
+    assert done.stdout.split()[-1:] == ([set_up_for] if set_up_for else [])
+
+
 def test_a_later_start_without_java_finds_the_bundled_one(launcher: Path, tmp_path: Path) -> None:
     path = _path_without_java(tmp_path / "bin")
     done = run_command(
@@ -59,14 +86,14 @@ def test_a_later_start_without_java_finds_the_bundled_one(launcher: Path, tmp_pa
 @pytest.mark.slow
 def test_two_first_starts_at_once_and_then_a_start_without_network(tmp_path: Path) -> None:
     launcher = copy_checkout(tmp_path / "checkout") / "spark-submit.sh"
-    command = [str(launcher), "doctor", "--output", str(tmp_path / "out")]
+    commands = (["doctor", "--output", str(tmp_path / "out")], ["set-up"])
     cache = subprocess.run(
         [sys.executable, "-m", "pip", "cache", "dir"], capture_output=True, text=True, check=True
     )
     environment = build_environment(HOME=str(tmp_path / "home"), PIP_CACHE_DIR=cache.stdout.strip())
     both = [
-        subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True)
-        for _ in range(2)
+        subprocess.Popen([launcher, *words], env=environment, stdout=subprocess.PIPE, text=True)
+        for words in commands
     ]
     outputs = [process.communicate(timeout=900)[0] for process in both]
     assert [process.returncode for process in both] == [0, 0], outputs
