@@ -1,1 +1,1 @@
-"""The one door to a running cluster. Nothing here changes the cluster."""
+"""The only package that talks to a running cluster. Nothing here changes the cluster."""

@@ -407,7 +407,7 @@ class _Channel:
         if max(oldest, first) > min(newest, last):
             name = request_type.name.removesuffix("Request")
             raise UnsupportedRequest(
-                f"{self} does not offer {name}: it is too old, or not a Kafka broker"
+                f"{self} does not support the request {name}. Either it is too old, or it is not a Kafka broker"
             )
         return min(newest, last)
 
@@ -424,7 +424,10 @@ class _Channel:
                 return self.ask(request_type, **fields)
             message = f"{self} did not answer ({_explain(error)})"
             if is_closed and self._connection.sasl is None:
-                message += ": if it expects SASL, set security.protocol in --command-config"
+                message += (
+                    ". If this listener requires SASL, set security.protocol in the "
+                    "file that you pass with --command-config"
+                )
             raise Unreachable(message) from None
         self._has_answered = True
         self.throttled_ms += answer.throttle_time_ms
@@ -440,7 +443,10 @@ class _Channel:
         except (OSError, UnicodeError) as error:
             message = f"cannot reach {self} ({_explain(error)})"
             if self._broker is not None:
-                message += f": if it is up, add --map-address {self._address}=HOST:PORT"
+                message += (
+                    ". If the broker is running and you can reach it at another "
+                    f"address, add --map-address {self._address}=HOST:PORT"
+                )
             raise Unreachable(message) from None
         try:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -458,30 +464,33 @@ class _Channel:
         if isinstance(error, ssl.SSLCertVerificationError):
             if error.verify_code in _HOSTNAME_MISMATCHES:
                 return LoginFailed(
-                    f"the certificate of {self} is not made out to {self._address.host}: use its "
-                    "host name, with --map-address if that name cannot be reached"
+                    f"the TLS certificate of {self} is not valid for the name "
+                    f"{self._address.host}. Use the host name that the certificate contains. If "
+                    "you cannot reach that name from here, also add --map-address."
                 )
             return LoginFailed(
-                f"the certificate of {self} is not trusted ({error.verify_message}): "
-                "check ssl.truststore.location"
+                f"the TLS certificate of {self} is not trusted ({error.verify_message}). Check the certificate, and "
+                "that the truststore in ssl.truststore.location contains its certificate authority."
             )
         if isinstance(error, ssl.SSLError) and "ALERT" in (error.reason or ""):
             return LoginFailed(
-                f"{self} refused the TLS handshake ({_explain(error)}): it may need a client "
-                "certificate that it trusts; check ssl.keystore.location"
+                f"{self} refused the TLS handshake ({_explain(error)}). It may require a client "
+                "certificate that it trusts. Check ssl.keystore.location."
             )
         hint = "the port and security.protocol"
         if self._connection.tls is not None:
             hint = "the port, security.protocol and the client certificate (ssl.keystore.location)"
-        return Unreachable(f"{self} did not answer ({_explain(error)}): if it is up, check {hint}")
+        return Unreachable(
+            f"{self} did not answer ({_explain(error)}). If the broker is running, check {hint}"
+        )
 
     def _log_in(self, sasl: Sasl) -> None:
         handshake = SaslHandshakeRequest[self.choose_version(SaslHandshakeRequest)]
         offer = self._exchange(handshake(sasl.mechanism))
         if offer.error_code:
             raise LoginFailed(
-                f"{self} does not take {sasl.mechanism} (it offers {', '.join(offer.mechanisms) or 'no SASL'}): "
-                "check security.protocol and sasl.mechanism"
+                f"{self} does not accept the SASL mechanism {sasl.mechanism}. It offers "
+                f"{', '.join(offer.mechanisms) or 'no mechanism'}. Check security.protocol and sasl.mechanism."
             )
         request = SaslAuthenticateRequest[self.choose_version(SaslAuthenticateRequest)]
         mechanism = _start_mechanism(sasl, self._address.host)
@@ -491,12 +500,15 @@ class _Channel:
                 # The broker's own message may quote what was sent.
                 wrong = "user name or password" if "password" in sasl.options else "token"
                 raise LoginFailed(
-                    f"authentication failed at {self} ({sasl.mechanism}): wrong {wrong}; check sasl.jaas.config"
+                    f"authentication with {sasl.mechanism} failed at {self}: the broker "
+                    f"rejected the {wrong}. Check sasl.jaas.config."
                 )
             try:
                 mechanism.receive(answer.auth_bytes)
             except (ValueError, KeyError):
-                raise LoginFailed(f"{self} gave an invalid {sasl.mechanism} answer") from None
+                raise LoginFailed(
+                    f"authentication with {sasl.mechanism} failed, because {self} sent an invalid answer."
+                ) from None
             if answer.session_lifetime_ms > 0:  # The broker ends the session then (KIP-368).
                 self._session_end = time.monotonic() + 0.8 * answer.session_lifetime_ms / 1000
 
@@ -517,7 +529,8 @@ class _Channel:
         prefix = bytes(self._receive(4))
         if prefix.startswith(_TLS_ALERT):
             raise LoginFailed(
-                f"{self} expects TLS: set security.protocol to SSL or SASL_SSL in --command-config"
+                f"{self} expects TLS. Set security.protocol to SSL or SASL_SSL in "
+                "the file that you pass with --command-config."
             )
         size = int.from_bytes(prefix)
         if size > _LARGEST_ANSWER_BYTES:
@@ -578,10 +591,16 @@ def _sign_msk_login(sasl: Sasl, host: str) -> bytes:
         session = Session(profile=sasl.options.get("awsProfileName"))
         region = in_host[1] if in_host else session.get_config_variable("region")
         if not region or (credentials := session.get_credentials()) is None:
-            raise LoginFailed(f"{MSK_IAM} needs AWS credentials and AWS_DEFAULT_REGION")
+            raise LoginFailed(
+                f"{MSK_IAM} needs AWS credentials and a region, but at least one of them is missing. Provide "
+                "credentials, for example with AWS_PROFILE, and set AWS_DEFAULT_REGION."
+            )
         keys = credentials.get_frozen_credentials()
     except (BotoCoreError, ClientError) as error:
-        raise LoginFailed(f"{MSK_IAM} got no AWS credentials ({type(error).__name__})") from None
+        raise LoginFailed(
+            f"the AWS credentials for {MSK_IAM} could not be loaded ({type(error).__name__}). "
+            "Check awsProfileName in sasl.jaas.config, or AWS_PROFILE."
+        ) from None
     signer = msk.AwsMskIamClient(host, keys.access_key, keys.secret_key, region, keys.token)
     return bytes(signer.first_message())
 

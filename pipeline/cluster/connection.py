@@ -76,7 +76,7 @@ def load_connection(
     for address in bootstrap:
         if address.port == _ANY_PORT:
             raise UsageError(
-                f"--bootstrap-server needs a port, as in {address._replace(port=9092)}"
+                f"each address in --bootstrap-server needs a port, for example {address._replace(port=9092)}"
             )
     address_map = dict(_parse_mapping(pair) for text in map_address for pair in text.split(","))
     connection = Connection(bootstrap, address_map=address_map)
@@ -96,7 +96,7 @@ def _apply_properties(connection: Connection, path: str) -> Connection:
     }
     protocol = properties.get("security.protocol", "PLAINTEXT").upper()
     if protocol not in _PROTOCOLS:
-        raise ConfigError(f"security.protocol has to be one of {', '.join(_PROTOCOLS)}")
+        raise ConfigError(f"security.protocol must be one of {', '.join(_PROTOCOLS)}.")
     return replace(
         connection,
         command_config=path,
@@ -114,14 +114,17 @@ def _read_properties(path: str) -> dict[str, str]:
     try:
         properties = javaproperties.loads(Path(path).read_bytes().removeprefix(b"\xef\xbb\xbf"))
     except OSError as error:
-        raise ConfigError(f"cannot be read: {error.strerror}") from None
+        raise ConfigError(f"the file cannot be read: {error.strerror}") from None
     except ValueError:
         raise ConfigError(
-            "a \\u is not followed by four hex digits: double the backslash"
+            "the file contains a \\u that is not followed by four hexadecimal digits. "
+            "In a properties file, write each backslash twice."
         ) from None
     if any("\0" in name + value for name, value in properties.items()):
         # No setting would be recognised, and the connection would be PLAINTEXT.
-        raise ConfigError("it is UTF-16 or binary: save the properties as ASCII or ISO 8859-1")
+        raise ConfigError(
+            "the file is binary or was saved as UTF-16. Save it as ASCII or ISO 8859-1."
+        )
     return {name: value.strip() for name, value in properties.items()}
 
 
@@ -139,14 +142,19 @@ def _resolve_variable(variable: re.Match[str], properties: Mapping[str, str]) ->
         if java_class.endswith(".DirectoryConfigProvider"):
             return Path(path, key).read_text(encoding="utf-8")
     except (KeyError, OSError, UnicodeError, ConfigError):
-        raise ConfigError(f"{variable[0]} does not exist or cannot be read") from None
-    raise ConfigError(f"the config provider {java_class} is not supported")
+        raise ConfigError(
+            f"the variable {variable[0]} cannot be resolved, because its value does not exist or cannot be read."
+        ) from None
+    raise ConfigError(
+        f"the config provider {java_class} is not supported. Use "
+        "EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider."
+    )
 
 
 def _read_seconds(properties: Mapping[str, str], name: str) -> float:
     text = properties.get(name, "0")
     if not re.fullmatch(r"[0-9]{1,10}", text):
-        raise ConfigError(f"{name} has to be a number of milliseconds")
+        raise ConfigError(f"{name} must be a whole number of milliseconds.")
     return int(text) / 1000
 
 
@@ -154,12 +162,17 @@ def _parse_address(text: str, option: str) -> Address:
     match = _ADDRESS.fullmatch(text.strip())
     if match is None or int(match[3] or 0) > 65535:
         # The text is not repeated: it may be user:password@host.
-        raise UsageError(f"{option}: write each address as HOST:PORT, such as kafka-1:9092")
+        raise UsageError(
+            f"{option} contains an invalid address. Write each address as HOST:PORT, for example kafka-1:9092"
+        )
     return Address(match[1] or match[2], int(match[3] or _ANY_PORT))
 
 
 def _parse_mapping(text: str) -> tuple[Address, Address]:
     advertised, separator, reachable = text.partition("=")
     if not separator:
-        raise UsageError("--map-address takes ADVERTISED=REACHABLE: kafka-1:9092=localhost:19092")
+        raise UsageError(
+            "--map-address needs a value of the form ADVERTISED=REACHABLE, "
+            "for example kafka-1:9092=localhost:19092"
+        )
     return _parse_address(advertised, "--map-address"), _parse_address(reachable, "--map-address")

@@ -33,10 +33,11 @@ QUIET_S = 2.0
 _THREADS = 4
 _SHARE_BYTES = 256 * MIB
 _RATE_PER_SHARE = 32 * MIB
-"""One connection reaches this rate. A limit is divided among so few shares that each can use its part."""
+"""The rate that one connection can reach. Under a rate limit, only as many shares are made as the limit needs."""
 _MAY_HIDE_TOPICS = (
-    f"a DENY rule could hide a topic: this user cannot list such rules, and {TXN_TOPIC} does not name every topic that "
-    "transactions have used. Grant Describe on the cluster, or list the topics by name in --topics."
+    "the copy may lack a topic that a DENY rule hides from this user. This user cannot list the "
+    f"rules, and {TXN_TOPIC} does not name every topic that transactions have used. Grant "
+    "Describe on the cluster, or list the topics by name in --topics."
 )
 _LOG_COST_BYTES, _GUESSED_RECORD_BYTES = MIB, 500
 
@@ -168,7 +169,11 @@ def _announce_size(
         return dict.fromkeys(keys, _LOG_COST_BYTES)
     if (sizes := planner.estimate_bytes(logs)) is None:
         progress.begin_stage(
-            AnnouncedStage(f"fetching {extent} (their size needs Describe on the cluster)"), 0
+            AnnouncedStage(
+                f"fetching {extent} (the size is unknown; reading it needs "
+                "the permission Describe on the cluster)"
+            ),
+            0,
         )
         sizes = [count * _GUESSED_RECORD_BYTES for count in counts]
     else:
@@ -213,7 +218,8 @@ def _fetch_share(
 ) -> list[LogCopy]:
     if tasks and not store.exists(store.join(store.parent(tasks[0].locate(root)), MANIFEST)):
         raise StorageError(
-            f"an executor does not see {root}: name a shared folder or an address with --copy"
+            f"a Spark executor cannot see the folder {root}. Set --copy to a folder that "
+            "all executors share, or to an address in an object store."
         )
     on_piece = (progress or FetchProgress()).add
     with Client(source.connection, source.brokers) as client:
@@ -222,7 +228,7 @@ def _fetch_share(
 
 
 def _share_refusals(logs: Sequence[LogCopy]) -> None:
-    """Empty partitions need no Fetch request. They must not make a topic without Read look as if it were read."""
+    """Marks all partitions of a refused topic as failed. Empty ones need no Fetch request, so they saw no error."""
     refusals = {log.failure.topic: log.failure for log in logs if log.failure and log.is_refused}
     for log in logs:
         if refusal := refusals.get(log.task.partition.topic):

@@ -28,7 +28,7 @@ RETRY_PAUSE_S = 0.25
 NO_LEADER = Refusal("LEADER_NOT_AVAILABLE", is_retriable=True)
 _LONGEST_THROTTLE_S = 600
 _EMPTY_ANSWERS = 4
-"""So many answers in a row must be empty before the reader checks whether the cleaner removed the rest of a log."""
+"""After this many empty answers in a row, the reader checks whether the cleaner removed the rest of the log."""
 _LATEST_MS = 2**63 - 1
 _ANSWER_BYTES = MIB
 _ANSWERS_PER_SECOND = 4
@@ -74,7 +74,7 @@ class LogChanged(NotFetched):
     """The log no longer holds the last batch that was read from it."""
 
     def __init__(self, change: Change) -> None:
-        super().__init__(f"it was {change} during the fetch")
+        super().__init__(f"its log was {change} during the fetch")
         self.change: Change = change
 
 
@@ -91,8 +91,8 @@ class _EmptyAnswer(NotFetched):
 
     def __init__(self, high_watermark: int) -> None:
         super().__init__(
-            "the broker keeps sending no records below the high watermark; "
-            "if they are in tiered storage, raise the broker's remote.fetch.max.wait.ms",
+            "the broker repeatedly sent no records for an offset below the high watermark. If those "
+            "records are in tiered storage, raise the broker's remote.fetch.max.wait.ms",
             may_pass=True,
         )
         self.high_watermark = high_watermark
@@ -102,8 +102,10 @@ def explain_error(error: Refusal | Unreachable) -> NotFetched:
     if isinstance(error, Unreachable):
         return NotFetched("the broker does not answer", str(error), may_pass=True)
     if error.is_missing_right:
-        return ReadRefused(f"the right Read on the topic is missing ({error.name})")
-    cause = "there is no leader" if error == NO_LEADER else f"the broker answered {error.name}"
+        return ReadRefused(f"this user lacks the permission Read on the topic ({error.name})")
+    if error == NO_LEADER:
+        return NotFetched("the partition has no leader", may_pass=True)
+    cause = f"the broker answered with the error {error.name}"
     # An epoch is fenced because our metadata is old, and every attempt renews that.
     return NotFetched(cause, may_pass=error.is_retriable or error.name == "FENCED_LEADER_EPOCH")
 
@@ -238,11 +240,17 @@ class BatchReader:
             raise explain_error(answer)
         if not answer.records and answer.preferred_read_replica not in (None, broker):
             if follower is not None:
-                raise NotFetched("a replica selector keeps readers away from one of its replicas")
+                raise NotFetched(
+                    "the broker's replica.selector.class sends readers to another replica, so the "
+                    "replicas cannot be compared. Run the command without --all-replicas"
+                )
             assert answer.preferred_read_replica is not None
             return self._ask_preferred(answer.preferred_read_replica, partition, offset, size)
         if answer.high_watermark <= offset:  # A follower or a new leader soon catches up.
-            raise NotFetched("its high watermark is below the one that was noted", may_pass=True)
+            raise NotFetched(
+                "the broker now reports a lower high watermark than when the read began",
+                may_pass=True,
+            )
         if not answer.records:
             raise _EmptyAnswer(answer.high_watermark)
         self._keep_rate(len(answer.records))
@@ -256,7 +264,9 @@ class BatchReader:
         try:
             return self._ask(partition, broker, offset, size)
         except NotFetched as error:
-            cause = f"its leader sends readers to broker {broker}, which did not deliver it"
+            cause = (
+                f"its leader sends readers to broker {broker}, and reading from that broker failed"
+            )
             raise NotFetched(f"{cause}: {error.cause}", may_pass=True) from None
 
     def _is_removed(
@@ -301,7 +311,9 @@ class BatchReader:
             if partition.key in answers:
                 return answers[partition.key]
             size = size // 2 + 1
-        raise NotFetched("the quota consumer_byte_rate lets none of its batches through")
+        raise NotFetched(
+            "the broker kept throttling this client and sent no batch. Check the quota consumer_byte_rate"
+        )
 
     def _keep_rate(self, size_bytes: int) -> None:
         if self._rate:
@@ -313,7 +325,7 @@ class BatchReader:
         with suppress(Unreachable):  # The next attempt reports it.
             current = self._client.read_metadata([partition.topic]).partitions.get(partition.key)
             if current and current.topic_id != partition.topic_id:
-                raise NotFetched("it was re-created during the fetch")
+                raise NotFetched("its topic was deleted and created again during the fetch")
             return current or partition
         return partition
 
@@ -342,7 +354,8 @@ def _cut_piece(answer: Fetched, start_offset: int, end_offset: int) -> Piece | N
         start_offset, size = batch.last_offset + 1, end
     if is_damaged:
         raise NotFetched(
-            f"the broker sends no valid batch for offset {start_offset}; audit its disk"
+            f"the broker sent no valid batch for offset {start_offset}. Its log may be "
+            "damaged. To find out, audit a copy of that broker's log directory"
         )
     data = memoryview(answer.records)[:size]
     return Piece(data, batches, answer.high_watermark) if batches else None

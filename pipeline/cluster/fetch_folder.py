@@ -37,7 +37,8 @@ class CopyFolder:
             match = _BROKER.fullmatch(name)
             if not match or not self._read_broker(int(match[1])):
                 raise UsageError(
-                    f"{root} holds {name}, which fetch did not write: name an empty folder or an earlier fetch"
+                    f"the folder {root} contains {name}, which fetch did not write. Because fetch deletes files in "
+                    "its folder, it needs an empty folder or the folder of an earlier fetch."
                 )
 
     @property
@@ -47,8 +48,8 @@ class CopyFolder:
     def check_cluster(self, cluster_id: str | None) -> None:
         if others := self._cluster_ids - {str(cluster_id)}:
             raise UsageError(
-                f"{self.root} is a copy of cluster {min(others)}, the brokers belong to {cluster_id}: "
-                "name another folder"
+                f"the folder {self.root} contains a copy of cluster {min(others)}, but these brokers "
+                f"belong to cluster {cluster_id}. Use a separate folder for each cluster."
             )
 
     def begin(self, brokers: Iterable[int], cluster_id: str | None, started_ms: int) -> None:
@@ -139,9 +140,11 @@ class CopyFolder:
             return False
         except WireError as error:
             cause = (
-                error if error.reason == "bad_version" else "it is damaged; name an empty folder"
+                error
+                if error.reason == "bad_version"
+                else "it is damaged, so this copy cannot be continued. Fetch into an empty folder."
             )
-            raise UsageError(f"{self._locate(broker, MANIFEST)}: {cause}") from None
+            raise UsageError(f"{self._locate(broker, MANIFEST)} cannot be read: {cause}") from None
         self.brokers.add(broker)
         self._cluster_ids.add(str(manifest.extra.get("cluster_id")))
         for parsed in filter(None, map(parse_name, names)):

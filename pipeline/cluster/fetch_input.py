@@ -27,15 +27,16 @@ FOLDER = "fetched"
 
 
 def check_cluster(config: Config) -> str:
-    """Raises what is wrong with the settings, the addresses or the login, and returns the audit's cluster id."""
+    """Returns the cluster id for the audit. Raises an error if the settings, the addresses or the login are wrong."""
     for option, value in (("--input", config.inputs), ("--copy-started", config.copy_started_ms)):
         if value:
             raise UsageError(
-                f"{option} is for a copy, --bootstrap-server for a running cluster: give one"
+                f"{option} and --bootstrap-server cannot be used together. Use {option} to audit "
+                "a copy, or --bootstrap-server to audit a running cluster."
             )
     if config.cluster.copy_folder:
         if store.join(config.cluster.copy_folder) == store.join(config.output):
-            raise UsageError("--copy and --output need a folder each")
+            raise UsageError("--copy and --output name the same folder. Give each its own folder.")
         CopyFolder(config.cluster.copy_folder)
     with connect(config) as client:
         cluster_id = Planner(client, config, ()).metadata.cluster_id

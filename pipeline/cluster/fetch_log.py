@@ -38,7 +38,7 @@ from pipeline.wire.limits import MIB
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 _STORED_BYTES, _FETCHED_BYTES = 16 * MIB, 1024 * MIB
-"""A segment is written when it holds, or stands for, so many bytes."""
+"""A segment is written when its own size, or the size of the batches that it describes, reaches these limits."""
 _FIRST_WRITE_S, _LATER_WRITE_S = 1.0, 60.0
 """It is also written after a time, which doubles from the first of these to the second."""
 _RESTARTS = 5

@@ -36,7 +36,7 @@ from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 
 Offsets = dict[TopicPartition, int]
 CONTEXT_OFFSETS = 1000
-"""--since reaches so far before an open transaction, because its producer's previous marker tells what went wrong."""
+"""--since also fetches this many offsets before an open transaction, to include its producer's previous marker."""
 _TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]{1,249}")
 
 
@@ -76,7 +76,11 @@ class Planner:
         if not all(
             map(_TOPIC_NAME.fullmatch, self.partition_counts)
         ):  # They become names of folders.
-            raise AuditError("the cluster names a topic with characters that Kafka does not allow")
+            raise AuditError(
+                "the cluster lists a topic whose name contains characters that Kafka does "
+                "not allow. Nothing was fetched, because topic names become folder names. "
+                "Use --topics to select only the other topics."
+            )
         patterns = config.selection.topics or ""
         named = {TXN_TOPIC, OFFSETS_TOPIC, *known_topics, *split(patterns)}
         named.update(config.gate.records.topics)
@@ -89,7 +93,8 @@ class Planner:
         names = visible | {failure.topic for failure in self.failures}
         if patterns and (unmatched := find_unmatched(patterns, names)):
             raise UsageError(
-                f"--topics {unmatched} fits no topic that this user may describe{suggest(unmatched, names)}"
+                f"--topics {unmatched} matches no topic that this user is "
+                f"allowed to describe{suggest(unmatched, names)}"
             )
 
     def ask_for_topics(self, topics: Iterable[str]) -> None:
@@ -212,7 +217,7 @@ class Planner:
         return answers
 
     def estimate_bytes(self, logs: Sequence[LogCopy]) -> list[int] | None:
-        """Returns how much each log has left to fetch, or None without the right to ask for sizes."""
+        """Returns how much each log has left to fetch, or None without the permission to ask for sizes."""
         sizes: dict[int, Offsets] = {}
         for broker in {log.task.broker for log in logs}:
             try:

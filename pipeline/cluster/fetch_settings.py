@@ -77,7 +77,7 @@ def _ask(
         elif answer.is_missing_right:
             results[name] = f"the permission DescribeConfigs on {resource} is missing"
         else:
-            results[name] = f"the broker answered {answer.name}"
+            results[name] = f"the broker answered with the error {answer.name}"
     return results
 
 

@@ -100,7 +100,7 @@ class HangLogs:
         }
 
     def read_around(self, txn: OpenTransaction, offset_count: int) -> LogPart | None:
-        """Reads so many offsets before and after the beginning of a transaction."""
+        """Reads `offset_count` offsets before and after the beginning of a transaction."""
         middle = max(txn.first_offset, txn.log_start_offset)
         return self._read(
             TopicPartition(txn.topic, txn.partition),

@@ -54,7 +54,9 @@ class Sasl:
             try:
                 return Path(unquote(urlsplit(endpoint).path)).read_text("latin-1").strip()
             except OSError as error:
-                raise ConfigError(f"the OAuth token {endpoint}: {error.strerror}") from None
+                raise ConfigError(
+                    f"the OAuth token file {endpoint} cannot be read: {error.strerror}"
+                ) from None
         return self.options.get(_FIXED_TOKEN) or self._build_unsecured_token()
 
     def _request_token(self, endpoint: str) -> str:
@@ -71,14 +73,17 @@ class Sasl:
                 allow_redirects=False,
             )
         except requests.exceptions.SSLError:
-            raise ConfigError(f"{name} is not trusted: set REQUESTS_CA_BUNDLE") from None
+            raise ConfigError(
+                f"the TLS connection to {name} failed. If a private authority issued its certificate, set "
+                "REQUESTS_CA_BUNDLE to the file with that authority's certificate."
+            ) from None
         except requests.RequestException as error:
             raise ConfigError(f"{name} cannot be reached ({type(error).__name__})") from None
         try:
             return str(answer.json()["access_token"])
         except (ValueError, KeyError, TypeError):
             raise ConfigError(
-                f"{name} gave no token (HTTP {answer.status_code}): check clientId, clientSecret and scope"
+                f"{name} returned no token (HTTP {answer.status_code}). Check clientId, clientSecret and scope."
             ) from None
 
     def _build_unsecured_token(self) -> str:
@@ -100,14 +105,19 @@ def read_sasl(properties: Mapping[str, str]) -> Sasl:
             options.setdefault(name, properties.get(f"sasl.{name}", ""))
         _require(options, "username", "password")
         if options.get("tokenauth", "").lower() == "true":
-            raise ConfigError("delegation tokens (tokenauth) are not supported")
+            raise ConfigError(
+                "delegation tokens (tokenauth in sasl.jaas.config) are not "
+                "supported. Use a user name and a password."
+            )
     elif mechanism == OAUTHBEARER:
         for name, (kafka_name, strimzi_name) in _OAUTH_ALIASES.items():
             if value := properties.get(kafka_name) or options.get(strimzi_name):
                 options[name] = value
         if not options.keys() & {"tokenEndpoint", _FIXED_TOKEN, f"{_UNSECURED_CLAIM}sub"}:
             raise ConfigError(
-                "OAUTHBEARER needs sasl.oauthbearer.token.endpoint.url: https://... or file:..."
+                "OAUTHBEARER needs a source of tokens. Set "
+                "sasl.oauthbearer.token.endpoint.url to an https:// address or to "
+                "file:PATH"
             )
         if not options.get("tokenEndpoint", "file:").startswith("file:"):
             if not options.get("clientSecret") and _uses_assertion(properties, options):
@@ -118,12 +128,18 @@ def read_sasl(properties: Mapping[str, str]) -> Sasl:
             _require(options, "clientId", "clientSecret")
     elif mechanism == MSK_IAM:
         if find_spec("botocore") is None:
-            raise ConfigError(f"{MSK_IAM} needs: pip install 'kafka-transaction-audit[msk]'")
+            raise ConfigError(
+                f"{MSK_IAM} needs the package botocore, which is not installed. Install "
+                "it with: pip install 'kafka-transaction-audit[msk]'"
+            )
         if "awsRoleArn" in options:
-            raise ConfigError("awsRoleArn is not supported: use awsProfileName with a role_arn")
+            raise ConfigError(
+                "the option awsRoleArn is not supported. Set role_arn in an AWS "
+                "profile, and name that profile with awsProfileName."
+            )
     else:
         supported = ", ".join((*_WITH_PASSWORD, OAUTHBEARER, MSK_IAM))
-        raise ConfigError(f"sasl.mechanism has to be one of {supported}")
+        raise ConfigError(f"sasl.mechanism must be one of {supported}.")
     return Sasl(mechanism, options)
 
 
@@ -134,14 +150,14 @@ def _uses_assertion(properties: Mapping[str, str], options: Mapping[str, str]) -
 
 def _require(options: Mapping[str, str], *names: str) -> None:
     if missing := [name for name in names if not options.get(name)]:
-        raise ConfigError(f"sasl.jaas.config has no {' and no '.join(missing)}")
+        raise ConfigError(f"sasl.jaas.config must set {' and '.join(missing)}.")
 
 
 def _parse_jaas(text: str) -> dict[str, str]:
     """Returns the options of `MODULE required name="value" ...;` (Kafka: `JaasConfig`)."""
     if text and not _MODULE.fullmatch(_OPTION.sub("", text).strip()):
         raise ConfigError(
-            'sasl.jaas.config has to look like: MODULE required name="value" name="value";'
+            'sasl.jaas.config cannot be parsed. It must have this form: MODULE required name="value" name="value";'
         )
     return {name: _unquote(value) for name, value in _OPTION.findall(text)}
 

@@ -82,7 +82,10 @@ def read_tls(properties: Mapping[str, str]) -> Tls:
     identity, password = None, secrets.token_hex().encode()
     if keystore is not None:
         if keystore.key is None:
-            raise ConfigError("the keystore holds no private key; is it the truststore?")
+            raise ConfigError(
+                "the keystore contains no private key. Check that "
+                "ssl.keystore.location does not name the truststore."
+            )
         encryption = serialization.BestAvailableEncryption(password)
         identity = keystore.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption)
         identity += keystore.encode_certificates()
@@ -118,10 +121,11 @@ def _read_store(properties: Mapping[str, str], kind: str) -> _Store | None:
     except (ValueError, TypeError, UnsupportedAlgorithm):
         passwords = f"ssl.{kind}.password" + (" or ssl.key.password" if needs_key else "")
         raise ConfigError(
-            f"{names[0]} cannot be opened: {passwords} is wrong, or it is not PEM, PKCS12 or JKS"
+            f"the store in {names[0]} cannot be opened. Either {passwords} is wrong, "
+            "or the store is not a valid PEM, PKCS12 or JKS file."
         ) from None
     if not store.certificates:
-        raise ConfigError(f"{names[0]} holds no certificate")
+        raise ConfigError(f"the store in {names[0]} contains no certificate.")
     return store
 
 
@@ -131,7 +135,9 @@ def _read_source(name: str, value: str) -> bytes:
     try:
         return Path(value).expanduser().read_bytes()
     except OSError as error:
-        raise ConfigError(f"{name}: {value} cannot be read: {error.strerror}") from None
+        raise ConfigError(
+            f"the file {value}, which {name} names, cannot be read: {error.strerror}"
+        ) from None
 
 
 def _read_pem(data: bytes, key_password: str | None) -> _Store:

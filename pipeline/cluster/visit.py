@@ -4,8 +4,9 @@ A coordinator lists a partition from before the first legal write until the mark
 1. the leaders for their open transactions,
 2. the coordinators for the owners,
 3. the leaders again, and whether they and the coordinators are still the same.
-What is open in 1 and 3 with the same first offset hangs if its owner does not list the partition in 2. Whatever is not
-plainly legal is asked for again, and a hang counts only if two rounds in a row show it.
+A transaction hangs if the leader reports it as open with the same first offset in steps 1 and 3, and its coordinator
+does not list the partition in step 2. Every transaction that is not clearly healthy is checked again, and a hang is
+reported only if two rounds in a row show it.
 
 `visit_hidden` first checks that no topic is hidden, and `visit_followers` afterwards asks the in-sync followers.
 """
@@ -53,10 +54,10 @@ PAUSES_S = (0, 0.05, 0.25, 0.5, 1, 1.5)
 _THREADS = 16
 _NAMED_PARTITIONS = 3
 _MOST_COORDINATOR_PARTITIONS = 1000
-"""A roll call covers so many partitions if their number is hidden."""
+"""The number of coordinator partitions that `_call_roll` assumes if the cluster hides the real number."""
 _UNUSED_ID = "~audit-roll-call-"
 _NOT_FOUND = "TRANSACTIONAL_ID_NOT_FOUND"
-_MOVED = Obstacle("its coordinator or producer changed while it was asked for")
+_MOVED = Obstacle("its coordinator or its producer changed during the check")
 
 
 def visit_cluster(
@@ -68,7 +69,7 @@ def visit_cluster(
         ends: The ends that a fetch has noted before this call.
 
     Raises:
-        Unreachable: No broker can be reached. Lesser trouble is a doubt of the visit or of a transaction.
+        Unreachable: No broker can be reached. Any other failure becomes a doubt in the result.
     """
     with ThreadPoolExecutor(_THREADS) as pool:
         requests, listing = Requests(client, pool), client.read_metadata()
@@ -89,7 +90,7 @@ def visit_cluster(
     for key in examined_keys:
         examined[key.topic][key.partition] = (ends or {}).get(key, 0)
     dead_coordinators = {
-        key: "there is no leader, so no coordinator"
+        key: "the partition has no leader, so its transactional ids have no coordinator"
         for key, partition in visitor.metadata.partitions.items()
         if key.topic == TXN_TOPIC and partition.leader is None
     }
@@ -158,7 +159,10 @@ class _Visitor:
             if not self._requests.has_reached_any and unreachable.keys() >= set(
                 self.metadata.brokers
             ):
-                raise next(iter(unreachable.values()), Unreachable("no broker is live yet"))
+                raise next(
+                    iter(unreachable.values()),
+                    Unreachable("the cluster reports no live broker. It may still be starting."),
+                )
 
     def _read_metadata(self, keys: Iterable[TopicPartition]) -> Metadata:
         return self._client.read_metadata({TXN_TOPIC, *(key.topic for key in keys)})
@@ -214,7 +218,9 @@ class _Visitor:
         if doubt is None and owner is not None and owner.lists_partition:
             bump = owner.producer_epoch - transaction.producer_epoch
             if owner.state != "Ongoing":
-                doubt = Obstacle(f"its owner stays in {owner.state}, and the marker has not come")
+                doubt = Obstacle(
+                    f"its transactional id stays in the state {owner.state}, and the marker has not arrived"
+                )
             elif bump < 0:
                 doubt = Obstacle("its coordinator knows only an older epoch of the producer")
             elif bump == 0:
@@ -270,9 +276,10 @@ class _Visitor:
         return owner, None if is_current else _MOVED
 
     def _call_roll(self) -> dict[str, int] | Obstacle:
-        """Returns the coordinators of unused ids, one for each coordinator partition: their hashes are consecutive.
+        """Checks that every partition of `__transaction_state` has a coordinator, and returns the broker by probe id.
 
-        ListTransactions is silent about ids without Describe, and about partitions without a coordinator.
+        ListTransactions silently leaves out partitions without a coordinator, and ids that the user may not describe.
+        So this describes one unused transactional id for each partition. Consecutive hashes cover all partitions.
         """
         count = self._count_coordinator_partitions() or _MOST_COORDINATOR_PARTITIONS
         ids = [_UNUSED_ID + chr(0x100 + number) for number in range(count)]
@@ -298,7 +305,10 @@ class _Visitor:
             return _MOVED
         denied = list_denied_names(self._client, Resource.TRANSACTIONAL_ID)
         if isinstance(denied, Obstacle):
-            return denied._replace(cause=f"a DENY rule could hide its owner, and {denied.cause}")
+            return denied._replace(
+                cause="a DENY rule could hide its transactional id. The rules could "
+                f"not be checked, because {denied.cause}"
+            )
         return self._try_ids(denied, "Describe on transactional ids with a DENY rule")
 
     def _try_ids(self, ids: list[str], permission: str) -> Obstacle | None:
@@ -325,7 +335,7 @@ class _Visitor:
         for key in keys:
             partition = self.metadata.partitions.get(key)
             if partition is None or partition.leader is None:
-                self._skip(key, Obstacle("there is no leader"))
+                self._skip(key, Obstacle("the partition has no leader"))
             else:
                 leaders.append((partition.leader, partition))
         answers, failures = self._requests.ask_replicas(leaders, ask)

@@ -26,7 +26,10 @@ from pipeline.wire.sidecars.visit_file import FollowerTransaction
 
 _T = TypeVar("_T")
 _NOT_LEADER = "NOT_LEADER_FOR_PARTITION"
-_LAGS = Obstacle("it holds a transaction open that the leader does not, but it has not caught up")
+LAGS = Obstacle(
+    "it has an open transaction that the leader does not have, but it is "
+    "behind the leader and may still receive the marker"
+)
 
 
 class FollowerCheck(NamedTuple):
@@ -110,7 +113,7 @@ class _FollowerRounds:
         return self._again
 
     def _list_open(self, followers: Iterable[ReplicaKey]) -> set[_Suspect]:
-        """Returns what is open now and was open when its follower first answered, so that the rounds come to an end."""
+        """Returns the transactions that have been open since their follower first answered. Newer ones are ignored."""
         suspects = set()
         answers = self._ask_followers(followers, self._client.describe_producers)
         for replica, producers in answers.items():
@@ -153,7 +156,7 @@ class _FollowerRounds:
             ):
                 self._again.add(key)
                 if is_deleted:  # Otherwise the leader has the first batch, so it has a marker too.
-                    self._fail(suspect.replica, _LAGS)
+                    self._fail(suspect.replica, LAGS)
                 continue
             self._sightings[identity] += 1
             # After a leader change, a follower needs a moment to cut off batches that the new leader never had.

@@ -64,20 +64,13 @@ def find_hidden_topics(requests: Requests, listing: Metadata, patterns: str) -> 
     doubts, notes = [], []
     for name, error in sorted(refused.items()):
         if name in probes:
-            doubts.append(_explain_hidden_prefix(probes[name], error))
+            doubts.append(explain_hidden_prefix(probes[name], error))
         elif name == OFFSETS_TOPIC or name in literals:
-            subject = "offset commits were" if name == OFFSETS_TOPIC else f"the topic {name} was"
-            doubts.append(
-                f"{subject} not checked, because this user may not describe {name} ({error.name}). "
-                "Grant Read on that topic, and remove any DENY rule that hides it from this user."
-            )
+            doubts.append(explain_refused_topic(name, error))
         elif name.startswith(allowed):
-            doubts.append(
-                f"a DENY rule hides the topic or prefix {name} from this user ({error.name}), so it was "
-                f"not checked. Use a login that may read it, or {_NAME_THE_TOPICS}."
-            )
+            doubts.append(explain_deny_rule(name, error))
     doubts += [
-        f"{name}: the broker answered {error.name}"
+        f"the topic {name} was not checked, because the broker answered with the error {error.name}"
         for name, error in listing.refused_topics.items()
         if fits(name, patterns)
     ]
@@ -116,11 +109,26 @@ def list_denied_names(client: Client, resource: Resource) -> list[str] | Obstacl
     )
 
 
-def _explain_hidden_prefix(prefix: str, error: Refusal) -> str:
+def explain_refused_topic(name: str, error: Refusal) -> str:
+    subject = "offset commits were" if name == OFFSETS_TOPIC else f"the topic {name} was"
+    return (
+        f"{subject} not checked, because this user is not allowed to describe {name} ({error.name}). "
+        "Grant Read on that topic, and remove any DENY rule that hides it from this user."
+    )
+
+
+def explain_deny_rule(name: str, error: Refusal) -> str:
+    return (
+        f"a DENY rule hides the topic or prefix {name} from this user ({error.name}), so it was "
+        f"not checked. Use a login that is allowed to read it, or {_NAME_THE_TOPICS}."
+    )
+
+
+def explain_hidden_prefix(prefix: str, error: Refusal) -> str:
     topics = f"topics that begin with {prefix}" if prefix else "topics"
     resource = f"the topic prefix {prefix} or on " if prefix else ""
     return (
-        f"{topics} may be hidden, because this user may not describe all of them ({error.name}). "
+        f"{topics} may be hidden, because this user is not allowed to describe all of them ({error.name}). "
         f"Grant Read on {resource}the topic resource `*`, with no DENY rule against it, or {_NAME_THE_TOPICS}."
     )
 

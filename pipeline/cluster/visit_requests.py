@@ -42,7 +42,7 @@ def explain_refusal(refusal: Refusal, permission: str) -> Obstacle:
     """Names the permission that the request needs, if the broker refused it for that reason."""
     if refusal.is_missing_right:
         return Obstacle(f"the permission {permission} is missing ({refusal.name})", False, refusal)
-    return Obstacle(f"the broker answered {refusal.name}", True, refusal)
+    return Obstacle(f"the broker answered with the error {refusal.name}", True, refusal)
 
 
 class Requests:
@@ -61,7 +61,7 @@ class Requests:
     def ask_brokers(
         self, brokers: Collection[int], ask: Callable[[int], _T]
     ) -> dict[int, _T | Obstacle]:
-        """Asks all at once. A broker that has cost a timeout is not asked again."""
+        """Asks all at once. A broker that has timed out once is not asked again."""
 
         def try_broker(broker: int) -> _T | Obstacle:
             if broker in self._given_up:
@@ -70,7 +70,9 @@ class Requests:
             try:
                 answer = ask(broker)
             except UnsupportedRequest as error:
-                return Obstacle(f"{error}; audit a copy of its logs", may_pass=False)
+                return Obstacle(
+                    f"{error}. Audit a copy of its log directories instead", may_pass=False
+                )
             except Unreachable as error:
                 self.unreachable[broker] = error
                 if time.monotonic() - started > 1:
@@ -114,7 +116,9 @@ class Requests:
         by_producer, failure = defaultdict(list), None
         for broker, states in self.ask_brokers(brokers if producer_ids else (), ask).items():
             if isinstance(states, Obstacle):
-                failure = states._replace(cause=f"a coordinator is silent: {states.cause}")
+                failure = states._replace(
+                    cause=f"a transaction coordinator could not be asked: {states.cause}"
+                )
                 continue
             for state in states:
                 if isinstance(state, Refusal):

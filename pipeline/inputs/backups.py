@@ -1,4 +1,4 @@
-"""Finds partition folders that somebody copied or renamed. Under their new name they would raise false alarms."""
+"""Finds partition folders that somebody copied or renamed, because auditing them would raise false alarms."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TopicIds = Mapping[str, str | None]
 def refuse_backups(
     scanner: InputScanner, log_dirs: Mapping[str, LogDir], topic_ids: TopicIds
 ) -> None:
-    """Refuses the folders that their broker's checkpoint does not list, and that stand for a partition that it does.
+    """Refuses each folder that the broker's checkpoint does not list and that looks like a listed partition.
 
     Any other unlisted folder may be a partition that the broker received after the checkpoint was copied.
     """
@@ -36,11 +36,19 @@ def refuse_backups(
     if not unlisted:
         return
     for folders, why in (
-        (_find_dated(unlisted, listed, topic_ids), "it is a second copy of a partition beside it"),
-        (_find_copied(unlisted, listed, topic_ids), "it is a second copy of another partition"),
+        (
+            _find_dated(unlisted, listed, topic_ids),
+            "its broker does not list it, and its name suggests a backup of a partition in the same directory",
+        ),
+        (
+            _find_copied(unlisted, listed, topic_ids),
+            "its broker does not list it, and its newest segment begins "
+            "with the same batch as another partition",
+        ),
         (
             _find_renumbered(unlisted, listed, log_dirs),
-            "its broker does not list it, and lists an absent partition of its topic, so it may have been renamed",
+            "its broker does not list it, while a listed partition of the same "
+            "topic is missing, so it may have been renamed",
         ),
     ):
         for folder in folders:

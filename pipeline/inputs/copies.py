@@ -37,9 +37,9 @@ def assign_numbers(
 ) -> dict[str, int]:
     """Returns the number of the copy for the path of each log directory.
 
-    A broker holds a partition once, however many disks it has. If it lies in several log directories, these are several
-    copies. A folder that holds no partition twice stays together, as the brokers of one night do. Folders beside it
-    belong to the copy that is clearly nearest in time, or else to the newest.
+    A broker stores a partition only once, however many disks it has. So log directories of one broker that share a
+    partition belong to different copies. A folder in which no partition occurs twice is never split: it may hold all
+    brokers of one night. Any other folder joins the copy that is clearly nearest in time, or else the newest copy.
     """
     duplicates = find_duplicates(partitions, log_dirs, topic_ids)
     conflicts = {frozenset(partition.log_dir for partition in group) for group in duplicates}
@@ -80,7 +80,7 @@ def _read_folder_times(
 def _order_conflicting(
     folders: list[set[str]], duplicates: list[list[ListedPartition]], times: Sequence[int | None]
 ) -> set[tuple[int, int]]:
-    """Returns the older and the newer of all folders that share a partition. Without times, longer logs are newer."""
+    """Returns (older, newer) for each pair of folders that share a partition. Without times, longer logs are newer."""
     index_by_dir = {path: index for index, folder in enumerate(folders) for path in folder}
     longer: Counter[tuple[int, int]] = Counter()
     for group in duplicates:

@@ -34,7 +34,7 @@ def skip_stale_partitions(
     epochs = {path: max(entries)[0] if entries else -1 for path, entries in leader_epochs.items()}
     logs = {folder.path: log for folder in folders if (log := folder.find_newest_log())}
     ends = dict(zip(logs, map_files(_read_log_end, logs.values(), _estimate_log_cost)))
-    why = "that another log directory of its broker holds in a later state"
+    why = "of which another log directory of the same broker has a newer state"
     for group in groups:
         group.sort(key=lambda folder: (epochs[folder.path], ends.get(folder.path, -1), folder.path))
         scanner.skip_partitions(group[:-1], why, "not_replayed")

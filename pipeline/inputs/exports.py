@@ -28,7 +28,7 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 COLUMNS = ("key", "value", "topic", "partition", "offset", "timestamp")
 _KEY = ["topic", "partition"]
 _COST_BYTES = 50_000
-"""Scanning `_KEY` in so many bytes of an export counts as one small read."""
+"""Scanning `_KEY` in this many bytes of an export counts as one small read."""
 
 
 def is_export(path: str) -> bool:
@@ -65,7 +65,8 @@ def _open_delta(folder: str) -> Iterator[Any]:
             yield table
     except (StorageError, pa.ArrowException):
         raise WireError(
-            "a Delta table that cannot be read: its log or its files are incomplete, or it needs a newer reader"
+            "the Delta table cannot be opened. Its log or its files may be incomplete, "
+            "or it may use features that this version cannot read"
         ) from None
 
 
@@ -139,5 +140,6 @@ def _collect_partitions(scan: Callable[[], Iterator[pa.Table]]) -> set[tuple[str
         return error
     except (pa.ArrowException, TypeError, ValueError):
         return WireError(
-            "a damaged file, or columns that differ from those of Spark's Kafka source"
+            "either a file of the export is damaged, or its columns have "
+            "other types than those of Spark's Kafka source"
         )

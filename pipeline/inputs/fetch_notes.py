@@ -22,7 +22,7 @@ class FetchedLog(BaseModel, frozen=True):
     """A replica that was fetched up to the high watermark.
 
     Attributes:
-        end_offset: The log has no further batch below it. Earlier versions did not make sure of that, and left it out.
+        end_offset: The copy has every batch below this offset. Earlier versions did not check that, and left it out.
         cut: Why `start_offset` lies above the log start.
         change: What had happened to the log, so that it was fetched anew.
         has_grown: Its high watermark moved before the fetch ended, or could not be asked for again.
@@ -101,4 +101,6 @@ def read_noted_end(data: bytes) -> int:
     try:
         return _NotedEnd.model_validate_json(data).end_offset
     except ValidationError:
-        raise WireError("it is not what fetch wrote; fetch again", "io") from None
+        raise WireError(
+            "its content is not in the format that fetch writes. Run fetch again", "io"
+        ) from None

@@ -12,11 +12,11 @@ from pipeline.model.errors import UsageError
 from pipeline.model.text import format_count, redact, sanitise
 
 WANTED = (
-    "copied log directories, an archive of them, or what kafka-dump-log.sh --deep-iteration --files "
-    "prints for their .log files"
+    "copied log directories, an archive of them, or the output of this command for their .log files: "
+    "kafka-dump-log.sh --deep-iteration --files FILE"
 )
 _SHOWN = 3
-"""So many files are named in the sentence about an input without a log."""
+"""The number of files that the message about an input without a log names."""
 
 
 def resolve_local_path(input_path: str) -> str:
@@ -34,20 +34,23 @@ def check(input_path: str) -> None:
         elif stat.S_ISREG(mode):
             open(path, "rb").close()
     except (FileNotFoundError, ValueError):
-        raise UsageError(f"input {shown} does not exist; give {WANTED}") from None
+        raise UsageError(
+            f"the input {shown} does not exist. Check the path. The input can be {WANTED}"
+        ) from None
     except OSError as error:
-        raise UsageError(f"input {shown} cannot be read: {error.strerror}") from None
+        raise UsageError(f"the input {shown} cannot be read: {error.strerror}") from None
 
 
 def describe_missing_logs(plan: Plan) -> str:
-    """Says in one sentence what inputs without a `.log` file hold, and what to pass instead."""
+    """Says what inputs without a `.log` file hold, and what to pass instead."""
     where = ", ".join(plan.roots)
     if plan.files or any(log_dir.has_checkpoints for log_dir in plan.log_dirs):
         return (
-            f"no .log file in {where}, only other files of log directories; copy the .log files too: "
-            "an ignore rule (.gitignore, --exclude) may have left *.log out"
+            f"there is no .log file in {where}, although it has other files of Kafka's log directories. Copy the "
+            ".log files too. An ignore rule for *.log (.gitignore, --exclude) may have left them out"
         )
-    return f"no Kafka log in {where}{_describe_other_files(plan, os.path.basename(where))}; give {WANTED}"
+    content = _describe_other_files(plan, os.path.basename(where))
+    return f"there is no Kafka log in {where}{content}. The input can be {WANTED}"
 
 
 def _describe_other_files(plan: Plan, file: str) -> str:
@@ -55,7 +58,7 @@ def _describe_other_files(plan: Plan, file: str) -> str:
     if len(names) == 1:
         return f": {'it' if names[0] == file else names[0]} is {plan.skipped[0].detail}"
     shown = join_first(names, _SHOWN)
-    return f": {format_count(len(names), 'file')} of other kinds, {shown}" if names else ""
+    return f". It contains only {format_count(len(names), 'other file')}: {shown}" if names else ""
 
 
 def join_first(items: Sequence[object], count: int) -> str:

@@ -23,6 +23,10 @@ from pipeline.wire.log_dir import is_of_remote_storage, parse_file, parse_name
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 MAX_DEPTH = 64
+NOT_OF_A_LOG = "not a file of a Kafka log"
+OF_TIERED_STORAGE = "an internal file of tiered storage"
+TEMPORARY = "a temporary file that was still being written"
+_SOURCE_NAMES = {LOG: "a log", TEXT: "a dump text", EXPORT: "an export"}
 
 
 class ListedPartition(NamedTuple):
@@ -106,10 +110,10 @@ class InputScanner:
         return {folder.path: contents.get(name) for folder, contents in zip(partitions, results)}
 
     def refuse_folder(self, partition: ListedPartition, why: str) -> None:
-        """Leaves a folder unjudged, so that the run cannot pass."""
+        """Leaves a folder out of the audit and lists it as unread, so that the run cannot pass."""
         del self.partitions[partition.path]
         size = sum(file.size for file in partition.files.values())
-        detail = f"{why}: move it out of the copy, or audit it separately"
+        detail = f"{why}. Move this folder out of the copy, or audit it separately"
         self.unread.append(Skipped(add_label(partition.label, partition.name), "io", detail, size))
 
     def skip_partitions(self, partitions: Iterable[ListedPartition], why: str, reason: str) -> None:
@@ -117,7 +121,7 @@ class InputScanner:
         for partition in partitions:
             del self.partitions[partition.path]
             for file in partition.files.values():
-                self._skip(file, f"{partition.source} {why}", reason)
+                self._skip(file, f"{_SOURCE_NAMES[partition.source]} {why}", reason)
 
     def skip_texts(self, why: str) -> None:
         """Lists all dump texts as skipped, so that their flaws no longer count against the run."""
@@ -126,7 +130,7 @@ class InputScanner:
         listed = {file.name.partition(": ")[0] for file in self.skipped}
         for name, size in sizes.items():
             if name not in listed:
-                self.skipped.append(Skipped(name, "foreign", f"text {why}", size))
+                self.skipped.append(Skipped(name, "foreign", f"{_SOURCE_NAMES[TEXT]} {why}", size))
 
     def _scan_directory(self, path: str, depth: int) -> None:
         try:
@@ -145,7 +149,11 @@ class InputScanner:
         self._add_directory(path, files)
         for folder in folders:
             if depth == MAX_DEPTH:
-                self._note_unread(folder, "too_deep", f"more than {MAX_DEPTH} folders deep")
+                self._note_unread(
+                    folder,
+                    "too_deep",
+                    f"it is more than {MAX_DEPTH} folders deep. Pass a folder closer to it as the input",
+                )
             elif os.path.basename(folder) != "_delta_log":
                 self._scan_directory(folder, depth + 1)
 
@@ -171,14 +179,20 @@ class InputScanner:
         """Sorts the files of a directory. It is a partition if one of them belongs to a segment."""
         partition_files = {}
         for base_name in [base_name for base_name in files if base_name.startswith("._")]:
-            self._skip(files.pop(base_name), "file attributes of macOS", "not_replayed")
+            self._skip(
+                files.pop(base_name), "a file in which macOS stores file attributes", "not_replayed"
+            )
         is_export = self._scan_parquet_export(path, files)
         for base_name, file in files.items():
             if base_name in PARTITION_FILES or parse_file(base_name):
                 partition_files[base_name] = file
             elif parse_file(original := base_name.removesuffix(HEADERS_SUFFIX)):
                 if original in files:
-                    self._skip(file, "headers of a segment that is there whole", "not_replayed")
+                    self._skip(
+                        file,
+                        "the headers of a segment whose complete file is also in the input",
+                        "not_replayed",
+                    )
                 else:
                     shown = file.name.removesuffix(HEADERS_SUFFIX)
                     partition_files[original] = file._replace(name=shown, is_stripped=True)
@@ -221,19 +235,22 @@ class InputScanner:
         finished = base_name.removesuffix(".tmp")  # Kafka: `CheckpointFile` renames it when done.
         is_local = get_kind(file.path) is None
         if is_of_remote_storage(os.path.basename(folder), finished):
-            self._skip(file, "a file that tiered storage keeps for itself", "not_replayed")
+            self._skip(file, OF_TIERED_STORAGE, "not_replayed")
         elif finished in LOG_DIR_FILES | PARTITION_FILES or parse_file(finished):
-            self._skip(file, "a temporary file that was still being written", "not_replayed")
+            self._skip(file, TEMPORARY, "not_replayed")
         elif archives.is_archive(base_name) and is_local:
             self._scan_archive(file)
         elif archives.is_archive(base_name):
-            self._skip(file, "an archive inside an archive or in remote storage")
+            self._skip(
+                file,
+                "an archive inside another archive or in remote storage, where the audit does not open archives",
+            )
         elif is_local and self._scan_text(file):
             return
         elif cause := find_cause_in_name(base_name, siblings):
             self.unread.append(Skipped(file.name, ALTERED, cause, file.size))
         else:
-            self._skip(file, "not a file of a log")
+            self._skip(file, NOT_OF_A_LOG)
 
     def _scan_archive(self, file: ListedFile) -> None:
         folders: dict[str, dict[str, ListedFile]] = defaultdict(dict)
@@ -247,7 +264,7 @@ class InputScanner:
                 else:
                     self._note_irregular(name, base_name, member.why, member.size)
             if not folders:
-                raise WireError("an archive without a file in it: pack it again", "io")
+                raise WireError("the archive contains no files. Create it again", "io")
         # Segments at the top of an archive count as a partition that is named like the archive.
         stem = os.path.basename(file.path)
         for suffix in archives.SUFFIXES:
@@ -308,7 +325,7 @@ class InputScanner:
                 files = {f"{0:020d}.log": ListedFile(place, name, size)}
                 self._add_partition(f"{path}!/{topic}-{number}", files, export_name, EXPORT)
             else:
-                why = "an export of a user topic, which lacks the batch headers that an audit needs"
+                why = "an export of a user topic, which cannot be audited because it has no batch headers"
                 self.skipped.append(Skipped(name, "foreign", why))
 
     def _format_name(self, path: str) -> str:

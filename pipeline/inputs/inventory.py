@@ -25,7 +25,7 @@ UNKNOWN_CLUSTER = "unknown"
 LOG, TEXT, EXPORT = "log", "text", "export"
 """The sources of a replica: the broker's own files, the text that a tool printed, or an export."""
 _LAST_BYTES = 128
-"""So many bytes at the end of a file distinguish two versions of the same size."""
+"""The number of bytes at the end of a file that are compared to tell two versions of the same size apart."""
 Offsets = dict[tuple[str, int], int]
 """The content of an offset checkpoint, by topic and partition."""
 
@@ -164,7 +164,7 @@ class Plan:
         log_dirs: Sorted by path.
         replicas: All partition directories, including those that are not replayed.
         skipped: The files that are not part of a current log.
-        unread: The files that should have been read but could not be. With any of them, no audit passes.
+        unread: The files that should have been read but could not be. An audit with such a file cannot pass.
         input_bytes: The total size of `files` below each root.
         histories: What `__cluster_metadata` says, for each copy that has it.
         payload_readers: In the audit of a running cluster, what fetches the whole batches of a file, by its path.

@@ -20,7 +20,7 @@ _TAIL_BYTES = 64 << 10
 _TAIL_LIMITS = DEFAULT_LIMITS._replace(chunk_bytes=_TAIL_BYTES)
 """A tail begins inside a batch. With small chunks, the scanner soon returns from recovery to its fast path."""
 _MAX_FILES = 500
-"""So many segments are searched for the newest time, those of internal topics first."""
+"""The number of segments that are searched for the newest time. Those of internal topics come first."""
 
 
 def select_broker_times(topic: str, headers: BatchArrays) -> Array:

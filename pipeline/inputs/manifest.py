@@ -43,23 +43,36 @@ class Manifest(_Versioned):
         A partition that was removed from the copy as a whole is left to the checkpoints, as in any other copy.
         """
         if self.finished_ms is None:
-            yield MANIFEST, f"{self.method} has not finished; run it again"
+            yield (
+                MANIFEST,
+                (
+                    f"{self.method} has not finished, so the copy is incomplete. If "
+                    f"{self.method} is no longer running, run it again"
+                ),
+            )
             return
         yield from ((sanitise(name), sanitise(why)) for name, why in self.problems)
         folders = {name.rpartition("/")[0] for name in sizes}
         for name, size in self.files.items():
             if name.rpartition("/")[0] in folders and sizes.get(name) != size:
-                found = f"{sizes[name]:,}" if name in sizes else "no such file"
-                yield sanitise(name), f"{self.method} wrote {size:,} bytes, the copy has {found}"
+                found = f"now has {sizes[name]:,} bytes" if name in sizes else "is now missing"
+                yield sanitise(name), f"{self.method} wrote {size:,} bytes, but the file {found}"
 
 
 def read_manifest(data: bytes) -> Manifest:
     try:
         if (version := _Versioned.model_validate_json(data).version) > VERSION:
-            raise WireError(f"it has copy format {version}; upgrade the audit", "bad_version")
+            raise WireError(
+                f"it has copy format {version}, which is newer than this version "
+                "can read. Upgrade kafka-transaction-audit",
+                "bad_version",
+            )
         return Manifest.model_validate_json(data)
     except ValidationError:
-        raise WireError("it is not what collect or fetch wrote; copy it again", "io") from None
+        raise WireError(
+            "its content is not in the format that collect and fetch write. Copy the file again",
+            "io",
+        ) from None
 
 
 def find_copy_started_ms(manifests: Iterable[Manifest | None]) -> int | None:

@@ -85,7 +85,10 @@ class _Reader:
         for file, stretch in self._stretches.items():
             damage = stretch.damage
             if damage and (file.kind != "log" or damage.reason not in _TAILS):
-                why = f"cluster history unreadable at position {damage.position}: {damage.detail}"
+                why = (
+                    "a part of the cluster metadata that cannot be read at "
+                    f"byte {damage.position}: {damage.detail}"
+                )
                 unused.append(Skipped(file.name, "not_replayed", why))
         return unused
 
@@ -107,7 +110,7 @@ class _Reader:
         return next((snapshot for snapshot in later if snapshot.damage is None), None)
 
     def _rank(self, replica: Replica, files: list[SourceFile]) -> tuple[int, int]:
-        """Returns the last epoch and the end offset of a replica, by which Raft too finds the newest."""
+        """Returns the last epoch and the end offset of a replica. Raft uses the same pair to find the newest log."""
         if not (segments := _select_segments(files)):
             return -1, 0
         last = segments[-1]

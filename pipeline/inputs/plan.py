@@ -102,7 +102,9 @@ def _scan_inputs(inputs: Sequence[str]) -> InputScanner:
         try:
             scanner.scan_local(root, number, label)
         except OSError as error:
-            raise UsageError(f"input {sanitise(path)} cannot be read: {error.strerror}") from None
+            raise UsageError(
+                f"the input {sanitise(path)} cannot be read: {error.strerror}"
+            ) from None
     return scanner
 
 
@@ -128,9 +130,10 @@ def _keep_only_logs(scanner: InputScanner, inputs: Sequence[str]) -> None:
         if partition.root not in roots_with_logs:
             shown_input = sanitise(redact(inputs[partition.root]))
             raise UsageError(
-                f"input {shown_input} is a dump text or an export, another holds log directories: audit one at a time"
+                f"the input {shown_input} is a dump text or an export, but another input contains log "
+                "directories. They cannot be audited together. Run a separate audit for each."
             )
-    why = "beside log directories, which are more complete: to audit it, pass it as the only input"
+    why = "that lies next to log directories, which are more complete. To audit it, pass it as the only input"
     scanner.skip_partitions(others, why, "foreign")
     scanner.skip_texts(why)
 
@@ -141,7 +144,10 @@ def _refuse_misnamed_folders(scanner: InputScanner) -> None:
     log_dirs = set(map(os.path.dirname, named))
     for path, partition in list(scanner.partitions.items()):
         if partition.source == LOG and path not in named and os.path.dirname(path) in log_dirs:
-            scanner.refuse_folder(partition, "its name is not TOPIC-PARTITION")
+            scanner.refuse_folder(
+                partition,
+                "it contains segments, but its name does not have the form TOPIC-PARTITION",
+            )
 
 
 def _skip_earlier_fetches(scanner: InputScanner, log_dirs: dict[str, LogDir]) -> None:
@@ -159,7 +165,8 @@ def _choose_cluster_id(log_dirs: Iterable[LogDir], configured_id: str | None) ->
     ids = sorted({sanitise(log_dir.cluster_id) for log_dir in log_dirs if log_dir.cluster_id})
     if len(ids) > 1:
         raise UsageError(
-            f"the input holds two clusters: {ids[0]} and {ids[1]}; audit one at a time"
+            f"the input contains logs of different clusters: {ids[0]} and "
+            f"{ids[1]}. Run a separate audit for each cluster."
         )
     return configured_id or (ids[0] if ids else UNKNOWN_CLUSTER)
 
@@ -180,7 +187,10 @@ def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
         is_stopped = CLEAN_SHUTDOWN in files
         if is_stopped and RECOVERY_POINTS not in files and HIGH_WATERMARKS not in files:
             is_stopped = False
-            why = f"without {RECOVERY_POINTS} it is unknown whether the logs are complete: copy that file too"
+            why = (
+                f"it marks a clean shutdown, but without {RECOVERY_POINTS} the audit cannot "
+                "tell whether the logs are complete. Copy that file too"
+            )
             scanner.unread.append(Skipped(files[CLEAN_SHUTDOWN].name, "io", why))
         properties = contents.get(metadata.META_PROPERTIES, {})
         broker = properties.get("node.id", properties.get("broker.id", ""))
@@ -204,7 +214,7 @@ def _read_log_dirs(scanner: InputScanner) -> Iterator[LogDir]:
 
 
 def _check_manifest(scanner: InputScanner, path: str, manifest: Manifest | None) -> Manifest | None:
-    """Notes as unread what a collected or fetched log directory lacks. Such a copy proves nothing by its time."""
+    """Lists as unread the files that differ from the manifest. If any do, the time of the copy is not evidence."""
     if manifest is None:
         return None
     name, files = scanner.log_dirs[path]
@@ -317,4 +327,5 @@ def _list_current_files(
             )
         elif segment := parse_file(base_name):
             state = replica.suffix or segment.suffix or "replaced"
-            scanner.skipped.append(Skipped(file.name, "not_replayed", f"{state} file", file.size))
+            why = f"a file that is not part of the current log ({state})"
+            scanner.skipped.append(Skipped(file.name, "not_replayed", why, file.size))

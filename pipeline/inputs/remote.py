@@ -19,6 +19,7 @@ from pipeline.storage.store import FailureCause
 from pipeline.storage.store import is_remote as is_remote
 
 MAX_FILES = 1_000_000
+NOT_FOUND = "the bucket or folder does not exist, or it is empty. Check the address."
 RemoteFile = tuple[str, str, str, int]
 """The folder below the root, the name in it, the place for `pipeline.storage.files`, and the size in bytes."""
 
@@ -35,14 +36,15 @@ def list_files(url: str) -> list[RemoteFile]:
         UsageError: The address cannot be listed, is empty, or holds too many files. The message holds no secret.
         StorageError: The storage is overloaded.
     """
-    address = sanitise(redact(url))
+    failed = f"the input {sanitise(redact(url))} cannot be read"
     scheme = url.split("://", 1)[0]
     try:
         system, root = open_file_system(url)
     except (ArrowException, OSError, ValueError):
         raise UsageError(
-            f"input {address}: {sanitise(scheme)}:// cannot be read here; use s3:// or another "
-            "scheme of pyarrow.fs (gs://, abfs://, hdfs://), and only options of that scheme"
+            f"{failed}: the scheme {sanitise(scheme)}:// or one of the options is not "
+            "supported here. Use s3:// or another scheme of pyarrow.fs (gs://, abfs://, "
+            "hdfs://), with only the options of that scheme."
         ) from None
     try:
         entries = system.get_file_info(fs.FileSelector(root, recursive=True, allow_not_found=True))
@@ -51,13 +53,15 @@ def list_files(url: str) -> list[RemoteFile]:
     except (ArrowException, OSError) as error:
         cause = store.find_cause(str(error))
         if cause in (FailureCause.THROTTLED, FailureCause.SERVER_ERROR, FailureCause.TIMED_OUT):
-            raise StorageError(f"input {address}: {cause.value}") from None
-        raise UsageError(f"input {address}: {_explain_error(str(error))}") from None
+            raise StorageError(f"{failed}: {cause.value}") from None
+        raise UsageError(f"{failed}: {_explain_error(str(error))}") from None
     files = [entry for entry in entries if entry.type == fs.FileType.File]
     if not files:
-        raise UsageError(f"input {address}: there is no such bucket or folder, or nothing is in it")
+        raise UsageError(f"{failed}: {NOT_FOUND}")
     if len(files) > MAX_FILES:
-        raise UsageError(f"input {address}: more than {MAX_FILES:,} files; name a folder below it")
+        raise UsageError(
+            f"{failed}: it contains more than {MAX_FILES:,} files. Pass one of its subfolders instead."
+        )
     return sorted(_describe_file(url, root, entry) for entry in files)
 
 
@@ -73,9 +77,12 @@ def _explain_error(message: str) -> str:
     if store.find_cause(message) is FailureCause.UNTRUSTED:
         return FailureCause.UNTRUSTED.value
     if re.search("NO_SUCH_BUCKET|NoSuchBucket|404", message):
-        return "there is no such bucket or folder"
+        return NOT_FOUND
     if re.search("(?i)access.?key|denied|forbidden|credential|signature|token", message):
-        return "access was refused: check credentials (AWS_ACCESS_KEY_ID, AWS_PROFILE) and rights"
+        return "access was denied. Check the credentials (AWS_ACCESS_KEY_ID, AWS_PROFILE) and their permissions."
     if re.search("(?i)network|connect|resolve", message):
-        return "the storage does not answer: check endpoint_override, region and network"
-    return "the storage refused the request"
+        return (
+            "the storage does not answer. Check the network, and the options "
+            "endpoint_override and region in the address."
+        )
+    return "the storage refused the request. Its own message is not shown, because it may contain credentials."

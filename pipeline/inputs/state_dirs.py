@@ -43,7 +43,7 @@ _MAX_CHECKPOINT_BYTES = 256 << 10
 """That is room for about a thousand stores in one task."""
 _OWN_FILE = re.compile(r"\.checkpoint.*|\.lock|.+\.position")
 _TASK_COST = 50
-"""Opening the stores of a task costs as much as so many small reads."""
+"""Opening the stores of a task costs as much as this many small reads."""
 
 
 class _Opened(NamedTuple):
@@ -78,7 +78,8 @@ def find_applications(path: str) -> list[str]:
     shown, root = sanitise(redact(path)), os.path.realpath(resolve_local_path(path))
     if ("://" in path and not path.startswith("file:")) or os.path.isfile(root):
         raise UsageError(
-            f"--state-dir {shown} is not a folder on this machine: unpack or download it first"
+            f"--state-dir {shown} is not a folder on this machine. Download or "
+            "unpack it first, and pass the resulting folder."
         )
 
     def refuse(error: OSError) -> None:
@@ -98,8 +99,8 @@ def find_applications(path: str) -> list[str]:
         subfolders.sort()
     if not applications:
         raise UsageError(
-            f"--state-dir {shown} holds no state of Kafka Streams. Give the folder of the setting state.dir, "
-            "or a folder with copies of it."
+            f"--state-dir {shown} contains no Kafka Streams state. Pass the folder that the "
+            "application's setting state.dir names, or a folder that contains copies of it."
         )
     return applications
 
@@ -274,7 +275,7 @@ def _read_store(store: StoreFolder, databases: list[str], checkpoint: Offsets) -
 
 
 def _find_changelog(store: StoreFolder, offsets: Offsets) -> StoreFolder:
-    """Names the topic. It has another beginning in a named topology, or if the copied folder was renamed."""
+    """Sets the changelog topic. Its prefix is not the folder's name in a named topology or a renamed copy."""
     ending = f"-{store.store}{CHANGELOG_SUFFIX}"
     topics = [topic for topic, _ in offsets if topic.endswith(ending)]
     return store._replace(topic=min(topics, key=len, default=store.application + ending))

@@ -31,7 +31,10 @@ from pipeline.wire.scan import scan
 from pipeline.wire.vector import Headers, build_arrays, gather_headers, read_markers
 
 _DAMAGE: TypeAdapter[tuple[str, str, int | None]] = TypeAdapter(tuple[str, str, int | None])
-_DAMAGED = "a copy of headers that was cut or damaged after it was made: remove it from the copy and copy it again"
+DAMAGED_COPY = (
+    "a .headers file that was cut off or damaged after it was written. "
+    "Delete it from the copy, and copy it again"
+)
 
 
 def is_stripped(file: Opened) -> bool:
@@ -63,7 +66,7 @@ def scan_stripped(file: Opened, first_offset: int = 0) -> Iterator[Chunk | Damag
         if isinstance(error, Unreadable) and is_not_judged(error.reason):
             yield Damage(end, 1, error.reason, error.detail)
         else:
-            yield Damage(end, 1, ALTERED, _DAMAGED)
+            yield Damage(end, 1, ALTERED, DAMAGED_COPY)
 
 
 def _decode_batches(block: Block, last_offset: int) -> tuple[Chunk, list[Damage]]:
@@ -88,12 +91,17 @@ def _decode_batches(block: Block, last_offset: int) -> tuple[Chunk, list[Damage]
     markers = read_markers(data, starts, kept_headers, is_valid, DEFAULT_LIMITS)
 
     damages = [
-        Damage(int(position), int(size), "bad_record", "control batch: no valid marker")
+        Damage(
+            int(position),
+            int(size),
+            "bad_record",
+            "a control batch contains no valid transaction marker",
+        )
         for position, size in zip(positions[~is_valid], sizes[~is_valid])
     ]
     for batch in _find_regressions(positions, headers, last_offset):
         is_valid[np.searchsorted(positions, batch.position)] = False
-        detail = f"base offset {batch.header.base_offset} out of order"
+        detail = f"the base offset {batch.header.base_offset} is out of order"
         damages.append(
             Damage(
                 batch.position,

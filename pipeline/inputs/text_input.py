@@ -34,19 +34,19 @@ from pipeline.wire.log_dir import parse_file, parse_name
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 SNIFFED_BYTES = 64 << 10
-"""A text is recognised by so many bytes at its beginning."""
+"""The number of bytes at the beginning of a file that are read to recognise a text."""
 MAX_TEXT_BYTES = 256 * MIB
 _LINE_START_BYTES = 4096
 _SHOWN_LINES, _SHOWN_TRANSACTIONS = 8, 3
 _GZIP_ERRORS = (EOFError, zlib.error, gzip.BadGzipFile)
 _BROKEN = "bad_record"
 _FLAWS = {
-    ELIDED: "marking places where text was cut out",
+    ELIDED: "showing that text was left out",
     EDITED: "with values that no broker writes",
     _BROKEN: "with missing or contradictory values",
 }
-_WRAPPED = "lines that seem to be wrapped by a terminal or a mail program: paste them unwrapped, or attach the file"
-_ADVICE = f"to have it judged, give {WANTED}"
+WRAPPED = "lines that a terminal or a mail program seems to have wrapped"
+_ADVICE = f"The audit needs {WANTED}"
 _DECODERS = {TXN_TOPIC: "--transaction-log-decoder", OFFSETS_TOPIC: "--offsets-decoder"}
 
 
@@ -76,7 +76,7 @@ class Sections(NamedTuple):
 
     dumps: list[Dump]
     doubts: list[Flaw]
-    instead: str = "a dump without any batch"
+    instead: str = "a dump that contains no batches"
     text_kind: TextKind | None = None
 
 
@@ -87,7 +87,7 @@ def open_text(path: str) -> Iterator[BufferedIOBase]:
         with gzip.open(path) if path.lower().endswith(".gz") else open(path, "rb") as stream:
             yield stream
     except _GZIP_ERRORS:
-        raise OSError(0, "the gzip file is cut or damaged: copy it again") from None
+        raise OSError(0, "the gzip file is incomplete or damaged. Copy it again") from None
 
 
 def read_sections(path: str, size: int) -> Sections | None:
@@ -113,7 +113,8 @@ def read_sections(path: str, size: int) -> Sections | None:
         content = b"" if size > MAX_TEXT_BYTES else head + stream.read(MAX_TEXT_BYTES)
         if max(size, len(content)) > MAX_TEXT_BYTES:
             raise WireError(
-                f"a dump text of more than {MAX_TEXT_BYTES >> 20} MiB: split it", "too_large"
+                f"the dump text is larger than the limit of {MAX_TEXT_BYTES >> 20} MiB. Split it into smaller files",
+                "too_large",
             )
     return _scan_text(to_utf8(content, encoding), encoding, path)
 
@@ -148,7 +149,7 @@ def _scan_text(text: bytes, encoding: str, path: str) -> Sections:
     if OTHER_TOOL in flawed_lines:
         doubts.append(_describe_other_tool(text, flawed_lines[OTHER_TOOL], bool(dumps)))
     if unjudged := [txn for partition, txn in open_txns if partition not in logged_partitions]:
-        detail = f"a producer snapshot without its log; {_format_transactions(unjudged)}; {_ADVICE}"
+        detail = f"a producer snapshot, but not the log of its partition. {_format_transactions(unjudged)}. {_ADVICE}"
         doubts.append(Flaw(NO_LOG, detail))
     if dumps or not doubts:
         doubts = [*_describe_flaws(text, flawed_lines), *doubts]
@@ -176,13 +177,20 @@ def _describe_flaws(text: bytes, flawed_lines: dict[str, list[int]]) -> Iterator
     for reason, numbers in flawed_lines.items():
         where = f"(line {join_first(numbers, _SHOWN_LINES)})"
         if reason == _BROKEN and _is_wrapped(text, set(numbers)):
-            yield Flaw(reason, f"{_WRAPPED} {where}")
+            yield Flaw(
+                reason,
+                f"{WRAPPED} {where}. Paste them again without the line breaks, or use the original file",
+            )
         elif reason in _FLAWS:
             detail = f"{format_count(len(numbers), 'line')} {_FLAWS[reason]} {where}"
             if reason == _BROKEN and (shown := describe_transactions(_read_line_starts(text))):
-                detail += f"; transactions in the text: {join_first(shown, _SHOWN_TRANSACTIONS)}"
+                detail += (
+                    f". The text shows these transactions: {join_first(shown, _SHOWN_TRANSACTIONS)}"
+                )
             yield Flaw(
-                reason, f"{detail}; give the whole output of {DUMP_COMMAND}", TextKind.FLAWED_DUMP
+                reason,
+                f"{detail}. Audit the complete, unchanged output of {DUMP_COMMAND}",
+                TextKind.FLAWED_DUMP,
             )
 
 
@@ -193,9 +201,12 @@ def _is_wrapped(text: bytes, broken_lines: set[int]) -> bool:
 
 
 def _describe_console_output(topic: str, count: int) -> Flaw:
-    lines = f"{format_count(count, 'line')} of a console consumer, without offsets"
-    advice = f"give what kafka-dump-log.sh {_DECODERS[topic]} --files prints for {topic} instead"
-    return Flaw("no_offsets", f"{lines}: {advice}")
+    lines = f"{format_count(count, 'line')} from a console consumer, which prints no offsets"
+    advice = (
+        f"Audit the output of this command for {topic} instead: "
+        f"kafka-dump-log.sh {_DECODERS[topic]} --files FILE"
+    )
+    return Flaw("no_offsets", f"{lines}. {advice}")
 
 
 def _describe_other_tool(text: bytes, line_numbers: list[int], has_dump: bool) -> Flaw:
@@ -203,18 +214,22 @@ def _describe_other_tool(text: bytes, line_numbers: list[int], has_dump: bool) -
     output = parse_tool_output(_read_line_starts(text))
     tools, content = " and ".join(output.tools), ""
     if output.open_txns:
-        content = f"; {_format_transactions(output.open_txns)}"
+        content = f". {_format_transactions(output.open_txns)}"
     elif output.idle:
-        content = f"; it lists {format_count(output.idle, 'producer')}, none in a transaction"
+        content = f". It lists {format_count(output.idle, 'producer')} and no open transaction"
     kind = TextKind.TOOL_TABLE if set(output.tools) - {KLOG} else None
     if has_dump:
         lines = join_first(line_numbers, _SHOWN_LINES)
-        return Flaw(OTHER_TOOL, f"output of {tools}, not judged (line {lines}){content}", kind)
+        return Flaw(
+            OTHER_TOOL,
+            f"output of {tools} (line {lines}), which the audit cannot check{content}",
+            kind,
+        )
     return Flaw(
-        OTHER_TOOL, f"the output of {tools}, not of kafka-dump-log.sh{content}; {_ADVICE}", kind
+        OTHER_TOOL, f"the output of {tools}, which the audit cannot check{content}. {_ADVICE}", kind
     )
 
 
 def _format_transactions(transactions: list[str]) -> str:
     count = format_count(len(transactions), "open transaction")
-    return f"it names {count}: {join_first(transactions, _SHOWN_TRANSACTIONS)}"
+    return f"It lists {count}: {join_first(transactions, _SHOWN_TRANSACTIONS)}"

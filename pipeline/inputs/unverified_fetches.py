@@ -1,4 +1,4 @@
-"""Checks the copies of earlier versions, whose fetch could call a copy complete that was not.
+"""Checks copies that earlier versions fetched, because those versions could report an incomplete copy as complete.
 
 Those versions took an empty answer for the end of a log, and did not ask for the topics that the internal topics name.
 Their notes have no `FetchedLog.end_offset`. What such a copy lacks becomes a failure in its notes.
@@ -17,12 +17,12 @@ from pipeline.settings.patterns import fits
 from pipeline.storage.files import describe_error, open_input
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
-_SHORT = (
-    "an earlier version stopped reading before the end of the log, which the next fetch repairs"
+STOPPED_EARLY = (
+    "an earlier version of fetch stopped before the end of the log. The next fetch repairs the copy"
 )
 _UNLISTED = (
-    "the cluster did not list it, although a transaction or a consumer group used it. "
-    "It was deleted, or a DENY rule hides it; the next fetch finds out which"
+    "the cluster did not list it, although a transaction or a consumer group used it. Either it "
+    "was deleted, or a DENY rule hides it. The next fetch finds out which"
 )
 _SHARE_BYTES = 4 << 20
 
@@ -56,8 +56,10 @@ def _find_short_logs(
         topic, number = folder.topic, folder.partition
         noted_end = max(ends[folder.path] or 0, examined.get(topic, {}).get(number, 0))
         if (end := log_dir.high_watermarks.get((topic, number), noted_end)) < noted_end:
-            detail = f"the copy ends at offset {end}, the log at {noted_end}"
-            failures.append(Failure(topic=topic, partition=number, cause=_SHORT, detail=detail))
+            detail = f"the copy ends at offset {end}, but the log ended at offset {noted_end}"
+            failures.append(
+                Failure(topic=topic, partition=number, cause=STOPPED_EARLY, detail=detail)
+            )
     return failures
 
 

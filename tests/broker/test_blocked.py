@@ -186,7 +186,7 @@ def test_pem_inside_the_properties(planted):
 def test_passwords(planted, mechanism):
     _check_login(planted.build_options("SASL_SSL", planted.build_login(mechanism)))
     wrong = planted.build_login(mechanism, password=PASSWORD + "x")
-    _check_error(planted.build_options("SASL_SSL", wrong), 2, "wrong user name or password")
+    _check_error(planted.build_options("SASL_SSL", wrong), 2, "sasl.jaas.config")
 
 
 def test_oauth(planted, tmp_path):
@@ -211,7 +211,7 @@ def test_oauth(planted, tmp_path):
     _check_login(build_options('unsecuredLoginStringClaim_sub="admin"'))
     (tmp_path / "token").write_text(token + "\n")
     _check_login(build_options("", (tmp_path / "token").as_uri()))
-    _check_error(build_options(f'oauth.access.token="{PASSWORD}"'), 2, "wrong token")
+    _check_error(build_options(f'oauth.access.token="{PASSWORD}"'), 2, "sasl.jaas.config")
     with HTTPServer((HOST, 0), TokenEndpoint) as server:
         threading.Thread(target=server.serve_forever, args=[0.05]).start()
         try:
@@ -224,15 +224,15 @@ def test_oauth(planted, tmp_path):
 
 def test_each_failed_connection_has_its_own_line(lab):
     untrusted = _build_stores(lab, "jks", trusted="stranger")
-    _check_error(lab.build_options("SSL", untrusted), 2, "is not trusted")
-    _check_error(lab.build_options("SSL", {}), 2, "expects TLS")
-    _check_error(lab.build_options("SASL", {}), 4, "expects SASL")
+    _check_error(lab.build_options("SSL", untrusted), 2, "ssl.truststore.location")
+    _check_error(lab.build_options("SSL", {}), 2, "SASL_SSL")
+    _check_error(lab.build_options("SASL", {}), 4, "--command-config")
     _check_error(lab.build_options("SASL", lab.build_login()), 4, "security.protocol")
     scram = lab.build_login() | {"security.protocol": "SASL_PLAINTEXT"}
-    _check_error(lab.build_options("SASL", scram), 2, "it offers PLAIN")
+    _check_error(lab.build_options("SASL", scram), 2, "sasl.mechanism")
     _check_error(["--bootstrap-server", lab.closed_address], 4, f"reach {lab.closed_address}")
     stranger = lab.build_options("SSL", _build_stores(lab, "jks", client="stranger"))
-    assert "client certificate" in run_blocked(*stranger).err
+    assert "ssl.keystore.location" in run_blocked(*stranger).err
 
 
 def test_the_host_name_is_checked_unless_that_is_turned_off(planted):
@@ -241,7 +241,7 @@ def test_the_host_name_is_checked_unless_that_is_turned_off(planted):
         renamed = address.replace(HOST, "localhost")
         return ["--bootstrap-server", renamed, "--map-address", f"localhost={HOST}", *config]
 
-    _check_error(build_options({}), 2, "is not made out to localhost")
+    _check_error(build_options({}), 2, "--map-address")
     _check_login(build_options({"ssl.endpoint.identification.algorithm": ""}))
 
 

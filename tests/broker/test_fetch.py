@@ -123,7 +123,7 @@ def test_missing_rights_are_named_and_the_rest_is_judged(lab, tmp_path, denied):
     run_fetch(tmp_path, *lab.create_user(*rules))
     options = lab.create_user(*rules, *{"deny Read topic __*", f"deny {denied} topic __*"})
     reason = run_fetch(tmp_path, *options, exit_code=3)["missing"][0]
-    assert f"{TXN_TOPIC} could not be fetched: the right Read" in reason
+    assert all(name in reason for name in (TXN_TOPIC, "TOPIC_AUTHORIZATION_FAILED"))
     assert denied == "Read" or OFFSETS_TOPIC in reason
     audit = harness.read(tmp_path)
     assert reason in list_doubts(audit)
@@ -138,7 +138,7 @@ def test_a_denied_topic_is_noticed_without_describe_on_the_cluster(lab, tmp_path
     lab.ask.delete("deleted")
     notes = " ".join(run_fetch(tmp_path / "whole", *lab.create_user(*rules))["limits"])
     assert "DENY" in notes
-    assert "the permission DescribeConfigs on the topic is missing" in notes
+    assert "DescribeConfigs" in notes
     options = lab.create_user(*rules, "deny Read topic late", "deny Describe topic late")
     (reason,) = run_fetch(tmp_path / "denied", *options, exit_code=3)["missing"]
     assert reason.startswith("late could not be fetched")
@@ -176,7 +176,7 @@ def test_a_killed_fetch_showed_its_progress_and_is_continued(lab, tmp_path):
     os.close(terminal)
     assert "fetching about 3." in shown
     assert " s left" in shown
-    assert "has not finished" in " ".join(list_doubts(harness.read(tmp_path)))
+    assert "copy.json" in " ".join(list_doubts(harness.read(tmp_path)))
     assert 2_000_000 < run_fetch(tmp_path, *options)["fetched_bytes"] < 16_000 * BULK_BATCHES
     (bulk,) = harness.read(tmp_path).list_replayed("bulk")
     assert (bulk.history_start_offset, bulk.log_end_offset) == (0, 16 * BULK_BATCHES)
@@ -261,7 +261,7 @@ def test_a_log_without_its_last_batches_is_complete_if_it_is_compacted(lab, tmp_
     lab.start()
     answer = run_fetch(tmp_path, *_log_in(lab), "--topics", "tail-*", exit_code=3)
     (reason,) = answer["missing"]
-    assert reason.startswith("tail-delete-0 could not be fetched: the broker keeps sending no")
+    assert all(name in reason for name in ("tail-delete-0", "remote.fetch.max.wait.ms"))
     (log,) = harness.read(tmp_path).list_replayed("tail-compact")
     assert (log.log_end_offset, log.history_start_offset) == (4, 10)
     for policy in ("compact", "delete"):

@@ -10,6 +10,7 @@ from kafka.errors import ElectionNotNeededError
 
 from pipeline.cluster.client import Client
 from pipeline.cluster.connection import load_connection
+from pipeline.cluster.fetch_batches import NO_LEADER, explain_error
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.settings.config import Config
 from tests import harness
@@ -141,7 +142,9 @@ def test_an_unclean_election_is_noticed(version, tmp_path):
         follower.start()
         wait_until(lambda: _read_partitions(lab)[key].leader is None)
         missing = run_fetch(copy, *address, exit_code=3)["missing"]
-        assert "orders-0 could not be fetched: there is no leader" in missing
+        assert any(
+            "orders-0" in text and explain_error(NO_LEADER).cause in text for text in missing
+        )
         lab.cluster.wait()
         _elect(lab, UNCLEAN)
         write_batches(lab, "orders", 3)

@@ -77,7 +77,7 @@ def test_the_hang_is_named_and_a_rebuilt_replica_loses_no_record(lab, tmp_path):
     (doubt,) = answer["could_not_judge"]
     assert answer["verdict"] == "unknown"
     assert f"orders-0@0 on broker 1 (producer {late.producer_id}, transactional id late)" in doubt
-    assert "rebuild the replica" in doubt
+    assert "kafka-reassign-partitions.sh" in doubt
     assert "--start-offset" not in json.dumps(answer)
     assert doubt in run_fetch(tmp_path / "copy", *options, exit_code=3)["missing"]
     audit = harness.read(tmp_path / "copy")

@@ -54,7 +54,7 @@ def test_a_new_cluster_passes_and_gets_no_topic(tmp_path):
         answer = ask_blocked(*options)
         (note,) = answer["notes"]
         assert answer["verdict"] == "passed"
-        assert "no offset commits were checked" in note
+        assert OFFSETS_TOPIC in note
         with _connect(options) as client:
             assert client.read_metadata().partitions == {}
 
@@ -83,7 +83,7 @@ def test_the_resource_is_named_and_the_deny_rule_of_another_user_is_not(lab):
 def test_a_deny_rule_of_this_user_is_named_or_admitted_to_be_invisible(lab):
     rules = (ALL_TOPICS, IDS, "deny Describe topic payments")
     (doubt,) = ask_blocked(*lab.create_user(*rules, CLUSTER))["could_not_judge"]
-    assert "a DENY rule hides the topic or prefix payments" in doubt
+    assert all(name in doubt for name in ("DENY", "payments"))
     options = lab.create_user(*rules)
     (doubt,) = ask_blocked(*options)["could_not_judge"]
     assert "DENY rule" in doubt

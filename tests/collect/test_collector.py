@@ -106,7 +106,8 @@ def test_an_interrupted_run_does_not_pass_and_is_continued(tmp_path, monkeypatch
     before = read_files(run(logs, tmp_path))
     call_before_writing(monkeypatch, fill_disk)
     plan = build_plan([str(run(logs, tmp_path, code=4))])
-    assert "has not finished" in plan.unread[0].detail
+    assert plan.unread[0].name.endswith("copy.json")
+    assert plan.log_dirs[0].manifest.finished_ms is None
     assert not plan.log_dirs[0].is_clean_shutdown
     monkeypatch.undo()
     run(logs, tmp_path, "--only-coordinators", code=2)

@@ -10,6 +10,7 @@ import pytest
 
 from pipeline.coverage.completeness import find_gaps
 from pipeline.detect.extents import describe_detectors, find_unmet_needs
+from pipeline.inputs.stripped import DAMAGED_COPY
 from pipeline.settings.config import Config
 from tests import harness
 from tests.collect.collecting import LOG, copy_recording, run
@@ -125,12 +126,12 @@ def damaged_copy(root, change):
 @pytest.mark.parametrize(
     ("change", "doubt"),
     [
-        (lambda data: data[:-3], "cut or damaged after it was made"),
-        (lambda data: b"X" + data[1:], "cut or damaged after it was made"),
-        (lambda data: data[:70] + b"XX" + data[72:], "cut or damaged after it was made"),
-        (lambda data: data + data, "cut or damaged after it was made"),
-        (lambda data: b"", "the copy has 0"),
-        (lambda data: data[:4] + b"\3" + data[5:], "copy format 3; upgrade the audit"),
+        (lambda data: data[:-3], DAMAGED_COPY),
+        (lambda data: b"X" + data[1:], DAMAGED_COPY),
+        (lambda data: data[:70] + b"XX" + data[72:], DAMAGED_COPY),
+        (lambda data: data + data, DAMAGED_COPY),
+        (lambda data: b"", " 0 bytes"),
+        (lambda data: data[:4] + b"\3" + data[5:], "format 3"),
     ],
 )
 def test_a_damaged_copy_is_not_blamed_on_the_broker(damaged_copy, doubt):
@@ -149,9 +150,9 @@ def doubts_of_manifest(root, fields):
 @pytest.mark.parametrize(
     ("fields", "doubt"),
     [
-        ({"finished_ms": None}, "collect has not finished"),
-        ({"version": 3}, "copy format 3"),
-        ({"started_ms": "then"}, "not what collect or fetch wrote"),
+        ({"finished_ms": None}, "copy.json"),
+        ({"version": 3}, "format 3"),
+        ({"started_ms": "then"}, "copy.json"),
     ],
 )
 def test_a_manifest_that_leaves_doubt(doubts_of_manifest, doubt):

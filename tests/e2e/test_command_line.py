@@ -67,7 +67,7 @@ def _run_cli(capsys: Capture, *arguments: str) -> tuple[int, str]:
     [
         (["--inptu", "x"], "did you mean"),
         (["adit"], "no job 'adit' (did you mean 'audit'?)"),
-        (["--input", "/nope"], "input /nope does not exist; give copied log directories"),
+        (["--input", "/nope"], "/nope"),
         (["--as-of", "2026-11-26T02:10:00"], "a time needs an offset or Z"),
         (["--as-of", "noon"], "not a time"),
         (

@@ -2,6 +2,7 @@
 
 import pytest
 
+from pipeline.inputs.stripped import DAMAGED_COPY
 from pipeline.model.errors import UsageError
 from tests import builders, harness
 from tests.doubts import list_doubts
@@ -17,12 +18,13 @@ def served(tmp_path):
     return cluster
 
 
-@pytest.mark.parametrize(("version", "words"), [("3", "copy format 3; upgrade"), ("", "damaged")])
-def test_a_newer_or_garbled_manifest_is_named(served, tmp_path, version, words):
+@pytest.mark.parametrize(("version", "is_newer"), [("3", True), ("", False)])
+def test_a_newer_or_garbled_manifest_is_named(served, tmp_path, version, is_newer):
     manifest = tmp_path / "broker-1/copy.json"
     manifest.write_text(manifest.read_text().replace('"version": 2', f'"version": {version}'))
-    with pytest.raises(UsageError, match=f"copy.json: .*{words}"):
+    with pytest.raises(UsageError, match=r"copy\.json") as raised:
         served.fetch_into(tmp_path)
+    assert ("format 3" in str(raised.value)) == is_newer
 
 
 def test_the_advice_for_a_garbled_segment_repairs_it(served, tmp_path):
@@ -30,7 +32,7 @@ def test_the_advice_for_a_garbled_segment_repairs_it(served, tmp_path):
     content = segment.read_bytes()
     segment.write_bytes(content[::-1])
     served.fetch_into(tmp_path)  # It compares only sizes.
-    assert "remove it from the copy" in " ".join(list_doubts(harness.read(tmp_path)))
+    assert DAMAGED_COPY in " ".join(list_doubts(harness.read(tmp_path)))
     segment.unlink()
     served.fetch_into(tmp_path)
     assert segment.read_bytes() == content

@@ -7,8 +7,9 @@ from uuid import uuid4
 import pytest
 
 from pipeline.cluster import fetch_log
+from pipeline.cluster.fetch_batches import NO_LEADER, LogChanged, explain_error
 from pipeline.coverage.completeness import find_gaps
-from pipeline.coverage.fetched_copies import describe_fetch, list_failures
+from pipeline.coverage.fetched_copies import describe_fetch
 from pipeline.coverage.report import summarise_coverage
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.storage import store
@@ -99,11 +100,11 @@ def test_a_new_leader_in_mid_fetch_has_to_have_the_same_log(served, tmp_path, ke
             _write(served[key], 10 - kept, epoch=1).leader = 2
 
     served.before_fetch = elect
-    failures = list(map(str, list_failures(served.fetch_into(tmp_path).notes)))
+    failures = served.fetch_into(tmp_path).notes[0].failures
     if kept == 10:
         _check_copy(served, tmp_path)
     else:
-        assert failures == ["orders-0 could not be fetched: it was truncated during the fetch"]
+        assert failures == [LogChanged("truncated").to_failure(*ORDERS)]
 
 
 def test_a_cut_is_no_log_start_and_is_filled_later(served, tmp_path):
@@ -127,8 +128,10 @@ def test_a_partition_without_leader_is_kept_but_not_judged(served, tmp_path):
     served.fetch_into(tmp_path)
     audit = harness.read(tmp_path)
     assert [replica.partition for replica in audit.replicas] == [1]
-    assert list_doubts(audit) == ["orders-0 could not be fetched: there is no leader"]
-    assert find_gaps(str(tmp_path))[0].what == list_doubts(audit)[0]
+    (doubt,) = list_doubts(audit)
+    assert "orders-0" in doubt
+    assert explain_error(NO_LEADER).cause in doubt
+    assert find_gaps(str(tmp_path))[0].what == doubt
     served[ORDERS].leader = 1
     assert served.fetch_into(tmp_path).fetched_bytes == 0
     shutil.rmtree(tmp_path / "broker-2")
@@ -163,7 +166,7 @@ def test_a_fetch_that_dies_at_any_write_is_continued(served, tmp_path, writes):
         patch.setattr(store, "write_bytes", lambda *file: (left.pop(), write_bytes(*file)))
         with pytest.raises(IndexError):
             served.fetch_into(tmp_path)
-    assert "fetch has not finished" in " ".join(list_doubts(harness.read(tmp_path)))
+    assert "copy.json" in " ".join(list_doubts(harness.read(tmp_path)))
     kept_segments = min(max(writes - 2, 0) // 2, 5)
     assert served.fetch_into(tmp_path).fetched_bytes == (10 - 2 * kept_segments) * BATCH_BYTES
     _check_copy(served, tmp_path)
@@ -186,21 +189,21 @@ def test_damage_on_the_broker_is_reported(served, tmp_path):
     served.fetch_into(tmp_path / "checksum")
     assert [row["code"] for row in harness.find_faults(tmp_path / "checksum")] == ["damaged_log"]
     served[ORDERS].batches[4] = batch, bytes(len(data))
-    (failure,) = map(str, list_failures(served.fetch_into(tmp_path / "zeros").notes))
-    assert "no valid batch for offset 8" in failure
+    (failure,) = served.fetch_into(tmp_path / "zeros").notes[0].failures
+    assert "offset 8" in failure.cause
 
 
 def test_only_its_own_files_are_touched(served, tmp_path):
     for number, name in enumerate(("notes.txt", "broker-1/orders-0/00000000000000000000.log")):
         store.write_bytes(str(tmp_path / str(number) / name), b"kept")
-        with pytest.raises(UsageError, match="which fetch did not write"):
+        with pytest.raises(UsageError, match=name.partition("/")[0]):
             served.fetch_into(tmp_path / str(number))
     served.fetch_into(tmp_path / "copy")
     served.cluster_id = "other"
-    with pytest.raises(UsageError, match="is a copy of cluster served"):
+    with pytest.raises(UsageError, match=r"\bserved\b.*\bother\b"):
         served.fetch_into(tmp_path / "copy")
     served["../outside", 0] = Log()
-    with pytest.raises(AuditError, match="Kafka does not allow"):
+    with pytest.raises(AuditError, match="--topics"):
         served.fetch_into(tmp_path / "hostile")
 
 

@@ -11,6 +11,7 @@ from pipeline.cluster.messages import Refusal
 from pipeline.coverage.completeness import find_gaps
 from pipeline.coverage.fetched_copies import list_failures
 from pipeline.inputs.plan import build_plan
+from pipeline.inputs.unverified_fetches import STOPPED_EARLY
 from pipeline.model.errors import AuditError
 from schemas.codes import TXN_TOPIC
 from tests import builders, harness
@@ -23,7 +24,8 @@ pytestmark = pytest.mark.spark
 FAULT = Path(__file__).parents[1] / "faults/slow-tiered-read-ends-log/logs.tar.gz"
 ORDERS = ("orders", 0)
 BATCH_BYTES = len(builders.batch(0, 2))
-NO_RECORDS = "orders-0 could not be fetched: the broker keeps sending no records"
+NO_RECORDS = "remote.fetch.max.wait.ms"
+"""The setting that the failure after empty answers names."""
 
 
 def _write(log, count, step_ms=1000):
@@ -68,7 +70,7 @@ def test_a_log_that_stays_empty_is_named_and_continued(
     served[ORDERS] = _write(log, 10, step_ms)
     served.is_slow = lambda _, offset: offset >= slow_from
     (failure,) = _list_failures(served, tmp_path, cluster__tiered_storage=True)
-    assert failure.startswith(NO_RECORDS)
+    assert NO_RECORDS in failure
     assert build_plan([str(tmp_path)]).replicas == ()
     del served.is_slow
     assert _list_failures(served, tmp_path, cluster__tiered_storage=True) == []
@@ -77,7 +79,7 @@ def test_a_log_that_stays_empty_is_named_and_continued(
 def test_an_empty_answer_does_not_discard_the_earlier_copy(served, tmp_path):
     served.fetch_into(tmp_path)
     served.is_slow = lambda *_: True
-    assert _list_failures(served, tmp_path)[0].startswith(NO_RECORDS)
+    assert NO_RECORDS in _list_failures(served, tmp_path)[0]
     del served.is_slow
     assert served.fetch_into(tmp_path).fetched_bytes == 0
 
@@ -90,7 +92,7 @@ def test_payloads_are_not_cut_short(served, tmp_path, monkeypatch):
     monkeypatch.setattr(fetch_batches, "RETRY_PAUSE_S", 0)
     served.is_slow = lambda _, offset: offset >= 8
     (read_payloads,) = plan.payload_readers.values()
-    with pytest.raises(AuditError, match="keeps sending no records"):
+    with pytest.raises(AuditError, match=NO_RECORDS):
         list(read_payloads())
 
 
@@ -130,10 +132,10 @@ def test_a_replica_selector_is_followed(served, tmp_path):
     served[ORDERS].followers, served[ORDERS].preferred = (2,), 2
     assert served.fetch_into(tmp_path / "followed").fetched_bytes == 10 * BATCH_BYTES
     (failure,) = _list_failures(served, tmp_path / "compared", cluster__all_replicas=True)
-    assert "a replica selector keeps readers away" in failure
+    assert "replica.selector.class" in failure
     served[ORDERS].preferred = 3
     (failure,) = _list_failures(served, tmp_path / "refused")
-    assert "orders-0 could not be fetched: its leader sends readers to broker 3" in failure
+    assert all(name in failure for name in ("orders-0", "broker 3"))
 
 
 @pytest.mark.parametrize("is_unpacked", [False, True])
@@ -142,8 +144,8 @@ def test_the_short_copy_of_an_earlier_version_accuses_nobody(tmp_path, is_unpack
         shutil.unpack_archive(FAULT, tmp_path, filter="data")
     root = tmp_path if is_unpacked else FAULT
     (gap,) = find_gaps(str(root))
-    assert gap.what.startswith("ledger-0 could not be fetched: an earlier version stopped")
-    assert "the copy ends at offset 12, the log at 27" in gap.what
+    assert STOPPED_EARLY in gap.what
+    assert all(fact in gap.what for fact in ("ledger-0", "offset 12", "offset 27"))
     if is_unpacked:
         audit = harness.read(root)
         assert list_doubts(audit) == [gap.what]

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
+from pipeline.inputs.input_check import WANTED
 from pipeline.model.verdict import Verdict
 from pipeline.report import terminal
 from tests.spark.audits import list_findings, run_audit
@@ -33,8 +34,8 @@ def test_a_dump_redirected_by_powershell(
 @pytest.mark.parametrize(
     ("ticket", "reason"),
     [
-        ("39-describe-producers-43.txt", "39-describe-producers-43.txt holds the output of kafka-"),
-        (".", "no Kafka log in "),
+        ("39-describe-producers-43.txt", "kafka-transactions.sh describe-producers"),
+        (".", "empty"),
     ],
 )
 def test_what_holds_no_log_is_one_sentence(
@@ -50,8 +51,8 @@ def test_what_holds_no_log_is_one_sentence(
     assert result.exit_code == 3
     terminal.show(result, "text")
     screen = " ".join(capsys.readouterr().out.split())
-    assert screen.startswith(f"UNKNOWN: {reason}")
+    assert screen.startswith("UNKNOWN")
+    assert reason in screen
     screen, _, next_command = screen.partition(" Next ")
     assert ("show --from" in next_command) is ("describe-producers" in ticket)
-    assert screen.endswith("give copied log directories, an archive of them, or what "
-                           "kafka-dump-log.sh --deep-iteration --files prints for their .log files")  # fmt: skip
+    assert WANTED in screen

@@ -184,16 +184,9 @@ def test_redaction_leaves_no_name(task):
     assert not [name for name in ("wallets", "counts", "'a'", store.process_id) if name in shown]
 
 
-@pytest.mark.parametrize(
-    ("name", "words"),
-    [
-        ("missing", "cannot be read: No such file"),
-        ("81a/logs", "holds no state of Kafka Streams"),
-        ("81a/truth.json", "is not a folder on this machine"),
-    ],
-)
-def test_a_wrong_path_is_refused_before_spark_starts(recordings, name, words):
-    with pytest.raises(UsageError, match=f"--state-dir .*{words}"):
+@pytest.mark.parametrize("name", ["missing", "81a/logs", "81a/truth.json"])
+def test_a_wrong_path_is_refused_before_spark_starts(recordings, name):
+    with pytest.raises(UsageError, match=f"--state-dir {recordings / name} "):
         kta.audit(recordings / "81a/logs", state_dirs=recordings / name)
 
 

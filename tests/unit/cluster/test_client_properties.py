@@ -72,36 +72,36 @@ def test_stores_travel_with_the_connection(load):
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "name"),
     [
-        (f'{PLAIN}password="{PASSWORD}";', "no username"),
-        (f'{PLAIN}username=me password="{PASSWORD};', "has to look like"),
-        (f"x=\\u{PASSWORD}", "backslash"),
-        ("security.protocol=TLS", "one of PLAINTEXT"),
-        ("security.protocol=SASL_SSL\nsasl.mechanism=GSSAPI", "one of PLAIN,"),
+        (f'{PLAIN}password="{PASSWORD}";', "username"),
+        (f'{PLAIN}username=me password="{PASSWORD};', "sasl.jaas.config.*MODULE"),
+        (f"x=\\u{PASSWORD}", r"\\u"),
+        ("security.protocol=TLS", "security.protocol.*SASL_PLAINTEXT"),
+        ("security.protocol=SASL_SSL\nsasl.mechanism=GSSAPI", "sasl.mechanism.*SCRAM-SHA-256"),
         ("security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER", "token.endpoint.url"),
         (
             f"{OAUTH}sasl.oauthbearer.assertion.private.key.passphrase={PASSWORD}",
-            "assertions .* not supported",
+            "sasl.oauthbearer.assertion",
         ),
         (
             f'{OAUTH}sasl.jaas.config=a.Module required oauth.client.assertion="{PASSWORD}";',
-            "assertions",
+            "sasl.oauthbearer.assertion",
         ),
-        (OAUTH, "no clientId and no clientSecret"),
-        ("request.timeout.ms=soon", "milliseconds"),
-        (f"{TRUST}absent.jks", "No such file"),
-        (f"{TRUST}cut.jks", "cannot be opened"),
+        (OAUTH, "sasl.jaas.config.*clientId.*clientSecret"),
+        ("request.timeout.ms=soon", "request.timeout.ms"),
+        (f"{TRUST}absent.jks", "absent.jks"),
+        (f"{TRUST}cut.jks", "ssl.truststore.location.*JKS"),
         (f"{TRUST}me-trust.jks\nssl.truststore.password={PASSWORD}x", "ssl.truststore.password"),
         (f"{TRUST}me-trust.p12\nssl.truststore.password={PASSWORD}x", "ssl.truststore.password"),
         (f"{KEYS}me.jks", "ssl.key.password"),
         (f"{KEYS}me.pem", "ssl.key.password"),
-        (f"{KEYS}me.key", "no certificate"),
-        (f"{KEYS}me-trust.p12", "no private key"),
+        (f"{KEYS}me.key", "certificate"),
+        (f"{KEYS}me-trust.p12", "private key"),
     ],
 )
-def test_a_mistake_is_named_without_its_secret(load, text, words):
-    with pytest.raises(UsageError, match=f"^client.properties: .*{words}") as raised:
+def test_a_mistake_is_named_without_its_secret(load, text, name):
+    with pytest.raises(UsageError, match=f"^client.properties: .*{name}") as raised:
         load(text)
     assert PASSWORD not in str(raised.value)
 

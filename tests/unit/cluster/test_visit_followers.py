@@ -8,6 +8,7 @@ import pytest
 from pipeline.cluster import visit
 from pipeline.cluster.connection import Address
 from pipeline.cluster.messages import EARLIEST, ActiveProducer, EpochOffset, Metadata, Refusal
+from pipeline.cluster.visit_followers import LAGS
 from pipeline.coverage.visits import list_unanswered
 from pipeline.ingest.redaction import redact_visit
 from pipeline.replay.pseudonyms import Pseudonyms
@@ -16,6 +17,7 @@ from tests.unit.cluster.test_visit_races import COMPLETE, LOG, ONGOING, ORDERS, 
 
 OPEN = ActiveProducer(7, 0, 10, 1000, 0)
 END = 30
+REBUILD, COMPARE = "kafka-reassign-partitions.sh", "--all-replicas"
 NOT_LEADER = Refusal("NOT_LEADER_FOR_PARTITION", True)
 
 
@@ -63,16 +65,16 @@ def test_a_hang_on_a_follower_is_named(script):
         FollowerTransaction("orders", 0, 10, 7, "app", 2, True),
     )
     (doubt,) = result.doubts
-    assert "orders-0@10 on broker 2 (producer 7, transactional id app)" in doubt
-    assert "rebuild the replica" in doubt
+    assert all(name in doubt for name in ("orders-0@10", "broker 2", "producer 7", "id app"))
+    assert REBUILD in doubt
     assert (result.open_transactions, result.examined) == ((), {"orders": {0: 0}})
     assert read_visit(result.encode()) == result
 
 
 def test_a_replica_that_may_hold_other_records_is_kept():
     (doubt,) = visit.visit_cluster(ReplicatedClient(start=0)).doubts
-    assert "Keep both" in doubt
-    assert "rebuild" not in doubt
+    assert COMPARE in doubt
+    assert REBUILD not in doubt
 
 
 @pytest.mark.parametrize(
@@ -97,23 +99,24 @@ def test_no_false_alarm(script):
 @pytest.mark.parametrize(
     ("script", "cause"),
     [
-        ({"lag": 1}, "has not caught up"),
+        ({"lag": 1}, LAGS.cause),
         ({"on_follower": lambda _: Refusal("KAFKA_STORAGE_ERROR", True)}, "KAFKA_STORAGE_ERROR"),
         ({"on_follower": lambda look: NOT_LEADER if look else [OPEN]}, NOT_LEADER.name),
     ],
 )
 def test_a_follower_that_cannot_be_checked_is_not_clean(script, cause):
     result = visit.visit_cluster(ReplicatedClient(**script))
-    (doubt,) = result.doubts
-    assert doubt.startswith("orders-0: the in-sync follower on broker 2 was not checked")
-    assert cause in doubt
+    (doubt,) = result.list_doubts()
+    assert doubt.partitions == (ORDERS.key,)
+    assert "broker 2" in doubt.message
+    assert cause in doubt.message
     assert result.follower_transactions == ()
 
 
 def test_a_service_whose_followers_never_answer_gets_a_note():
     result = visit.visit_cluster(ReplicatedClient(on_follower=lambda _: NOT_LEADER))
     assert result.doubts == ()
-    assert "only leaders were checked" in result.notes[0]
+    assert len(result.notes) == 1
 
 
 def test_a_follower_without_open_transactions_costs_one_request():
@@ -127,8 +130,8 @@ def test_redaction_keeps_the_advice():
     names = Pseudonyms(b"k" * 16, None, [])
     redacted = redact_visit(visit.visit_cluster(client), names)
     (doubt,) = redacted.doubts
-    assert f"{names.topic('orders')}-0@10 on broker 2" in doubt
-    assert "rebuild the replica" in doubt
+    assert f"{names.topic('orders')}-0@10" in doubt
+    assert REBUILD in doubt
     assert "payments" not in repr(redacted)
 
 

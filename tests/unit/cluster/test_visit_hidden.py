@@ -8,6 +8,11 @@ from pipeline.cluster.connection import Address
 from pipeline.cluster.messages import EpochOffset, Metadata, Partition, Refusal, UnsupportedRequest
 from pipeline.cluster.sasl import MSK_IAM, Sasl
 from pipeline.cluster.visit import visit_cluster
+from pipeline.cluster.visit_hidden import (
+    explain_deny_rule,
+    explain_hidden_prefix,
+    explain_refused_topic,
+)
 from pipeline.ingest.redaction import redact_visit
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.wire.sidecars.visit_file import read_visit
@@ -61,33 +66,34 @@ class GuardedClient:
 
 
 @pytest.mark.parametrize(
-    ("script", "topics", "words"),
+    ("script", "topics", "explain", "name"),
     [
-        ({"rules": ["pay"]}, None, None),
-        ({"allowed": TOPICS, "rules": ["pay"]}, None, "Grant Read on the topic resource `*`"),
-        ({"allowed": TOPICS, "rules": ["pay"]}, "orders,payments", None),
-        ({"allowed": TOPICS, "rules": ["pay"]}, "ord*,payments", "the topic prefix ord or"),
-        ({"allowed": TOPICS, "rules": ["pay"]}, "orders*,p*", "the topic prefix p or"),
-        ({"denied": ("pay",)}, None, "a DENY rule hides the topic or prefix pay "),
-        ({"denied": ("pay",)}, "p*", "a DENY rule hides the topic or prefix pay "),
-        ({"denied": ("pay",)}, "paym*", "no DENY rule against it"),
-        ({"denied": ("pay",)}, "o*", None),
-        ({"denied": ("pay",), "rules": NO_ACLS}, "payments", "the topic payments was not checked"),
-        ({"allowed": ("orders",)}, "orders", "offset commits were not checked"),
+        ({"rules": ["pay"]}, None, None, None),
+        ({"allowed": TOPICS, "rules": ["pay"]}, None, explain_hidden_prefix, ""),
+        ({"allowed": TOPICS, "rules": ["pay"]}, "orders,payments", None, None),
+        ({"allowed": TOPICS, "rules": ["pay"]}, "ord*,payments", explain_hidden_prefix, "ord"),
+        ({"allowed": TOPICS, "rules": ["pay"]}, "orders*,p*", explain_hidden_prefix, "p"),
+        ({"denied": ("pay",)}, None, explain_deny_rule, "pay"),
+        ({"denied": ("pay",)}, "p*", explain_deny_rule, "pay"),
+        ({"denied": ("pay",)}, "paym*", explain_hidden_prefix, "paym"),
+        ({"denied": ("pay",)}, "o*", None, None),
+        ({"denied": ("pay",), "rules": NO_ACLS}, "payments", explain_refused_topic, "payments"),
+        ({"allowed": ("orders",)}, "orders", explain_refused_topic, OFFSETS_TOPIC),
     ],
 )
-def test_only_the_real_cause_is_named(script, topics, words):
+def test_only_the_real_cause_is_named(script, topics, explain, name):
     result = visit_cluster(GuardedClient(**script), topics)
-    assert [words in doubt for doubt in result.doubts] == [True] * bool(words), result.doubts
+    assert result.doubts == ((explain(name, REFUSED),) if explain else ())
+    assert all(name in doubt and REFUSED.name in doubt for doubt in result.doubts)
     assert (result.notes, result.may_miss_denied_topics) == ((), False)
 
 
 @pytest.mark.parametrize(
     ("script", "cause"),
     [
-        ({"rules": NO_ACLS}, "the permission Describe on the cluster is missing"),
-        ({"rules": None}, "does not show its ACLs"),
-        ({"sasl": Sasl(MSK_IAM, {})}, "IAM policies cannot be read"),
+        ({"rules": NO_ACLS}, NO_ACLS.name),
+        ({"rules": None}, "ACLs"),
+        ({"sasl": Sasl(MSK_IAM, {})}, "IAM"),
     ],
 )
 @pytest.mark.parametrize("topics", [None, "orders,p*", "order[s]"])
@@ -96,18 +102,18 @@ def test_invisible_deny_rules_matter_unless_each_topic_is_named(script, cause, t
     (note,) = result.notes
     assert (result.may_miss_denied_topics, result.doubts) == (True, ())
     assert cause in note
-    assert "by name in --topics" in note
-    assert ("grant" in note) == ("permission" in cause)
+    assert "--topics" in note
+    assert ("grant" in note) == (cause == NO_ACLS.name)
     named = visit_cluster(GuardedClient(**script), "orders,payments")
     assert (named.may_miss_denied_topics, named.notes, named.doubts) == (False, (), ())
 
 
 def test_groups_show_that_an_unknown_offsets_topic_is_hidden():
     hidden = visit_cluster(GuardedClient(topics=["orders"], groups=["billing"]))
-    assert [doubt.split(":")[0] for doubt in hidden.doubts] == ["offset commits were not checked"]
+    assert ([OFFSETS_TOPIC in doubt for doubt in hidden.doubts], hidden.notes) == ([True], ())
     fresh = visit_cluster(GuardedClient(topics=["orders"]))
     assert fresh.doubts == ()
-    assert "no offset commits were checked" in fresh.notes[0]
+    assert OFFSETS_TOPIC in fresh.notes[0]
 
 
 def test_a_first_group_that_appears_during_the_visit_is_no_sign_of_hiding():
@@ -127,7 +133,8 @@ def test_a_topic_that_is_shown_only_by_name_is_examined():
 def test_redaction_keeps_the_error_code():
     result = visit_cluster(GuardedClient(denied=("payments",)))
     (doubt,) = redact_visit(result, Pseudonyms(b"k" * 16, None, [])).doubts
-    assert doubt == f"the cluster gave no full answer ({REFUSED.name})"
+    assert REFUSED.name in doubt
+    assert "payments" not in doubt
 
 
 def test_a_visit_of_an_earlier_release_loads():

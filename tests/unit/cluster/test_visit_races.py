@@ -105,4 +105,6 @@ def test_the_answer_of_a_former_leader_does_not_count():
     fenced = {ORDERS.key: Refusal("FENCED_LEADER_EPOCH", True)}
     result = visit.visit_cluster(ScriptedClient(list_offsets=lambda *_, **__: fenced))
     assert (result.open_transactions, result.examined) == ((), {})
-    assert result.doubts == ("orders-0: the broker answered FENCED_LEADER_EPOCH",)
+    (doubt,) = result.list_doubts()
+    assert doubt.partitions == (ORDERS.key,)
+    assert "FENCED_LEADER_EPOCH" in doubt.message

@@ -297,7 +297,7 @@ def audit_after_mistake(root, mistake):
 @pytest.mark.parametrize(
     ("mistake", "words"),
     [
-        (_keep_backup, "a second copy of a partition"),
+        (_keep_backup, "backup"),
         (_lose_checkpoints_and_end, "without recovery-point-offset-checkpoint"),
         (_cut_txn_index, ".txnindex"),
         (_copy_over_another_cluster, "two copies were mixed"),

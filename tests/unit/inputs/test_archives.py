@@ -152,7 +152,7 @@ def test_an_archive_without_a_file_is_unread(tmp_path, kind):
     (tmp_path / "source" / "t-0").mkdir(parents=True)
     packed = pack(tmp_path / f"copy{kind}", tmp_path / "source")
     (file,) = plan_inputs(packed).unread
-    assert (file.reason, file.detail) == ("io", "an archive without a file in it: pack it again")
+    assert (file.name, file.reason) == (f"copy{kind}", "io")
 
 
 @pytest.mark.parametrize("kind", KINDS)

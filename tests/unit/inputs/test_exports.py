@@ -116,7 +116,7 @@ def test_delta_gives_its_newest_version(tmp_path, partition_by, rows):
     assert len(audit.states) == sum(row["offset"] != 0 for row in rows)
     (log / f"{0:020d}.json").unlink()
     (unread,) = plan_inputs(tmp_path).unread
-    assert unread.detail.startswith("a Delta table that cannot be read")
+    assert unread.name == "table"
 
 
 def test_other_parquet_is_foreign(tmp_path):

@@ -120,7 +120,7 @@ def test_a_log_without_its_beginning_needs_a_whole_snapshot(tmp_path):
     file.write_bytes(file.read_bytes()[:-75])
     plan = build_plan([str(tmp_path)])
     assert plan.histories == {}
-    assert "no footer" in plan.skipped[0].detail
+    assert (tmp_path / plan.skipped[0].name, plan.skipped[0].reason) == (file, "not_replayed")
 
 
 @pytest.mark.parametrize("flaw", ["crc", "version"])
@@ -129,7 +129,8 @@ def test_history_ends_before_what_no_replica_can_read(flaw, tmp_path):
     if flaw == "crc":
         file.write_bytes(file.read_bytes().replace(b"new", b"old"))
     assert read_history(tmp_path).read_until_ms == NOW_MS + 2
-    assert "unreadable at position" in build_plan([str(tmp_path)]).skipped[0].detail
+    skipped = build_plan([str(tmp_path)]).skipped[0]
+    assert (tmp_path / skipped.name, skipped.reason) == (file, "not_replayed")
     write_segment(tmp_path, LOG[:5], node=2)
     assert list_epochs(tmp_path) == [(1, 0), (2, 1), (3, 2), (4, 3)]
 

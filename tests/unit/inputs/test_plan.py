@@ -8,7 +8,7 @@ import pytest
 from pipeline.inputs.plan import UNKNOWN_CLUSTER, build_plan
 from pipeline.model.errors import UsageError
 from tests import builders
-from tests.log_layout import LogDir, segment_name
+from tests.log_layout import LogDir, segment_name, topic_id
 from tests.unit.inputs.reading import DUMPS, LOG, plan_inputs
 
 
@@ -93,7 +93,7 @@ def test_inputs_that_overlap_are_read_once(tmp_path):
 
 
 def test_an_input_that_does_not_exist_is_a_usage_error(tmp_path):
-    with pytest.raises(UsageError, match="does not exist"):
+    with pytest.raises(UsageError, match=str(tmp_path / "none")):
         plan_inputs(tmp_path / "none")
 
 
@@ -105,8 +105,9 @@ def test_an_empty_folder_is_a_plan_without_files(tmp_path):
 def test_two_clusters_are_a_usage_error(tmp_path):
     write_broker(tmp_path, 1, cluster="one")
     write_broker(tmp_path, 2, cluster="other")
-    with pytest.raises(UsageError, match="two clusters"):
+    with pytest.raises(UsageError) as raised:
         plan_inputs(tmp_path)
+    assert all(topic_id(name) in str(raised.value) for name in ("one", "other"))
 
 
 def test_files_that_are_not_current_are_noted_and_not_read(tmp_path):
@@ -141,9 +142,9 @@ def test_a_text_beside_log_directories_is_skipped_and_changes_nothing(tmp_path):
     shutil.copy(text, tmp_path / "copy" / "ticket.txt")
     beside = plan_inputs(tmp_path / "copy")
     assert (beside.replicas, beside.unread) == (alone.replicas, alone.unread)
-    assert any("as the only input" in file.detail for file in beside.skipped)
+    assert any(file.name.startswith("ticket.txt") for file in beside.skipped)
     assert [replica.source for replica in plan_inputs(text).replicas] == ["text"]
-    with pytest.raises(UsageError, match="one at a time"):
+    with pytest.raises(UsageError, match=text.name):
         build_plan([str(tmp_path / "copy"), str(text)])
 
 

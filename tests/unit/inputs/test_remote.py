@@ -1,5 +1,6 @@
 """Log directories in S3, against a local server; what cannot be used ends with one clear line."""
 
+import re
 import socket
 import time
 
@@ -9,6 +10,7 @@ from moto.server import DomainDispatcherApplication
 from pipeline.coverage.completeness import find_gaps
 from pipeline.ingest.tasks import list_tasks
 from pipeline.inputs.plan import build_plan
+from pipeline.inputs.remote import NOT_FOUND
 from pipeline.model.errors import StorageError, UsageError
 from pipeline.storage import files, store
 from pipeline.storage.files import open_input
@@ -64,11 +66,11 @@ def test_reads_are_ranged(bucket):
 @pytest.mark.parametrize(
     ("address", "message"),
     [
-        ("s3://{login}missing/x?{options}", "no such bucket or folder"),
-        ("s3://{login}copies/nothing-here?{options}", "no such bucket or folder"),
-        ("s3://{login}copies/night?{silent}", "does not answer"),
-        ("ftp://{login}{endpoint}/x", "ftp:// cannot be read here"),
-        ("s3://{login}copies/night?{options}&unknown_option=1", "cannot be read here"),
+        ("s3://{login}missing/x?{options}", NOT_FOUND),
+        ("s3://{login}copies/nothing-here?{options}", NOT_FOUND),
+        ("s3://{login}copies/night?{silent}", "endpoint_override.*region"),
+        ("ftp://{login}{endpoint}/x", "ftp://.*pyarrow.fs"),
+        ("s3://{login}copies/night?{options}&unknown_option=1", "pyarrow.fs"),
     ],
 )
 def test_an_unusable_address_is_refused(bucket, endpoint, address, message):
@@ -96,7 +98,7 @@ def test_bad_credentials_in_the_address_or_the_environment(bucket, endpoint, log
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", UNKNOWN_KEY)
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
     address = f"s3://{login}copies/night?{s3_server.format_options(endpoint)}"
-    check_refusal(address, "access was refused: check credentials")
+    check_refusal(address, "AWS_ACCESS_KEY_ID")
 
 
 @pytest.fixture
@@ -132,23 +134,23 @@ def task(bucket):
 @pytest.mark.parametrize(
     ("status", "cause"),
     [
-        ("403 AccessDenied", "refused"),
-        ("503 SlowDown", "throttling"),
-        ("500 InternalError", "server error"),
+        ("403 AccessDenied", store.FailureCause.DENIED),
+        ("503 SlowDown", store.FailureCause.THROTTLED),
+        ("500 InternalError", store.FailureCause.SERVER_ERROR),
     ],
 )
 def test_a_failing_read_is_retried_and_then_ends_the_run(task, answer_with, status, cause):
     answer_with(status, count=2)
     assert list_reasons(read_tasks(task)) == []
     answer_with(status)
-    with pytest.raises(StorageError, match=f"{task.name} .*{cause}") as raised:
+    with pytest.raises(StorageError, match=f"{task.name} .*{re.escape(cause.value)}") as raised:
         read_tasks(task)
     assert SECRET not in str(raised.value)
 
 
 def test_a_throttled_listing_is_no_usage_error(bucket, answer_with):
     answer_with("503 SlowDown")
-    with pytest.raises(StorageError, match="throttling"):
+    with pytest.raises(StorageError, match=re.escape(store.FailureCause.THROTTLED.value)):
         build_plan([bucket])
 
 
@@ -156,13 +158,13 @@ def test_a_throttled_listing_is_no_usage_error(bucket, answer_with):
 def test_an_input_has_the_timeout_of_an_output(task, answer_with, monkeypatch):
     answer_with("403 AccessDenied", count=1, delay_s=8)
     monkeypatch.setattr(files, "_REMOTE_PAUSES_S", ())
-    with pytest.raises(StorageError, match="refused"):
+    with pytest.raises(StorageError, match=re.escape(store.FailureCause.DENIED.value)):
         read_tasks(task)
     limits = store.make_s3_limits() | {"request_timeout": 1}
     monkeypatch.setattr(store, "make_s3_limits", lambda: limits)
     files.open_file_system.cache_clear()
     answer_with("403 AccessDenied", delay_s=8)
-    with pytest.raises(StorageError, match="timeout"):
+    with pytest.raises(StorageError, match=re.escape(store.FailureCause.TIMED_OUT.value)):
         read_tasks(task)
 
 

@@ -3,6 +3,9 @@
 import pytest
 
 from pipeline.coverage.certainty_limits import TEXT_REASONS
+from pipeline.inputs.input_check import WANTED
+from pipeline.inputs.input_scanner import NOT_OF_A_LOG
+from pipeline.inputs.inventory import TextKind
 from pipeline.inputs.text_input import read_sections
 from pipeline.wire.dump_text.tools import ToolOutput, parse_tool_output
 from tests.unit.inputs.reading import DUMPS, plan_inputs
@@ -35,27 +38,21 @@ def test_only_the_output_of_another_tool_beside_a_dump_raises_a_doubt(
     assert set(reasons) <= set(TEXT_REASONS)
 
 
-GIVE = "give copied log directories, an archive of them, or what kafka-dump-log.sh"
-
-
 @pytest.mark.parametrize(
-    ("number", "phrase"),
+    ("number", "facts"),
     [
-        (18, "the output of kafka-transactions.sh find-hanging, not of"),
-        (18, "open transaction: producer 171100 from offset 913095344 ("),
-        (24, "the output of klog, not of kafka-dump-log.sh"),
-        (24, "names 1 open transaction: producer 894436 from offset 2250126 ("),
-        (27, "names 1 open transaction: producer 171100 from offset 913095344 ("),
-        (39, "kafka-transactions.sh describe-producers, not of"),
-        (39, "it lists 1 producer, none in a transaction; to have it judged"),
+        (18, ["kafka-transactions.sh find-hanging", "producer 171100", "offset 913095344"]),
+        (24, ["klog", "1 open transaction", "producer 894436", "offset 2250126"]),
+        (27, ["1 open transaction", "producer 171100", "offset 913095344"]),
+        (39, ["kafka-transactions.sh describe-producers", "1 producer"]),
     ],
 )
-def test_output_of_another_tool_alone(number, phrase):
+def test_output_of_another_tool_alone(number, facts):
     plan = plan_inputs(*DUMPS.glob(f"{number}-*.txt"))
     (file,) = plan.unread
     assert (plan.files, file.reason) == ((), "other_tool")
-    assert phrase in file.detail
-    assert GIVE in file.detail
+    assert [fact for fact in facts if fact not in file.detail] == []
+    assert WANTED in file.detail
 
 
 def test_an_open_transaction_in_a_snapshot_needs_its_log(tmp_path):
@@ -64,7 +61,7 @@ def test_an_open_transaction_in_a_snapshot_needs_its_log(tmp_path):
     ticket.write_text(snapshot, encoding="utf-8")
     (file,) = plan_inputs(ticket).unread
     assert file.reason == "no_log"
-    assert "it names 1 open transaction: producer 199398 from offset 933607621;" in file.detail
+    assert all(number in file.detail for number in ("199398", "933607621"))
     ticket.write_text(snapshot.replace("Some(933607621)", "None"), encoding="utf-8")
     assert not plan_inputs(ticket).unread
     log = (DUMPS / "01-commit.txt").read_text(encoding="utf-8")
@@ -117,9 +114,9 @@ def test_tables_of_transactions(text, tool, open_txns, idle, prefix):
         ("[2026-11-27 23:53:22,403] ERROR Error processing append on partition orders-0 (kafka.Log)\n"
          "for producer 0 in partition orders-0, then in partition app-store-changelog-1\n",
          "the text log of a program, not a Kafka log (copy orders-0, which it names)"),
-        ("Our group cannot read the topic since Monday.\n", "not a file of a log"),
-        ("\x00\x01\x02", "not a file of a log"),
-        ("", "not a file of a log"),
+        ("Our group cannot read the topic since Monday.\n", NOT_OF_A_LOG),
+        ("\x00\x01\x02", NOT_OF_A_LOG),
+        ("", NOT_OF_A_LOG),
     ],
 )  # fmt: skip
 def test_a_text_without_a_dump(text, what, tmp_path):
@@ -131,5 +128,5 @@ def test_a_text_without_a_dump(text, what, tmp_path):
 def test_an_incomplete_console_line_is_reported(tmp_path):
     (tmp_path / "ticket.txt").write_text("a::TransactionMetadata(transactionalId=\n", "utf-8")
     (file,) = plan_inputs(tmp_path).unread
-    assert file.detail.startswith("1 line with missing or contradictory values (line 1); ")
-    assert "give the whole output of kafka-dump-log.sh" in file.detail
+    assert (file.reason, file.text_kind) == ("bad_record", TextKind.FLAWED_DUMP)
+    assert "line 1" in file.detail

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.coverage.report import describe_skipped, summarise_remote_history
+from pipeline.coverage.report import summarise_remote_history
+from pipeline.inputs.input_scanner import NOT_OF_A_LOG, OF_TIERED_STORAGE, TEMPORARY
 from tests import builders, harness, log_layout
 from tests.recordings import recording
 
@@ -53,23 +54,21 @@ def test_the_local_log_starts_of_a_recorded_broker_are_reported():
             for partition, start in enumerate((18, 26, 18))
         ],
     }
-    (line,) = describe_skipped(audit.plan.skipped)
-    assert line.startswith("not_replayed: a file that tiered storage keeps for itself (39 files): ")
+    skipped = [(file.reason, file.detail) for file in audit.plan.skipped]
+    assert skipped == [("not_replayed", OF_TIERED_STORAGE)] * 39
 
 
 def test_only_the_brokers_own_auxiliary_files_are_recognised(tmp_path):
     folder = log_layout.LogDir(tmp_path).partition("orders", 0)
     names = {
-        "remote_log_snapshot": "keeps", "remote_log_snapshot.tmp": "keeps",
-        "00000000000000000004.snapshot.tmp": "written", "leader-epoch-checkpoint.tmp": "written",
-        "notes.tmp": "foreign", "4_EELtX_HRRRuW42CCrqANUw.index": "foreign",
+        "remote_log_snapshot": OF_TIERED_STORAGE, "remote_log_snapshot.tmp": OF_TIERED_STORAGE,
+        "00000000000000000004.snapshot.tmp": TEMPORARY, "leader-epoch-checkpoint.tmp": TEMPORARY,
+        "notes.tmp": NOT_OF_A_LOG, "4_EELtX_HRRRuW42CCrqANUw.index": NOT_OF_A_LOG,
     }  # fmt: skip
     for name in names:
         (folder / name).write_bytes(b"\0")
     skipped = harness.read(tmp_path).plan.skipped
-    reasons = {Path(file.name).name: f"{file.reason}: {file.detail}" for file in skipped}
-    assert reasons.keys() == names.keys()
-    assert [name for name, word in names.items() if word not in reasons[name]] == []
+    assert {Path(file.name).name: file.detail for file in skipped} == names
 
 
 def test_a_hanging_transaction_is_found_without_its_segments(tmp_path):

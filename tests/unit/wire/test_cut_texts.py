@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from pipeline.inputs.inventory import TextKind
+from pipeline.inputs.text_input import WRAPPED
 from pipeline.wire.dump_text.reader import NOT_UNDERSTOOD, parse
 from tests.unit.inputs.reading import DUMPS, plan_inputs, read_input
 
@@ -17,7 +19,7 @@ def read_dump(name: str) -> bytes:
 
 def list_doubts(text: bytes) -> list[str]:
     return [
-        row.detail
+        row.reason
         for section in parse(text)
         for row in section.not_read
         if row.reason != NOT_UNDERSTOOD
@@ -48,7 +50,7 @@ def test_cut_in_the_last_record(name: str) -> None:
     for end in range(last + len("\n| o"), len(text) - numbers):
         assert list_doubts(text[:end]), text[last:end]
     if b" payload: " in text[last:] and b"transactionalId" not in text[last:]:
-        assert list_doubts(text[:-1]) == ["a payload that is shorter than its printed size"]
+        assert list_doubts(text[:-1]) == ["bad_record"]
 
 
 @pytest.mark.parametrize("name", ["22-snapshot-kafka2", "23-snapshot-kafka3"])
@@ -66,9 +68,7 @@ def test_a_cut_ticket(tmp_path: Path, end: int) -> None:
     rows = text[: len(text) - end].split(b"\n")
     (tmp_path / "ticket.txt").write_bytes(b"\n".join(b"> " + row for row in rows))
     details = [file.detail for file in plan_inputs(tmp_path).unread]
-    assert [detail.partition(";")[0] for detail in details] == (
-        ["1 line with missing or contradictory values (line 10)"] if end else []
-    )
+    assert ["(line 10)" in detail for detail in details] == ([True] if end else [])
     assert len(read_input(tmp_path)["unreadable"]) == len(details)
 
 
@@ -97,10 +97,10 @@ def test_wrapped_lines_are_reported_as_wrapped(tmp_path: Path, width: int, prefi
     folded = [row[at : at + width] for row in rows for at in range(0, len(row), width)]
     (tmp_path / "ticket.txt").write_text("\n".join(prefix + row for row in folded), "utf-8")
     (unread,) = plan_inputs(tmp_path).unread
-    assert unread.detail.startswith("lines that seem to be wrapped")
+    assert WRAPPED in unread.detail
     cut = "\n".join(
         [*(prefix + row for row in rows[:-1]), prefix + rows[-1][:60], "What is wrong?"]
     )
     (tmp_path / "ticket.txt").write_text(cut, "utf-8")
     (unread,) = plan_inputs(tmp_path).unread
-    assert unread.detail.startswith("1 line with missing"), "cut, not wrapped"
+    assert unread.text_kind is TextKind.FLAWED_DUMP, "cut, not wrapped"
