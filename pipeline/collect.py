@@ -90,11 +90,15 @@ def read_blocks(read_at: Callable[[int, int], bytes], size: int) -> Iterator[Blo
         start = read_at(at, _BLOCK_START.size).ljust(_BLOCK_START.size, b"\0")
         magic, version, length, crc = _BLOCK_START.unpack(start)
         if magic == MAGIC and version > VERSION:
-            raise Unreadable("bad_version", f"copy format {version}; upgrade the audit")
+            raise Unreadable(
+                "bad_version",
+                f"the file has copy format {version}, which is newer than this "
+                "version can read. Upgrade kafka-transaction-audit",
+            )
         is_framed = magic == MAGIC and _BLOCK_FIELDS.size <= length <= MAX_BYTES
         rest = read_at(at + len(start), length) if is_framed else b""
         if not is_framed or len(rest) < length or zlib.crc32(rest) != crc:
-            raise Unreadable("crc", f"the block at byte {at} is cut or damaged")
+            raise Unreadable("crc", f"the block at byte {at} is incomplete or damaged")
         yield Block._make((*_BLOCK_FIELDS.unpack_from(rest), rest[_BLOCK_FIELDS.size :]))
         at += len(start) + length
 
@@ -185,7 +189,7 @@ class _Cursor:
             number |= (byte & 0x7F) << shift
             if byte < 0x80:
                 return number
-        raise Unreadable("bad_record", "a varint of more than ten bytes")
+        raise Unreadable("bad_record", "a varint is longer than 10 bytes")
 
     def read_size(self, width: int) -> int:
         return self.read_uvarint() - 1 if self.is_flexible else self.read_int(width)
@@ -232,7 +236,7 @@ class _Cursor:
 
     def expect_end(self) -> None:
         if self.has_more():
-            raise Unreadable("bad_record", "bytes are left over")
+            raise Unreadable("bad_record", "bytes remain after the last field")
 
     def read_varint_bytes(self) -> bytes | None:
         zigzag = self.read_uvarint()
@@ -334,7 +338,7 @@ def _strip_assignment(blob: bytes) -> bytes:
 def _read_topic(fields: _Cursor) -> bytes:
     topic = fields.read_content()
     if not _TOPIC_NAME.fullmatch(topic):
-        raise Unreadable("bad_record", "an impossible topic name")
+        raise Unreadable("bad_record", "a topic name is invalid")
     return fields.encode_field(topic)
 
 
@@ -476,19 +480,23 @@ def inflate(data: bytes) -> bytes:
         unpacked = stream.decompress(data, MAX_BYTES)
         if stream.eof:
             return unpacked
-    raise Unreadable("codec", "broken gzip")
+    raise Unreadable("codec", "the gzip data cannot be decompressed")
 
 
 def _decompress(codec: int, data: bytes) -> bytes:
     """Unpacks records of internal topics, and old message sets, whose first offset is inside."""
     if codec > 3:
-        raise Unreadable("bad_version", "records of an internal topic in zstd; copy its log whole")
+        raise Unreadable(
+            "bad_version",
+            "the collector cannot decompress zstd, which these records use. Copy "
+            "the complete .log files of this partition instead",
+        )
     return (inflate, _decompress_snappy, _decompress_lz4)[codec - 1](data) if codec else data
 
 
 def _repeat(unpacked: bytearray, distance: int, size: int) -> None:
     if not 0 < distance <= len(unpacked) or len(unpacked) + size > MAX_BYTES:
-        raise Unreadable("codec", "broken snappy or lz4")
+        raise Unreadable("codec", "the snappy or lz4 data cannot be decompressed")
     start = len(unpacked) - distance
     unpacked += (unpacked[start : start + size] * (size // distance + 1))[:size]
 
@@ -549,7 +557,7 @@ def _convert_legacy(entry: bytes) -> bytes:
             inner.read_field(4)
     delta = offsets[-1] - offsets[0]
     if not len(offsets) - 1 <= delta <= min(last_offset, 2**31 - 1):
-        raise Unreadable("bad_record", "offsets inside a compressed entry do not ascend")
+        raise Unreadable("bad_record", "the offsets inside a compressed message are out of order")
     attributes &= _CODEC | _APPEND_TIME * magic
     start = (last_offset - delta, length, -1, magic, crc, attributes, delta)
     return _HEADER.pack(*start, time_ms, time_ms, -1, -1, -1, len(offsets))
@@ -605,7 +613,12 @@ class Stripper:
                 elif self.is_crc_valid(batch := bytes(data[at : at + size])):
                     self.add_verified(batch)
                 else:
-                    self.add_damage(size, "crc", "checksum differs", last_offset + 1)
+                    self.add_damage(
+                        size,
+                        "crc",
+                        "the checksum of a batch does not match its bytes",
+                        last_offset + 1,
+                    )
                 self.last_offset = last_offset
             at += size
         return at
@@ -649,17 +662,23 @@ class Stripper:
     def _strip(self, batch: bytes) -> bytes:
         offset, _, magic = _PREFIX.unpack_from(batch)
         if not 0 <= offset < _MAX_OFFSET:  # No checksum covers it.
-            raise Unreadable("offset_regression", "an impossible base offset")
+            raise Unreadable("offset_regression", "a batch has an impossible base offset")
         if magic < 2:
             return _convert_legacy(batch)
         if magic > 2:
-            raise Unreadable("bad_version", f"message format {magic}")
+            raise Unreadable("bad_version", f"a batch has the unknown message format {magic}")
         attributes, delta, *_, count = _HEADER.unpack_from(batch)[5:]
         if attributes & _CODEC > 4:
-            raise Unreadable("bad_version", f"compression {attributes & _CODEC}")
+            raise Unreadable(
+                "bad_version", f"a batch uses the unknown compression type {attributes & _CODEC}"
+            )
         if delta < 0 or not 0 <= count <= delta + 1:
             noun = "record" if count == 1 else "records"
-            raise Unreadable("bad_record", f"{count} {noun}, last offset delta {delta}")
+            raise Unreadable(
+                "bad_record",
+                f"a batch header contradicts itself: it declares {count} "
+                f"{noun} and the last offset delta {delta}",
+            )
         if not count or not self.needs_records(attributes):
             return batch[: _HEADER.size]
         records = self._decompress(attributes & _CODEC, batch[_HEADER.size :])
@@ -842,31 +861,35 @@ class _SegmentWalker:
     def _read_verified(self, position: int) -> bytes:
         rest = self._file.size - position
         if rest < _PREFIX.size:
-            raise Unreadable("torn_tail", f"{rest} bytes")
+            raise Unreadable("torn_tail", f"the file ends {rest} bytes into a batch header")
         offset, length, magic = _PREFIX.unpack(self._file.get(position, _PREFIX.size))
         size = _LOG_OVERHEAD + length
         if size > rest and magic <= 2 and 0 <= offset < _MAX_OFFSET:
-            raise Unreadable("torn_tail", f"batch of {size} bytes, {rest} left")
+            raise Unreadable(
+                "torn_tail", f"a batch declares {size} bytes, but the file has only {rest} more"
+            )
         if not (_HEADER.size if magic == 2 else _LEGACY_MIN_BYTES) <= size <= rest:
-            raise Unreadable("bad_length", "an impossible length")
+            raise Unreadable("bad_length", "a batch declares an impossible length")
         if size > MAX_BYTES:
-            raise Unreadable("too_large", f"a batch of more than {MAX_BYTES:,} bytes")
+            raise Unreadable("too_large", f"a batch has more than {MAX_BYTES:,} bytes")
         batch = self._file.get(position, size)
         is_valid = self._stripper.is_crc_valid(batch)
         if magic > 2:
             following = self._file.get(position + size + _MAGIC_AT, 1)
             if not is_valid and magic < 0x80 and following in (b"", b"\0", bytes([magic])):
-                raise Unreadable("bad_version", f"message format {magic}")
-            raise Unreadable("bad_magic", "an unknown message format")
+                raise Unreadable("bad_version", f"a batch has the unknown message format {magic}")
+            raise Unreadable("bad_magic", "a batch has an invalid magic byte")
         if not is_valid:
-            raise Unreadable("crc", "checksum differs")
+            raise Unreadable("crc", "the checksum of a batch does not match its bytes")
         return batch
 
     def _skip(self, position: int, flaw: Unreadable) -> None:
         """Notes the damage from a flaw up to the next valid batch."""
         file, reason, detail = self._file, flaw.reason, flaw.detail
         if self._is_zero_to_end(position):
-            self._stripper.add_damage(file.size - position, "zero_tail", "zeros to the end", None)
+            self._stripper.add_damage(
+                file.size - position, "zero_tail", "the rest of the file contains only zeros", None
+            )
             return
         announced = position + _LOG_OVERHEAD + int.from_bytes(file.get(position + 8, 4), "big")
         is_framed = reason not in ("torn_tail", "bad_length")
@@ -876,9 +899,15 @@ class _SegmentWalker:
             end = self._search(position + 1)
             next_offset = self._read_valid_offset(end)
             if next_offset is not None and reason in ("torn_tail", "too_large"):
-                reason, detail = "bad_length", "another batch begins inside this one"
+                reason, detail = (
+                    "bad_length",
+                    ("the length of a batch is wrong: another batch begins inside it"),
+                )
             elif next_offset is None and reason == "crc":
-                reason, detail = "bad_length", "no valid batch follows"
+                reason, detail = (
+                    "bad_length",
+                    ("a batch has a wrong checksum, and no valid batch follows it"),
+                )
         self._stripper.add_damage(end - position, reason, detail, next_offset)
 
     def _is_zero_to_end(self, position: int) -> bool:
@@ -998,8 +1027,8 @@ class _Folder:
         is_nested = any(self.read_manifest(str(parent)) for parent in Path(folder).parents)
         if is_nested or set(source).isdisjoint(earlier.get("source", source)):
             raise WrongUsage(
-                f"{str(self._root)!a} holds a copy of other log directories of this broker: "
-                "name all of them in one command, with a new --output"
+                f"{str(self._root)!a} already contains a copy of other log directories of this broker. Pass "
+                "all log directories of the broker in one command, and use a new --output."
             )
         path.mkdir(parents=True, exist_ok=True)
         self._locks.append(os.open(path, os.O_RDONLY))
@@ -1011,15 +1040,18 @@ class _Folder:
             if error.errno not in (errno.EBADF, errno.ENOLCK, *_UNSUPPORTED):
                 raise  # NFS cannot lock a folder.
         if earlier.get("method") != "collect" and set(os.listdir(path)) - {MANIFEST + ".tmp"}:
-            raise WrongUsage(f"{str(path)!a} holds other files: use another --output")
+            raise WrongUsage(
+                f"{str(path)!a} contains files that collect did not write. Because collect "
+                "deletes files in its output, use another --output."
+            )
 
     def read_manifest(self, folder: str) -> dict[str, Any]:
         try:
             fields = dict(json.loads(self.read(f"{folder}/{MANIFEST}") or b"{}"))
             if fields.get("version", VERSION) > VERSION:
                 raise WrongUsage(
-                    f"{folder!a} in --output has copy format {fields['version']}: "
-                    "upgrade the collector, or use another --output"
+                    f"{folder!a} in --output has copy format {fields['version']}, which is newer than "
+                    "this collector. Upgrade the collector, or use another --output."
                 )
             if fields.get("method") == "collect":
                 fields.update(
@@ -1032,7 +1064,8 @@ class _Folder:
             return fields
         except (KeyError, ValueError, TypeError):
             raise WrongUsage(
-                f"{folder!a} in --output has a damaged {MANIFEST}: remove that folder"
+                f"{folder!a} in --output has a damaged {MANIFEST}, so that copy cannot be "
+                "continued. Use another --output, or delete that folder."
             ) from None
 
     def read(self, name: str) -> bytes | None:
@@ -1105,6 +1138,10 @@ _SEGMENT_FILE = re.compile(
     r"([0-9]{20})(?:-[0-9]{10})?\.(log|index|timeindex|snapshot|txnindex|checkpoint)(\.deleted|\.cleaned|\.swap)?"
 )
 _ATTEMPTS = 3
+_NEEDS_FINISHED_COPY = (
+    "--only-coordinators updates a finished copy, but --output does not name a folder with one. "
+    "First collect into a folder without --only-coordinators."
+)
 
 
 class _Extent(NamedTuple):
@@ -1136,7 +1173,7 @@ class _Collection:
     def resume_for_coordinators(self, earlier: Mapping[str, Any]) -> None:
         """Takes over everything but `__transaction_state` from the finished collection in the output."""
         if not earlier.get("finished_ms"):
-            raise WrongUsage("--only-coordinators needs a finished collection in --output")
+            raise WrongUsage(_NEEDS_FINISHED_COPY)
         self._started_ms, self._is_live = earlier["started_ms"], earlier["is_live"]
         self.files, self.problems = earlier["files"], earlier["problems"]
         self._forget(TXN_TOPIC + "-")
@@ -1165,7 +1202,7 @@ class _Collection:
                 done.add(folder)
 
     def finish(self) -> None:
-        # The file says that all others are of one instant, which is not so if the broker ran meanwhile.
+        # This file tells the audit that all files show the same moment. That is false if the broker ran meanwhile.
         if self._stop_file and self._stop_file == self._identify_stop_file():
             self._add_file(_CLEAN_SHUTDOWN)
         if isinstance(self._output, _Folder):
@@ -1307,7 +1344,10 @@ def _find_log_dirs(path: Path, depth: int = 3) -> list[Path]:
     """Returns a log directory itself, or those below a folder."""
     names = os.listdir(path)
     if MANIFEST in names:
-        raise WrongUsage(f"{str(path)!a} is already a collected or fetched copy")
+        raise WrongUsage(
+            f"{str(path)!a} is a copy that collect or fetch wrote, not a "
+            "broker's log directory. You can audit it as it is."
+        )
     if _LOG_DIR_LINES.keys() & names:
         return [path]
     children = [path / name for name in sorted(names) if name != "lost+found"]
@@ -1319,7 +1359,7 @@ def _find_log_dirs(path: Path, depth: int = 3) -> list[Path]:
 
 
 def _name_log_dirs(paths: Sequence[str], output: str) -> dict[str, Path]:
-    """Names each copy after its broker, and after its path if a broker has several, so brokers can share an output."""
+    """Names each copy after its broker, so that brokers can share an output. Several directories add their path."""
     by_broker: dict[str, list[Path]] = {}
     target = Path(output).resolve()
     for path in paths:
@@ -1328,10 +1368,16 @@ def _name_log_dirs(paths: Sequence[str], output: str) -> dict[str, Path]:
         except OSError as error:
             raise WrongUsage(f"{str(error.filename)!a} cannot be read: {error.strerror}") from None
         if not log_dirs:
-            raise WrongUsage(f"{path!a} holds no log directory: name an entry of log.dirs")
+            raise WrongUsage(
+                f"{path!a} contains no Kafka log directory. Pass the "
+                "directories in the broker's setting log.dirs."
+            )
         for log_dir in log_dirs:
             if output != "-" and log_dir in (target, *target.parents):
-                raise WrongUsage("--output lies in a log directory, whose broker would not start")
+                raise WrongUsage(
+                    "--output is inside a log directory, which would keep the broker "
+                    "from starting. Choose a folder outside log.dirs."
+                )
             ids = _read_properties(log_dir, r"(?:node|broker)\.id=([0-9]{1,10})")
             name = f"broker-{ids[0]}" if ids else log_dir.name
             by_broker.setdefault(name, []).append(log_dir)
@@ -1346,9 +1392,12 @@ def collect(paths: Sequence[str], target: str, rate: int, only_coordinators: boo
     """Collects checkpoints, then data, then coordinators, so that the copy holds the transaction of every batch."""
     log_dirs, throttle = _name_log_dirs(paths, target), _Throttle(rate)
     if target == "-" and sys.stdout.isatty():
-        raise WrongUsage("--output - writes a tar archive: redirect it, and use no terminal (-t)")
+        raise WrongUsage(
+            "--output - writes a tar archive to standard output, which is a terminal. Redirect it to a "
+            "file or a pipe. With ssh, docker or kubectl, leave out the option -t."
+        )
     if target == "-" and only_coordinators:
-        raise WrongUsage("--only-coordinators needs a finished collection in --output")
+        raise WrongUsage(_NEEDS_FINISHED_COPY)
     output = _Archive() if target == "-" else _Folder(Path(target))
     with closing(output):
         collections = [_Collection(path, name, output, throttle) for name, path in log_dirs.items()]
@@ -1386,7 +1435,7 @@ class _Parser(argparse.ArgumentParser):
 def _parse_rate(text: str) -> int:
     match = re.fullmatch(r"([0-9]+)([KMG]?)B?", text.upper())
     if match is None:
-        raise argparse.ArgumentTypeError("give a number of bytes, such as 50000000 or 50M")
+        raise argparse.ArgumentTypeError("a number of bytes is expected, such as 50000000 or 50M")
     return int(match[1]) * {"": 1, "K": 10**3, "M": 10**6, "G": 10**9}[match[2]]
 
 
@@ -1394,32 +1443,37 @@ def build_parser(program: str) -> argparse.ArgumentParser:
     """Declares the options."""
     parser = _Parser(
         prog=program,
-        description="Copy batch headers, markers and sidecars from log directories, without user data.",
-        epilog="Exit codes: 0 collected, 2 wrong usage, 3 some files could not be read, 4 could not finish.",
+        description="Copy what the audit needs from a broker's log directories: batch headers, "
+        "transaction markers, Kafka's internal topics, indexes and checkpoints. The "
+        "keys and values of your records are not copied.",
+        epilog="Exit codes: 0 if everything was collected, 2 if the command line is wrong, 3 if "
+        "some files could not be read, 4 if the command could not finish.",
     )
     parser.add_argument(
         "log_dirs",
         nargs="+",
         metavar="LOG_DIR",
-        help="all entries of log.dirs and metadata.log.dir",
+        help="every directory in the broker's settings log.dirs and metadata.log.dir",
     )
     parser.add_argument(
         "--output",
         required=True,
         metavar="DIR",
-        help="a folder, to which later runs add only what is new; - writes a tar archive to standard output",
+        help="the folder for the copy. Later runs add only what is new. Use - "
+        "to write a tar archive to standard output",
     )
     parser.add_argument(
         "--max-bytes-per-second",
         type=_parse_rate,
         default="100M",
         metavar="N",
-        help="read no faster than this; 0 means no limit (default: 100M)",
+        help="read at most this many bytes per second; 0 means no limit (default: 100M)",
     )
     parser.add_argument(
         "--only-coordinators",
         action="store_true",
-        help=f"update {TXN_TOPIC} in a finished collection; run it after all brokers are collected",
+        help=f"update only {TXN_TOPIC} in a finished copy. Run this on each "
+        "broker after you have collected all brokers",
     )
     return parser
 
@@ -1430,7 +1484,7 @@ def main(arguments: Sequence[str], program: str = "collect.py") -> int:
     try:
         options = parser.parse_args(arguments)
         if not options.output or "://" in options.output:
-            raise WrongUsage("--output takes a local folder, or - for standard output")
+            raise WrongUsage("--output must be a local folder, or - for standard output.")
         rate = options.max_bytes_per_second
         return collect(options.log_dirs, options.output, rate, options.only_coordinators)
     except SystemExit:  # argparse has printed the help.
@@ -1439,7 +1493,7 @@ def main(arguments: Sequence[str], program: str = "collect.py") -> int:
         print(f"error: {error}", file=sys.stderr)
         return 2 if isinstance(error, WrongUsage) else 4
     except KeyboardInterrupt:
-        print("error: interrupted; run the same command again to continue", file=sys.stderr)
+        print("error: the command was interrupted. Run it again to continue.", file=sys.stderr)
     except Exception:  # Python would exit with 1, which means findings.
         traceback.print_exc()
     return 4

@@ -27,7 +27,12 @@ from pipeline.wire.dump_text.reader import (
     parse,
 )
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND, describe_transactions
-from pipeline.wire.dump_text.tools import CONSUMER_GROUPS, describe_non_dump, parse_tool_output
+from pipeline.wire.dump_text.tools import (
+    CONSUMER_GROUPS,
+    EMPTY_DUMP,
+    describe_non_dump,
+    parse_tool_output,
+)
 from pipeline.wire.errors import WireError
 from pipeline.wire.limits import MIB
 from pipeline.wire.log_dir import parse_file, parse_name
@@ -76,7 +81,7 @@ class Sections(NamedTuple):
 
     dumps: list[Dump]
     doubts: list[Flaw]
-    instead: str = "a dump that contains no batches"
+    instead: str = EMPTY_DUMP
     text_kind: TextKind | None = None
 
 

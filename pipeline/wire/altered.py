@@ -22,45 +22,46 @@ from pipeline.wire.limits import DEFAULT_LIMITS
 
 ALTERED = "altered"
 HEAD_BYTES = 64 << 10
-_BINARY = "copy it again in binary mode"
+_BINARY = "Copy it again in binary mode"
+_IN_GIT = "If it is stored in Git, add the line `*.log binary` to .gitattributes"
+_GZIP = "compressed with gzip. Unpack it with gunzip"
+_ENCRYPTED = "encrypted. Decrypt it first"
 _BEGINNINGS = (
-    (rb"version https://git-lfs\.github\.com/spec/", "a pointer of Git LFS; run git lfs pull"),
-    (rb"(?:\.\./)*(?:\.git/annex|/annex)/objects/", "a pointer of git-annex; run git annex get"),
-    (rb"\x00GITCRYPT\x00", "encrypted by git-crypt; run git-crypt unlock"),
-    (rb"Salted__|-----BEGIN PGP |\$ANSIBLE_VAULT;|age-encryption\.org/", "encrypted; decrypt it"),
-    (rb"\x1f\x8b", "compressed with gzip; unpack it (gunzip)"),
-    (rb"\x28\xb5\x2f\xfd", "compressed with zstd; unpack it (unzstd)"),
-    (rb"\xfd7zXZ\x00", "compressed with xz; unpack it (unxz)"),
-    (rb"BZh[1-9]1AY", "compressed with bzip2; unpack it (bunzip2)"),
-    (rb"\x04\x22\x4d\x18", "compressed with lz4; unpack it (unlz4)"),
-    (rb"PK\x03\x04|7z\xbc\xaf\x27\x1c|Rar!", "an archive; unpack it"),
-    (rb"bplist00", "a placeholder of a cloud folder; download the file first"),
-    (rb"\xff\xfe|\xfe\xff", f"saved as UTF-16 text, as PowerShell does; {_BINARY}"),
-    (rb"(?i)\s*(?:<!doctype html|<html|<head|<\?xml|<error)", "a page of a web server; download the file again"),
+    (rb"version https://git-lfs\.github\.com/spec/", "a Git LFS pointer. Download the content with: git lfs pull"),
+    (rb"(?:\.\./)*(?:\.git/annex|/annex)/objects/", "a git-annex pointer. Download the content with: git annex get"),
+    (rb"\x00GITCRYPT\x00", "encrypted by git-crypt. Decrypt it with: git-crypt unlock"),
+    (rb"Salted__|-----BEGIN PGP |\$ANSIBLE_VAULT;|age-encryption\.org/", _ENCRYPTED),
+    (rb"\x1f\x8b", _GZIP),
+    (rb"\x28\xb5\x2f\xfd", "compressed with zstd. Unpack it with unzstd"),
+    (rb"\xfd7zXZ\x00", "compressed with xz. Unpack it with unxz"),
+    (rb"BZh[1-9]1AY", "compressed with bzip2. Unpack it with bunzip2"),
+    (rb"\x04\x22\x4d\x18", "compressed with lz4. Unpack it with unlz4"),
+    (rb"PK\x03\x04|7z\xbc\xaf\x27\x1c|Rar!", "an archive. Unpack it first"),
+    (rb"bplist00", "probably a placeholder of a cloud folder. Download the real file first"),
+    (rb"\xff\xfe|\xfe\xff", f"UTF-16 text, which is how PowerShell saves redirected output. {_BINARY}"),
+    (rb"(?i)\s*(?:<!doctype html|<html|<head|<\?xml|<error)", "an HTML or XML page. Download the file again"),
 )  # fmt: skip
 _CONVERTED = (
-    (b"\r\n", b"\n", f"converted as text (each line feed became CR LF); {_BINARY}, in git with *.log binary"),
-    (b"\r", b"\n", f"converted as text (each line feed became CR); {_BINARY}"),
+    (b"\r\n", b"\n", f"a copy made in text mode (each LF became CR LF). {_BINARY}. {_IN_GIT}"),
+    (b"\r", b"\n", f"a copy made in text mode (each LF became CR). {_BINARY}"),
 )  # fmt: skip
-_SHORTENED = (
-    f"converted as text (each CR LF became a line feed); {_BINARY}, in git with *.log binary"
-)
-_REENCODED = f"converted from Latin-1 to UTF-8; {_BINARY}"
-_REPLACED = f"saved as UTF-8 text, which loses all other bytes; {_BINARY}"
-_STRIPPED = f"copied with only 7 bits of each byte; {_BINARY}"
-_BASE64 = "base64 text; decode it (base64 -d)"
-_HEX = "text of hexadecimal digits; turn it into bytes (xxd -r -p)"
-_DUMP = "the output of kafka-dump-log.sh; give it a name that ends in .txt"
-_TEXT = "text, not a log; copy the broker's own file"
-_ZEROS = "nothing but zeros, as a copy of a sparse file can be; copy it again"
+_SHORTENED = f"a copy made in text mode (each CR LF became LF). {_BINARY}. {_IN_GIT}"
+_REENCODED = f"a copy that was converted from Latin-1 to UTF-8. {_BINARY}"
+_REPLACED = f"a copy that was saved as UTF-8 text, which destroyed its binary content. {_BINARY}"
+_STRIPPED = f"a copy that kept only 7 bits of each byte. {_BINARY}"
+_BASE64 = "base64 text. Decode it with: base64 -d"
+_HEX = "hexadecimal text. Decode it with: xxd -r -p"
+_DUMP = "the output of kafka-dump-log.sh, but it is named like a segment. Give it a name that ends in .txt"
+_TEXT = "text and not a Kafka log. Copy the broker's own file"
+ONLY_ZEROS = "filled with zeros. That can happen when a sparse file is copied. Copy it again"
 _RENAMED = re.compile(r"(?i)(?:.*[^0-9])?(?P<offset>[0-9]{20})[^0-9.]*\.?(?P<added>log.*|.*\.log)")
 _SUFFIXES = (
-    (".gz", "compressed with gzip; unpack it (gunzip)"),
-    ((".zst", ".xz", ".bz2", ".lz4", ".7z", ".rar"), "compressed; unpack it"),
-    (".icloud", "a placeholder of iCloud; download the file first"),
-    (".dvc", "a pointer of DVC; run dvc pull"),
-    ((".gpg", ".enc", ".age", ".asc"), "encrypted; decrypt it"),
-    ((".part", ".partial", ".filepart", ".crdownload", ".download"), "only partly copied; copy it again"),
+    (".gz", _GZIP),
+    ((".zst", ".xz", ".bz2", ".lz4", ".7z", ".rar"), "compressed. Unpack it first"),
+    (".icloud", "an iCloud placeholder. Download the real file first"),
+    (".dvc", "a DVC pointer. Download the content with: dvc pull"),
+    ((".gpg", ".enc", ".age", ".asc"), _ENCRYPTED),
+    ((".part", ".partial", ".filepart", ".crdownload", ".download"), "an unfinished copy. Copy it again"),
 )  # fmt: skip
 _TRIED_BYTES = 16 << 20
 """The most bytes that are checksummed in the search for a lost CR."""
@@ -78,7 +79,7 @@ def find_cause_in_name(name: str, others: Collection[str]) -> str | None:
     for suffix, cause in _SUFFIXES:
         if added.endswith(suffix):
             return cause
-    return f"a segment under another name; call it {match['offset']}.log"
+    return f"named almost like a segment, so it was not read. If it is one, rename it to {match['offset']}.log"
 
 
 def is_altered(reason: str) -> bool:
@@ -91,7 +92,7 @@ def find_cause(read_at: ReadAt, size: int, damage: Damage, *, is_active: bool = 
     An active segment may consist of zeros, because a broker can preallocate it (`log.preallocate`).
     """
     if damage.reason == "zero_tail":
-        return None if damage.position or is_active else _ZEROS
+        return None if damage.position or is_active else ONLY_ZEROS
     content = read_at(damage.position, min(DEFAULT_LIMITS.chunk_bytes, size - damage.position))
     if _is_batch(
         content

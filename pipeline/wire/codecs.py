@@ -36,7 +36,7 @@ def decompress(codec: int, data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -
         return _decompress_snappy(data, limit)
     name = _STREAM_CODECS.get(codec)
     if name is None:
-        raise WireError(f"compression {codec}", "bad_version")
+        raise WireError(f"a batch uses the unknown compression type {codec}", "bad_version")
     pieces: list[pa.Buffer] = []
     size = 0
     try:
@@ -48,14 +48,16 @@ def decompress(codec: int, data: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -
                     raise _make_excess_error(limit)
                 pieces.append(piece)
     except (pa.ArrowException, OSError) as error:
-        raise WireError(f"broken {name}: {type(error).__name__}", "codec") from None
+        raise WireError(
+            f"the {name} data cannot be decompressed ({type(error).__name__})", "codec"
+        ) from None
     except MemoryError:
         raise _make_excess_error(limit) from None
     return b"".join(pieces)
 
 
 def _make_excess_error(limit: int) -> WireError:
-    message = describe_excess("a batch that unpacks to too many bytes", limit)
+    message = describe_excess("a batch has too many bytes after decompression", limit)
     return WireError(message, "too_large")
 
 
@@ -63,17 +65,17 @@ def _decompress_snappy(data: bytes, limit: int) -> bytes:
     if not data.startswith(_XERIAL_MAGIC):
         return _decompress_snappy_block(data, limit, limit)
     if len(data) < _XERIAL_HEADER.size:
-        raise WireError("broken snappy: short framing header", "codec")
+        raise WireError("the snappy data ends inside its header", "codec")
     at = _XERIAL_HEADER.size
     pieces: list[bytes] = []
     room = limit
     while at < len(data):
         if at + _BLOCK_SIZE.size > len(data):
-            raise WireError("broken snappy: ends inside a block size", "codec")
+            raise WireError("the snappy data ends inside a block size", "codec")
         size = _BLOCK_SIZE.unpack_from(data, at)[0]
         at += _BLOCK_SIZE.size
         if not 0 < size <= len(data) - at:
-            raise WireError("broken snappy: impossible block size", "codec")
+            raise WireError("the snappy data has an impossible block size", "codec")
         pieces.append(_decompress_snappy_block(data[at : at + size], room, limit))
         room -= len(pieces[-1])
         at += size
@@ -85,14 +87,16 @@ def _decompress_snappy_block(block: bytes, room: int, limit: int) -> bytes:
     try:
         announced, start = read_uvarint(block, 0)
     except WireError:
-        raise WireError("broken snappy: no length", "codec") from None
+        raise WireError("a snappy block has no valid length", "codec") from None
     if announced > room:
         raise _make_excess_error(limit)
     if announced > (len(block) - start) * _SNAPPY_MAX_RATIO:
-        raise WireError("broken snappy: announces more than it can hold", "codec")
+        raise WireError("a snappy block declares more bytes than it can contain", "codec")
     try:
         return bytes(
             pa.decompress(block, decompressed_size=announced, codec="snappy", asbytes=True)
         )
     except (pa.ArrowException, OSError) as error:
-        raise WireError(f"broken snappy: {type(error).__name__}", "codec") from None
+        raise WireError(
+            f"the snappy data cannot be decompressed ({type(error).__name__})", "codec"
+        ) from None

@@ -80,7 +80,7 @@ class Cursor:
 
     def take(self, size: int) -> bytes:
         if size < 0 or size > len(self.data) - self.at:
-            raise WireError(f"{size} bytes announced, {self.remaining} left")
+            raise WireError(f"a field declares {size} bytes, but {self.remaining} remain")
         self.at += size
         return self.data[self.at - size : self.at]
 
@@ -106,9 +106,9 @@ class Cursor:
         if is_nullable and count == -1:
             return 0
         if count < 0 or count * item_bytes > len(self.data) - self.at:
-            raise WireError(f"{count} items announced in {self.remaining} bytes")
+            raise WireError(f"a list declares {count} items, but {self.remaining} bytes remain")
         if count > limit:
-            raise WireError(describe_excess(f"a list of {count:,} items", limit), "too_large")
+            raise WireError(describe_excess(f"a list has {count:,} items", limit), "too_large")
         return count
 
     def read_tagged_fields(self) -> dict[int, bytes]:
@@ -120,14 +120,14 @@ class Cursor:
             for _ in range(count):
                 tag, at = read_uvarint(self.data, self.at)
                 if tag <= last_tag:
-                    raise WireError("tags out of order")
+                    raise WireError("the tagged fields are out of order")
                 size, self.at = read_uvarint(self.data, at)
                 fields[tag], last_tag = self.take(size), tag
         return fields
 
     def expect_end(self) -> None:
         if self.at != len(self.data):
-            raise WireError(f"{self.remaining} bytes left over")
+            raise WireError(f"{self.remaining} bytes remain after the last field")
 
     def _read_length(self, classic_layout: struct.Struct) -> int:
         if not self.is_flexible:

@@ -97,27 +97,32 @@ class Window:
 def examine(window: Window, position: int, limits: DecodeLimits) -> Verified | Flaw:
     head = window.get(position, HEADER.size)
     if len(head) < MAGIC_END:
-        return Flaw("torn_tail", f"{len(head)} bytes")
+        return Flaw("torn_tail", f"the file ends {len(head)} bytes into a batch header")
     length = LENGTH.unpack_from(head, LENGTH_AT)[0]
     magic = head[MAGIC_AT]
     size = LOG_OVERHEAD + length
     rest = window.size - position
     if length < LEGACY_MIN_LENGTH or (magic == 2 and length < MIN_LENGTH):
-        return Flaw("bad_length", f"length {length}")
+        return Flaw("bad_length", f"a batch declares the impossible length {length}")
     if size > rest:
-        return Flaw("torn_tail", f"batch of {size} bytes, {rest} left")
+        return Flaw(
+            "torn_tail", f"a batch declares {size} bytes, but the file has only {rest} more"
+        )
     if magic > 2:
         if _is_newer_format(window, position, size, limits):
-            return Flaw("bad_version", f"message format {magic}", size, is_crc_right=True)
-        return Flaw("bad_magic", f"magic {magic}", size)
+            detail = f"a batch has the unknown message format {magic}"
+            return Flaw("bad_version", detail, size, is_crc_right=True)
+        return Flaw("bad_magic", f"a batch has the invalid magic byte {magic}", size)
     if size > limits.max_batch_bytes:
-        message = describe_excess(f"a batch of {size:,} bytes", limits.max_batch_bytes)
+        message = describe_excess(f"a batch has {size:,} bytes", limits.max_batch_bytes)
         return Flaw("too_large", message, size)
     data = window.get(position, size)
     if len(data) < size:
-        return Flaw("torn_tail", f"batch of {size} bytes, {len(data)} left")
+        return Flaw(
+            "torn_tail", f"a batch declares {size} bytes, but the file has only {len(data)} more"
+        )
     if not (is_crc_valid(data) if magic == 2 else legacy.is_crc_valid(data)):
-        return Flaw("crc", "checksum differs", size)
+        return Flaw("crc", "the checksum of a batch does not match its bytes", size)
     try:
         if magic == 2:
             return _check_content(data, position, limits)
@@ -159,17 +164,17 @@ def is_crc_valid(batch: bytes) -> bool:
 def _check_content(batch: bytes, position: int, limits: DecodeLimits) -> Verified:
     header = read_header(batch)
     if (codec := header.attributes & CODEC_MASK) > CODEC_ZSTD:
-        raise WireError(f"compression {codec}", "bad_version")
+        raise WireError(f"a batch uses the unknown compression type {codec}", "bad_version")
     if not is_consistent(header):
         raise WireError(
-            f"{header.records_count} records, last offset delta {header.last_offset_delta}, "
-            f"base offset {header.base_offset}"
+            f"a batch header contradicts itself: it declares {header.records_count} records, the last offset "
+            f"delta {header.last_offset_delta} and the base offset {header.base_offset}"
         )
     if header.attributes & CONTROL_MASK:
         try:
             return Verified(position, header, read_control_marker(batch, limits))
         except WireError as error:
-            raise WireError(f"control batch: {error}", error.reason) from None
+            raise WireError(f"a control batch cannot be read: {error}", error.reason) from None
     return Verified(position, header)
 
 

@@ -49,7 +49,7 @@ def convert_header(entry: bytes, limits: DecodeLimits) -> Header:
     """Describes an entry with the header of a batch that has no producer."""
     outer = _read_entry(Cursor(entry))
     if outer.offset > MAX_OFFSET:
-        raise WireError(f"offset {outer.offset}")
+        raise WireError(f"a message has the impossible offset {outer.offset}")
     messages = decode_messages(entry, limits) if outer.attributes & CODEC_MASK else [outer]
     return Header(
         base_offset=messages[0].offset,
@@ -81,13 +81,13 @@ def decode_messages(entry: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> list
     if codec == CODEC_NONE:
         return [Record(outer.offset, outer.timestamp_ms, outer.key, outer.value)]
     if outer.value is None:
-        raise WireError("compressed entry without a value")
+        raise WireError("a compressed message has no value")
     value = outer.value
     if codec == CODEC_LZ4 and outer.magic == 0:
         value = _fix_lz4_header_checksum(value)
     inner = _read_inner_entries(decompress(codec, value, limits), outer.magic, limits)
     if not inner:
-        raise WireError("compressed entry without messages")
+        raise WireError("a compressed message contains no messages")
     shift = outer.offset - inner[-1].offset if outer.magic == 1 else 0
     is_append_time = outer.magic == 1 and outer.attributes & TIMESTAMP_TYPE_MASK
     messages = [
@@ -101,9 +101,9 @@ def decode_messages(entry: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> list
     ]
     offsets = [message.offset for message in messages]
     if offsets[0] < 0 or offsets[-1] != outer.offset:
-        raise WireError("offsets inside a compressed entry do not lead to its own")
+        raise WireError("the offsets inside a compressed message do not match its own offset")
     if any(later <= earlier for earlier, later in itertools.pairwise(offsets)):
-        raise WireError("offsets inside a compressed entry do not ascend")
+        raise WireError("the offsets inside a compressed message are out of order")
     return messages
 
 
@@ -113,10 +113,12 @@ def _read_inner_entries(data: bytes, magic: int, limits: DecodeLimits) -> list[_
     while cursor.remaining:
         entry = _read_entry(cursor)
         if entry.magic != magic or entry.attributes & CODEC_MASK != CODEC_NONE:
-            raise WireError("compressed entry inside a compressed one")
+            raise WireError(
+                "a compressed message contains one that is compressed too or has another format"
+            )
         if len(inner) >= limits.max_records_per_batch:
             message = describe_excess(
-                "a message set with too many messages", limits.max_records_per_batch
+                "a message set has too many messages", limits.max_records_per_batch
             )
             raise WireError(message, "too_large")
         inner.append(entry)
@@ -127,11 +129,11 @@ def _read_entry(cursor: Cursor) -> _LegacyEntry:
     offset = cursor.read_int64()
     size = cursor.read_int32()
     if size < LEGACY_MIN_LENGTH or size > cursor.remaining:
-        raise WireError("message of an impossible size")
+        raise WireError("a message has an impossible size")
     body = Cursor(cursor.take(size))
     crc, magic, attributes = body.unpack(_HEAD)
     if magic not in (0, 1):
-        raise WireError("not a message of magic 0 or 1")
+        raise WireError("a message does not have message format 0 or 1")
     timestamp_ms = body.read_int64() if magic == 1 else NO_TIMESTAMP
     key, value = body.read_nullable_bytes(), body.read_nullable_bytes()
     body.expect_end()

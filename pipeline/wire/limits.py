@@ -14,7 +14,7 @@ class DecodeLimits(NamedTuple):
     """The upper bounds of the decoders.
 
     Attributes:
-        chunk_bytes: A scan holds so many bytes of a log at once.
+        chunk_bytes: The number of bytes of a log that a scan holds in memory.
         max_batch_bytes: A batch as it is stored. `max.message.bytes` is 1 MiB by default, and at most 2 GiB.
         max_decompressed_bytes: A batch after decompression.
         max_segment_bytes: `segment.bytes` is an int32, so no segment exceeds 2 GiB plus one batch.
@@ -37,4 +37,4 @@ DEFAULT_LIMITS = DecodeLimits()
 
 
 def describe_excess(what: str, limit: int) -> str:
-    return f"{what}, the limit is {limit:,}"
+    return f"{what}, and the audit's limit is {limit:,}"

@@ -38,7 +38,7 @@ def decode_records(batch: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> list[
         return legacy.decode_messages(batch, limits)
     header, payload = open_batch(batch, limits)
     if header.records_count > limits.max_records_per_batch:
-        subject = f"a batch of {header.records_count:,} records"
+        subject = f"a batch has {header.records_count:,} records"
         raise WireError(describe_excess(subject, limits.max_records_per_batch), "too_large")
     return list(_decode_payload(header, payload))
 
@@ -46,13 +46,13 @@ def decode_records(batch: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> list[
 def open_batch(batch: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> tuple[Header, bytes]:
     """Returns the header and the decompressed records of a batch of message format 2."""
     if len(batch) < HEADER.size:
-        raise WireError("batch shorter than its header")
+        raise WireError("a batch is shorter than its header")
     header = read_header(batch)
     if header.magic != 2 or header.batch_length != len(batch) - LOG_OVERHEAD:
-        raise WireError("not one whole batch of magic 2")
+        raise WireError("the bytes are not one complete batch of message format 2")
     payload = decompress(header.attributes & CODEC_MASK, batch[HEADER.size :], limits)
     if header.records_count * MIN_RECORD_BYTES > len(payload) or header.records_count < 0:
-        raise WireError(f"{header.records_count} records announced in {len(payload)} bytes")
+        raise WireError(f"a batch declares {header.records_count} records in {len(payload)} bytes")
     return header, payload
 
 
@@ -65,7 +65,7 @@ def walk_records(
         length, at = read_varint(payload, end)
         end = at + length
         if length < 0 or end > len(payload):
-            raise WireError("record longer than its batch")
+            raise WireError("a record is longer than its batch")
         timestamp_delta, at = read_varint(payload, at + 1, 64)
         offset_delta, key_at = read_varint(payload, at)
         key, at = _read_nullable_bytes(payload, key_at, end)
@@ -80,13 +80,13 @@ def _decode_payload(header: Header, payload: bytes) -> Iterator[Record]:
     previous_offset, end = header.base_offset - 1, 0
     for offset, create_ms, key, value, _, headers_at, end in walk_records(header, payload):
         if not previous_offset < offset <= header.base_offset + header.last_offset_delta:
-            raise WireError("record offsets out of order")
+            raise WireError("the offsets of the records in a batch are out of order")
         if _skip_headers(payload, headers_at, end) != end:
             raise WireError("the length of a record is wrong")
         previous_offset = offset
         yield Record(offset, header.max_timestamp_ms if is_append_time else create_ms, key, value)
     if end != len(payload):
-        raise WireError("bytes left after the last record")
+        raise WireError("a batch has bytes after its last record")
 
 
 def _read_nullable_bytes(payload: bytes, at: int, end: int) -> tuple[bytes | None, int]:
@@ -94,18 +94,18 @@ def _read_nullable_bytes(payload: bytes, at: int, end: int) -> tuple[bytes | Non
     if size == -1:
         return None, at
     if size < 0 or at + size > end:
-        raise WireError("key or value longer than its record")
+        raise WireError("a key or value is longer than its record")
     return payload[at : at + size], at + size
 
 
 def _skip_headers(payload: bytes, at: int, end: int) -> int:
     count, at = read_varint(payload, at)
     if count < 0 or count * 2 > end - at:
-        raise WireError("more headers than bytes")
+        raise WireError("a record declares more headers than it can contain")
     for _ in range(count):
         key, at = _read_nullable_bytes(payload, at, end)
         if key is None:
-            raise WireError("header without a key")
+            raise WireError("a record header has no key")
         _, at = _read_nullable_bytes(payload, at, end)
     return at
 
@@ -118,16 +118,16 @@ def read_control_marker(batch: bytes, limits: DecodeLimits = DEFAULT_LIMITS) -> 
     """
     for first in _decode_payload(*open_batch(batch, limits)):
         if first.key is None or len(first.key) < _CONTROL_KEY.size:
-            raise WireError("control record without a type")
+            raise WireError("a control record has no type")
         version, control_type = _CONTROL_KEY.unpack_from(first.key)
         if version < 0 or control_type < 0:
-            raise WireError("control record of a negative version or type")
+            raise WireError("a control record has a negative version or type")
         if control_type not in (CONTROL_ABORT, CONTROL_COMMIT):
             return control_type, -1
         if first.value is None or len(first.value) < _END_TXN_VALUE.size:
-            raise WireError("marker without a coordinator epoch")
+            raise WireError("a marker has no coordinator epoch")
         value_version, coordinator_epoch = _END_TXN_VALUE.unpack_from(first.value)
         if value_version < 0:
-            raise WireError("marker of a negative version")
+            raise WireError("a marker has a negative version")
         return control_type, coordinator_epoch
     return NO_MARKER

@@ -100,12 +100,14 @@ class Walker:
         else:
             if self._is_zero_to_end(position):
                 size = window.size - position
-                return Damage(position, size, "zero_tail", "zeros to the end")
+                return Damage(
+                    position, size, "zero_tail", "the rest of the file contains only zeros"
+                )
             next_batch = self._search(position + 1, window.size)
         if next_batch is not None:
             reason, detail = flaw.reason, flaw.detail
             if reason in ("torn_tail", "too_large"):
-                reason, detail = "bad_length", f"{detail}, another one begins inside it"
+                reason, detail = "bad_length", f"{detail}, and another batch begins inside it"
             return Damage(position, next_batch[0] - position, reason, detail, next_batch[1])
         size = flaw.size_bytes or window.size - position
         is_torn = flaw.reason != "torn_tail" or self._is_torn(position)

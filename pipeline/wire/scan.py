@@ -71,7 +71,7 @@ def scan(
         return
     if size > limits.max_segment_bytes and scanner.end == limits.max_segment_bytes:
         rest = size - limits.max_segment_bytes
-        message = describe_excess(f"a segment of {size:,} bytes", limits.max_segment_bytes)
+        message = describe_excess(f"the segment has {size:,} bytes", limits.max_segment_bytes)
         yield Damage(limits.max_segment_bytes, rest, "too_large", message)
 
 
@@ -194,7 +194,7 @@ class _Scanner:
             self.last_offset = kept[-1].last_offset
             yield self._build_chunk(kept)
         for batch in regressed:
-            detail = f"base offset {batch.header.base_offset} out of order"
+            detail = f"the base offset {batch.header.base_offset} is out of order"
             damages.append(
                 Damage(
                     batch.position,

@@ -151,7 +151,7 @@ def test_one_disk_does_not_replace_another_of_the_same_broker(tmp_path, capsys):
     )
     for source in (second, tmp_path / "disks"):
         run(source, run(first, tmp_path / "copy"), code=2)
-        assert "other log directories of this broker" in capsys.readouterr().err
+        assert ascii(str(tmp_path / "copy")) in capsys.readouterr().err
     assert len(build_plan([str(run(tmp_path / "disks", tmp_path / "both"))]).replicas) == 2
 
 
@@ -189,11 +189,11 @@ def test_an_older_kernel_reads_sealed_segments_directly(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("absent --output copy", "cannot be read: No such file"),
-        ("logs/broker-1/__transaction_state-0 --output copy", "holds no log directory"),
-        ("logs --output logs/broker-1/copy", "lies in a log directory"),
-        ("logs/broker-1 --output logs", "holds other files"),
-        ("logs --output copy --max-bytes-per-second fast", "give a number of bytes"),
+        ("absent --output copy", "absent"),
+        ("logs/broker-1/__transaction_state-0 --output copy", "__transaction_state-0"),
+        ("logs --output logs/broker-1/copy", "log.dirs"),
+        ("logs/broker-1 --output logs", "'logs/broker-1'"),
+        ("logs --output copy --max-bytes-per-second fast", "50M"),
         ("logs", "--output"),
     ],
 )
@@ -210,8 +210,8 @@ def test_wrong_usage_changes_nothing(arguments, message, tmp_path, monkeypatch, 
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
-        ('"version": 2', '"version": 3', "copy format 3"),
-        ('"files"', '"fales"', "damaged copy.json"),
+        ('"version": 2', '"version": 3', "format 3"),
+        ('"files"', '"fales"', "copy.json"),
     ],
 )
 def test_a_newer_or_garbled_copy_is_left_alone(old, new, message, tmp_path, capsys):

@@ -65,11 +65,11 @@ def parse_batch(fields: dict[str, str]) -> Batch:
     last_sequence = -1 if sequence == -1 else increment_sequence(sequence, max(last - base, 0))
     printed = parse_number(fields.get("lastsequence"))
     if last < base or base < 0:
-        raise WireError("last offset below the first")
+        raise WireError("the base offset is negative or above the last offset")
     if count is not None and not 0 <= count <= last - base + 1:
-        raise WireError(f"{count} records between offsets {base} and {last}")
+        raise WireError(f"offsets {base} to {last} cannot hold {count} records")
     if printed is not None and printed != last_sequence:
-        raise WireError("last sequence does not fit the offsets")
+        raise WireError("the last sequence does not match the offsets")
     horizon = parse_number(fields.get("deletehorizonms"))
     return Batch(
         position,
@@ -175,22 +175,22 @@ def find_contradiction(batch: Batch, records: list[TextRecord]) -> str | None:
     """Describes a contradiction between a batch and its records, which is a sign of editing."""
     offsets = [record.offset for record in records if record.offset is not None]
     if any(not batch.base_offset <= offset <= batch.last_offset for offset in offsets):
-        return "a record outside of its batch"
+        return "the offset of a record is outside its batch"
     if offsets != sorted(set(offsets)):
-        return "records out of order"
+        return "the records are out of order"
     if len(records) > batch.records_count:
-        return "more records than the batch counts"
+        return "the batch has more record lines than its count"
     times = [record.timestamp_ms for record in records if record.timestamp_ms >= 0]
     if times and batch.timestamp_type == 0 and batch.max_timestamp_ms >= 0:
         if max(times) > batch.max_timestamp_ms:
-            return "a record that is newer than its batch"
+            return "a record is newer than its batch"
         if len(records) == batch.records_count and max(times) != batch.max_timestamp_ms:
             return "no record has the time of its batch"
     for record in records:
         if record.sequence is not None and batch.base_sequence >= 0 and record.offset is not None:
             delta = record.offset - batch.base_offset
             if record.sequence != increment_sequence(batch.base_sequence, delta):
-                return "a sequence that does not fit its batch"
+                return "the sequence of a record does not match its batch"
     return None
 
 
@@ -210,14 +210,14 @@ def _parse_flag(fields: dict[str, str], name: str) -> bool:
 
 def _check_valid(fields: dict[str, str]) -> None:
     if not _parse_flag(fields, "isvalid"):
-        raise WireError("the tool found the checksum wrong", "crc")
+        raise WireError("the dump reports a wrong checksum (isvalid: false)", "crc")
 
 
 def _parse_codec(fields: dict[str, str]) -> int:
     name = fields.get("compresscodec", fields.get("compresstype", "none"))
     codec = _CODECS.get(name.lower().removesuffix("compressioncodec"))
     if codec is None:
-        raise WireError("an unknown codec", "codec")
+        raise WireError("the compression type is unknown", "codec")
     return codec
 
 

@@ -47,7 +47,7 @@ class SectionEnding:
         value = parse_number(line.fields.get("valuesize"))
         is_short = expected_size is not None and size < expected_size
         if is_short and not self._was_short:
-            self.flaw = "a payload that is shorter than its printed size"
+            self.flaw = "a payload is shorter than its printed size"
         has_payload = " payload: " in line.rest
         needs_payload = value is not None and value >= 0 and record.control is None
         needs_payload &= not UNKNOWN_TYPE.match(line.rest)
@@ -57,7 +57,7 @@ class SectionEnding:
             and not has_payload
             and (line.rest or self._shows_data)
         ):
-            self.flaw = "a record without its payload"
+            self.flaw = "the payload of a record is missing"
         self._was_short |= is_short
         self._shows_data |= has_payload
 
@@ -68,8 +68,8 @@ class SectionEnding:
 
 def _check_complete(line: DumpLine, record: TextRecord, batch: Batch) -> None:
     if _HEADERS not in line.text or line.rest.startswith(_HEADERS):
-        raise WireError("an incomplete record")
+        raise WireError("the line of a record is incomplete")
     is_marker = batch.is_control or (batch.is_transactional and batch.base_sequence == -1)
     kind, coordinator_epoch = record.control or (None, None)
     if is_marker and (kind is None or (kind in _TXN_MARKERS and coordinator_epoch is None)):
-        raise WireError("an incomplete marker")
+        raise WireError("the line of a marker is incomplete")

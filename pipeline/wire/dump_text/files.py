@@ -49,7 +49,7 @@ def parse_snapshot(line: DumpLine) -> SnapshotEntry:
         or not _OPTIONAL.fullmatch(first)
         or ("firstSequence:" in line.text and parse_number(get("timestamp")) is None)
     ):
-        raise WireError("an incomplete producer")
+        raise WireError("the line of a producer is incomplete")
 
     return SnapshotEntry(
         producer_id,
@@ -68,5 +68,5 @@ def parse_aborted(line: DumpLine) -> AbortedTxn:
     names = ("version", "producerid", "firstoffset", "lastoffset", "laststableoffset")
     values = [parse_number(line.fields.get(name)) for name in names]
     if None in values:
-        raise WireError("an incomplete aborted transaction")
+        raise WireError("the line of an aborted transaction is incomplete")
     return AbortedTxn._make(values)

@@ -68,7 +68,7 @@ def parse_checked(parse: Callable[[str], Entry], text: str) -> Entry:
     except WireError:
         raise
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError, RecursionError):
-        raise WireError("a record that is incomplete or of another kind") from None
+        raise WireError("the record is incomplete or of another kind") from None
     for name, value in entry._asdict().items():
         if value is None:
             is_valid = entry._field_defaults.get(name, "required") is None
@@ -81,7 +81,7 @@ def parse_checked(parse: Callable[[str], Entry], text: str) -> Entry:
         else:
             is_valid = _fits(value, 63 if name.endswith(_INT64_SUFFIXES) else 31)
         if not is_valid:
-            raise WireError(f"an impossible value of {name}")
+            raise WireError(f"the value of {name} is impossible")
     return entry
 
 
@@ -100,12 +100,12 @@ def parse_txn_entry(rest: str) -> Entry:
         return _parse_json_entry(*_parse_json_pair(rest), is_txn=True)
     match = _TXN_KEY.fullmatch(rest)
     if match is None:
-        raise WireError("a transaction state in an unknown notation")
+        raise WireError("the transaction state is printed in an unknown format")
     if match["value"] in TOMBSTONES:
         return TxnEntry(match["id"])
     value = _TXN_VALUE.fullmatch(match["value"])
     if value is None:
-        raise WireError("an incomplete transaction state")
+        raise WireError("the transaction state is incomplete")
     return _parse_state(match["id"], value.groupdict())
 
 
@@ -116,7 +116,7 @@ def parse_console_txn(text: str) -> TxnEntry:
     match = _CONSOLE_TXN.fullmatch(text)
     listed = match and re.search(r"(?:topicPartitions|partitions)=\w*[(\[](.*?)[)\]]", match[4])
     if not match or not listed:
-        raise WireError("an incomplete transaction state")
+        raise WireError("the transaction state is incomplete")
     fields = dict(re.findall(r"(\w+)=(-?\d+|\w+)", match[4]))
     fields |= {"producerId": match[2], "producerEpoch": match[3], "partitions": listed[1]}
     return _parse_state(match["id"], fields)
@@ -138,13 +138,13 @@ def parse_group_entry(rest: str) -> Entry:
         older = "" if match["number"] is not None else "0"
         group, topic, number = (match[f"{name}{older}"] for name in ("group", "topic", "number"))
         if not topic:
-            raise WireError("an offset commit without a topic")
+            raise WireError("the offset commit has no topic")
         return _parse_commit(
             group, topic, number, match["value"], r"(?:offset=)?(-?\d+)(?:,.*|:.*)?"
         )
     match = _GROUP_KEY.fullmatch(rest)
     if match is None:
-        raise WireError("a group record in an unknown notation")
+        raise WireError("the group record is printed in an unknown format")
     if match["value"] is None or match["value"] in TOMBSTONES:
         return GroupRecord(2, match["group"])
     members = parse_listed_members(match["value"])
@@ -155,7 +155,7 @@ def parse_console_offset(text: str) -> OffsetCommit:
     """Parses a line of the console consumer's offsets formatter (0.9 to 3.8)."""
     match = _CONSOLE_OFFSET.fullmatch(text)
     if match is None:
-        raise WireError("an incomplete offset commit")
+        raise WireError("the offset commit is incomplete")
     pattern = r"(?:\[OffsetMetadata\[|OffsetAndMetadata\(offset=)(-?\d+)[,\]].*"
     commit = _parse_commit(match["group"], match["topic"], match["number"], match["value"], pattern)
     times: dict[str, str] = dict(re.findall(r"(CommitTime|ExpirationTime) (-?\d+)", match["value"]))
@@ -176,11 +176,11 @@ def parse_console_json(text: str) -> Entry:
 
 def _parse_state(transactional_id: str, fields: dict[str, str]) -> TxnEntry:
     if fields["state"] not in _STATES:
-        raise WireError("an unknown transaction state")
+        raise WireError("the transaction state is unknown")
     names = [name.strip() for name in fields["partitions"].split(",")]
     parts = [name.rpartition("-") for name in names if name]
     if not all(topic and number.isdecimal() for topic, _, number in parts):
-        raise WireError("an incomplete partition list")
+        raise WireError("the list of partitions is incomplete")
     return TxnEntry(
         transactional_id,
         value_version=0,
@@ -201,7 +201,7 @@ def _parse_commit(
         return OffsetCommit(group, topic, int(number))
     match = re.fullmatch(pattern, value, re.DOTALL)
     if match is None:
-        raise WireError("an incomplete offset commit")
+        raise WireError("the offset commit is incomplete")
     return OffsetCommit(group, topic, int(number), 0, int(match[1]))
 
 
@@ -215,7 +215,7 @@ def _parse_json_pair(rest: str) -> tuple[Any, Any]:
 def _parse_json_entry(key: Any, value: Any, *, is_txn: bool | None = None) -> Entry:
     names = key["data"]
     if is_txn not in (None, "transactionalId" in names):
-        raise WireError("JSON of another topic")
+        raise WireError("the JSON belongs to another internal topic")
     if "transactionalId" in names:
         return _parse_json_state(names["transactionalId"], value)
     return _parse_json_group(int(key.get("type", key.get("version", -1))), names, value)

@@ -199,7 +199,7 @@ class _SectionReader:
             self._count = parse_number(line.fields.get("count"))
         elif line.kind == lines.RECORD:
             if self._current is None:
-                raise WireError("a record without its batch")
+                raise WireError("the record has no batch line before it")
             self._records.append((parse_record(line), place))
         elif line.kind == lines.BARE:
             self._add_bare_record(line, place)
@@ -210,17 +210,19 @@ class _SectionReader:
         elif line.kind in CONSOLE:
             self._add_console_line(line)
         elif line.kind == lines.BROKEN or is_cut_record:
-            raise WireError("an incomplete line of a dump")
+            raise WireError("the line is incomplete")
         elif line.kind == lines.ELISION:
             self._count = None  # The records of the batch may be among the lines that were cut out.
             self._flush()
-            self._note(place, ELIDED, "lines were cut out")
+            self._note(place, ELIDED, "lines were left out here")
         elif line.kind == lines.TOOL:
             self._note(
-                place, OTHER_TOOL, "the output of another tool about batches or transactions"
+                place,
+                OTHER_TOOL,
+                "the line is output of another tool, which the audit cannot check",
             )
         elif line.kind == lines.OTHER:
-            self._note(place, NOT_UNDERSTOOD, "not a line of kafka-dump-log")
+            self._note(place, NOT_UNDERSTOOD, "the line is not output of kafka-dump-log.sh")
 
     def _add_bare_record(self, line: DumpLine, place: NotRead) -> None:
         """Takes a record that is printed with its batch's fields. Records with the same position share a batch."""
@@ -252,13 +254,17 @@ class _SectionReader:
         if batch is None:
             return
         if self._ending.lacks_records(batch, count, len(records)):
-            self._note(self._batch_place, "bad_record", "fewer records than the batch counts")
+            self._note(
+                self._batch_place, "bad_record", "the batch has fewer record lines than its count"
+            )
         contradiction = find_contradiction(batch, [record for record, _ in records])
         if contradiction is not None and not was_bare:
             self._note(self._batch_place, EDITED, contradiction)
         batch = add_record_fields(batch, [record for record, _ in records])
         if not is_in_range(batch):
-            self._note(self._batch_place, "bad_record", "a value that its field cannot hold")
+            self._note(
+                self._batch_place, "bad_record", "a value is too large or too small for its field"
+            )
             return
         self._section.batches.append(batch)
         index = len(self._section.batches) - 1
@@ -278,7 +284,11 @@ class _SectionReader:
         try:
             entry = keyed.parse_checked(_PARSERS[topic], record.rest.rstrip("\r"))
         except WireError as error:
-            self._note(place, error.reason, f"{error}: was it printed with the topic's decoder?")
+            self._note(
+                place,
+                error.reason,
+                f"{error}. Check that it was dumped with --transaction-log-decoder or --offsets-decoder",
+            )
             return
         self._section.entries.append((index, offset, entry))
         if has_wrong_key_size(entry, record.key_size):
@@ -289,7 +299,7 @@ class _SectionReader:
         entry = keyed.parse_checked(_PARSERS[line.kind], line.text)
         topic = TXN_TOPIC if isinstance(entry, TxnEntry) else OFFSETS_TOPIC
         if self._section.topic not in (None, topic):
-            raise WireError("a record of another topic")
+            raise WireError("the record belongs to another topic than the lines before it")
         self._section.topic = topic
         at = len(self._section.batches)
         self._section.batches.append(
@@ -318,7 +328,9 @@ class _SectionReader:
         batches, entries, quoted = drop_quoted(section.batches, section.entries)
         for batch in quoted:
             self._note(
-                self._batch_place, EDITED, f"a batch at {batch.base_offset} that a payload quotes"
+                self._batch_place,
+                EDITED,
+                f"the batch line for offset {batch.base_offset} is part of a payload and was ignored",
             )
         section.batches, section.entries = infer_sizes(batches), infer_versions(entries)
         section.end = end

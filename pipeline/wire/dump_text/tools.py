@@ -34,6 +34,8 @@ _LOGGED_PARTITION = re.compile(
 )
 """A partition in a broker's message. Kafka Streams topics are left out, because an application name may be private."""
 FOLDERS_NAMED = 3
+EMPTY_DUMP = "a dump that contains no batches"
+TEXT_LOG = "a file of log messages, not the log of a partition"
 
 
 class ToolOutput(NamedTuple):
@@ -66,15 +68,16 @@ def describe_non_dump(lines: Iterable[str]) -> NonDump | None:
         line = strip_decoration(raw)
         for tool, beginning in _WITHOUT_TXNS:
             if re.match(beginning, line):
-                return NonDump(f"the output of {tool}, not of kafka-dump-log.sh", tool)
+                return NonDump(f"the output of {tool}, which the audit cannot check", tool)
         if read_line(raw).kind == DUMPING:
-            return NonDump("a dump without any batch")
+            return NonDump(EMPTY_DUMP)
         is_logged = is_logged or _LOGGED.match(raw) is not None
         folders |= dict.fromkeys(_LOGGED_PARTITION.findall(line))
     if not is_logged:
         return None
-    hint = f" (copy {', '.join(list(folders)[:FOLDERS_NAMED])}, which it names)" if folders else ""
-    return NonDump(f"the text log of a program, not a Kafka log{hint}")
+    names = ", ".join(list(folders)[:FOLDERS_NAMED])
+    hint = f". It mentions {names}, so copy those partition directories" if folders else ""
+    return NonDump(TEXT_LOG + hint)
 
 
 def parse_tool_output(lines: Iterable[str]) -> ToolOutput:

@@ -111,7 +111,7 @@ def _read_contained_ms(chunk: Chunk) -> int:
 
 
 def read_segment(pieces: Iterable[Chunk | Damage], base_offset: int) -> Stretch:
-    """Reads a segment up to its first damage, because each record changes what the records before it have left."""
+    """Reads a segment only up to its first damage, because each record builds on the records before it."""
     stretch = Stretch([], base_offset, 0)
     for piece, entries in _decode_until_damage(pieces):
         if isinstance(piece, Damage):

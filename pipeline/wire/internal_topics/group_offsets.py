@@ -90,7 +90,7 @@ def decode(key: bytes | None, value: bytes | None) -> Entry:
         WireError: A known type has an unknown version, or the bytes do not follow the format.
     """
     if key is None or len(key) < _TYPE.size:
-        raise WireError("group record without a key")
+        raise WireError("a group record has no key")
     record_type = _TYPE.unpack_from(key)[0]
     if record_type in (0, 1):
         return _decode_offset_commit(key, value)
@@ -107,7 +107,7 @@ def _decode_offset_commit(key: bytes, value: bytes | None) -> OffsetCommit:
     version = cursor.read_int16()
     if not 0 <= version <= HIGHEST_OFFSET_COMMIT_VERSION:
         reason = "bad_version" if version > 0 else "bad_record"
-        raise WireError(f"an offset commit of version {version}", reason)
+        raise WireError(f"an offset commit has the unknown version {version}", reason)
     cursor.is_flexible = version >= 4
     offset, epoch = cursor.unpack(_OFFSET_AND_EPOCH) if version >= 3 else (cursor.read_int64(), -1)
     cursor.skip_string()  # metadata
@@ -139,7 +139,7 @@ def _decode_group_metadata(key: bytes, value: bytes | None) -> Entry:
     cursor = Cursor(value)
     version = cursor.read_int16()
     if version < 0:
-        raise WireError(f"group metadata of version {version}")
+        raise WireError(f"a group record has the impossible version {version}")
     if version > HIGHEST_GROUP_METADATA_VERSION:
         return UnknownGroupRecord(GROUP_METADATA_TYPE)
     cursor.is_flexible = version >= 4

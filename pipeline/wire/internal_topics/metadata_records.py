@@ -149,14 +149,17 @@ def decode(_: bytes | None, value: bytes | None) -> MetadataRecord | None:
         return None
     frame, at = read_uvarint(value, 0)
     if frame != 1:
-        raise WireError(f"a metadata record of frame version {frame}", "bad_version")
+        raise WireError(f"a metadata record has the unknown frame version {frame}", "bad_version")
     record_type, at = read_uvarint(value, at)
     if record_type not in RECORD_TYPES:
         return None
     version, at = read_uvarint(value, at)
     newest_version, read = RECORD_TYPES[record_type]
     if version > newest_version:
-        raise WireError(f"version {version} of metadata record type {record_type}", "bad_version")
+        raise WireError(
+            f"a metadata record of type {record_type} has the unknown version {version}",
+            "bad_version",
+        )
     cursor = Cursor(value, at, is_flexible=True)
     record = read(cursor, version)
     cursor.expect_end()

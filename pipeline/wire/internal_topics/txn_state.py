@@ -86,10 +86,10 @@ def decode(key: bytes | None, value: bytes | None) -> TxnEntry:
 def decode_key(key: bytes | None) -> str:
     """Returns the transactional id."""
     if key is None or len(key) < _KEY.size:
-        raise WireError("transaction key too short")
+        raise WireError("the key of a transaction record is too short")
     record_type, size = _KEY.unpack_from(key)
     if record_type != 0:
-        raise WireError(f"a transaction record of type {record_type}", "unknown_type")
+        raise WireError(f"a transaction record has the unknown type {record_type}", "unknown_type")
     if size != len(key) - _KEY.size:
         raise WireError("the length of a transaction key is wrong")
     return decode_text(key[_KEY.size :])
@@ -99,7 +99,7 @@ def decode_value(value: bytes, transactional_id: str = "") -> tuple[TxnEntry, La
     version = Cursor(value).read_int16()
     if version not in (0, 1):
         reason = "bad_version" if version > 0 else "bad_record"
-        raise WireError(f"a transaction record of version {version}", reason)
+        raise WireError(f"a transaction record has the unknown version {version}", reason)
     cursor = Cursor(value, is_flexible=version == 1)
     head = cursor.unpack(_HEAD)
     topics = _locate_partitions(cursor)
@@ -111,7 +111,7 @@ def decode_value(value: bytes, transactional_id: str = "") -> tuple[TxnEntry, La
     entry = TxnEntry(transactional_id, *fields, **_read_known_tags(cursor))
     cursor.expect_end()
     if entry.state not in range(HIGHEST_STATE + 1):
-        raise WireError(f"a transaction record of state {entry.state}", "bad_version")
+        raise WireError(f"a transaction record has the unknown state {entry.state}", "bad_version")
     return entry, layout
 
 

@@ -23,7 +23,7 @@ def read_offset_checkpoint(data: bytes) -> dict[tuple[str, int], int]:
     offsets = {}
     for topic, partition, offset in _parse_rows(data, 3):
         if _TOPIC.fullmatch(topic) is None:
-            raise WireError("an entry without a valid topic name")
+            raise WireError("an entry has no valid topic name")
         offsets[topic, _parse_integer(partition)] = _parse_integer(offset)
     return offsets
 
@@ -39,10 +39,10 @@ def read_partition_metadata(data: bytes) -> str:
     """Returns the topic id, which is URL-safe base64 without padding."""
     fields = dict(_parse_pairs(data, ":"))
     if fields.get("version") != str(_VERSION):
-        raise WireError("partition.metadata of an unknown version", "bad_version")
+        raise WireError("partition.metadata has an unknown version", "bad_version")
     topic_id = fields.get("topic_id", "")
     if re.fullmatch(r"[A-Za-z0-9_-]{22}", topic_id) is None:
-        raise WireError("no topic id")
+        raise WireError("the file contains no valid topic id")
     return topic_id
 
 
@@ -59,18 +59,18 @@ def read_clean_shutdown(data: bytes) -> int | None:
     try:
         fields = json.loads(content)
     except (ValueError, RecursionError):
-        raise WireError("text that is not JSON") from None
+        raise WireError("the file is not valid JSON") from None
     if not isinstance(fields, dict):
-        raise WireError("JSON that is not an object")
+        raise WireError("the file does not contain a JSON object")
     version, broker_epoch = fields.get("version"), fields.get("brokerEpoch")
     if type(version) is not int or type(broker_epoch) not in (int, type(None)):
-        raise WireError("no valid version and broker epoch")
+        raise WireError("the file has no valid version and broker epoch")
     return broker_epoch
 
 
 def _parse_integer(field: str) -> int:
     if _INTEGER.fullmatch(field) is None or not -(2**63) <= int(field) < 2**63:
-        raise WireError("a field that is not a 64-bit integer")
+        raise WireError("a field is not a 64-bit integer")
     return int(field)
 
 
@@ -90,14 +90,14 @@ def _parse_rows(data: bytes, width: int) -> list[list[str]]:
     if not lines:
         return []  # Brokers create the file long before they first write to it.
     if len(lines) < 2:
-        raise WireError("checkpoint without a number of entries", "torn_tail")
+        raise WireError("the checkpoint ends before its number of entries", "torn_tail")
     if _parse_integer(lines[0]) != _VERSION:
-        raise WireError("checkpoint of an unknown version", "bad_version")
+        raise WireError("the checkpoint has an unknown version", "bad_version")
     announced = _parse_integer(lines[1])
     rows = [line.split(" ") for line in lines[2:]]
     if len(rows) != announced:
-        raise WireError(f"a count of {announced} entries, but lines for {len(rows)}")
+        raise WireError(f"the checkpoint declares {announced} entries, but contains {len(rows)}")
     for row in rows:
         if len(row) != width:
-            raise WireError(f"an entry of {len(row)} fields instead of {width}")
+            raise WireError(f"an entry has {len(row)} fields instead of {width}")
     return rows

@@ -44,15 +44,17 @@ class SnapshotEntry(NamedTuple):
 def read(data: bytes) -> list[SnapshotEntry]:
     """Returns the producers. Raises `WireError` for a file that a broker would delete in favour of an older one."""
     if len(data) < _HEADER.size:
-        raise WireError(f"snapshot of {len(data)} bytes", "torn_tail")
+        raise WireError(
+            f"the snapshot ends inside its header, after {len(data)} bytes", "torn_tail"
+        )
     version, crc, count = _HEADER.unpack_from(data)
     if version != _VERSION:
-        raise WireError(f"snapshot version {version}", "bad_version")
+        raise WireError(f"the snapshot has the unknown version {version}", "bad_version")
     body = data[_HEADER.size :]
     if count < 0 or count * _ENTRY.size != len(body):
         is_cut = count * _ENTRY.size > len(body)
         reason = "torn_tail" if is_cut else "bad_record"
-        raise WireError(f"{count} entries announced in {len(body)} bytes", reason)
+        raise WireError(f"the snapshot declares {count} entries in {len(body)} bytes", reason)
     if google_crc32c.value(data[_CRC_START:]) != crc:
-        raise WireError("checksum of the snapshot differs from its bytes", "crc")
+        raise WireError("the checksum of the snapshot does not match its bytes", "crc")
     return list(map(SnapshotEntry._make, _ENTRY.iter_unpack(body)))

@@ -28,7 +28,7 @@ class AbortedTxn(NamedTuple):
 def read(data: bytes) -> tuple[list[AbortedTxn], int]:
     """Returns all whole entries and the number of bytes after them.
 
-    The entries end at one of zeros, which no broker writes: its last stable offset would not exceed its last offset.
+    Reading stops at an entry that consists of zeros, because no broker writes such an entry.
 
     Raises:
         WireError: An entry has an unknown version.
@@ -37,6 +37,9 @@ def read(data: bytes) -> tuple[list[AbortedTxn], int]:
     whole_entries = memoryview(data)[: len(data) - len(data) % ENTRY_BYTES]
     for entry in map(AbortedTxn._make, takewhile(any, _ENTRY.iter_unpack(whole_entries))):
         if entry.version != 0:
-            raise WireError(f"aborted transaction of version {entry.version}", "bad_version")
+            raise WireError(
+                f"an entry of the transaction index has the unknown version {entry.version}",
+                "bad_version",
+            )
         entries.append(entry)
     return entries, len(data) - len(entries) * ENTRY_BYTES

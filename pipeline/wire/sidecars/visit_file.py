@@ -13,10 +13,10 @@ from pipeline.wire.errors import WireError
 
 VISIT_FILE = "visit.json"
 _REBUILD_REPLICA = (
-    "Its records have already been deleted, so rebuild the replica, which hides no record: with "
-    "kafka-reassign-partitions.sh, remove that broker from the partition's replicas and keep the leader. "
-    "If fewer than min.insync.replicas would remain, add another broker in the same step. "
-    "When the reassignment has finished, you can add the broker again."
+    "The transaction's records have already been deleted, so rebuild the replica. That hides no record. "
+    "Use kafka-reassign-partitions.sh to remove that broker from the partition's replicas, and keep the "
+    "leader. If fewer than min.insync.replicas would remain, add another broker in the same step. When "
+    "the reassignment has finished, you can add the broker again."
 )
 _COMPARE_REPLICAS = (
     "The leader has not deleted that offset, so the two replicas may hold different records. Keep both, "
@@ -167,5 +167,9 @@ def read_visit(data: bytes) -> Visit:
         return TypeAdapter(Visit).validate_json(data)
     except ValidationError as error:
         if any(problem["loc"] == ("version",) for problem in error.errors()):
-            raise WireError("a visit that a newer version has stored", "bad_version") from None
-        raise WireError("not a visit as fetch stores it: fetch again", "io") from None
+            raise WireError(
+                "a newer version wrote it. Upgrade kafka-transaction-audit", "bad_version"
+            ) from None
+        raise WireError(
+            "its content is not in the format that fetch writes. Run fetch again", "io"
+        ) from None

@@ -40,21 +40,21 @@ def surround_record(key, value):
 
 NEWER = {
     "transaction record of a newer version": (
-        STATE, LOG, surround_record(builders.txn_key("b"), struct.pack(">h", 2)), "a transaction record of version 2",
+        STATE, LOG, surround_record(builders.txn_key("b"), struct.pack(">h", 2)), "version 2",
     ),
     "transaction in a state that is not known": (
-        STATE, LOG, surround_record(builders.txn_key("b"), builders.txn_value(8)), "a transaction record of state 8",
+        STATE, LOG, surround_record(builders.txn_key("b"), builders.txn_value(8)), "state 8",
     ),
     "offset commit of a newer version": (
         OFFSETS, LOG, builders.batch(0, [Rec(builders.offset_key("g", "t", 0), struct.pack(">h", 5))]),
-        "an offset commit of version 5",
+        "version 5",
     ),
     "message format": ("t-0", LOG, build_newer_format(), "message format 3"),
-    "compression": ("t-0", LOG, build_newer_compression(), "compression 5"),
-    "snapshot": ("t-0", f"{1:020}.snapshot", log_layout.snapshot([], version=2), "snapshot version 2"),
+    "compression": ("t-0", LOG, build_newer_compression(), "compression type 5"),
+    "snapshot": ("t-0", f"{1:020}.snapshot", log_layout.snapshot([], version=2), "version 2"),
     "transaction index": (
         "t-0", f"{0:020}.txnindex", log_layout.txn_index([(1, 0, 1, 2)], version=1),
-        "aborted transaction of version 1",
+        "version 1",
     ),
 }  # fmt: skip
 
@@ -92,7 +92,8 @@ def test_a_limit_is_named_with_the_size():
         data, limits=DEFAULT_LIMITS._replace(max_batch_bytes=4_000, chunk_bytes=1_000)
     )
     assert isinstance(chunk, Chunk)
-    assert damage.detail == "a batch of 5,070 bytes, the limit is 4,000"
+    assert damage.reason == "too_large"
+    assert all(number in damage.detail for number in ("5,070", "4,000"))
 
 
 def test_a_large_group_is_below_the_limits():

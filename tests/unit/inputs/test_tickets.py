@@ -7,7 +7,7 @@ from pipeline.inputs.input_check import WANTED
 from pipeline.inputs.input_scanner import NOT_OF_A_LOG
 from pipeline.inputs.inventory import TextKind
 from pipeline.inputs.text_input import read_sections
-from pipeline.wire.dump_text.tools import ToolOutput, parse_tool_output
+from pipeline.wire.dump_text.tools import EMPTY_DUMP, TEXT_LOG, ToolOutput, parse_tool_output
 from tests.unit.inputs.reading import DUMPS, plan_inputs
 
 PROSE = "Hi, our consumers hang since Monday.\n$ kafka-transactions.sh --bootstrap-server b:9092 find-hanging\n"
@@ -102,18 +102,18 @@ def test_tables_of_transactions(text, tool, open_txns, idle, prefix):
     ("text", "what"),
     [
         ("GROUP     TOPIC   PARTITION  CURRENT-OFFSET  LAG\ng  t  0  9  1\n",
-         "the output of kafka-consumer-groups.sh, not of kafka-dump-log.sh"),
+         "kafka-consumer-groups.sh"),
         ("TOPIC   PARTITION  CURRENT-OFFSET  LAG\nt  0  9  1\n",
-         "the output of kafka-consumer-groups.sh, not of kafka-dump-log.sh"),
+         "kafka-consumer-groups.sh"),
         ("Topic: t\tTopicId: x\tPartitionCount: 3\tReplicationFactor: 1\n",
-         "the output of kafka-topics.sh, not of kafka-dump-log.sh"),
+         "kafka-topics.sh"),
         ("Dumping /data/t-0/00000000000000000000.log\nLog starting offset: 0\n",
-         "a dump without any batch"),
+         EMPTY_DUMP),
         ("[2026-11-27 23:53:22,403] INFO [TransactionCoordinator id=1] Started\n",
-         "the text log of a program, not a Kafka log"),
+         TEXT_LOG),
         ("[2026-11-27 23:53:22,403] ERROR Error processing append on partition orders-0 (kafka.Log)\n"
          "for producer 0 in partition orders-0, then in partition app-store-changelog-1\n",
-         "the text log of a program, not a Kafka log (copy orders-0, which it names)"),
+         "orders-0"),
         ("Our group cannot read the topic since Monday.\n", NOT_OF_A_LOG),
         ("\x00\x01\x02", NOT_OF_A_LOG),
         ("", NOT_OF_A_LOG),
@@ -122,7 +122,8 @@ def test_tables_of_transactions(text, tool, open_txns, idle, prefix):
 def test_a_text_without_a_dump(text, what, tmp_path):
     (tmp_path / "ticket.txt").write_text(text, encoding="utf-8")
     (file,) = plan_inputs(tmp_path).skipped
-    assert file.detail == what
+    assert what in file.detail
+    assert "changelog" not in file.detail, "the name of an application may be private"
 
 
 def test_an_incomplete_console_line_is_reported(tmp_path):

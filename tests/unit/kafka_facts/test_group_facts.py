@@ -285,5 +285,5 @@ def test_a_removed_group_has_no_value():
 def test_unknown_versions():
     """`testReadMessageKeyCanReadUnknownMessage` and `testShouldThrowExceptionForUnsupportedGroupMetadataVersion`."""
     assert group_offsets.decode(UNKNOWN.key, b"") == UnknownGroupRecord(32767)
-    with pytest.raises(WireError, match="group metadata of version -32768"):
+    with pytest.raises(WireError, match="version -32768"):
         group_offsets.decode(GROUP_KEY, struct.pack(">h", -32768) + STABLE.value[2:])

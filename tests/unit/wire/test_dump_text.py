@@ -83,15 +83,16 @@ def test_every_ticket_is_named_here() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "detail"),
+    ("name", "reason", "line"),
     [
-        ("13-numbered-and-edited", "a record that is newer than its batch"),
-        ("13-numbered-and-edited", "the size of the key differs from the printed size"),
-        ("49-mixed-case-edited", "2 records between offsets 933607637 and 933607637"),
+        pytest.param("13-numbered-and-edited", "edited", 19, id="a record is newer than its batch"),
+        pytest.param("13-numbered-and-edited", "edited", 20, id="wrong size of a key"),
+        pytest.param("49-mixed-case-edited", "bad_record", 12, id="more records than offsets"),
     ],
 )
-def test_edited_values_are_reported(name: str, detail: str) -> None:
-    assert detail in {row.detail for section in read_sections(name) for row in section.not_read}
+def test_edited_values_are_reported(name: str, reason: str, line: int) -> None:
+    rows = [row for section in read_sections(name) for row in section.not_read]
+    assert (reason, line) in {(row.reason, row.line) for row in rows}
 
 
 BATCH = (
@@ -210,7 +211,7 @@ def test_both_notations_of_a_commit_allow_an_empty_group(
 
 @pytest.mark.parametrize("key", ["offset_commit::group=g,partition=-0", "offset::g::0"])
 def test_a_commit_without_a_topic_is_no_record(key: str) -> None:
-    with pytest.raises(WireError, match="without a topic"):
+    with pytest.raises(WireError, match="topic"):
         parse_group_entry(f" key: {key} payload: offset=1")
 
 
