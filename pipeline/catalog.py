@@ -1,4 +1,4 @@
-"""The documented calls on an output root: every logical table as a view for SQL, and rows printed for people."""
+"""Opens the tables of an output as SQL views, and prints rows in notebooks."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ from schemas.silver import TABLES as SILVER
 from schemas.table import Table as Declaration
 
 WIDTH = 120
-"""Characters of a line in the cell of a notebook."""
+"""The number of characters that fit on a line of a notebook cell."""
 _last_opened: tuple[SparkSession, str, str | None] | None = None
 
 
 def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> str | None:
     """Registers `bronze_*`, `silver_*` and `gold_*` as temporary views, and the function `application` for SQL.
 
-    Bronze and gold views hold all runs, told apart by `run_id`; silver views hold one run. They show the tables as
-    they are now: call this again to see a later run.
-    `application(transactional_id)` is the application that an id tells and its framework, by the rules of that run;
-    null where it tells none.
+    The bronze and gold views contain all runs, which the column `run_id` tells apart. The silver views contain one
+    run. The views show the tables as they are now, so call this function again to see a later run.
+    `application(transactional_id)` returns the application and framework that the id suggests, according to the
+    settings of that run. It returns null if the id suggests none.
     A table that the run has lost gets no view, and a warning names it.
 
     Args:
@@ -50,7 +50,7 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
         The run of the silver views; None when no run was completed.
 
     Raises:
-        UsageError: No output, or no such run in it; views would be empty, which looks like nothing found.
+        UsageError: The output or the run does not exist. Empty views would look like a clean result.
     """
     chosen = register_views(spark, output, run_id)
     if lost := find_lost_tables(output, chosen):
@@ -71,7 +71,12 @@ def register_views(spark: SparkSession, output: str, run_id: str | None) -> str 
     """Does what `open_tables` does, without the warning."""
     global _last_opened
     if not any(stored.exists(table, output) for table in (SEGMENT, *gold.TABLES)):
-        raise UsageError(sanitise(f"no completed run in {output}: it holds no tables of an audit"))
+        raise UsageError(
+            sanitise(
+                f"there is no completed run in {output}, because it contains no audit "
+                "tables. Check the path, or run an audit first."
+            )
+        )
     if run_id is not None:
         completed_runs(output, run_id)
     chosen = run_id or newest_run(output)
@@ -123,7 +128,9 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
             continue
         if table not in LATER_TABLES:
             raise UsageError(
-                sanitise(f"{folder} is no table yet: run an audit into {output} first")
+                sanitise(
+                    f"the table {folder} does not exist yet. Run an audit with --output {output} first."
+                )
             )
         del folders[table]
     spark.sql(f"CREATE SCHEMA IF NOT EXISTS {prefix}")
@@ -136,7 +143,10 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
         with commits.open_table(folder) as delta:
             if detail["id"] != delta.metadata().id:
                 raise UsageError(
-                    sanitise(f"{name} is not the table in {folder}: use another schema")
+                    sanitise(
+                        f"the table {name} already exists, and it is not the "
+                        f"table in {folder}. Use another schema."
+                    )
                 )
     for table in set(bronze.TABLES) - set(folders):
         columns = ", ".join(
@@ -156,12 +166,12 @@ def _quote(text: str) -> str:
 
 
 def show(rows: DataFrame, count: int = 20, *, is_vertical: bool = False) -> None:
-    """Prints rows whole, in lines that fit the cell of a notebook; nothing that an id holds reaches it as a command.
+    """Prints rows without truncating values, wrapped to fit a notebook cell. Control characters are escaped.
 
     Args:
         rows: What to print.
-        count: So many rows at most.
-        is_vertical: A line a value instead of a line a row.
+        count: The maximum number of rows.
+        is_vertical: Whether to print each value on its own line.
     """
     texts = rows.toDF(*map(str, range(len(rows.columns))))
     texts = texts.select([F.col(name).cast("string") for name in texts.columns])
@@ -175,12 +185,12 @@ def show(rows: DataFrame, count: int = 20, *, is_vertical: bool = False) -> None
 
 
 def printed(names: Sequence[str], rows: Sequence[Sequence[str]], *, is_vertical: bool) -> str:
-    """Rows as lines of at most `WIDTH` characters: what is wider goes on in the next line of its column.
+    """Formats rows as lines of at most `WIDTH` characters. A long value wraps within its column.
 
     Args:
-        names: Of the columns.
+        names: The names of the columns.
         rows: Their values.
-        is_vertical: A line a value instead of a line a row.
+        is_vertical: Whether to print each value on its own line.
     """
     out = io.StringIO()
     target = Console(file=out, width=WIDTH, color_system=None, force_jupyter=False)
@@ -216,10 +226,10 @@ def completed_runs(output: str, *wanted: str) -> list[str]:
 
     Args:
         output: Output root.
-        wanted: Runs that have to be in it, completed or not.
+        wanted: Runs that must exist in the output, whether or not they were completed.
 
     Raises:
-        UsageError: One of them is not.
+        UsageError: One of these runs does not exist.
     """
     runs = [row["run_id"] for row in stored.read_completed_runs(output)]
     begun = stored.list_runs(SEGMENT, output)
@@ -227,6 +237,8 @@ def completed_runs(output: str, *wanted: str) -> list[str]:
         if run_id not in runs and run_id not in begun:
             newest_ids = ", ".join(runs[-5:]) or "none"
             raise UsageError(
-                sanitise(f"{output} holds no run {run_id}; its newest completed ones: {newest_ids}")
+                sanitise(
+                    f"there is no run {run_id} in {output}. Its newest completed runs are: {newest_ids}"
+                )
             )
     return runs

@@ -1,4 +1,4 @@
-"""Errors that end a run, each with the exit code that the command line answers.
+"""Errors that end a run, each with its exit code.
 
 The exit codes are part of the contract with users: 2 wrong usage or configuration, 4 could not
 finish. Findings (1) and "could not tell" (3) are results, not errors.
@@ -8,10 +8,10 @@ from __future__ import annotations
 
 
 class AuditError(Exception):
-    """A run cannot go on; its message is one clear line for a person.
+    """A run cannot continue. The message is printed after `error: `, and says what happened and what to do.
 
     Attributes:
-        exit_code: what the process answers.
+        exit_code: The exit code of the process.
     """
 
     exit_code = 4
@@ -43,7 +43,10 @@ class LostTable(UsageError):
         self.folder = folder
 
     def __str__(self) -> str:
-        return f"the output has lost its table {self.folder}, which this answer needs: restore it, or audit again"
+        return (
+            f"the output has lost its table {self.folder}, which this answer "
+            "needs. Restore the table, or run the audit again."
+        )
 
 
 class StorageError(AuditError):

@@ -69,7 +69,7 @@ def find_extents(run: Run) -> dict[str, TopicExtent]:
         for topic in fnmatch.filter(user_topics, pattern) or [pattern]
     }
     if len({replica.copy for replica in run.replicas if replica.topic in topics}) > 1:
-        reason = "the input holds several copies of the cluster; audit one copy at a time"
+        reason = "the input contains several copies of the cluster. Audit one copy at a time"
         return {topic: TopicExtent([reason]) for topic in topics}
     extents = {topic: copy.find_extent(topic) for topic in topics}
     if list_notes(run.plan):
@@ -134,9 +134,14 @@ class _Copy:
         if not replicas:
             return f"the copy has no readable log of {topic}"
         if any(self.planned[replica.replica_id].source != LOG for replica in replicas):
-            return f"{topic} was given as a dump text; comparing records needs its .log files"
+            return (
+                f"the input has {topic} only as a dump text. Comparing records needs its .log files"
+            )
         if not all(self.planned[replica.replica_id].has_payloads for replica in replicas):
-            return f"{topic} was copied without payloads; comparing records needs its .log files, or fetch --payloads"
+            return (
+                f"{topic} was copied without payloads. Comparing records needs its "
+                ".log files, or a copy made by fetch --payloads"
+            )
         topic_ids = {fact.topic_id for fact in self.run.replicas if fact.topic == topic} - {None}
         if len(topic_ids) > 1:
             return (
@@ -161,10 +166,16 @@ class _Copy:
             ):
                 yield f"the copy has no readable log of {topic}-{number}"
         if not all(self.log_dirs[replica.log_dir].has_checkpoints for replica in replicas):
-            yield f"{topic} may have more partitions: the copy has no replication-offset-checkpoint that lists them"
+            yield (
+                f"{topic} may have more partitions, because the copy has no "
+                "replication-offset-checkpoint that lists them"
+            )
         for other, listed in sorted(self.partitions.items()):
             if other != topic and len(listed) <= max(listed):
-                yield f"{topic} may have more partitions: the copy lacks a broker that holds a part of {other}"
+                yield (
+                    f"{topic} may have more partitions, because the copy lacks a "
+                    f"broker that holds a part of {other}"
+                )
                 return
 
     def _find_start_offset(self, replica: ReplicaFacts) -> int:
@@ -180,8 +191,8 @@ class _Copy:
         missing = self.missing.get((replica.log_dir, replica.topic, replica.partition))
         if missing is None and self._find_start_offset(replica) > 0:
             return (
-                f"{name} is complete only from offset {replica.history_start_offset} on "
-                "(retention, compaction, or segments that were not copied)"
+                f"{name} is complete only from offset {replica.history_start_offset} on. Earlier records may have "
+                "been removed by retention or compaction, or their segments were not copied"
             )
         return missing
 

@@ -27,7 +27,11 @@ AUTH_VARIABLE = "AUDIT_REGISTRY_AUTH"
 _FRAME_BYTES = 5
 _TIMEOUT_S = 10
 _MAX_UNKNOWN_IDS = 20
-"""Records that only look framed have any id. After so many, a task stops asking the registry."""
+"""A record that only looks framed has a random schema id. After this many unknown ids, a task stops asking."""
+NOT_JSON = "it is not JSON. For Avro or Protobuf, add an entry to gate.records.formats"
+NOT_AVRO = "it does not match its Avro schema"
+NOT_PROTOBUF = "it does not match its Protobuf schema"
+NO_SCHEMA_ID = "it does not begin with a schema id"
 _SUFFIXES = (".avsc", ".proto", ".desc", ".json")
 
 Decode = Callable[[bytes], object]
@@ -41,7 +45,7 @@ def decode_json(data: bytes) -> object:
     try:
         return from_json(data[_FRAME_BYTES:] if data[:1] == b"\0" else data, cache_strings="keys")
     except ValueError:
-        raise Undecodable("not JSON; Avro and Protobuf need gate.records.formats") from None
+        raise Undecodable(NOT_JSON) from None
 
 
 class JsonSchema:
@@ -64,7 +68,7 @@ class AvroSchema(NamedTuple):
         try:
             schema = avro_schemas.parse_texts(self.texts)
         except Exception as error:
-            raise ValueError(f"not an Avro schema: {error}") from None
+            raise ValueError(f"it is not a valid Avro schema: {error}") from None
 
         def decode(data: bytes) -> object:
             stream = io.BytesIO(data)
@@ -77,8 +81,8 @@ class AvroSchema(NamedTuple):
                     raise ValueError("bytes are left")
             except Exception:  # The library raises whatever the wrong bytes lead to.
                 may_be_framed = not is_framed and data[:1] == b"\0"
-                hint = "; if it begins with a schema id, write framing: confluent"
-                raise Undecodable(f"not Avro of its schema{hint * may_be_framed}") from None
+                hint = ". If it begins with a schema id, set `framing: confluent`"
+                raise Undecodable(NOT_AVRO + hint * may_be_framed) from None
             return decoded[avro_schemas.FIELD]
 
         return decode
@@ -104,7 +108,9 @@ class ProtobufSchema(NamedTuple):
             files = descriptor_pb2.FileDescriptorSet.FromString(self.descriptors).file
             *_, file = (pool.AddSerializedFile(file.SerializeToString()) for file in files)
         except (DecodeError, TypeError, ValueError) as error:
-            raise ValueError(f"not a descriptor set with its imports: {error}") from None
+            raise ValueError(
+                f"it is not a descriptor set that includes its imports: {error}"
+            ) from None
         types = list(file.message_types_by_name.values())
         plain_type = types[0] if len(types) == 1 else None
         if (name := settings.message) and not is_framed:
@@ -118,7 +124,9 @@ class ProtobufSchema(NamedTuple):
         def find_type(data: bytes) -> tuple[Any, int]:
             if data[:1] != b"\0":
                 if plain_type is None:
-                    raise Undecodable("its schema has several messages; name one with message:")
+                    raise Undecodable(
+                        "its schema has several message types. Choose one with the setting `message`"
+                    )
                 return plain_type, 0
             depth, at = read_varint(data, _FRAME_BYTES)
             message_type, candidates = types[0], types
@@ -133,7 +141,7 @@ class ProtobufSchema(NamedTuple):
                 message_type, at = find_type(data)
                 return message_factory.GetMessageClass(message_type).FromString(data[at:])
             except (DecodeError, WireError, IndexError):
-                raise Undecodable("not Protobuf of its schema") from None
+                raise Undecodable(NOT_PROTOBUF) from None
 
         return decode
 
@@ -193,7 +201,7 @@ class Decoder:
 
     def _fetch_schema(self, schema_id: int | None) -> Schema:
         if self.settings.registry is None:
-            raise ValueError("the folder of schemas has no file of that number")
+            raise ValueError("the schema folder has no file that is named after this id")
         texts: dict[str, str] = {}
 
         def add(name: str, path: str) -> str:
@@ -233,7 +241,7 @@ class Decoder:
         except requests.RequestException as error:
             self._outage = f"the registry cannot be read ({type(error).__name__})"
             raise ValueError(self._outage) from None
-        hint = f"; check {AUTH_VARIABLE}" if answer.status_code in (401, 403) else ""
+        hint = f". Check {AUTH_VARIABLE}" if answer.status_code in (401, 403) else ""
         raise ValueError(f"the registry answers HTTP {answer.status_code}{hint}")
 
 
@@ -252,7 +260,7 @@ def load_decoder(settings: Format) -> Decoder:
                 if path.stem.isdecimal() and path.suffix in _SUFFIXES
             }
         if not files:
-            raise ValueError("no file in this folder is named by a schema id, as 1.avsc is")
+            raise ValueError("no file in this folder is named after a schema id, such as 1.avsc")
         for schema_id, file in files.items():
             schemas[schema_id] = _read_schema(file, has_id=schema_id is not None)
             schemas[schema_id].build_decoder(settings, is_framed=schema_id is not None)
@@ -273,10 +281,10 @@ def _read_schema(file: Path, *, has_id: bool) -> Schema:
             return ProtobufSchema(content)
         case ".json":
             return JsonSchema()
-    raise ValueError(f"the name of a schema ends in {', '.join(_SUFFIXES)}")
+    raise ValueError(f"the name of a schema file must end in one of {', '.join(_SUFFIXES)}")
 
 
 def _read_schema_id(data: bytes) -> int:
     if len(data) < _FRAME_BYTES or data[0]:
-        raise Undecodable("it does not begin with a schema id")
+        raise Undecodable(NO_SCHEMA_ID)
     return int.from_bytes(data[1:_FRAME_BYTES])

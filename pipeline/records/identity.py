@@ -137,7 +137,9 @@ def _read_field(part: str, path: Sequence[str], value: Any) -> bytes:
         return value.isoformat().encode()
     if hasattr(value, "ToDatetime"):  # google.protobuf.Timestamp
         return b"%d" % (value.seconds * 10**9 + value.nanos)
-    raise Undecodable(f"{part} is not one text or exact number")
+    raise Undecodable(
+        f"{part} cannot be used as an id, because it is not a single text or an exact number"
+    )
 
 
 def _get_member(value: Any, name: str) -> object:

@@ -141,9 +141,9 @@ def _summarise_topic(topic: str, extent: TopicExtent, counts: Mapping[str, int])
     unread = _count_offsets(extent) - counts.get("offsets", 0)
     if unread and not gaps:
         gaps = [
-            f"{format_count(abs(unread), 'record')} of {topic} could not "
-            "be decoded (a message format before Kafka 0.11, "
-            "a malformed or oversized batch, or a file that changed during the audit)"
+            f"{format_count(abs(unread), 'record')} of {topic} could not be decoded. "
+            "Possible causes are a message format from before Kafka 0.11, a malformed or "
+            "oversized batch, or a file that changed during the audit"
         ]
     numbers = {name: counts.get(name, 0) for name in ("records", "tombstones", "without_key")}
     return {**numbers, "gaps": gaps, "is_final": extent.is_final}

@@ -1,4 +1,4 @@
-"""Drops the ids that occur just as their rule expects, before the window functions see them.
+"""Drops the ids that occur exactly as their rule expects, before the window functions see them.
 
 In a healthy topic these are nearly all. The sieve decides nothing: the plan would find no offence in what it drops.
 """
@@ -44,7 +44,7 @@ def drop_balanced(batches: Batches) -> Batches:
 
 
 def _take(batches: Batches, row_count: int) -> list[pa.RecordBatch]:
-    """Returns the next batches, until they have so many rows."""
+    """Returns the next batches, until they have `row_count` rows."""
     taken = []
     for batch in batches:
         taken.append(batch)

@@ -25,10 +25,13 @@ from pipeline.settings.record_rules import (
 )
 
 Measured = Mapping[str, Any]
-_NOT_MEASURED = "the audit of this run did not measure it; audit the logs again with these settings"
-_BY_ID = "by: value.FIELD, by: header.NAME, or by: value for unchanged values"
+_NOT_MEASURED = (
+    "this rule was not measured in this run. To check it, audit the logs again with these settings"
+)
+_BY_ID = "`by: value.FIELD`, `by: header.NAME`, or `by: value` if the values do not change"
 _ONLY_EQUAL_BYTES = (
-    "; a repeat with another time or trace id needs by: value.FIELD or by: header.NAME"
+    ". This finds only identical bytes. To find duplicates that differ in a "
+    "timestamp or trace id, set `by: value.FIELD` or `by: header.NAME`"
 )
 
 
@@ -113,7 +116,7 @@ def find_dropped_rules(rules: RecordRules, measured: Measured) -> list[str]:
     """Describes the rules that the audit had, but the present settings lack."""
     names = {rule.name for rule in rules.rules}
     return [
-        f"rule {name} was not judged: the audit had it, these settings do not"
+        f"rule {name} was not checked, because the audit had this rule but the current settings do not"
         for name in measured.get("rules", ())
         if name not in names
     ]
@@ -149,7 +152,9 @@ class _Compared:
 
     def build_suite(self) -> RecordSuite:
         if both := {side.topic for side in self.sources} & {side.topic for side in self.targets}:
-            return RecordSuite([], [f"{min(both)} matches both from and to; narrow the pattern"])
+            return RecordSuite(
+                [], [f"{min(both)} matches both `from` and `to`. Use a narrower pattern"]
+            )
         doubts = [*self._list_gaps([*self.sources, *self.targets]), *self._list_blind_spots()]
         needs_output = (
             isinstance(self.rule, Flow)
@@ -195,7 +200,9 @@ class _Compared:
             yield from self.topics[name]["gaps"]
             if by == "key" and (count := self.topics[name]["without_key"]):
                 records = format_count(count, "committed record")
-                yield f"{name} has {records} without a key; write {_BY_ID}"
+                yield (
+                    f"{name} has {records} without a key, so the key cannot identify them. Set {_BY_ID}"
+                )
             elif undecoded := self.offences.get("undecoded", {}).get(name):
                 first = undecoded["examples"][0]
                 yield (
@@ -204,7 +211,7 @@ class _Compared:
                 )
 
     def _doubt_absence(self, sides: Sequence[Side]) -> list[str]:
-        """Returns why a record that is not in these topics may have been written all the same."""
+        """Returns the reasons why a record that is missing from these topics may still have been written."""
         moving = [why for side in sides for why in _doubt_finality(self.topics[side.topic])]
         return list(self._list_gaps(sides)) or moving
 
@@ -217,10 +224,10 @@ class _Compared:
                 text += f", and {self.target} lacks {fewer:,} of the records with {plural(keys, 'it', 'them')}"
             else:
                 text += ", so this rule cannot tell those events apart"
-            by_id = _BY_ID if self.noun == "key" else "by: value.FIELD or by: header.NAME"
+            by_id = _BY_ID if self.noun == "key" else "`by: value.FIELD` or `by: header.NAME`"
             yield (
-                f"{text}; write {rule.kind} with an id that each event has alone ({by_id}), "
-                "or deduplicates: true if the application drops repeats on purpose"
+                f"{text}. Give {rule.kind} a unique event id ({by_id}). If the application drops "
+                "duplicates on purpose, set `deduplicates: true` instead"
             )
         if isinstance(rule, Ordered | SameOrder) and self._count("spread"):
             yield f"records of one {rule.per} are in several partitions of {self.target}, so they have no order"
@@ -258,7 +265,7 @@ class _Compared:
                 subject = format_count(count, "tombstone" if is_tombstone else self.noun)
                 failure = f"{subject} of {topic} {plural(count, 'is', 'are')} {state}"
                 if is_tombstone:
-                    failure += " (if that is meant, write tombstones: ignore)"
+                    failure += " (if that is intended, set `tombstones: ignore`)"
                 elif kind == "too_few":
                     failure += f" (expected {_describe_times(rule)} for each record)"
                 examples = self._list_examples(
@@ -321,8 +328,8 @@ def _doubt_finality(topic: Measured) -> list[str]:
     if topic["is_final"]:
         return []
     return [
-        "records may have been on their way: let the application finish before a fetch, "
-        "or stop all brokers cleanly and together before a copy"
+        "records may still have been on their way. Let the application finish before you fetch, or "
+        "stop all brokers cleanly and at the same time before you copy their disks"
     ]
 
 

@@ -30,7 +30,9 @@ class OutputsPerInput(WithoutBlanks):
     @model_validator(mode="after")
     def _check_limits(self) -> Self:
         if self.max is None and not self.min:
-            raise ValueError("every count would pass: write a max, or a min above 0")
+            raise ValueError(
+                "these limits would accept any number of records. Set max, or set min above 0."
+            )
         if self.max is not None and self.min > self.max:
             raise ValueError("min is greater than max")
         return self
@@ -58,7 +60,9 @@ def _check_outputs(topics: tuple[str, ...]) -> tuple[str, ...]:
         if not re.fullmatch(r"[A-Za-z0-9._-]{1,249}", topic):
             raise ValueError(f"the full name of a topic is expected, not {topic!r}")
         if topic in INTERNAL_TOPICS:
-            raise ValueError(f"{topic} is Kafka's own topic; name a topic of the application")
+            raise ValueError(
+                f"{topic} is an internal topic of Kafka. Name a topic that the application writes."
+            )
     return topics
 
 

@@ -43,7 +43,7 @@ def _check_topic(topic: object) -> str:
     if not isinstance(topic, str) or not re.fullmatch(r"[A-Za-z0-9._*?!\[\]-]{1,249}", topic):
         raise ValueError(f"the name of a topic, or a pattern, is expected, not {topic!r}")
     if topic in INTERNAL_TOPICS:
-        raise ValueError(f"{topic} is Kafka's own topic; name a topic of an application")
+        raise ValueError(f"{topic} is an internal topic of Kafka. Name a topic of an application.")
     return topic
 
 
@@ -51,7 +51,10 @@ def _read_identity(value: object) -> str:
     """Returns the parts of a record that identify an event, with commas between them."""
     texts = value if isinstance(value, list | tuple) else [value]
     if not all(isinstance(text, str) for text in texts):
-        raise ValueError(f"{_PARTS} is expected; for one side write to: {{topic: NAME, by: PART}}")
+        raise ValueError(
+            f"{_PARTS} is expected. To identify the events of one topic "
+            f"differently, write to: {{topic: NAME, by: PART}}"
+        )
     parts = []
     for text in ",".join(map(str, texts)).split(","):
         place, dot, name = text.strip().partition(".")
@@ -103,7 +106,9 @@ class _Rule(WithoutBlanks):
     @classmethod
     def _refuse_other_spellings(cls, values: Any) -> Any:
         if isinstance(values, dict) and values.keys() & {"field", "fields", "header", "id"}:
-            raise ValueError(f"the id of an event is written as by: {_PARTS}")
+            raise ValueError(
+                f"use the setting by to say what identifies an event. Its value can be {_PARTS}."
+            )
         return values
 
     def _build_name(self, topics: str) -> str:
@@ -186,7 +191,10 @@ class Flow(_Rule):
     @model_validator(mode="after")
     def _check_sides(self) -> Self:
         if len(set(self.topics)) < len(self.topics):
-            raise ValueError("from and to name the same topic twice; for one topic write unique")
+            raise ValueError(
+                "a topic occurs more than once in from and to. To check a single "
+                "topic for duplicates, use the rule unique."
+            )
         if len({identity.count(",") for identity in self.identities}) > 1:
             raise ValueError("by needs the same number of parts for every topic")
         return self
@@ -258,7 +266,10 @@ class FanOut(Flow):
     def _check_times(self) -> Self:
         least, most = self.bounds
         if most is not None and most < max(least, 1):
-            raise ValueError(f"times: {self.times} allows no record")
+            raise ValueError(
+                f"times: {self.times} would allow no output record. The upper limit "
+                "must be at least 1, and not below the lower limit."
+            )
         return self
 
     @property
@@ -290,7 +301,8 @@ class SameOrder(Flow):
     def _refuse_single_events(self) -> Self:
         if any((side.by or self.by) == self.per for side in self.sources):
             raise ValueError(
-                f"by has to tell apart the events of one {self.per}, as value.FIELD does"
+                f"by and per are both {self.per}, so the events of one {self.per} cannot be told "
+                "apart. Set by to a unique event id, such as value.FIELD."
             )
         return self
 
@@ -356,7 +368,8 @@ class Format(WithoutBlanks):
             str,
             require_format(
                 r"https?://[^@\s]+",
-                "write it as https://HOST:PORT; USER:PASSWORD belongs in the variable AUDIT_REGISTRY_AUTH",
+                "an address of the form https://HOST:PORT is expected. If the registry needs a login, "
+                "put USER:PASSWORD in the environment variable AUDIT_REGISTRY_AUTH",
             ),
         ]
         | None
@@ -367,7 +380,10 @@ class Format(WithoutBlanks):
     @model_validator(mode="after")
     def _require_one_source(self) -> Self:
         if (self.path is None) == (self.registry is None):
-            raise ValueError("either schema or registry is expected; JSON needs no entry")
+            raise ValueError(
+                "set either schema or registry, but not both. Topics with "
+                "JSON records need no entry in formats."
+            )
         return self
 
 

@@ -27,12 +27,15 @@ def read(file: str | None) -> bytes | None:
         try:
             text = Path(file).read_text(encoding="utf-8")
         except (OSError, UnicodeDecodeError):
-            raise ConfigError(f"{source}: no such file, or it cannot be read as text") from None
+            raise ConfigError(f"{source} does not exist, or it cannot be read as text.") from None
     if text is None:
         return None
     key = text.strip().encode()
     if len(key) < LEAST_BYTES:
-        raise ConfigError(f"{source}: a key needs {LEAST_BYTES} characters or more")
+        raise ConfigError(
+            f"the key in {source} is too short. It needs at least "
+            f"{LEAST_BYTES} characters, so that nobody can guess it."
+        )
     return key
 
 

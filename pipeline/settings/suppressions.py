@@ -29,14 +29,17 @@ _MATCHERS: dict[str, Callable[[Any, Any], bool]] = {
 }
 _MAX_LENGTH = 1000
 FindingId = Annotated[
-    str, require_format("[0-9a-f]{12,64}", "at least 12 characters of an id are expected")
+    str,
+    require_format(
+        "[0-9a-f]{12,64}", "a finding id is expected, or at least its first 12 characters"
+    ),
 ]
 
 
 def _parse_end_of_day(value: Any) -> Any:
     """Returns the first millisecond after a date in UTC."""
     if not isinstance(value, str):
-        raise ValueError("a date is expected: 2027-01-31")
+        raise ValueError("a date is expected, such as 2027-01-31")
     return (parse_day(value) - _EPOCH + timedelta(days=1)) // timedelta(milliseconds=1)
 
 
@@ -60,7 +63,10 @@ class Scope(_SuppressionModel):
     @model_validator(mode="after")
     def _refuse_empty(self) -> Scope:
         if all(value is None for value in self.model_dump().values()):
-            raise ValueError("an empty scope would suppress every finding of the detector")
+            raise ValueError(
+                "an empty scope would suppress every finding of the detector. Set at "
+                "least one field, such as topic or finding_id."
+            )
         return self
 
     def fits(self, finding: Finding) -> bool:

@@ -16,10 +16,10 @@ _MESSAGES = {
     "missing": "this setting is missing",
     "model_type": "a mapping of settings is expected",
     "tuple_type": "a list is expected",
-    "string_type": "one text is expected",
+    "string_type": "a single text value is expected",
     "bool_parsing": "true or false is expected, not {input!r}",
     "bool_type": "true or false is expected",
-    "float_parsing": "a number with a point is expected, such as 0.8, not {input!r}",
+    "float_parsing": "a decimal number is expected, such as 0.8, not {input!r}",
     "value_error": "{ctx[error]}",
 }
 """Replacements for pydantic's messages, by type of error."""
@@ -94,7 +94,7 @@ def describe_mistake(
         name = "--" + option.replace("_", "-")
     message = _MESSAGES.get(mistake["type"], "{msg}, not {input!r:.80}").format(**mistake)
     if isinstance(mistake.get("ctx", {}).get("error"), EmptyValue) and _is_required(model, keys):
-        message = "it is empty, and it is required: write a value"
+        message = "this setting is required, but it is empty. Give it a value."
     elif mistake["type"] == "model_type" or name.endswith(".counts"):
         message = describe_missing_space(mistake["input"]) or message
     return sanitise(f"{place}{name}: {message}")

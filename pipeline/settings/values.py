@@ -14,7 +14,7 @@ from pydantic import AfterValidator, BeforeValidator, ValidationInfo
 from pipeline.model.text import sanitise
 from pipeline.settings.patterns import find_unmatched, suggest
 
-EMPTY = "it is empty: leave it out, or write a value"
+EMPTY = "the value is empty. Give this setting a value, or leave it out."
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _DIGITS_OF_UNITS = {10: 10**9, 13: 10**6, 16: 10**3, 19: 1}
 """The unit of a Unix time in nanoseconds, by its number of digits. This holds from 2001 to 2286."""
@@ -54,11 +54,14 @@ def parse_time(text: str) -> int:
         return int(words) * _DIGITS_OF_UNITS[len(words)] // 10**6
     moment = _read_moment(words)
     if moment is None:
-        raise ValueError(f"not a time: {sanitise(text)!r}; write it as 2026-11-26T02:10:00Z")
+        raise ValueError(
+            f"{sanitise(text)!r} is not a valid time. Write it like this: 2026-11-26T02:10:00Z"
+        )
     if moment.tzinfo is None:
         in_utc = f"{moment.isoformat()}Z"
         raise ValueError(
-            f"a time needs an offset or Z: {sanitise(text)!r}; if that is UTC, write {in_utc}"
+            f"the time {sanitise(text)!r} has no time zone. Add Z or an offset "
+            f"such as +01:00. If you mean UTC, write {in_utc}"
         )
     return (moment - _EPOCH) // timedelta(milliseconds=1)
 
@@ -68,7 +71,7 @@ def parse_day(text: str) -> date:
     words = text.strip()
     moment = None if ":" in words or "T" in words else _read_moment(words)
     if moment is None:
-        raise ValueError(f"not a date: {sanitise(text)!r}; write it as 2027-01-31")
+        raise ValueError(f"{sanitise(text)!r} is not a valid date. Write it like this: 2027-01-31")
     return moment.date()
 
 
@@ -103,11 +106,12 @@ def _parse_span(text: str) -> int:
     match = _SPAN.fullmatch(text.strip())
     if match is None:
         raise ValueError(
-            f"milliseconds are expected, such as 30000, or a number with a unit: 30s, 10min or 24h, not {text!r}"
+            f"{text!r} is not a valid duration. Write milliseconds, such as 30000, or "
+            "a number with a unit, such as 30s, 10min or 24h."
         )
     span_ms = int(match[1]) * _UNITS_MS[match.lastindex or 1]
     if span_ms > _MAX_SPAN_MS:
-        raise ValueError(f"{text} is too long")
+        raise ValueError(f"the duration {text} is too long")
     return span_ms
 
 
@@ -122,10 +126,11 @@ def _parse_version(text: str) -> str:
     """Returns a version of Apache Kafka without what packagers add to it."""
     match = _VERSION.fullmatch(text.strip())
     if match is None:
-        raise ValueError("no version of Kafka; write it as 3.9.1")
+        raise ValueError("this is not a Kafka version. Write it like this: 3.9.1")
     if int(match[1].partition(".")[0]) >= _FIRST_OF_CONFLUENT:
         raise ValueError(
-            f"there is no Apache Kafka {match[1]}; for Confluent Platform, write its version of Kafka: 3.5 for 7.5"
+            f"there is no Apache Kafka {match[1]}. If you use Confluent Platform, give the Kafka version "
+            "that it contains. For example, Confluent Platform 7.5 contains Kafka 3.5."
         )
     return match[1]
 
@@ -173,7 +178,7 @@ def _wrap_in_list(value: Any) -> Any:
 def _check_code(code: str, info: ValidationInfo) -> str:
     """Refuses an unknown detector, which would silently have no effect. The context holds the codes that exist."""
     if info.context and code not in info.context:
-        raise ValueError(f"no detector {code!r}{suggest(code, info.context)}")
+        raise ValueError(f"there is no detector {code!r}{suggest(code, info.context)}")
     return code
 
 
@@ -216,7 +221,7 @@ WebAddress = Annotated[
     AfterValidator(lambda text: text.strip().rstrip("/")),
     require_format(
         r"https?://[A-Za-z0-9._~:/-]+[A-Za-z0-9]",
-        "no address of a web page; write it as https://git.example/audit/docs",
+        "this is not a valid web address. Write it like this: https://git.example/audit/docs",
     ),
 ]
 ANY_CASE = BeforeValidator(_normalise_choice)

@@ -39,7 +39,7 @@ class _Loader(yaml.SafeLoader):
 
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         if self.check_event(yaml.AliasEvent):
-            problem = "aliases are not allowed; a text that begins with * needs quotes"
+            problem = "YAML aliases are not allowed. If a value begins with *, put it in quotes."
             raise yaml.MarkedYAMLError(problem=problem, problem_mark=self.peek_event().start_mark)
         return super().compose_node(parent, index)
 
@@ -52,10 +52,10 @@ for _tag in ("bool", "int", "float", "timestamp"):
     _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_yaml_str)
 _Loader.add_constructor("tag:yaml.org,2002:binary", _Loader.construct_undefined)
 _HINTS = {
-    "expected alphabetic or numeric character": "a text that begins with * or & needs quotes",
-    "found character '\\t'": "indent with spaces, not with tabs",
-    "that cannot start any token": "a text that begins with this character needs quotes",
-    "mapping values are not allowed": "there is an extra colon, or the indentation differs from the line above",
+    "expected alphabetic or numeric character": "If a value begins with * or &, put it in quotes.",
+    "found character '\\t'": "Indent with spaces, not with tabs.",
+    "that cannot start any token": "If a value begins with this character, put it in quotes.",
+    "mapping values are not allowed": "Look for an extra colon, or for indentation that differs from the line above.",
 }
 """Advice to add to messages of the YAML library."""
 
@@ -89,21 +89,23 @@ def read(path: str) -> YamlFile:
         with Path(path).open("rb") as file:
             text = file.read(MAX_BYTES + 1)
         if len(text) > MAX_BYTES:
-            raise ConfigError(f"{shown}: larger than {MAX_BYTES} bytes")
+            raise ConfigError(f"{shown}: the file is larger than the limit of {MAX_BYTES:,} bytes.")
         odd_space = _describe_odd_space(text.decode("utf-8"), shown)
         loader = _Loader(text.decode("utf-8"))
         node = loader.get_single_node()
         lines = _map_key_lines(node, "", shown)
         values = loader.construct_document(node) if node is not None else {}
     except UnicodeDecodeError:
-        raise ConfigError(f"{shown}: not in UTF-8; save it with that encoding") from None
+        raise ConfigError(
+            f"{shown}: the file is not valid UTF-8. Save it with that encoding."
+        ) from None
     except (OSError, RecursionError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error).partition("\n")[0]
         raise ConfigError(f"{shown}: {sanitise(reason)}") from None
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         problem = error.problem or "not YAML"
-        hint = next((f"; {hint}" for words, hint in _HINTS.items() if words in problem), "")
+        hint = next((f". {hint}" for words, hint in _HINTS.items() if words in problem), "")
         raise ConfigError(odd_space or f"{shown}:{line}: {sanitise(problem)}{hint}") from None
     except yaml.YAMLError as error:
         raise ConfigError(f"{shown}: {sanitise(str(error).splitlines()[0])}") from None
@@ -112,7 +114,7 @@ def read(path: str) -> YamlFile:
     if not isinstance(values, dict) or not all(isinstance(key, str) for key in values):
         raise ConfigError(
             odd_space
-            or f"{shown}: a mapping of settings is expected, each as NAME: VALUE with a space after the colon"
+            or f"{shown}: the file must contain settings of the form NAME: VALUE, with a space after the colon."
         )
     return YamlFile(path, values, lines, odd_space)
 
@@ -122,7 +124,8 @@ def _describe_odd_space(text: str, shown: str) -> str:
         if match := _ODD_SPACE.search(line.partition("#")[0]):
             name = f"{unicodedata.name(match[1]).lower()} (U+{ord(match[1]):04X})"
             return (
-                f"{shown}:{number}: column {match.end()} holds a {name}; type a plain space there"
+                f"{shown}:{number}: column {match.end()} contains a {name}, which YAML does "
+                "not treat as a space. Replace it with a normal space."
             )
     return ""
 
@@ -130,7 +133,7 @@ def _describe_odd_space(text: str, shown: str) -> str:
 def describe_missing_space(text: object) -> str:
     """Explains a text such as `a:48` where a key and its value are expected. It is empty for any other."""
     if isinstance(text, str) and (match := re.match(r"([\w.-]+):(?!//)(\S+)", text)):
-        return sanitise(f"a space is missing after the colon: write {match[1]}: {match[2]}")
+        return sanitise(f"a space is missing after the colon. Write {match[1]}: {match[2]}")
     return ""
 
 

@@ -63,8 +63,8 @@ def ensure_access(
             problem = _probe_access(spark, inputs, output)
         if problem:
             raise StorageError(
-                f"{sanitise(problem)}. Executors need the same folders as the driver, or their own access to the "
-                "object store (docs/cluster.md)"
+                f"{sanitise(problem).rstrip('.')}. Executors need the same folders as the driver, "
+                "or their own access to the object store. See docs/cluster.md."
             )
         yield
 
@@ -90,8 +90,9 @@ def _send_keys(spark: SparkSession, keys: dict[str, str]) -> Iterator[None]:
     """Sends keys with the tasks of the block. Then it stops Spark, because idle Python workers would keep them."""
     if _logs_network_traffic(spark):
         raise StorageError(
-            "executors need the driver's S3 keys, but at the level TRACE Spark would write them to its logs: "
-            f"set the logger {_TRAFFIC_LOGGER} to DEBUG, or give executors their own access (docs/cluster.md)"
+            "the executors need the driver's S3 keys, but Spark would write the keys to its logs, "
+            f"because the log level is TRACE. Set the logger {_TRAFFIC_LOGGER} to DEBUG, or give "
+            "the executors their own access. See docs/cluster.md."
         )
     # At DEBUG, Py4J logs every value that is passed to the JVM.
     logger = logging.getLogger("py4j")

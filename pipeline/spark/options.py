@@ -37,12 +37,15 @@ def check(options: Sequence[str]) -> None:
     """
     if find_setting("spark.submit.deployMode", options) == "cluster":
         raise UsageError(
-            "the deploy mode is cluster, but this command runs the driver here: write --spark --deploy-mode client, "
-            f"or give {ROOT / 'jobs' / 'main.py'} to spark-submit (docs/cluster.md)"
+            "the deploy mode is cluster, but this command runs the Spark driver on this "
+            "machine. Add --spark --deploy-mode client, or pass "
+            f"{ROOT / 'jobs' / 'main.py'} to spark-submit yourself. See docs/cluster.md."
         )
     for option in options:
         if option in _NOT_A_RUN:
-            raise UsageError(f"{option} after --spark does not start a run")
+            raise UsageError(
+                f"{option} cannot be used after --spark, because spark-submit would not start the audit."
+            )
     if options and not options[0].startswith("-"):
         raise UsageError(f"after --spark an option of spark-submit is expected, not {options[0]!r}")
 
@@ -83,7 +86,9 @@ def find_spark_home() -> Path:
         return Path(os.environ["SPARK_HOME"])
     package = find_spec("pyspark")
     if package is None or package.origin is None:
-        raise UsageError("PySpark is not installed; install the audit with its dependencies")
+        raise UsageError(
+            "PySpark is not installed. Install kafka-transaction-audit together with its dependencies."
+        )
     return Path(package.origin).parent
 
 

@@ -235,7 +235,10 @@ def find_delta_jars() -> list[str]:
         for jar in (entry.glob("delta-*.jar") if entry.is_dir() else [entry])
     )
     if not jars or not all(map(os.path.isfile, jars)):
-        raise UnsupportedEnvironment(f"no Delta JARs in {places}; correct or unset {JARS_VARIABLE}")
+        raise UnsupportedEnvironment(
+            f"{JARS_VARIABLE} is set to {places}, but the Delta JARs are not "
+            "there. Correct the variable, or unset it."
+        )
     return jars
 
 
@@ -285,7 +288,7 @@ def _start(settings: dict[str, str], options: Sequence[str], log: Path | None) -
             with log.open("ab") as sink:
                 gateway = launch_gateway(conf, {"stdout": sink, "stderr": subprocess.STDOUT})
     except PySparkRuntimeError:
-        where = f"; the reason is in {log}" if log else ""
+        where = f". Look for the reason in {log}" if log else ""
         raise AuditError(f"Spark did not start{where}") from None
     SparkContext._ensure_initialized(gateway=gateway, conf=conf)
 
@@ -300,13 +303,13 @@ def _get_temp_folder() -> str:
         folder = tempfile.gettempdir()
     except FileNotFoundError as error:
         raise AuditError(
-            f"no folder for temporary files ({error.strerror}); TMPDIR names one"
+            f"there is no folder for temporary files ({error.strerror}). Set TMPDIR to a writable folder."
         ) from None
     free = shutil.disk_usage(folder).free
     if free < TEMP_BYTES:
         raise AuditError(
-            f"no room for temporary files: {sanitise(folder)} has {free >> 10} KiB left of the "
-            f"{TEMP_BYTES >> 20} MiB that Spark needs at least; TMPDIR names another folder"
+            f"the folder for temporary files, {sanitise(folder)}, has only {free >> 10} KiB left, but Spark needs "
+            f"at least {TEMP_BYTES >> 20} MiB. Free some space, or set TMPDIR to another folder."
         )
     return folder
 

@@ -87,7 +87,7 @@ class KafkaSegments(DataSource):
         """Plans the input. A missing path or an input with two clusters is a `UsageError`."""
         path = self.options.get("path")
         if not path:
-            raise UsageError(f"{FORMAT} needs a path: load(path)")
+            raise UsageError(f"the format {FORMAT} needs a path. Pass it to load().")
         plan = build_plan((path,), cluster_id=self.options.get("clusterId"))
         return _Reader(self._get_view(), plan)
 
@@ -96,7 +96,9 @@ class KafkaSegments(DataSource):
         if name not in VIEWS:
             view_names = ", ".join(VIEWS)
             hint = suggest_nearest(name, list(VIEWS))
-            raise UsageError(f"no view {sanitise(name)!r}{hint}: {view_names}")
+            raise UsageError(
+                f"there is no view {sanitise(name)!r}{hint}. The views are: {view_names}"
+            )
         return VIEWS[name]
 
 

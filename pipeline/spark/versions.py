@@ -18,13 +18,15 @@ def check_spark_home() -> None:
     home = find_spark_home()
     if not (home / "bin" / "spark-submit").is_file():
         raise UnsupportedEnvironment(
-            f"SPARK_HOME ({home}) holds no bin/spark-submit; correct it, or unset it to use the installed PySpark"
+            f"SPARK_HOME ({home}) does not contain bin/spark-submit. Correct the "
+            "variable, or unset it to use the installed PySpark."
         )
     for jar in home.glob("jars/spark-core_*-*.jar"):
         version = jar.stem.split("-", 2)[2]
         if parse_release(version) != parse_release(pyspark.__version__):
             can_submit = parse_release(version) >= OLDEST
             raise UnsupportedEnvironment(
-                f"SPARK_HOME ({home}) is Spark {version}, but PySpark is {pyspark.__version__}; unset SPARK_HOME"
+                f"SPARK_HOME ({home}) is Spark {version}, but PySpark is "
+                f"{pyspark.__version__}. Their releases must match. Unset SPARK_HOME"
                 + (", or start jobs/main.py with that Spark's spark-submit" if can_submit else "")
             )

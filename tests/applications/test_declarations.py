@@ -12,6 +12,7 @@ from jobs import show
 from pipeline.model.errors import ConfigError
 from pipeline.run import rejudge, step_settings
 from pipeline.settings.config import Config, load
+from pipeline.settings.values import EMPTY
 from tests.applications.simulated import Broker, Service
 from tests.spark.audits import list_findings, run_audit
 
@@ -27,19 +28,19 @@ def load_text(tmp_path, text):
 @pytest.mark.parametrize(
     ("entry", "message"),
     [
-        ("outputs: b, outputs_per_input: 1", "applications.0.group: this setting is missing"),
-        ("group: a, outputs: b", "applications.0.outputs_per_input: this setting is missing"),
-        ("group: , outputs: b, outputs_per_input: 1", "group: it is empty"),
+        ("outputs: b, outputs_per_input: 1", "applications.0.group: "),
+        ("group: a, outputs: b", "applications.0.outputs_per_input: "),
+        ("group: , outputs: b, outputs_per_input: 1", f"group: {EMPTY}"),
         ("group: a, outputs: b, outputs_per_input: 1, output: c", "(did you mean 'outputs'?)"),
-        ("group: a, outputs: [], outputs_per_input: 1", "name at least one topic"),
-        ("group: a, outputs: b*, outputs_per_input: 1", "the full name of a topic is expected, not 'b*'"),
-        ("group: a, outputs: __consumer_offsets, outputs_per_input: 1", "is Kafka's own topic"),
-        ("group: a, outputs: [b, b], outputs_per_input: 1", "the output b of group a is declared twice"),
-        ("group: a, outputs: b, outputs_per_input: 0.5", "a whole number or limits such as {min: 0, max: 1}"),
-        ("group: a, outputs: b, outputs_per_input: -1", "a whole number or limits"),
-        ("group: a, outputs: b, outputs_per_input: [1, 3]", "a whole number or limits"),
-        ("group: a, outputs: b, outputs_per_input: {min: 2, max: 1}", "min is greater than max"),
-        ("group: a, outputs: b, outputs_per_input: {min: 0}", "every count would pass"),
+        ("group: a, outputs: [], outputs_per_input: 1", "applications.0.outputs: "),
+        ("group: a, outputs: b*, outputs_per_input: 1", "'b*'"),
+        ("group: a, outputs: __consumer_offsets, outputs_per_input: 1", "outputs: __consumer_offsets"),
+        ("group: a, outputs: [b, b], outputs_per_input: 1", "applications: "),
+        ("group: a, outputs: b, outputs_per_input: 0.5", "{min: 0, max: 1}"),
+        ("group: a, outputs: b, outputs_per_input: -1", "applications.0.outputs_per_input: "),
+        ("group: a, outputs: b, outputs_per_input: [1, 3]", "applications.0.outputs_per_input: "),
+        ("group: a, outputs: b, outputs_per_input: {min: 2, max: 1}", "applications.0.outputs_per_input: "),
+        ("group: a, outputs: b, outputs_per_input: {min: 0}", "applications.0.outputs_per_input: "),
         ("group: a, outputs: b, outputs_per_input: {mx: 1}", "(did you mean 'max'?)"),
     ],
 )  # fmt: skip

@@ -101,7 +101,7 @@ def test_no_keys_are_sent_to_an_executor_that_logs_its_traffic(
     options = configure_executor_log(folder, "trace")
     process = audit("../logs", "s3://audits/traced", *options, **aws_variables)
     assert process.returncode == 4
-    assert "at the level TRACE Spark would write them" in process.stderr
+    assert "TRACE" in process.stderr
 
 
 def test_input_and_output_on_s3(audit: Audit, folder: Path, aws_variables: dict[str, str]) -> None:

@@ -68,8 +68,8 @@ def _run_cli(capsys: Capture, *arguments: str) -> tuple[int, str]:
         (["--inptu", "x"], "did you mean"),
         (["adit"], "no job 'adit' (did you mean 'audit'?)"),
         (["--input", "/nope"], "/nope"),
-        (["--as-of", "2026-11-26T02:10:00"], "a time needs an offset or Z"),
-        (["--as-of", "noon"], "not a time"),
+        (["--as-of", "2026-11-26T02:10:00"], "2026-11-26T02:10:00Z"),
+        (["--as-of", "noon"], "'noon'"),
         (
             ["--copy-started", "2026-11-26T02:10Z", "--now", "2026-11-26T01:30Z"],
             "is in the future, now it is",

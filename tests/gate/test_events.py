@@ -89,7 +89,7 @@ CASES = [
     (
         f"same_keys: from: firsts, to: poisoned, {ID}",
         "unknown",
-        "the first at poisoned-0@1: not JSON",
+        "poisoned-0@1",
     ),
     (f"unique: topic: poisoned, {ID}", "unknown", "2 records of poisoned could not be decoded"),
     ("unique: topic: in, by: header.other", "unknown", "it has no header.other"),

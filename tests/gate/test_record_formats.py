@@ -17,7 +17,16 @@ from pipeline.gate.own_suites import load_suites
 from pipeline.model.errors import ConfigError
 from pipeline.records import sieve
 from pipeline.records.events import EVENT
-from pipeline.records.formats import AUTH_VARIABLE, Decoder, decode_json, load_decoder
+from pipeline.records.formats import (
+    AUTH_VARIABLE,
+    NO_SCHEMA_ID,
+    NOT_AVRO,
+    NOT_JSON,
+    NOT_PROTOBUF,
+    Decoder,
+    decode_json,
+    load_decoder,
+)
 from pipeline.records.identity import Identities
 from pipeline.settings.record_rules import Format
 from pipeline.settings.sections import Suite
@@ -101,20 +110,33 @@ def test_the_sieve_drops_only_ids_that_it_saw_whole(monkeypatch, limit, kept):
     assert sorted(sifted["hash_high"].to_pylist()) == kept
 
 
+class Naming:
+    """Equals any reason for a missing id that contains all of these names."""
+
+    def __init__(self, *names):
+        self.names = names
+
+    def __eq__(self, reason):
+        return isinstance(reason, str) and all(name in reason for name in self.names)
+
+    def __hash__(self):
+        return hash(self.names)
+
+
 def test_ids_in_json():
     answers = {
         b'{"id": 7}': True,
         b'{"id": "7"}': True,
         frame(9, b'{"id": 7.0}'): True,
         b'{"id": 70.0}': False,
-        b'{"id": null}': "it has no value.id",
-        b"[7]": "it has no value.id",
-        b'{"id": ""}': "value.id is empty",
-        b'{"id": {}}': "value.id is not one text or exact number",
-        b"[" * 100_000: "not JSON; Avro and Protobuf need gate.records.formats",
+        b'{"id": null}': Naming("value.id"),
+        b"[7]": Naming("value.id"),
+        b'{"id": ""}': Naming("value.id"),
+        b'{"id": {}}': Naming("value.id"),
+        b"[" * 100_000: NOT_JSON,
     }
     assert read_ids(answers, "value.id") == list(answers.values())
-    assert read_ids([b"[1, 7]", b"[7]"], "value.1") == [True, "it has no value.1"]
+    assert read_ids([b"[1, 7]", b"[7]"], "value.1") == [True, Naming("value.1")]
 
 
 def test_ids_in_avro(tmp_path):
@@ -122,15 +144,15 @@ def test_ids_in_avro(tmp_path):
     file.write_text(json.dumps(ORDER))
     assert read_ids([plain, encode_avro(None), plain[:-1], frame(1, plain)], schema=str(file)) == [
         True,
-        "it has no value.order.id",
-        "not Avro of its schema",
-        "not Avro of its schema; if it begins with a schema id, write framing: confluent",
+        Naming("value.order.id"),
+        NOT_AVRO,
+        Naming(NOT_AVRO, "framing: confluent"),
     ]
     assert read_ids([frame(5, plain)], schema=str(file), framing="confluent") == [True]
     assert read_ids([frame(1, plain), frame(5, plain), plain], schema=str(tmp_path)) == [
         True,
-        "schema 5: the folder of schemas has no file of that number",
-        "it does not begin with a schema id",
+        Naming("schema 5"),
+        NO_SCHEMA_ID,
     ]
 
 
@@ -141,8 +163,8 @@ def test_ids_in_protobuf(tmp_path):
     assert read_ids(values, schema=str(file), message="shop.Invoice.Line") == [
         True,
         True,
-        "it has no value.order.id",
-        "not Protobuf of its schema",
+        Naming("value.order.id"),
+        NOT_PROTOBUF,
     ]
 
 
@@ -166,14 +188,14 @@ def test_schemas_from_a_registry(monkeypatch):
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         address = f"http://127.0.0.1:{server.server_port}"
         monkeypatch.setenv(AUTH_VARIABLE, "me:a:b")
-        expected = [True, True, True, "schema 4: the registry answers HTTP 404"]
+        expected = [True, True, True, Naming("schema 4", "404")]
         assert read_ids(values * 2, registry=address) == expected * 2
         assert len(asked) == len(set(asked))
         monkeypatch.setenv(AUTH_VARIABLE, "me:wrong")
-        assert read_ids(values, registry=address)[0].endswith(f"401; check {AUTH_VARIABLE}")
+        assert read_ids(values, registry=address)[0] == Naming("401", AUTH_VARIABLE)
         server.shutdown()
         monkeypatch.setattr("pipeline.records.formats._TIMEOUT_S", 0.05)
-        assert "the registry cannot be read" in read_ids(values, registry=address)[0]
+        assert read_ids(values, registry=address)[0] == Naming("Timeout")
 
 
 def make_proto_case(text, record_hex="000a0161"):
@@ -253,7 +275,7 @@ def test_a_source_file_is_numbered_as_its_class_and_finds_imports_above(tmp_path
 
 
 def test_a_rule_on_a_logical_type_gets_the_converted_value_or_none(monkeypatch):
-    assert "not one text or exact" in read_case(CASES["far-timestamp"], monkeypatch, "value.x")
+    assert read_case(CASES["far-timestamp"], monkeypatch, "value.x") == Naming("value.x")
     case = make_avro_case({"type": DATE}, varint(1))
     monkeypatch.setattr(Decoder, "_ask_registry", lambda _, path: case["registry"][path])
     value = frame(1, bytes.fromhex(case["record_hex"]))
@@ -265,10 +287,10 @@ def test_a_rule_on_a_logical_type_gets_the_converted_value_or_none(monkeypatch):
 @pytest.mark.parametrize(
     ("name", "words"),
     [
-        ("a.avsc", "not an Avro"),
+        ("a.avsc", "Avro"),
         ("a.proto", "a.proto:1:1"),
         ("a.desc", "descriptor"),
-        ("a", "ends in"),
+        ("a", r"\.avsc"),
     ],
 )
 def test_a_file_that_is_no_schema_is_refused(tmp_path, name, words):

@@ -6,6 +6,7 @@ from pipeline.gate import checkpoint
 from pipeline.model.errors import ConfigError
 from pipeline.settings.config import load
 from pipeline.settings.sections import Gate
+from pipeline.settings.values import EMPTY
 
 
 def load_gate(folder, line):
@@ -40,27 +41,27 @@ def test_rules_are_read_and_survive_the_summary(tmp_path, line, names):
 @pytest.mark.parametrize(
     ("line", "words"),
     [
-        ("unique:", "it is empty"),
-        ("uniqe: a", "did you mean 'unique'"),
-        ("unique: orders/1", "name of a topic, or a pattern"),
-        ("unique: __consumer_offsets", "Kafka's own topic"),
-        ("unique: [a, a]", "written twice"),
+        ("unique:", EMPTY),
+        ("uniqe: a", "uniqe.*'unique'"),
+        ("unique: orders/1", "unique.0.topic: .*'orders/1'"),
+        ("unique: __consumer_offsets", "unique.0.topic: .*__consumer_offsets"),
+        ("unique: [a, a]", "records.unique.a"),
         ("unique: {topic: a, field: id}", "value.FIELD"),
-        ("unique: {topic: a, by: id}", "value.FIELD.*not 'id'"),
-        ("same_keys: {from: a, to: b, by: {from: key}}", "for one side write"),
-        ("same_keys: {from: a, to: {topic: b, by: [key, value.n]}}", "same number of parts"),
-        ("same_keys: {from: a, to: {name: b}}", "a topic is expected"),
-        ("same_keys: {from: a, to: []}", "at least 1"),
-        ("fan_out: {from: a, to: b, times: 3..2}", "allows no record"),
-        ("same_order: {from: a, to: b, by: key}", "tell apart"),
-        ("formats: {topic: a}", "either schema or registry"),
+        ("unique: {topic: a, by: id}", "value.FIELD.*'id'"),
+        ("same_keys: {from: a, to: b, by: {from: key}}", "same_keys.0.by: .*topic: NAME"),
+        ("same_keys: {from: a, to: {topic: b, by: [key, value.n]}}", r"same_keys.0: .*\bby\b"),
+        ("same_keys: {from: a, to: {name: b}}", "same_keys.0.to.0: "),
+        ("same_keys: {from: a, to: []}", "same_keys.0.to: "),
+        ("fan_out: {from: a, to: b, times: 3..2}", "times: 3..2"),
+        ("same_order: {from: a, to: b, by: key}", "same_order.0: .*value.FIELD"),
+        ("formats: {topic: a}", "formats.0: .*schema.*registry"),
         ("formats: {registry: 'http://me:secret@127.0.0.1'}", "AUDIT_REGISTRY_AUTH$"),
-        ("same_keys: {from: a}", "to: this setting is missing"),
-        ("same_keys: {from: a, to: a}", "the same topic"),
-        ("counts: a", "topics with their numbers"),
-        ("counts: {a: many}", "a whole number"),
-        ("counts: {a: {}}", "min or max"),
-        ("counts: {a: {min: 2, max: 1}}", "greater than max"),
+        ("same_keys: {from: a}", "same_keys.0.to: "),
+        ("same_keys: {from: a, to: a}", "same_keys.0: .*unique"),
+        ("counts: a", "counts: "),
+        ("counts: {a: many}", "counts.0.min: .*'many'"),
+        ("counts: {a: {}}", "counts.0: .*min.*max"),
+        ("counts: {a: {min: 2, max: 1}}", "counts.0: .*min.*max"),
     ],
 )
 def test_mistakes_are_refused_with_their_place(tmp_path, line, words):

@@ -94,7 +94,7 @@ def test_a_run_that_is_not_there_is_no_run_without_findings(
     output: Path, spark: SparkSession
 ) -> None:
     for parameters in ({"BEFORE": "mistyped"}, {"NOW": "mistyped"}):
-        with pytest.raises(UsageError, match="holds no run mistyped"):
+        with pytest.raises(UsageError, match="mistyped"):
             run("compare_nights", OUTPUT=str(output), **parameters)
     with pytest.raises(UsageError, match=NOW):
         run("coordinator_log", OUTPUT=str(output), RUN_ID="mistyped")

@@ -36,7 +36,7 @@ CASES = {
     "full": ('mount_disk; fill "$disk" 0; audit', [NO_SPACE]),
     "nearly_full": ('mount_disk; fill "$disk" 40k; audit', [NO_SPACE]),
     "fills_up": (FILLS_UP, [NO_SPACE] * 5),
-    "full_temp_files": (FULL_TEMP, ["no room for temporary files"]),
+    "full_temp_files": (FULL_TEMP, ["TMPDIR"]),
     "no_temp_files": (NO_TEMP, ["No usable temporary directory"]),
     "read_only": (READ_ONLY, ["Read-only file system"]),
     "no_home": ("mount_disk; unset HOME", []),

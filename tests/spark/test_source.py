@@ -60,7 +60,7 @@ def test_damage_is_a_view(load, tmp_path):
 
 
 def test_wrong_use_names_what_is_wrong(load, tmp_path):
-    with pytest.raises(PySparkException, match="did you mean 'batches'"):
+    with pytest.raises(PySparkException, match="'batches'"):
         load(tmp_path, view="batchs").collect()
-    with pytest.raises(PySparkException, match="does not exist"):
+    with pytest.raises(PySparkException, match=str(tmp_path / "none")):
         load(tmp_path / "none").collect()

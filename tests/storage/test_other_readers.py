@@ -133,10 +133,10 @@ def test_one_call_registers_the_tables_in_a_catalog(spark, output, tmp_path):
         for column in spark.catalog.listColumns("audit.bronze_sidecar")
     }
     assert all(comments[column.name] == column.doc for column in bronze.SIDECAR.columns)
-    with pytest.raises(UsageError, match="is no table yet"):
+    with pytest.raises(UsageError, match=f"--output {tmp_path}"):
         catalog.register_tables(spark, str(tmp_path), "audit")
     for table in TABLES:
         stored.replace_rows([], stored.get_physical_table(table), str(tmp_path), "night")
     shutil.rmtree(stored.locate(gold.FIGURE, str(tmp_path)))  # Earlier versions did not write it.
-    with pytest.raises(UsageError, match="use another schema"):
+    with pytest.raises(UsageError, match="`audit`"):
         catalog.register_tables(spark, str(tmp_path), "audit")

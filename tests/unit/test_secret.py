@@ -22,12 +22,12 @@ def test_the_environment_overrides_the_file(tmp_path, monkeypatch):
 
 def test_a_bad_key_is_refused_before_anything_is_read(tmp_path, monkeypatch):
     monkeypatch.setenv(secret.VARIABLE, "short-one")
-    with pytest.raises(ConfigError, match="16 characters") as refused:
+    with pytest.raises(ConfigError, match=f"{secret.VARIABLE}.* 16 ") as refused:
         load(None, {"redact": True})
     assert "short-one" not in str(refused.value)
     assert not load(None, {}).redact
     monkeypatch.delenv(secret.VARIABLE)
-    with pytest.raises(ConfigError, match="no such file"):
+    with pytest.raises(ConfigError, match=f"redact_key_file {tmp_path}/none"):
         load(None, {"redact": True, "redact_key_file": str(tmp_path / "none")})
 
 

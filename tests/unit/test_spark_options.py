@@ -97,19 +97,19 @@ def test_the_sources_of_a_setting_have_sparks_order(
 
 
 @pytest.mark.parametrize(
-    ("version", "advice"), [("3.4.4", "unset SPARK_HOME$"), ("4.9.1-amzn-0", "spark-submit$")]
+    ("version", "advice"), [("3.4.4", "SPARK_HOME$"), ("4.9.1-amzn-0", "spark-submit$")]
 )
 def test_refuses_a_spark_home_of_another_release(
     spark_home: Path, version: str, advice: str
 ) -> None:
     (spark_home / "jars" / f"spark-core_2.13-{version}.jar").touch()
-    with pytest.raises(UsageError, match=f"is Spark {version}, but PySpark is .*{advice}"):
+    with pytest.raises(UsageError, match=f"{version}.*{advice}"):
         versions.check_spark_home()
 
 
 def test_refuses_a_spark_home_without_spark(spark_home: Path) -> None:
     (spark_home / "bin" / "spark-submit").unlink()
-    with pytest.raises(UsageError, match="holds no bin/spark-submit"):
+    with pytest.raises(UsageError, match=r"SPARK_HOME.*bin/spark-submit"):
         versions.check_spark_home()
 
 

@@ -44,8 +44,6 @@ def test_too_little_room_is_reported_before_spark_starts(
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     usage = shutil.disk_usage(tmp_path)._replace(free=8 << 10)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
-    with pytest.raises(
-        AuditError, match=r"no room for temporary files: .* has 8 KiB left"
-    ) as raised:
+    with pytest.raises(AuditError, match=r" 8 KiB .*TMPDIR") as raised:
         session._build_start_settings((), input_bytes=0, java_flags=())
     assert raised.value.exit_code == 4
