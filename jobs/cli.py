@@ -9,6 +9,7 @@ import click
 
 from jobs import doctor, set_up
 from jobs import run as job
+from jobs.help_texts import COMMANDS, PROGRAM_HELP, SPARK_NOTE
 from jobs.messages import print_message
 from jobs.options import (
     BLOCKED,
@@ -31,23 +32,12 @@ from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.version import VERSION
 
 SPARK = "--spark"
-_AUDIT_JOBS = {
-    "ingest": "Step 1: read the logs into the bronze tables.",
-    "replay": """Step 2: replay producers, coordinators and offsets.
-
-    It continues from the tables that ingest wrote to --output. With --input or --bootstrap-server, it ingests first.
-    """,
-    "detect": """Step 3: look for faults, and give a verdict.
-
-    It continues from the tables that replay wrote to --output. With --input or --bootstrap-server, it runs all steps.
-    """,
-    "audit": "Run all steps and give a verdict (the default).",
-}
+_AUDIT_JOBS = ("audit", "ingest", "replay", "detect")
 _OUTPUT = click.option(
     "--output",
     default="./audit-output",
     metavar="DIR",
-    help="The folder or address of the audit's output.",
+    help="The folder or s3:// address to which the audit wrote its results.",
     show_default=True,
 )
 
@@ -57,7 +47,18 @@ class OutputClosed(Exception):
 
 
 class Job(click.Command):
-    """A command whose options have no empty values."""
+    """A command that takes its help from `COMMANDS`, and whose options have no empty values."""
+
+    def __init__(self, name: str, **attributes: Any) -> None:
+        if text := COMMANDS.get(name):
+            attributes |= {
+                "help": f"{text.summary}\n\n{text.description}",
+                "short_help": text.summary,
+            }
+        super().__init__(name, **attributes)
+
+    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        COMMANDS[self.name or ""].write_examples_and_codes(formatter)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         rest = super().parse_args(ctx, args)
@@ -73,32 +74,40 @@ class Jobs(click.Group):
     command_class = Job
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Inserts `audit` if no job is named."""
+        """Inserts `audit` if no command is named."""
         wants_help = bool(args) and args[0] in ("--help", "-h", "--version")
         if not wants_help and (not args or args[0].startswith("-")):
             args = ["audit", *args]
         return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the job. A closed output is handled here, because click would exit with 1."""
+        """Runs the command. A closed output is handled here, because click would exit with 1."""
         try:
             return super().invoke(ctx)
         except BrokenPipeError as error:
             raise OutputClosed from error
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the options of `audit` too: they are what most people look for."""
+        """Lists the options of `audit` too, because most people look for them."""
         super().format_options(ctx, formatter)
+        PROGRAM_HELP.write_examples_and_codes(formatter)
         records = [option.get_help_record(ctx) for option in self.commands["audit"].params]
         with formatter.section("Options of audit, and of ingest, replay and detect"):
             formatter.write_dl([record for record in records if record is not None])
 
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        """Lists the commands in the order of `COMMANDS`, which has the most used ones first."""
+        names = list(COMMANDS)
+        names.insert(names.index("fetch") + 1, "collect")
+        return names
+
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
-        """Name the job that was probably meant."""
+        """Names the command that was probably meant."""
         if args[0] not in self.commands:
-            job_names = ", ".join(self.commands)
+            names = self.list_commands(ctx)
             raise click.UsageError(
-                f"no job {sanitise(args[0])!r}{suggest_nearest(args[0], list(self.commands))}: {job_names}"
+                f"there is no command {sanitise(args[0])!r}{suggest_nearest(args[0], names)}. "
+                f"The commands are: {', '.join(names)}"
             )
         return super().resolve_command(ctx, args)
 
@@ -107,17 +116,13 @@ class Jobs(click.Group):
 @click.group(
     cls=Jobs,
     options_metavar="",
-    subcommand_metavar="[JOB] [OPTIONS] [--spark OPTIONS OF SPARK-SUBMIT]",
-    epilog="Everything after --spark goes to spark-submit: --spark --master spark://host:7077 --conf k=v",
+    subcommand_metavar="[COMMAND] [OPTIONS] [--spark OPTIONS OF SPARK-SUBMIT]",
+    help=f"{PROGRAM_HELP.summary}\n\n{PROGRAM_HELP.description}",
+    epilog=SPARK_NOTE,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 def cli() -> None:
-    """Audit a Kafka cluster or its copied logs: duplicates, zombies, hanging transactions, torn markers.
-
-    The default job is audit. Without --input or --bootstrap-server, it audits the bundled sample.
-
-    Exit codes: 0 passed, 1 findings, 2 wrong usage, 3 could not tell, 4 could not finish.
-    """
+    """Does nothing itself: the commands below do the work."""
 
 
 def _name_settings(values: dict[str, Any]) -> dict[str, Any]:
@@ -127,33 +132,33 @@ def _name_settings(values: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _add_job(name: str, description: str, options: Options) -> None:
-    """Adds a job whose options override settings."""
+def _add_job(name: str, options: Options) -> None:
+    """Adds a command whose options override settings."""
 
-    def command(conf: str | None, style: str, wait: float, **values: Any) -> int:
+    def command(
+        conf: str | None, style: str, wait: float, with_details: bool, **values: Any
+    ) -> int:
         overrides = _name_settings(values)
         spark = click.get_current_context().obj
         if name in _AUDIT_JOBS:
             config = job.load_config(overrides | {"stage": name}, conf)
-            return job.run(config, style, wait, spark, given_options=None if conf else overrides)
-        return job.revisit(name, job.load_config(overrides, conf), style, wait, spark)
+            given = None if conf else overrides
+            return job.run(config, style, wait, spark, given, with_details=with_details)
+        config = job.load_config(overrides, conf)
+        return job.revisit(name, config, style, wait, spark, with_details=with_details)
 
     for option in reversed(options + PAGE + COMMON):
         command = option(command)
-    cli.command(name, help=description)(command)
+    cli.command(name)(command)
 
 
-for _name, _description in _AUDIT_JOBS.items():
-    _add_job(_name, _description, READING + CONNECTION + FETCHING + COPY + SELECTION + POLICY)
-_add_job("gate", "Judge a finished run again, without reading the logs.", SELECTION + POLICY)
-_add_job("report", "Write a run's page, junit.xml and summary.md again.", SELECTION)
+for _name in _AUDIT_JOBS:
+    _add_job(_name, READING + CONNECTION + FETCHING + COPY + SELECTION + POLICY)
+_add_job("gate", SELECTION + POLICY)
+_add_job("report", SELECTION)
 
 
 def _fetch(conf: str | None, style: str, wait: float, **values: Any) -> int:
-    """Copy a running cluster without user data, for a later audit.
-
-    Into an earlier copy, it fetches only what is new. Exit code 3 means that the copy is incomplete.
-    """
     config = job.load_config(_name_settings(values), conf)
 
     from jobs import fetch  # It imports Arrow, which --help should not wait for.
@@ -167,12 +172,6 @@ cli.command("fetch")(_fetch)
 
 
 def _ask_blocked(conf: str | None, style: str, **values: Any) -> int:
-    """Ask a running cluster who blocks its consumers.
-
-    It names hanging transactions and says whether you may abort them. It only reads, and needs no Spark.
-
-    Exit codes: 0 nothing hangs, 1 something hangs, 2 wrong usage, 3 could not tell, 4 could not connect.
-    """
     config = job.load_config(_name_settings(values), conf)
     if config.cluster.bootstrap_server is None:
         raise click.UsageError("blocked needs --bootstrap-server HOST:PORT")
@@ -188,14 +187,20 @@ cli.command("blocked")(_ask_blocked)
 
 
 @cli.command("doctor")
-@click.option("--input", "inputs", multiple=True, metavar="PATH", help="A copy to check.")
-@click.option("--output", metavar="DIR", help="The output to check.  [default: ./audit-output]")
-@click.option("--conf", metavar="FILE", help="A file of settings.  [default: conf/audit.yaml]")
+@click.option(
+    "--input",
+    "inputs",
+    multiple=True,
+    metavar="PATH",
+    help="A copy of logs to check. You can repeat this option.",
+)
+@click.option(
+    "--output", metavar="DIR", help="The output folder to check.  [default: ./audit-output]"
+)
+@click.option(
+    "--conf", metavar="FILE", help="A YAML file with settings.  [default: conf/audit.yaml]"
+)
 def _run_doctor(conf: str | None, **values: Any) -> int:
-    """Check the installation, and whether a copy is complete.
-
-    It checks the settings, Java, Python, Spark, JARs, disk space and the lock of the output.
-    """
     config = job.load_config({name: value for name, value in values.items() if value}, conf)
     if conf:
         print(f"ok     settings {sanitise(conf)}")
@@ -213,22 +218,12 @@ def _collect(arguments: tuple[str, ...]) -> int:
 
 @cli.command("set-up")
 def _set_up() -> None:
-    """Make Spark start faster (optional after pip install).
-
-    It also fetches the JARs for Delta's own SQL commands.
-    """
     set_up.complete_environment()
 
 
 @cli.command("explain")
 @click.argument("name", nargs=-1)
 def _explain(name: tuple[str, ...]) -> int:
-    """Explain a detector, a class of findings or an exception.
-
-    For a detector or class, it prints Kafka's promise, the rule, when the same pattern is normal, and what refutes a
-    finding. For a client's exception, or a log line that holds one, it says what that means for the records.
-    Without a name, it lists all detectors.
-    """
     from jobs import explain  # It imports Arrow, which --help should not wait for.
 
     return explain.run(" ".join(name) or None)
@@ -240,18 +235,12 @@ def _explain(name: tuple[str, ...]) -> int:
     "--from",
     "file",
     metavar="FILE",
-    help="Look up everything that a log, a ticket or a find-hanging table names; - is standard input.",
+    help="Look up everything that this file mentions. It can be a log, a ticket or the table of find-hanging. "
+    "Use - for standard input.",
 )
 @_OUTPUT
-@click.option("--run-id", metavar="ID", help="The run to ask.  [default: the newest one]")
+@click.option("--run-id", metavar="ID", help="The run to answer from.  [default: the newest run]")
 def _show(what: tuple[str, ...], file: str | None, output: str, run_id: str | None) -> int:
-    """Show a finding, or what became of your data.
-
-    For a record (orders-3@1200), it says whether it was committed. For a partition, topic, group, transactional id,
-    application or producer id, it says whether it is blocked. A group also gets its inputs, outputs, findings and
-    stores. For the first characters of a finding's id, it prints
-    the evidence. Without an argument, it lists the findings.
-    """
     if what and file:
         raise click.UsageError("show takes either a question or --from FILE, not both")
 
@@ -264,15 +253,10 @@ def _show(what: tuple[str, ...], file: str | None, output: str, run_id: str | No
 @cli.command("sql")
 @click.argument("question", required=False)
 @_OUTPUT
-@click.option("--run-id", metavar="ID", help="The run to ask.  [default: the newest completed one]")
+@click.option(
+    "--run-id", metavar="ID", help="The run to query.  [default: the newest completed run]"
+)
 def _sql(question: str | None, output: str, run_id: str | None) -> int:
-    """Answer a question in SQL from the tables of an audit.
-
-    QUESTION is a query on views such as gold_finding and silver_transaction ("show views" lists them), or the number of
-    a ready-made question. Without QUESTION, these are listed.
-
-    Silver views hold one run. The others hold all, so add: where run_id = :run_id
-    """
     from jobs import sql
 
     if question is None:
@@ -284,7 +268,6 @@ def _sql(question: str | None, output: str, run_id: str | None) -> int:
 @cli.command("notebooks")
 @click.argument("folder", default="notebooks")
 def _copy_notebooks(folder: str) -> int:
-    """Copy six notebooks for Jupyter into a folder."""
     from jobs import notebooks
 
     return notebooks.run(folder)
@@ -304,6 +287,6 @@ def run(arguments: Sequence[str]) -> int:
     except OutputClosed:
         raise BrokenPipeError from None
     except (click.Abort, KeyboardInterrupt):
-        message, code = "interrupted; run the same command again to continue", 4
+        message, code = "the command was interrupted. To continue, run the same command again.", 4
     print_message("error", message, arguments)
     return code

@@ -63,13 +63,19 @@ def _check_packages() -> str:
     requirements = requires(DISTRIBUTION) if IS_WHEEL else set_up.read_requirements(is_dev=False)
     pins = dict(line.split("==") for line in requirements or () if "==" in line and ";" not in line)
     for name, wanted in pins.items():
-        fix = f"pip install {name}=={wanted}" if IS_WHEEL else "remove .venv and start again"
+        fix = (
+            f"pip install {name}=={wanted}"
+            if IS_WHEEL
+            else "remove .venv and run the command again"
+        )
         try:
             installed = version(name)
         except PackageNotFoundError:
-            raise UsageError(f"{name} {wanted} is not installed; {fix}") from None
+            raise UsageError(f"{name} {wanted} is not installed. To fix this: {fix}") from None
         if installed != wanted:
-            raise UsageError(f"{name} is {installed}, not {wanted}; {fix}")
+            raise UsageError(
+                f"{name} has the version {installed}, but the audit needs {wanted}. To fix this: {fix}"
+            )
     return "packages: " + ", ".join(f"{name} {wanted}" for name, wanted in pins.items())
 
 
@@ -90,7 +96,7 @@ def _check_jars() -> str:
     names = ", ".join(Path(jar).name for jar in find_delta_jars())
     return "JARs: " + (
         names
-        or f"none, and an audit needs none; for Delta's own SQL commands: {get_launcher()} set-up"
+        or f"none. An audit needs none. To use Delta's own SQL commands, run: {get_launcher()} set-up"
     )
 
 
@@ -102,11 +108,12 @@ def _check_disk(output: str) -> str:
     while not place.exists():
         place = place.parent
     if not place.is_dir() or not os.access(place, os.W_OK | os.X_OK):
-        raise UsageError(f"{place} cannot be written; choose another --output")
+        raise UsageError(f"{place} cannot be written. Choose another --output.")
     free = shutil.disk_usage(place).free
     if free < LEAST_FREE_BYTES:
         raise UsageError(
-            f"{free >> 20} MiB free at {place}; at least {LEAST_FREE_BYTES >> 20} MiB are recommended"
+            f"only {free >> 20} MiB are free at {place}, but at least {LEAST_FREE_BYTES >> 20} MiB are recommended. "
+            "Free some space, or choose another --output."
         )
     return f"output {output}: can be written, {free >> 30} GiB free"
 
@@ -114,7 +121,7 @@ def _check_disk(output: str) -> str:
 def _check_lock(output: str) -> str:
     if lock.is_held(output):
         raise UsageError(
-            f"{output} is in use by {lock.describe_holder(output)}; wait for it or choose another --output"
+            f"{output} is in use by {lock.describe_holder(output)}. Wait for that run, or choose another --output."
         )
     return f"output {output}: not in use"
 
@@ -126,16 +133,18 @@ def _check_copy(path: str) -> int:
     shown = sanitise(redact(path))
     if isinstance(gaps, UnknownCompleteness):
         why = sanitise(gaps.why)
-        print(f"unsure copy {shown}: cannot be checked before the run: {why}")
+        print(f"unsure copy {shown}: only an audit can tell whether it is complete: {why}")
         return 1
     certain_gaps = [gap for gap in gaps if gap.is_certain]
     normal = [gap for gap in gaps if not gap.is_certain]
     if certain_gaps:
-        print(f"wrong  copy {shown}: {format_count(len(certain_gaps), 'gap')}")
+        print(
+            f"wrong  copy {shown}: it is incomplete, with {format_count(len(certain_gaps), 'gap')}"
+        )
     else:
-        print(f"ok     copy {shown}: holds everything that its files refer to")
+        print(f"ok     copy {shown}: it has everything that its files refer to")
     for gap in certain_gaps:
-        print(sanitise(f"       {gap.folder}: {gap.what}; {gap.fix}"))
+        print(sanitise(f"       {gap.folder}: {gap.what}. To fix this, {gap.fix}"))
     for gap in normal[:SHOWN]:
         print(sanitise(f"       normal for a running broker: {gap.folder}: {gap.what}"))
     if len(normal) > SHOWN:

@@ -1,4 +1,4 @@
-"""The job `fetch`: keeps a copy of a running cluster for a later audit. It needs no JVM."""
+"""The command `fetch`: keeps a copy of a running cluster for a later audit. It needs no JVM."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ def _show(result: FetchResult, root: str, missing: list[str], style: str) -> Non
         print(json.dumps(fields | {"notes": notes, "limits": limits, "missing": missing}, indent=2))
         return
     lines = [
-        f"{'INCOMPLETE' if missing else 'COMPLETE'}: fetched {format_size(result.fetched_bytes)}; the copy holds "
-        f"{format_count(partitions, 'partition')} in {format_size(stored_bytes)}",
+        f"{'INCOMPLETE' if missing else 'COMPLETE'}: The command fetched {format_size(result.fetched_bytes)}. "
+        f"The copy now has {format_count(partitions, 'partition')} and takes {format_size(stored_bytes)}.",
         *(f"Missing   {text}" for text in missing),
         *(f"Note      {text}" for text in limits),
         *(f"Fetched   {text}" for text in notes),

@@ -49,7 +49,8 @@ def hold(output: str, wait_s: float = 0.0) -> Iterator[None]:
             store.write_files(root, {HOLDER_NAME: [json.dumps(_describe_process())]})
         except Timeout:
             raise OutputLocked(
-                f"{sanitise(output)} is in use by {describe_holder(output)}; --wait SECONDS waits for it"
+                f"{sanitise(output)} is in use by {describe_holder(output)}. "
+                "To wait for that run, add --wait SECONDS."
             ) from None
         except OSError as error:
             raise OutputLocked(

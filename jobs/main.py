@@ -18,12 +18,12 @@ def main() -> int:
     """Run the command line and return its exit code."""
     if not (3, 11) <= sys.version_info < (3, 15):  # pip has not checked the Python of a cluster.
         return _refuse(
-            f"Python 3.11 to 3.14 is needed, and {sys.executable} is {sys.version.split()[0]}"
+            f"Python 3.11 to 3.14 is needed, but {sys.executable} is {sys.version.split()[0]}"
         )
     package = find_spec("jobs")
     if package is None:
         return _refuse(
-            f"kafka-transaction-audit is not installed in {sys.executable}; send its wheel with --py-files"
+            f"kafka-transaction-audit is not installed in {sys.executable}. Send its wheel with --py-files."
         )
     with tempfile.TemporaryDirectory(prefix="audit-wheel-") as folder:
         if isinstance(package.loader, zipimporter):

@@ -26,11 +26,13 @@ def run(folder: str) -> int:
                 target.write_text(_convert(source.read_text(encoding="utf-8")), encoding="utf-8")
         except OSError as error:
             raise UsageError(f"{target} cannot be written: {error.strerror}") from None
-        print(sanitise(f"wrote {target}" if is_new else f"kept  {target}, which exists"))
+        print(
+            sanitise(f"wrote {target}" if is_new else f"kept  {target}, because it already exists")
+        )
     python = shlex.quote(sys.executable)
     if find_spec("jupyterlab") is None:
-        print(sanitise(f"Install Jupyter: {python} -m pip install jupyterlab"))
-    print(sanitise(f"Open them: {python} -m jupyterlab {shlex.quote(folder)}"))
+        print(sanitise(f"To install Jupyter, run: {python} -m pip install jupyterlab"))
+    print(sanitise(f"To open the notebooks, run: {python} -m jupyterlab {shlex.quote(folder)}"))
     return 0
 
 

@@ -1,4 +1,4 @@
-"""The options of the command line, in groups that jobs share."""
+"""The options of the command line, in groups that commands share."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Time(click.ParamType):
 def refuse_empty(ctx: click.Context, param: click.Parameter, values: tuple[Any, ...]) -> None:
     """Refuse an empty value: an unset shell variable would silently mean another file, or no selection."""
     if any(isinstance(value, str) and not value.strip() for value in values):
-        words = "it is empty: leave it out, or set the variable that it stands for"
+        words = "the value is empty. If it comes from a shell variable, set that variable. Otherwise leave it out."
         raise click.BadParameter(words, ctx, param)
 
 
@@ -40,7 +40,9 @@ def _join(ctx: click.Context, param: click.Parameter, values: tuple[str, ...]) -
 def _require_single(ctx: click.Context, param: click.Parameter, values: tuple[Any, ...]) -> Any:
     """Returns the value of an option that must not be repeated."""
     if len(values) > 1:
-        raise click.BadParameter("it was given more than once", ctx, param)
+        raise click.BadParameter(
+            "it was given more than once, but it takes only one value.", ctx, param
+        )
     return values[0] if values else None
 
 
@@ -61,44 +63,51 @@ READING: Options = (
         "inputs",
         multiple=True,
         metavar="PATH",
-        help="A copied log directory, partition, file, archive or s3:// address. Can be repeated.",
+        help="The logs to audit: a copy of a broker's log directory, a partition, a single file, an archive or an "
+        "s3:// address. You can repeat this option.",
     ),
     click.option(
         "--state-dir",
         "state_dirs",
         multiple=True,
         metavar="PATH",
-        help="A folder with state directories of Kafka Streams, to check their stores. Can be repeated.",
+        help="A folder with state directories of Kafka Streams. The audit checks their stores against the "
+        "changelog topics. You can repeat this option.",
     ),
     click.option(
         "--as-of",
         "as_of_ms",
         type=Time(),
-        help="Judge the cluster as of this time, if it is before the end of the logs.",
+        help="Check the cluster as it was at this time, if that is before the end of the logs.",
     ),
     click.option(
         "--copy-started",
         "copy_started_ms",
         type=Time(),
-        help="When the copy of running brokers began.",
+        help="The time at which you began to copy the logs, if the brokers were running.",
     ),
     click.option(
         "--kafka-version",
-        metavar="V",
-        help="The brokers' version. Defects that it has fixed are not suggested as causes.",
+        metavar="VERSION",
+        help="The Kafka version of the brokers. The audit then does not suggest bugs that this version has fixed "
+        "as possible causes.",
     ),
     click.option(
         "--read-all",
         is_flag=True,
         default=None,
-        help="Also read segments that have not changed since an earlier run.",
+        help="Read all segments again, including those that have not changed since an earlier run.",
     ),
-    click.option("--cluster-id", metavar="ID", help="Cluster of an input without meta.properties."),
+    click.option(
+        "--cluster-id",
+        metavar="ID",
+        help="The id of the cluster, if the input has no meta.properties.",
+    ),
     click.option(
         "--keep-runs",
         type=int,
         metavar="N",
-        help="How many runs stay in the output.  [default: 30]",
+        help="How many runs to keep in the output. Older runs are removed.  [default: 30]",
     ),
 )
 
@@ -107,20 +116,21 @@ CONNECTION: Options = (
         "--bootstrap-server",
         "cluster__bootstrap_server",
         metavar="HOST:PORT",
-        help="Brokers of a running cluster, separated by commas.",
+        help="The address of a running cluster. Separate several brokers with commas.",
     ),
     click.option(
         "--command-config",
         "cluster__command_config",
         metavar="FILE",
-        help="The client.properties that Kafka's own tools take.",
+        help="A client.properties file with the TLS and SASL settings, as for Kafka's own tools.",
     ),
     click.option(
         "--map-address",
         "cluster__map_address",
         multiple=True,
         metavar="ADVERTISED=REACHABLE",
-        help="Reach a broker at another address, as in kafka-1:9092=localhost:19092. Can be repeated.",
+        help="Connect to a broker at a different address than it advertises, for example "
+        "kafka-1:9092=localhost:19092. You can repeat this option.",
     ),
 )
 
@@ -129,7 +139,7 @@ FETCHING: Options = (
         "--max-bytes-per-second",
         "cluster__max_bytes_per_second",
         metavar="N",
-        help="Fetch no faster than this, such as 50M.",
+        help="Fetch at most this many bytes per second, for example 50M.",
     ),
     *(
         click.option(
@@ -140,9 +150,12 @@ FETCHING: Options = (
             help=words,
         )
         for name, words in (
-            ("payloads", "Store the keys, values and headers of records too."),
-            ("tiered-storage", "Also fetch what is only in tiered storage."),
-            ("all-replicas", "Also fetch the followers that are in sync, to compare them."),
+            ("payloads", "Also store the keys, values and headers of the records."),
+            ("tiered-storage", "Also fetch the records that are only in tiered storage."),
+            (
+                "all-replicas",
+                "Also fetch from in-sync followers, so that the audit can compare the replicas.",
+            ),
         )
     ),
 )
@@ -152,7 +165,7 @@ COPY: Options = (
         "--copy",
         "cluster__copy_folder",
         metavar="DIR",
-        help="Where to keep what was fetched.  [default: the folder fetched in the output]",
+        help="The folder in which to keep the logs that are fetched.  [default: fetched, inside the output]",
     ),
 )
 
@@ -161,32 +174,57 @@ FETCH_ALONE: Options = (
         "--output",
         required=True,
         metavar="COPY",
-        help="An empty folder or s3:// address, or an earlier fetch.",
+        help="Where to store the copy: an empty folder or s3:// address, or a copy from an earlier fetch.",
     ),
-    _make_filter("--topics", "topics", "Fetch only these user topics, separated by commas."),
+    _make_filter(
+        "--topics",
+        "topics",
+        "Fetch only the user topics that match these patterns. Separate patterns with commas.",
+    ),
     _make_filter(
         "--since",
         "since_ms",
-        "Leave out older records of user topics, except those from an open transaction on.",
+        "Leave out the records of user topics before this time. An open transaction and the records after it "
+        "are always fetched.",
         type=Time(),
     ),
 )
 
 SELECTION: Options = (
-    _make_filter("--topics", "topics", "Audit only these user topics, separated by commas."),
-    _make_filter("--transactional-id", "transactional_id", "Show and judge only these ids."),
-    _make_filter("--group", "group", "Show and judge only these groups."),
     _make_filter(
-        "--producer-id", "producer_id", "Show and judge only this producer.", type=int, metavar="N"
+        "--topics",
+        "topics",
+        "Audit only the user topics that match these patterns. Separate patterns with commas.",
+    ),
+    _make_filter(
+        "--transactional-id",
+        "transactional_id",
+        "Limit the findings and the verdict to the transactional ids that match these patterns.",
+    ),
+    _make_filter(
+        "--group",
+        "group",
+        "Limit the findings and the verdict to the consumer groups that match these patterns.",
+    ),
+    _make_filter(
+        "--producer-id",
+        "producer_id",
+        "Limit the findings and the verdict to this producer id.",
+        type=int,
+        metavar="N",
     ),
     _make_filter(
         "--since",
         "since_ms",
-        "Show and judge only what ends at or after this time, such as 2026-11-26T02:10:00Z.",
+        "Limit the findings and the verdict to what ends at or after this time. Write times with Z or an offset, "
+        "for example 2026-11-26T02:10:00Z.",
         type=Time(),
     ),
     _make_filter(
-        "--until", "until_ms", "Show and judge only what begins before this time.", type=Time()
+        "--until",
+        "until_ms",
+        "Limit the findings and the verdict to what begins before this time.",
+        type=Time(),
     ),
 )
 
@@ -195,7 +233,7 @@ POLICY: Options = (
         "--fail-on",
         "gate__severity",
         type=click.Choice(["critical", "major", "minor", "info"], case_sensitive=False),
-        help="Fail on findings of this severity or worse.  [default: major]",
+        help="The lowest severity at which a finding fails the run.  [default: major]",
     ),
     click.option(
         "--certainty",
@@ -203,19 +241,20 @@ POLICY: Options = (
         type=click.Choice(
             ["proven", "proven_if_complete", "consistent_with", "suspicion"], case_sensitive=False
         ),
-        help="Fail only on findings that are at least this certain.  [default: proven]",
+        help="The lowest certainty at which a finding fails the run.  [default: proven]",
     ),
     click.option(
         "--suppressions",
         metavar="FILE",
-        help="A file of accepted findings.  [default: the file that the settings name, conf/suppressions.yaml]",
+        help="A file that lists the findings that you accept. They do not fail the run.  "
+        "[default: the file that the settings name, conf/suppressions.yaml]",
     ),
     click.option(
         "--data-docs",
         "gate__data_docs",
         is_flag=True,
         default=None,
-        help="Also write the Data Docs of Great Expectations.",
+        help="Also write the results of the checks as Data Docs, the HTML pages of Great Expectations.",
     ),
 )
 
@@ -224,34 +263,44 @@ PAGE: Options = (
         "--html-assets",
         "report__html_assets",
         type=click.Choice(["inline", "dir"], case_sensitive=False),
-        help="Put style and script into the page, or into files beside it.  [default: inline]",
+        help="Where the style sheet and the script of report.html go: into the page (inline), or into files "
+        "beside it (dir).  [default: inline]",
+    ),
+    click.option(
+        "--details",
+        "with_details",
+        is_flag=True,
+        help="Also print counts, timings and the detectors that did not run.",
     ),
 )
 
-_NOW = click.option("--now", "now_ms", type=Time(), help="Use this time instead of the clock.")
+_NOW = click.option("--now", "now_ms", type=Time(), help="Use this time as the current time.")
 
 RUN: Options = (
     click.option(
         "--output",
         metavar="DIR",
-        help="Folder or s3://BUCKET/FOLDER for tables and files.  [default: ./audit-output]",
+        help="The folder or s3://BUCKET/FOLDER for the reports and tables.  [default: ./audit-output]",
     ),
     _NOW,
     click.option(
         "--run-id",
         metavar="ID",
-        help="Name of the run. An audit replaces a run of that name, and a step continues it.",
+        help="The name of the run. An audit replaces a run with this name, replay and detect continue it, and gate "
+        "and report read it.",
     ),
 )
 
 _SETTINGS_AND_FORMAT: Options = (
-    click.option("--conf", metavar="FILE", help="A file of settings.  [default: conf/audit.yaml]"),
+    click.option(
+        "--conf", metavar="FILE", help="A YAML file with settings.  [default: conf/audit.yaml]"
+    ),
     click.option(
         "--format",
         "style",
         type=click.Choice(["text", "json"], case_sensitive=False),
         default="text",
-        help="The format of the printed result.",
+        help="Print the result as text for people, or as JSON for programs.  [default: text]",
     ),
 )
 
@@ -262,7 +311,7 @@ JOB: Options = (
         type=click.FloatRange(min=0),
         default=0.0,
         metavar="SECONDS",
-        help="Wait this long if another run uses the output.",
+        help="If another run is using the output, wait at most this long for it to finish.",
     ),
 )
 
@@ -270,14 +319,18 @@ COMMON = RUN + JOB
 
 BLOCKED: Options = (
     *CONNECTION,
-    _make_filter("--topics", "topics", "Ask only about these topics, separated by commas."),
+    _make_filter(
+        "--topics",
+        "topics",
+        "Check only the topics that match these patterns. Separate patterns with commas.",
+    ),
     click.option(
         "--read-markers",
         "cluster__read_markers",
         is_flag=True,
         default=None,
-        help="Also fetch the batches around each hang, to prove whether its records were committed. Payloads "
-        "cross the network, but are not decoded or stored.",
+        help="Also fetch the batches around each hanging transaction, to prove whether its records were "
+        "committed. The payloads cross the network, but they are not decoded or stored.",
     ),
     *_SETTINGS_AND_FORMAT,
     _NOW,

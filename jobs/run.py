@@ -1,4 +1,4 @@
-"""The jobs that write to an output: they check the settings, take the lock and return the exit code."""
+"""The commands that write to an output: they check the settings, take the lock and return the exit code."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def load_config(overrides: dict[str, Any], conf: str | None, *, are_options: boo
     for entry in config.suppressions:
         if mistake := pages.describe_unknown_class(entry.code, entry.scope.class_):
             print(
-                f"warning: the suppression in line {entry.line} can match nothing: {mistake}",
+                f"warning: the suppression in line {entry.line} cannot match any finding: {mistake}",
                 file=sys.stderr,
             )
     return config
@@ -67,6 +67,8 @@ def run(
     wait_s: float,
     spark: Sequence[str],
     given_options: Collection[str] | None = None,
+    *,
+    with_details: bool = False,
 ) -> int:
     """Runs an audit or one of its steps, and returns the exit code.
 
@@ -77,6 +79,7 @@ def run(
         wait_s: How long to wait for another run on the same output.
         spark: Options for spark-submit.
         given_options: The settings that the command line sets, or None if it names a file of settings too.
+        with_details: Whether the text also has counts, timings and the detectors that did not run.
     """
     is_sample = not config.inputs and config.cluster.bootstrap_server is None
     has_run = is_sample and _has_run_to_continue(config)
@@ -90,7 +93,7 @@ def run(
         result, is_sample = _continue_run(config, wait_s, spark, given_options), False
     else:
         result = execute(config, wait_s, spark, is_sample=is_sample)
-    _show(result, style)
+    _show(result, style, with_details=with_details)
     if is_sample and config.stage in ("detect", "audit"):
         return self_check.compute_exit_code(result)
     return result.exit_code
@@ -122,7 +125,10 @@ def _continue_run(
     with lock.hold(own.output, wait_s):
         config, earlier, changed = handover.take_over(own, given_options)
         if changed:
-            print(f"note: changed since the step before: {', '.join(changed)}", file=sys.stderr)
+            print(
+                f"note: these settings have changed since the previous step: {', '.join(changed)}",
+                file=sys.stderr,
+            )
         return _audit(config, spark, earlier)
 
 
@@ -157,14 +163,22 @@ def execute(
         return _audit(config, running or spark)
 
 
-def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence[str]) -> int:
+def revisit(
+    job: str,
+    config: Config,
+    style: str,
+    wait_s: float,
+    spark: Sequence[str],
+    *,
+    with_details: bool = False,
+) -> int:
     """Runs `gate` or `report` on a finished run. Only `gate` returns the verdict as its exit code."""
     if job == "gate" and not set_up.is_partial():
         _check_spark(spark)
     if not store.list_folder(store.join(config.output, "gold")):
         raise UsageError(
             unfinished.describe_next_step(config.output, config.run_id)
-            or f"--output {config.output}: no finished run in it; audit something first"
+            or f"--output {config.output} has no finished run. Run an audit with this --output first."
         )
     if set_up.is_partial() and _lacks_figures(config):
         print(
@@ -186,7 +200,7 @@ def revisit(job: str, config: Config, style: str, wait_s: float, spark: Sequence
             raise _make_failure(error, _place_log(config.output)) from error
     if lost := result.summary.get("lost_tables"):
         print(f"warning: {describe_loss(lost)}", file=sys.stderr)
-    _show(result, style)
+    _show(result, style, with_details=with_details)
     return result.exit_code if job == "gate" else 0
 
 
@@ -215,7 +229,7 @@ def _check_spark(spark: Sequence[str]) -> None:
         options.check(spark)
     elif spark:
         raise UsageError(
-            "Spark is running already, so options after --spark cannot apply: set them where it is started"
+            "Spark is already running, so the options after --spark cannot apply. Set them where Spark is started."
         )
 
 
@@ -239,9 +253,8 @@ def _check_copy_time(config: Config) -> None:
         from pipeline.report.words import format_utc
 
         raise UsageError(
-            f"--copy-started {format_utc(started_ms)} is in the future, "
-            f"now it is {format_utc(now_ms)}: write the time with its "
-            "offset, for instance +01:00"
+            f"--copy-started {format_utc(started_ms)} is in the future. The current time is {format_utc(now_ms)}. "
+            "If you meant a local time, write it with its offset from UTC, such as +01:00."
         )
 
 
@@ -249,8 +262,8 @@ def _check_output(config: Config) -> None:
     """Refuses an output that a cluster would remove, that lies inside an input, or that is a file."""
     if options.is_submitted() and "://" not in config.output and not os.path.isabs(config.output):
         raise UsageError(
-            f"--output {config.output} is relative, and a cluster removes the driver's folder after the run: "
-            "give an absolute path or an address"
+            f"--output {config.output} is a relative path. A Spark cluster removes the driver's folder after the "
+            "run, so the results would be lost. Use an absolute path or an address such as s3://BUCKET/FOLDER."
         )
     store.check_address(config.output)
     output = _resolve_address(config.output)
@@ -258,11 +271,11 @@ def _check_output(config: Config) -> None:
     for path, option in read.items():
         if f"{output}/".startswith(_resolve_address(path).rstrip("/") + "/"):
             raise UsageError(
-                f"--output {config.output} lies inside {option} {path}, and the audit never writes into an input: "
-                "name another folder"
+                f"--output {config.output} is inside {option} {path}. The audit never writes into an input, "
+                "so choose another folder."
             )
     if os.path.exists(output) and not os.path.isdir(output):
-        raise UsageError(f"--output {config.output} is a file, but a folder is expected")
+        raise UsageError(f"--output {config.output} is a file. Choose a folder.")
 
 
 def _resolve_address(address: str) -> str:
@@ -277,7 +290,7 @@ def _place_log(output: str) -> Path:
     return Path(store.join(output, LOG))
 
 
-def _show(result: AuditResult, style: str) -> None:
+def _show(result: AuditResult, style: str, *, with_details: bool) -> None:
     from pipeline.report import screen, terminal
     from pipeline.run.step_text import StepResult, print_step
 
@@ -285,7 +298,7 @@ def _show(result: AuditResult, style: str) -> None:
         if isinstance(result, StepResult) and style == "text":
             print_step(result, screen.make_console())
         else:
-            terminal.show(result, style)
+            terminal.show(result, style, with_details=with_details)
         sys.stdout.flush()
     except BrokenPipeError:
         # The reader closed the pipe, as `head -1` does. The exit code is still the verdict.
@@ -321,13 +334,16 @@ def _audit(
 
 def _make_failure(error: Exception, log: Path) -> AuditError:
     """Appends the trace to the log if possible, and returns an error of one line for the terminal."""
-    where = f"details: {sanitise(str(log))}"
+    where = f"The details are in {sanitise(str(log))}"
     try:
         with log.open("a", encoding="utf-8", errors="backslashreplace") as sink:
             traceback.print_exception(error, file=sink)
     except OSError as log_error:
-        where = f"{sanitise(str(log))} cannot be written: {log_error.strerror or log_error}"
-    return AuditError(f"could not finish: {_find_root_cause(error)} ({where})")
+        reason = log_error.strerror or log_error
+        where = f"The details could not be written to {sanitise(str(log))}: {reason}"
+    return AuditError(
+        f"the command could not finish: {_find_root_cause(error).rstrip('.: ')}. {where}"
+    )
 
 
 def _find_root_cause(error: Exception) -> str:

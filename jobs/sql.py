@@ -80,7 +80,7 @@ def resolve_question(question: str) -> str:
     queries = read_queries()
     if int(question) not in queries:
         raise UsageError(
-            f"the questions have the numbers 1 to {max(queries)}; `sql` without a question lists them"
+            f"the questions have the numbers 1 to {max(queries)}. To list them, run `sql` without a question."
         )
     return queries[int(question)]
 
@@ -94,13 +94,17 @@ def choose_run(output: str, run_id: str | None) -> ChosenRun:
         if run_id is not None and run_id not in runs:
             newest = ", ".join(runs[-5:])
             raise UsageError(
-                sanitise(f"{root} holds no run {run_id}; its newest completed ones: {newest}")
+                sanitise(f"{root} has no run {run_id}. Its newest completed runs are: {newest}")
             )
-        warning = "" if root == output else "this is the self-check of the bundled sample"
+        warning = (
+            ""
+            if root == output
+            else "these results are from the bundled sample, not from your cluster"
+        )
         if run_id is None and root == output and unfinished.is_marked(root):
-            warning = f"an audit that began after run {runs[-1]} has not finished"
+            warning = f"a later audit has not finished, so these results are from the earlier run {runs[-1]}"
         return ChosenRun(root, run_id or runs[-1], warning)
-    raise UsageError(f"no completed run in {sanitise(output)}")
+    raise UsageError(f"there is no completed run in {sanitise(output)}. Run an audit first.")
 
 
 def start_spark(options: Sequence[str] = (), *, with_delta: bool = False) -> SparkSession:

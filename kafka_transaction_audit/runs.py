@@ -132,7 +132,9 @@ class Run:
 
         if name not in _TABLES:
             hint = suggest_nearest(name, list(_TABLES))
-            raise UsageError(sanitise(f"no table {name!r}{hint}: {', '.join(_TABLES)}"))
+            raise UsageError(
+                sanitise(f"there is no table {name!r}{hint}. The tables are: {', '.join(_TABLES)}")
+            )
         self._check_is_stored()
         if folder := find_lost_tables(self.output, self.run_id).get(_TABLES[name]):
             raise LostTable(folder)
@@ -157,7 +159,7 @@ class Run:
             return _collect(rows)
 
     def show(self, what: str | int = "") -> Answer:
-        """Answers as the job `show` does: for `orders-3@1200`, a partition, an id, a group, a finding or a text."""
+        """Answers as the command `show` does: for `orders-3@1200`, a partition, an id, a group, a finding or a text."""
         self._check_is_stored()
         timelines: list[Timeline] = []
         with redirect_stdout(io.StringIO()) as text:
@@ -179,7 +181,11 @@ class Run:
     def _check_is_stored(self) -> None:
         """Later audits remove old runs (`keep_runs`). Their tables would then read as empty."""
         if not store.exists(store.join(store.parent(self.report), "summary.json")):
-            raise UsageError(sanitise(f"{self.output} no longer holds run {self.run_id}"))
+            raise UsageError(
+                sanitise(
+                    f"{self.output} no longer holds run {self.run_id}. Audits remove old runs (setting keep_runs)."
+                )
+            )
 
     def __repr__(self) -> str:
         text, findings = io.StringIO(), self._stored.read_findings()
@@ -241,7 +247,9 @@ def build_config(
 ) -> Config:
     """Turns the arguments of `audit` into settings."""
     if bool(inputs) == bool(bootstrap_servers):
-        raise UsageError("audit takes either the path of a copy or bootstrap_servers")
+        raise UsageError(
+            "audit needs either the path of a copy or bootstrap_servers. Pass exactly one of them."
+        )
     if isinstance(bootstrap_servers, list):
         bootstrap_servers = ",".join(bootstrap_servers)
     if isinstance(state_dirs, str | os.PathLike):
@@ -285,7 +293,7 @@ def _resolve(place: Place) -> str:
     """Makes a path absolute, because a notebook may change its folder while Spark's workers do not."""
     path = os.fspath(place)
     if not path:
-        raise UsageError("a path is empty")
+        raise UsageError("a path is empty. Pass the path of a file or folder.")
     return path if "://" in path else os.path.abspath(os.path.expanduser(path))
 
 
@@ -298,6 +306,7 @@ def _collect(rows: DataFrame) -> Rows:
     table = collect_arrow(rows.limit(MAX_ROWS + 1))
     if len(table) > MAX_ROWS:
         raise UsageError(
-            f"more than {MAX_ROWS:,} rows: select fewer, or use run.spark.sql(...) for a Spark DataFrame"
+            f"the result has more than {MAX_ROWS:,} rows. Select fewer rows, or use run.spark.sql(...) to get a "
+            "Spark DataFrame."
         )
     return convert_rows(table)

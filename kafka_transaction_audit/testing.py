@@ -87,7 +87,7 @@ class KafkaAudit:
         """Returns the run; only its `assert_passed` fails a test. The other arguments are those of `audit`.
 
         Args:
-            topics: Judge only these, if tests share a broker.
+            topics: Check only these topics, if tests share a broker.
             wait_s: How long at most to wait until the topics of the rules stand still and have no open transaction.
             rules: The settings of `gate.records`, such as `unique="invoices"`.
         """

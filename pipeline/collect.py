@@ -1443,37 +1443,47 @@ def build_parser(program: str) -> argparse.ArgumentParser:
     """Declares the options."""
     parser = _Parser(
         prog=program,
-        description="Copy what the audit needs from a broker's log directories: batch headers, "
-        "transaction markers, Kafka's internal topics, indexes and checkpoints. The "
-        "keys and values of your records are not copied.",
-        epilog="Exit codes: 0 if everything was collected, 2 if the command line is wrong, 3 if "
-        "some files could not be read, 4 if the command could not finish.",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        description=(
+            "Copy a broker's log directories without user data.\n\n"
+            "Run this command on each broker. It copies what the audit needs: batch headers,\n"
+            "transaction markers, Kafka's internal topics, indexes and checkpoints. It does\n"
+            "not copy the keys and values of your records. Afterwards, audit the copy with\n"
+            "--input."
+        ),
+        epilog=(
+            f"Example:\n  {program} /var/lib/kafka --output copy/broker-1\n\n"
+            "Exit codes:\n"
+            "  0  The logs were collected.\n"
+            "  2  The command line is wrong.\n"
+            "  3  Some files could not be read.\n"
+            "  4  The command could not finish."
+        ),
     )
     parser.add_argument(
         "log_dirs",
         nargs="+",
         metavar="LOG_DIR",
-        help="every directory in the broker's settings log.dirs and metadata.log.dir",
+        help="All directories in the broker's log.dirs and metadata.log.dir.",
     )
     parser.add_argument(
         "--output",
         required=True,
         metavar="DIR",
-        help="the folder for the copy. Later runs add only what is new. Use - "
-        "to write a tar archive to standard output",
+        help="The folder for the copy. Later runs add only what is new. With -, the command writes a tar archive "
+        "to standard output.",
     )
     parser.add_argument(
         "--max-bytes-per-second",
         type=_parse_rate,
         default="100M",
         metavar="N",
-        help="read at most this many bytes per second; 0 means no limit (default: 100M)",
+        help="Read at most this many bytes per second. 0 means no limit.  [default: 100M]",
     )
     parser.add_argument(
         "--only-coordinators",
         action="store_true",
-        help=f"update only {TXN_TOPIC} in a finished copy. Run this on each "
-        "broker after you have collected all brokers",
+        help=f"Update only {TXN_TOPIC} in a finished copy. Run this on each broker after you have collected all.",
     )
     return parser
 

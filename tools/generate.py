@@ -1,4 +1,4 @@
-"""Makes the pages of tables, settings, detectors and exceptions from the code: `python -m tools.generate`.
+"""Makes the pages of commands, tables, settings, detectors and exceptions from the code: `python -m tools.generate`.
 
 A page for each detector out of its docstring, a section for each table out of its declaration, a line for each
 setting. A test compares what stands here with what this module makes.
@@ -15,7 +15,7 @@ from pipeline.answers import client_errors
 from pipeline.detect.pages import CLASSES, PAGES
 from schemas import bronze, gold, silver
 from schemas.table import Table
-from tools import settings
+from tools import commands, settings
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 PARTS = ("Promise", "Rule", "Normal", "Refuted by")
@@ -218,6 +218,7 @@ def render_pages() -> dict[str, str]:
         "tables.md": render_tables_page(),
         "detectors/README.md": render_index_page(),
         "configuration.md": settings.render_page(),
+        "reference/commands.md": commands.render_page(),
         "client-errors.md": render_client_errors_page(),
     }
     for code, text in PAGES.items():

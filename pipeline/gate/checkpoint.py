@@ -90,7 +90,7 @@ def _check(
         rows = list(expected.tabulate(profile, run))
         frame = pd.DataFrame(rows)
         if frame.empty or frame.isna().any(axis=None):
-            return _make_unknown(expected, "it was not measured")
+            return _make_unknown(expected, "the audit has no measurement for this check")
         result = _validate(source, frame, expected.expectation)
         if result["success"] is True:
             return Checked(expected.name, expected.promise, "passed")
@@ -110,7 +110,9 @@ def _recall(expected: Expected, run: Judged) -> Checked:
             return Checked(
                 expected.name, expected.promise, check["outcome"], check["offences"], evidence
             )
-    return _make_unknown(expected, "its tables are lost, and the audit did not store its result")
+    return _make_unknown(
+        expected, "the tables for this check are missing, and the audit did not store its result"
+    )
 
 
 def _check_records(source: BatchDefinition[Any], rule: RecordRule, run: Judged) -> Checked:
@@ -163,4 +165,4 @@ def _make_unknown(expected: Expected, reason: str) -> Checked:
 
 def describe_crash(error: Exception) -> str:
     lines = str(error).strip().splitlines() or [""]
-    return sanitise(f"it crashed: {type(error).__name__}: {lines[0][:300]}")
+    return sanitise(f"the check stopped with an error: {type(error).__name__}: {lines[0][:300]}")

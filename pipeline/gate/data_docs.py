@@ -59,7 +59,9 @@ def write_data_docs(checks: Sequence[Checked], run_folder: str, run_id: str, as_
         context.build_data_docs()
         # The library only logs a page that it cannot render.
         if len(list(Path(site, "validations").rglob("*.html"))) != len(pages):
-            raise AuditError("Great Expectations could not render Data Docs; leave out --data-docs")
+            raise AuditError(
+                "Great Expectations could not render the Data Docs. Run the command without --data-docs."
+            )
         folder = store.join(run_folder, _FOLDER)
         if store.exists(folder):
             store.remove_folder(folder)
@@ -76,7 +78,7 @@ def _to_result(check: Checked) -> ExpectationValidationResult:
         result = _escape(check.validation["result"])
     else:
         is_unknown = check.outcome == "unknown"
-        evidence = ["could not be judged"] * is_unknown + list(check.evidence[:3])
+        evidence = ["could not be checked"] * is_unknown + list(check.evidence[:3])
         configuration = {
             "type": "expect_table_row_count_to_equal",
             "kwargs": {"value": 0},

@@ -176,7 +176,7 @@ def tabulate_age(limit_ms: int, profile: Profile, run: Judged) -> Iterator[Row]:
     """Yields the age of the copy, if its time and the present time are known."""
     if run.as_of_ms is not None and run.now_ms is not None:
         age_ms = max(run.now_ms - run.as_of_ms, 0)
-        what = f"the copy is {format_span(age_ms)} old, the limit is {format_span(limit_ms)}"
+        what = f"the copy is {format_span(age_ms)} old, but the limit is {format_span(limit_ms)}"
         yield {"what": what, "age_ms": age_ms}
 
 

@@ -53,7 +53,9 @@ def _load_suite(entry: Suite, names: Counter[str], is_redacted: bool) -> LoadedS
         content = Path(entry.file).read_bytes()
         document = json.loads(content)
         if not isinstance(document, dict) or not document.get("expectations"):
-            raise ValueError("a suite with at least one entry in 'expectations' is expected")
+            raise ValueError(
+                "the file must contain a suite with at least one entry in 'expectations'"
+            )
         title = document.get("name") or document.get("expectation_suite_name") or "suite"
         title = "suites.{}.{}".format(re.sub(r"[^\w-]+", "_", title)[:80], entry.table)
         expectations = []
@@ -153,11 +155,11 @@ def judge_suites(settings: Sequence[Suite], stored: Sequence[Validation]) -> lis
         unused = list(stored)
         entries = []
         for _, digest, suite in load_suites(settings):
-            reason = "the audit of this run did not run this file; audit the logs again with these settings"
+            reason = "the audit did not have this suite file. Audit the logs again with the current settings"
             same = [entry for entry in stored if entry["digest"] == digest]
             entries.append(same[0] if same else {"name": suite.name, "reason": reason})
             unused = [entry for entry in unused if entry["name"] != suite.name]
-        promise = "the audit had this suite, these settings do not"
+        promise = "the audit ran this suite, but the current settings do not include it"
         checks += [Checked(entry["name"], promise, "not_asked") for entry in unused]
     for entry in entries:
         if "reason" in entry:
@@ -190,7 +192,7 @@ def _judge_result(validation: Validation) -> Checked:
         rows = f"{count:,} of {format_count(result['element_count'], 'row')}"
         found = f"not met by {rows}"
     elif "observed_value" in result and result["observed_value"] is None and not values:
-        return answer("unknown", 1, "the table has no value to judge")
+        return answer("unknown", 1, "the table has no value to check")
     else:
         found = f"found {_quote(values or result.get('observed_value'))}"
     table = ".".join(name.split(".")[2:4])

@@ -44,7 +44,7 @@ def find_thresholds(finding: Finding, gate: Gate) -> tuple[str, str]:
 def find_idle_rules(gate: Gate, topics: Collection[str]) -> list[str]:
     """Describes the rules whose topics are not in the run."""
     return [
-        f"rule for {sanitise(unmatched)} fits no topic"
+        f"rule for {sanitise(unmatched)} matches no topic"
         for rule in gate.rules
         if rule.topic is not None and (unmatched := find_unmatched(rule.topic, topics)) is not None
     ]

@@ -57,14 +57,14 @@ def _build_column_suite() -> Iterator[Expected]:
         )
         yield Expected(
             f"{layer}.not_null",
-            f"required columns of {layer} tables hold no null",
+            f"required columns of {layer} tables have no null values",
             tabulate_columns,
             _expect_values("nulls", 0),
             layers=(layer,),
         )
         yield Expected(
             f"{layer}.accepted_values",
-            f"columns of {layer} tables with a fixed set of values hold no other",
+            f"columns of {layer} tables that allow only certain values have no other values",
             tabulate_columns,
             _expect_values("outside", 0),
             layers=(layer,),
@@ -88,14 +88,14 @@ def _build_count_suite() -> Iterator[Expected]:
     )
     yield Expected(
         "bronze.bytes_accounted",
-        "every byte of a segment is in a whole batch or skipped with a reason",
+        "every byte of a segment belongs to a complete batch, or was skipped for a recorded reason",
         frames.tabulate_bytes,
         equal_counts,
         layers=("bronze",),
     )
     yield Expected(
         "bronze.offsets_contiguous",
-        "offsets of a segment follow each other, but for the holes that are reported",
+        "the offsets of a segment are consecutive, except for the gaps that are reported",
         frames.tabulate_offsets,
         _expect_values("missing", 0),
         layers=("bronze", "silver"),
@@ -118,13 +118,13 @@ def _build_count_suite() -> Iterator[Expected]:
 def _build_policy_suite(gate: Gate) -> Iterator[Expected]:
     yield Expected(
         "gate.findings",
-        "no unsuppressed finding at or above the threshold",
+        "no finding reaches the severity and certainty that fail the run, unless it is suppressed",
         partial(frames.tabulate_findings, gate),
         _expect_values("effect", "passes", *STATUSES),
     )
     yield Expected(
         "gate.coverage",
-        "everything in scope could be judged",
+        "the audit could check everything that it was asked to check",
         frames.tabulate_doubts,
         _expect_values("state", "judged"),
         on_failure="unknown",

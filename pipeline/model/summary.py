@@ -90,6 +90,7 @@ class Policy(TypedDict):
     severity: str
     certainty: str
     require: NotRequired[list[str] | None]
+    rules: NotRequired[list[dict[str, Any]]]
     failing: int
     effects: NotRequired[int]
     excused: NotRequired[int]
@@ -247,8 +248,8 @@ def parse_summary(text: str | bytes) -> Summary:
 def describe_loss(folders: Sequence[str]) -> str:
     """Says what the `lost_tables` of a summary mean for its reports."""
     return (
-        f"The output has lost these tables of the run: {', '.join(folders)}. The findings are complete. The checks "
-        "of the lost tables keep their earlier results, and timelines and figures may be incomplete."
+        f"These tables of the run are missing from the output: {', '.join(folders)}. The findings are still "
+        "complete. The checks of the missing tables keep their earlier results. Timelines and charts may be incomplete."
     )
 
 

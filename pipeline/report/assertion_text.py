@@ -39,7 +39,7 @@ def describe_rules(summary: Summary, output: str, cluster: Cluster | None) -> li
             lines.append(f"  More examples: {format_question(check['name'], output)}")
         for place in _list_first_places(summary, check):
             name = f"{place['topic']}-{place['partition']}@{place['offset']}"
-            lines.append(f"  To read {name} while the broker runs:")
+            lines.append(f"  To read {name} while the broker is still running:")
             lines.append(f"    {_format_read_command(place, cluster)}")
     return list(map(sanitise, [*lines, *_list_other_reasons(summary)]))
 
@@ -72,9 +72,9 @@ def _format_read_command(place: Place, cluster: Cluster | None) -> str:
 def _list_other_reasons(summary: Summary) -> Iterator[str]:
     """Yields what would keep the run from passing even if the rules passed."""
     if count := summary["gate"]["failing"]:
-        yield f"The run also fails because of {format_count(count, 'finding')}; see the report."
+        yield f"The run also fails because of {format_count(count, 'finding')}. See the report."
     for check in run_text.list_unmet_expectations(summary):
         if not run_text.is_rule(check):
-            yield ": ".join([f"{check['name']} {check['outcome']}", *check["evidence"][:1]])
+            yield run_text.describe_unmet(check)
     for reason in shorten(summary["could_not_judge"], MAX_NAMED, "the report"):
         yield f"Not checked: {reason}"

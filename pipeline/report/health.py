@@ -30,10 +30,10 @@ class Answer(NamedTuple):
 
 
 CANNOT_SEE = (
-    "the producers' settings (acks, enable.idempotence, retries) and whether applications handle aborts",
-    "the consumers' isolation.level and what they did with the records",
-    "records that a client never sent, or sent twice as two records",
-    "in a copy of disks: settings in the brokers' server.properties, which apply where a topic has none of its own",
+    "The settings of producers (acks, enable.idempotence, retries), and whether applications handle aborts.",
+    "The isolation.level of consumers, and what they did with the records.",
+    "Records that a client never sent, or that it sent twice as two separate records.",
+    "In copied log directories: the settings in server.properties, which apply if a topic has none of its own.",
 )
 
 
@@ -48,7 +48,7 @@ def check_health(tables: ReportTables, findings: list[Finding], config: Config) 
         "Do transactions end in time, with timeouts below the brokers' maximum?": _check_timeouts(
             figures.transactions, findings, config.transaction_max_timeout_ms
         ),
-        "Does each application run once per transactional id?": _check_fences(
+        "Does only one producer use each transactional id at a time?": _check_fences(
             figures.ids, findings
         ),
         "Are transactional ids reused after a restart?": _check_reuse(figures.ids),
@@ -56,7 +56,7 @@ def check_health(tables: ReportTables, findings: list[Finding], config: Config) 
         _INTERNAL_TOPICS: (
             topics.check_replication(internal) if internal else _check_replication(tables.replicas)
         ),
-        "Do all producers write with an id?": _check_plain_records(figures.records),
+        "Are all producers idempotent or transactional?": _check_plain_records(figures.records),
         "Do transactional topics have a replication factor above 1?": topics.check_replication(
             used
         ),
@@ -74,10 +74,17 @@ def _check_version(versions: list[Version]) -> tuple[State, str]:
     if not versions:
         return _NO_TRANSACTION
     if [row.version for row in versions] == [2]:
-        return "good", f"All {versions[0].transactions:,} transactions: late writes are refused."
-    text = ", ".join(f"{row.transactions:,} with version {row.version}" for row in versions)
-    risk = "Below version 2 (brokers and clients 4.0) a late write can join the next transaction."
-    return "look", f"Transactions: {text}. {risk}"
+        count = format_count(versions[0].transactions, "transaction")
+        return (
+            "good",
+            f"The logs show only version 2, in {count}. With it, brokers reject late writes.",
+        )
+    text = " and ".join(
+        f"{format_count(row.transactions, 'transaction')} with version {row.version}"
+        for row in versions
+    )
+    risk = "Below version 2, a late write can join the next transaction. Version 2 needs brokers and clients of 4.0."
+    return "look", f"The logs have {text}. {risk}"
 
 
 def _check_timeouts(
@@ -85,17 +92,17 @@ def _check_timeouts(
 ) -> tuple[State, str]:
     for finding in findings:
         if finding.code == hanging_transaction.CODE and finding.status in CURRENT:
-            return "look", f"{finding.title}."
+            return "look", f"{finding.title.removesuffix('.')}."
     longest_ms = transactions.longest_timeout_ms
     if longest_ms is None:
         return "unknown", "No transaction with a timeout was read."
     text = (
-        f"Longest timeout {format_span(longest_ms)}, maximum {format_span(limit_ms)} "
-        "(transaction_max_timeout_ms in the settings). "
-        "A crashed producer may hold read_committed consumers for the longest of them."
+        f"The longest transaction timeout is {format_span(longest_ms)}. The maximum is {format_span(limit_ms)}, "
+        "according to the audit's setting transaction_max_timeout_ms. "
+        "If a producer crashes, it can block read_committed consumers until its transaction times out."
     )
     if timed_out := transactions.timed_out:
-        return "look", f"{format_count(timed_out, 'transaction')} ended by timeout. {text}"
+        return "look", f"{format_count(timed_out, 'transaction')} timed out. {text}"
     return "look" if longest_ms > limit_ms else "good", text
 
 
@@ -105,22 +112,25 @@ def _check_fences(ids: Ids, findings: list[Finding]) -> tuple[State, str]:
     for finding in findings:
         meaning = get_detector(finding.code).second_instance.get(finding.label)
         if meaning and finding.status in CURRENT:
-            return "look", f"{finding.title}: {meaning}."
+            return "look", f"{finding.title.removesuffix('.')}: {meaning}."
     total, fences, name = ids.fences, ids.most_fences, ids.most_fenced
     if not total:
         return "good", "No transaction was fenced."
     if name is not None:
-        return "look", f"{name} was fenced {fences} times: two instances may share it."
-    return "good", f"{format_count(total, 'transaction')} fenced, at most {fences} per id."
+        return "look", f"{name} was fenced {fences} times. Two instances may be using this id."
+    fenced = format_count(total, "transaction was", "transactions were")
+    return "good", f"{fenced} fenced, and at most {fences} for any one transactional id."
 
 
 def _check_reuse(ids: Ids) -> tuple[State, str]:
     if not ids.ids:
         return _NO_TRANSACTION
     once = ids.single_use_ids
-    text = f"{once:,} of {format_count(ids.ids, 'id')} had a single transaction in the history that is retained."
+    text = f"{once:,} of {format_count(ids.ids, 'transactional id')} had only one transaction in the retained logs."
     if ids.ids >= _MANY_IDS and once / ids.ids >= SINGLE_USE_SHARE:
-        risk = "A new id does not fence the old producer, and unused ids fill the coordinator."
+        risk = (
+            "A new id does not fence the old producer, and unused ids use the coordinator's memory."
+        )
         return "look", f"{text} {risk}"
     return "good", text
 
@@ -131,8 +141,11 @@ def _check_exposure(writes: Writes) -> tuple[State, str]:
     if count := writes.aborted_records:
         partitions = format_count(writes.aborted_partitions, "partition")
         text = f"{format_count(count, 'aborted record')} in {partitions}"
-        return "look", f"{text}: consumers with read_uncommitted see them."
-    return "good", "No aborted record is retained."
+        return (
+            "look",
+            f"The logs have {text}. Consumers with read_uncommitted receive aborted records.",
+        )
+    return "good", "The retained logs have no aborted record."
 
 
 def _check_replication(replicas: list[Replica]) -> tuple[State, str]:
@@ -148,17 +161,21 @@ def _check_replication(replicas: list[Replica]) -> tuple[State, str]:
     if len(brokers) < 2:
         return "unknown", "Only one broker's logs were copied."
     if single := [name for name, count in counts.items() if count == 1]:
-        partitions = format_count(len(single), "partition")
-        return "look", f"{partitions} on one copied broker only, first {min(single)}."
+        partitions = format_count(len(single), "partition is", "partitions are")
+        return (
+            "look",
+            f"{partitions} on only one of the copied brokers. The first is {min(single)}.",
+        )
     fewest = min(counts.values())
     return "good", f"Every partition is on at least {fewest} of {len(brokers)} brokers."
 
 
 def _check_plain_records(records: Records) -> tuple[State, str]:
-    text = ", ".join(f"{count:,} {kind}" for kind, count in records._asdict().items() if count)
+    counts = records._asdict().items()
+    text = " and ".join(format_count(count, f"{kind} record") for kind, count in counts if count)
     if not text:
         return "unknown", "No record of a user topic was read."
     if records.plain:
-        risk = "Plain records have no sequence numbers that would show duplicates."
-        return "look", f"Records: {text}. {risk}"
-    return "good", f"Records: {text}."
+        risk = "Plain records have no producer id and no sequence numbers, so the logs cannot show their duplicates."
+        return "look", f"The user topics have {text}. {risk}"
+    return "good", f"The user topics have {text}."

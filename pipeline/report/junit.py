@@ -1,6 +1,6 @@
 """`junit.xml`: a test case for each detector and each expectation, with names that stay the same from run to run.
 
-What failed is a failure, and what could not be judged is an error. What was not requested or has no input is skipped.
+What failed is a failure, and what could not be checked is an error. What was not requested or has no input is skipped.
 The output of a detector's case lists what changed since the previous run, which does not affect its result.
 """
 
@@ -132,14 +132,17 @@ def _judge_expectation(check: Check) -> FinalResult | None:
     if check["outcome"] == "passed":
         return None
     if check["outcome"] == "not_asked":
-        return Skipped(f"not asked: {promise}")
+        return Skipped(f"The settings do not ask for this check: {promise}")
     if check["outcome"] != "failed":
         reason = _join_lines(check["evidence"][:1]) if run_text.is_rule(check) else promise
-        result: FinalResult = Error(f"could not be judged: {reason}", name)
+        result: FinalResult = Error(f"This could not be checked: {reason}", name)
     elif run_text.is_rule(check):
         result = Failure(_join_lines(check["evidence"][:1]), name)
     else:
-        result = Failure(f"{promise}: {format_count(check['offences'], 'violation')}", name)
+        result = Failure(
+            f"The audit found {format_count(check['offences'], 'violation')} of this requirement: {promise}",
+            name,
+        )
     result.text = _join_lines(check["evidence"])
     return result
 
@@ -147,4 +150,8 @@ def _judge_expectation(check: Check) -> FinalResult | None:
 def _join_lines(lines: Iterable[str]) -> str:
     """Returns a sanitised text of limited length, which any XML reader accepts."""
     text = "\n".join(map(sanitise, lines))
-    return text if len(text) <= MAX_TEXT else text[:MAX_TEXT] + "\n... cut, see findings.jsonl"
+    return (
+        text
+        if len(text) <= MAX_TEXT
+        else text[:MAX_TEXT] + "\n... This text was cut. See findings.jsonl."
+    )

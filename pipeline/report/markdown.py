@@ -27,7 +27,7 @@ MAX_BYTES = 900_000
 MAX_FINDINGS = 100
 MAX_ITEMS = 20
 """How many items each of the other lists has."""
-_EARLIER = {"resolved": "Resolved", "not_seen": "Not seen: this run could not check them"}
+_EARLIER = {"resolved": "Resolved", "not_seen": "Earlier findings that this run could not check"}
 
 
 def render_markdown(summary: Summary, findings: list[Finding], limit: int, output: str) -> str:
@@ -36,7 +36,9 @@ def render_markdown(summary: Summary, findings: list[Finding], limit: int, outpu
     for line in _render_lines(summary, findings, limit, output):
         size_bytes += len(line.encode("utf-8", "backslashreplace")) + 1
         if size_bytes > MAX_BYTES:
-            lines.append("\n_Cut here; findings.jsonl and summary.json hold everything._")
+            lines.append(
+                "\n_This summary was cut here. findings.jsonl and summary.json have everything._"
+            )
             break
         lines.append(line)
     return "\n".join(lines) + "\n"
@@ -72,22 +74,22 @@ def _render_lines(
     summary: Summary, findings: list[Finding], limit: int, output: str
 ) -> Iterator[str]:
     yield f"## Kafka transaction audit: {run_text.format_title(summary)}\n"
-    yield f"{run_text.describe_verdict(summary)}.\n"
+    yield f"{run_text.describe_verdict(summary)}\n"
     if not summary["gate"]["failing"]:
-        yield f"Findings {run_text.describe_threshold(summary)}, would fail the run.\n"
+        yield f"{run_text.describe_threshold(summary)}\n"
     yield from (f"{_quote(answer)}\n" for answer in run_text.list_record_answers(summary))
     if selection := run_text.describe_selection(summary):
-        yield f"Only {_quote(selection)} was judged.\n"
+        yield f"The verdict covers only {_quote(selection)}.\n"
     yield from _render_labelled(run_text.list_first_lines(summary))
     yield from _render_labelled(run_text.describe_counts(summary))
     sections = [
         _render_findings(summary, findings, limit, hide_output(summary, output)),
-        _render_list("Could not be judged", summary["could_not_judge"]),
+        _render_list("What could not be checked", summary["could_not_judge"]),
     ]
     for section in reversed(sections) if summary["verdict"] == "unknown" else sections:
         yield from section
     if checks := run_text.list_unmet_expectations(summary):
-        yield "### Expectations that did not pass\n"
+        yield "### Checks that did not pass\n"
         for check in checks:
             yield f"- **{check['outcome']}** {_quote(check['name'])}: {check['promise']}"
             yield from (f"  - {_quote(line)}" for line in check["evidence"])
@@ -96,9 +98,14 @@ def _render_lines(
         earlier = [finding for finding in findings if finding.status == status]
         items = map("{0.severity} {0.code}/{0.label}: {0.title}".format, earlier)
         yield from _render_list(title, items, "findings.jsonl")
-    yield from _render_list("Not attempted", run_text.list_not_attempted(summary))
-    yield from _render_list("Suppressions to look at", run_text.list_idle_suppressions(summary))
-    yield "### Coverage\n"
+    yield from _render_list(
+        "Detectors that checked only a part", run_text.list_partly_checked(summary)
+    )
+    yield from _render_list("Detectors that did not run", run_text.list_not_attempted(summary))
+    yield from _render_list(
+        "Suppressions that have no effect", run_text.list_idle_suppressions(summary)
+    )
+    yield "### What was read\n"
     yield from _render_labelled(run_text.describe_coverage(summary))
     yield (
         f"Run {_quote(summary['run_id'])}, version {summary['version']}, "
@@ -132,11 +139,12 @@ def _render_findings(
         if application := name_application(finding, summary.get("application_pattern")):
             yield f"  Application: {_quote(application)}"
         if consequences:
-            yield f"\n  Of the same cause: {join_some([_quote(format_reference(row)) for row in consequences])}"
+            names = join_some([_quote(format_reference(row)) for row in consequences])
+            yield f"\n  Other findings with the same cause: {names}"
         if finding.advice:
             yield "\n  What to do:"
             yield from _format_advice(finding)
-        yield "\n  Details:"
+        yield "\n  To see the evidence:"
         yield _format_command(format_show_command(finding, output))
     yield from (f"- {line}" for line in mention_rest(len(current) - len(shown), "`findings.jsonl`"))
     yield ""

@@ -15,6 +15,7 @@ from pipeline.coverage.doubts import (
     read_doubts,
 )
 from pipeline.model.detector_state import Extent
+from pipeline.model.finding import PROVEN
 from pipeline.model.summary import Check, PartialSummary, Summary, read_detector_states
 from pipeline.model.text import format_count, plural
 from pipeline.model.verdict import BROKEN_TABLES
@@ -32,7 +33,12 @@ from pipeline.settings.sections import Selection
 from schemas.gold import SEVERITIES
 
 REPORTED_ELSEWHERE = ("gate.findings", "gate.coverage")
-"""The evidence of these expectations is the list of findings, and the list of what could not be judged."""
+"""The evidence of these expectations is the list of findings, and the list of what could not be checked."""
+_IDLE_STATES = {
+    "expired": "has expired",
+    "unused": "matches no finding",
+    "shadowed": "matches only findings that an earlier entry already suppresses",
+}
 
 
 def has_no_log(summary: Summary) -> bool:
@@ -40,27 +46,26 @@ def has_no_log(summary: Summary) -> bool:
 
 
 def describe_verdict(summary: Summary) -> str:
-    """Returns the reason for the verdict in one sentence, which holds no name from the logs."""
+    """Returns the reason for the verdict in whole sentences, which hold no name from the logs."""
     if summary["exit_code"] == BROKEN_TABLES:
         return (
-            "The audit's own tables fail their checks, so do not act on its findings: audit again"
+            "The audit's own tables failed their checks, so its findings may be wrong. Do not act on them. "
+            "Run the audit again."
         )
     if has_no_log(summary):
         has_files = summary["coverage"].get("segments")
-        return "No log of the input could be read" if has_files else "The input holds no Kafka log"
+        return "No log of the input could be read." if has_files else "The input has no Kafka log."
     if summary["verdict"] == "failed":
         return _describe_failure(summary)
-    text = "Nothing at or above the threshold"
+    unproven, excused = describe_unproven(summary), _describe_excused(summary)
     if summary["verdict"] == "unknown":
-        text = "Nothing failed, but not everything could be judged"
-    reasons = [text, *_describe_excused(summary)]
-    if unproven := describe_unproven(summary):
-        if (
-            summary["verdict"] == "passed"
-        ):  # It comes first, where a narrow terminal does not wrap it.
-            return "; ".join([unproven, *(reason[0].lower() + reason[1:] for reason in reasons)])
-        reasons.append(unproven)
-    return "; ".join(reasons)
+        sentences = [
+            "No finding fails the run, but the audit could not check everything.",
+            unproven,
+        ]
+    else:  # The warning comes first, where a narrow terminal does not wrap it.
+        sentences = [unproven, "The audit found no problem that fails the run."]
+    return " ".join(filter(None, [*sentences, *excused]))
 
 
 def describe_unproven(summary: Summary) -> str:
@@ -69,8 +74,7 @@ def describe_unproven(summary: Summary) -> str:
     if not (count := gate.get("unproven")):
         return ""
     applications = format_count(gate["unproven_applications"], "application")
-    findings = format_count(count, "unproven finding")
-    return f"{findings} about {applications} {plural(count, 'needs', 'need')} a look"
+    return f"Please review {format_count(count, 'unproven finding')} about {applications}."
 
 
 def format_title(summary: Summary) -> str:
@@ -83,7 +87,7 @@ def format_title(summary: Summary) -> str:
 
 def _describe_excused(summary: Summary) -> Iterator[str]:
     if count := summary["gate"].get("excused"):
-        yield f"rules of the gate let {format_count(count, 'finding')} pass"
+        yield f"The setting gate.rules lets {format_count(count, 'finding')} pass."
 
 
 def _describe_failure(summary: Summary) -> str:
@@ -91,22 +95,33 @@ def _describe_failure(summary: Summary) -> str:
     broken = Counter(check["name"].partition(".")[0] for check in select_rules(summary, "failed"))
     reasons = []
     if count := broken["records"]:
-        reasons.append(f"committed records break {format_count(count, 'rule')} of gate.records")
+        reasons.append(f"Committed records break {format_count(count, 'rule')} of gate.records.")
     if count := broken["suites"]:
-        reasons.append(f"the tables break {format_count(count, 'expectation')} of gate.suites")
+        reasons.append(f"The tables break {format_count(count, 'expectation')} of gate.suites.")
     if failing:
-        text = f"{format_count(failing, 'finding')} {describe_threshold(summary)}"
-        text += f", from {format_count(failing - effects, 'cause')}" if effects else ""
+        problems, findings = (
+            format_count(failing - effects, "problem"),
+            format_count(failing, "finding"),
+        )
+        text = f"{problems} caused {findings}." if effects else f"The audit found {problems}."
         reasons += [text, *_describe_excused(summary)]
-    if text := "; ".join(reasons):
-        return text[0].upper() + text[1:]
+    if reasons:
+        return " ".join(reasons)
     if {check["name"] for check in _select_checks(summary, "failed")} == {"gate.freshness"}:
-        return "The copy is older than the settings allow"
-    return "What was read and what the tables hold do not agree"
+        return "The copy of the logs is older than the setting gate.max_copy_age_ms allows."
+    return "The audit's tables do not match the logs that it read."
 
 
 def describe_threshold(summary: Summary) -> str:
-    return f"at or above {summary['gate']['severity']}, {spell_out(summary['gate']['certainty'])}"
+    """Says in one sentence which findings fail the run."""
+    gate = summary["gate"]
+    certainty = (
+        "it is proven"
+        if gate["certainty"] == PROVEN
+        else f"its certainty is at least {gate['certainty']}"
+    )
+    exception = ", unless gate.rules sets other limits for it" if gate.get("rules") else ""
+    return f"A finding fails the run if its severity is at least {gate['severity']} and {certainty}{exception}."
 
 
 def describe_selection(summary: Summary, key: Literal["selection", "shown"] = "selection") -> str:
@@ -133,9 +148,19 @@ def list_possible_hangs(summary: PartialSummary) -> list[Line]:
 
 
 def list_first_lines(summary: Summary) -> Iterator[Line]:
-    """Yields the lines that follow the verdict: what may hang, its limits, timeouts, and waiting consumers."""
+    """Yields the lines that follow the verdict in the files of a run."""
+    yield from list_warnings(summary)
+    yield from list_overview(summary)
+
+
+def list_warnings(summary: Summary) -> Iterator[Line]:
+    """Yields what a reader must know together with the verdict: what may hang, and the limits of the verdict."""
     yield from list_possible_hangs(summary)
     yield from (Line("Note", text) for text in _list_limits(summary))
+
+
+def list_overview(summary: Summary) -> Iterator[Line]:
+    """Yields which transactions timed out, and which consumers wait."""
     for name in ("timeouts", "waiting"):
         if text := summary.get("overview", {}).get(name):
             yield Line(name.title(), text)
@@ -144,23 +169,23 @@ def list_first_lines(summary: Summary) -> Iterator[Line]:
 def _list_limits(summary: Summary) -> Iterator[str]:
     """Yields the reasons why the verdict may cover less, or more, than a reader expects."""
     if summary.get("has_unfinished_audit"):
-        yield f"a later audit did not finish; this verdict is about the earlier run {summary['run_id']}"
+        yield f"A later audit did not finish. This verdict is about the earlier run {summary['run_id']}."
     if shown := describe_selection(summary, "shown"):
         judged = describe_selection(summary)
-        scope = f"is about {judged}" if judged else "also covers the others"
-        yield f"only findings of {shown} are shown; the verdict {scope}"
+        scope = f"covers {judged}" if judged else "also covers the other findings"
+        yield f"Only the findings of {shown} are shown. The verdict {scope}."
     if brokers := summary["coverage"].get("missing_brokers"):
         run_id = summary["coverage"]["missing_since_run"]
         yield (
-            f"{_name_brokers(brokers)} {plural(len(brokers), 'is', 'are')} not in this copy, but "
-            f"{plural(len(brokers), 'was', 'were')} in {f'run {run_id}' if run_id else 'the cluster'}"
+            f"This copy does not include {_name_brokers(brokers)}, which "
+            f"{plural(len(brokers), 'was', 'were')} in {f'run {run_id}' if run_id else 'the cluster'}."
         )
     yield from summary["coverage"].get("fetch_limits", ())
-    yield from (f"the gate's {rule}" for rule in summary["gate"].get("idle_rules", ()))
+    yield from (f"In gate.rules, the {rule}." for rule in summary["gate"].get("idle_rules", ()))
 
 
 def _name_brokers(ids: list[int]) -> str:
-    return f"{plural(len(ids), 'broker')} {join_numbers(ids)}" if ids else "broker unknown"
+    return f"{plural(len(ids), 'broker')} {join_numbers(ids)}"
 
 
 def is_rule(check: Check) -> bool:
@@ -180,11 +205,11 @@ def list_rule_lines(summary: Summary) -> list[Line]:
     for check in select_rules(summary, *outcomes):
         is_suite, texts = check["name"].startswith("suites."), tuple(check["evidence"][:2])
         if check["outcome"] == "unknown":
-            texts = (f"{check['name']} could not be judged: {texts[0]}",)
+            texts = (f"{check['name']} could not be checked: {texts[0]}",)
         elif check["outcome"] == "passed" and is_suite:
             texts = ("{1} passed on {2}.{3}".format(*check["name"].split(".")),)
         answers[texts] = "Suite" if is_suite else "Records"
-    rest = mention_rest(len(answers) - MAX_NAMED, "report.html, under 'What the gate checked'")
+    rest = mention_rest(len(answers) - MAX_NAMED, "report.html, under 'Checks behind the verdict'")
     return [
         Line("" if number else label, text)
         for texts, label in [*list(answers.items())[:MAX_NAMED], (rest, "")]
@@ -198,7 +223,7 @@ def list_record_answers(summary: Summary) -> list[str]:
 
 
 def list_doubts(summary: Summary) -> list[str]:
-    """Returns all that could not be judged: expectations, and then parts of the input."""
+    """Returns all that could not be checked: expectations, and then parts of the input."""
     checks = [check for check in list_unmet_expectations(summary) if check["outcome"] == "unknown"]
     return [
         *(": ".join([check["name"], *check["evidence"][:1]]) for check in checks),
@@ -216,57 +241,87 @@ def list_unmet_expectations(summary: Summary) -> list[Check]:
     return [check for check in checks if check["name"] not in REPORTED_ELSEWHERE]
 
 
+def describe_unmet(check: Check) -> str:
+    """Says that an expectation failed or could not be evaluated, with its first evidence."""
+    outcome = "failed" if check["outcome"] == "failed" else "could not be evaluated"
+    return ": ".join([f"The check {check['name']} {outcome}", *check["evidence"][:1]])
+
+
 def describe_counts(summary: Summary) -> Iterator[Line]:
     """Counts the findings by severity, and what changed since the previous run."""
     counts = summary["counts"]["by_severity"] | summary["counts"]["by_status"]
     parts = [f"{counts[name]:,} {name}" for name in (*SEVERITIES, "suppressed") if counts.get(name)]
     yield Line("Findings", ", ".join(parts) or "none")
     if summary["previous_run"]:
-        statuses = ("new", "open", "resolved", "not_seen")
-        parts = [f"{counts.get(name, 0):,} {spell_out(name)}" for name in statuses]
-        yield Line("Changed", f"since run {summary['previous_run']}: {', '.join(parts)}")
+        new, still_open, resolved = (counts.get(name, 0) for name in ("new", "open", "resolved"))
+        text = (
+            f"Since run {summary['previous_run']}, {format_count(new, 'finding is', 'findings are')} new, "
+            f"{still_open:,} still open and {resolved:,} resolved."
+        )
+        if count := counts.get("not_seen"):
+            text += f" This run could not check {format_count(count, 'earlier finding')} (status not_seen)."
+        yield Line("Changed", text)
 
 
 def list_not_attempted(summary: Summary) -> list[str]:
-    """Names the detectors that judged nothing or not everything, together where they share a reason."""
+    """Names the detectors that did not run at all, together where they share a reason."""
+    return _list_detectors(summary, Extent.NOT_ATTEMPTED)
+
+
+def list_partly_checked(summary: Summary) -> list[str]:
+    """Names the detectors that ran but left something out, together where they share a reason."""
+    return _list_detectors(summary, Extent.PART, Extent.WITH_EXCEPTIONS)
+
+
+def _list_detectors(summary: Summary, *extents: Extent) -> list[str]:
     by_reason = defaultdict(list)
     for code, state in read_detector_states(summary).items():
-        if state.extent is not Extent.WHOLE:
+        if state.extent in extents:
             by_reason[summary["unmet_needs"].get(code, state.text)].append(code)
-    return [f"{', '.join(codes)} ({reason})" for reason, codes in sorted(by_reason.items())]
+    return [f"{', '.join(codes)}: {reason}" for reason, codes in sorted(by_reason.items())]
 
 
 def list_idle_suppressions(summary: Summary) -> Iterator[str]:
     """Describes each suppression that has expired or matched nothing."""
     for entry in summary.get("suppressions", ()):
         if entry["state"] != "used":
-            text = "{state}: line {line}, {code} of {owner}, until {expires}".format_map(entry)
-            yield f"{text}; {entry['hint']}" if entry.get("hint") else text
+            name = "The suppression of {code} in line {line} (owner {owner}, until {expires})"
+            text = f"{name.format_map(entry)} {_IDLE_STATES[entry['state']]}."
+            yield f"{text} Check it: {entry['hint']}" if entry.get("hint") else text
 
 
-def describe_coverage(summary: Summary) -> Iterator[Line]:
+def describe_coverage(summary: Summary, *, with_sizes: bool = True) -> Iterator[Line]:
     """Says what was read, and what belongs to the logs but is normally not in a copy."""
     coverage = summary["coverage"]
-    partitions = format_count(coverage["partitions"], "partition")
-    replicas = format_count(coverage["replicas"], "replica")
-    segments = format_count(coverage["segments"], "segment")
-    size = format_count(coverage["bytes"], "byte")
-    batches = format_count(coverage["batches"], "batch", "batches")
-    text = f"{_name_brokers(coverage['brokers'])}: {partitions} ({replicas}), {segments}, {size}, {batches}"
-    if (copies := coverage.get("copies", 1)) > 1:
-        text += f", in {copies} copies taken at different times; a finding's evidence names the files of its copy"
-    yield Line("Read", text)
+    text = f"The audit read {format_count(coverage['partitions'], 'partition')}"
+    if brokers := coverage["brokers"]:
+        text += f" from {_name_brokers(brokers)}"
     if coverage["last_broker_ms"] is not None:
-        yield Line("Times", format_period(coverage["first_broker_ms"], coverage["last_broker_ms"]))
+        period = format_period(coverage["first_broker_ms"], coverage["last_broker_ms"])
+        text += f". The logs cover {period}"
+    if (copies := coverage.get("copies", 1)) > 1:
+        text += (
+            f". The input has {copies} copies that were taken at different times. The evidence of a finding names "
+            "the files of its copy"
+        )
+    yield Line("Read", f"{text}.")
+    if with_sizes:
+        sizes = (
+            format_count(coverage["replicas"], "replica"),
+            format_count(coverage["segments"], "segment"),
+            format_count(coverage["batches"], "batch", "batches"),
+            format_count(coverage["bytes"], "byte"),
+        )
+        yield Line("Size", ", ".join(sizes))
     if count := coverage.get("missing_partitions"):
         names = join_some(coverage["missing_partitions_named"], total=count)
-        yield Line("Not read", f"partitions that only __cluster_metadata names: {names}")
+        yield Line("Not read", f"__cluster_metadata lists partitions that the copy lacks: {names}")
     if count := coverage.get("remote_partitions"):
         names = join_some(coverage["remote_history"], total=count)
-        yield Line("Not read", f"older history in remote storage (tiered storage): {names}")
+        yield Line("Not read", f"Older records are only in tiered storage: {names}")
     if count := coverage.get("short_logs"):
         names = join_some(coverage["short_logs_named"], total=count)
-        yield Line("Not read", f"what was written or deleted while the copy was taken: {names}")
+        yield Line("Not read", f"Records were written or deleted while the copy was taken: {names}")
     yield from (Line("Fetched", text) for text in coverage.get("fetched", ()))
     if "redaction" in summary:
         yield Line("Names", summary["redaction"]["text"])
@@ -277,7 +332,7 @@ def describe_timing(summary: Summary) -> str:
     timing = summary["timing"]
     text = f"{timing['elapsed_s']} s"
     if kept_bytes := timing.get("kept_bytes"):
-        text += f"; {format_count(kept_bytes, 'byte')} unchanged since an earlier run read them"
+        text += f". It reused {format_count(kept_bytes, 'byte')} that had not changed since an earlier run"
     if timing.get("is_repeated"):
-        text += "; it replaces an earlier run of the same copy and settings"
-    return text
+        text += ". It replaces an earlier run of the same copy with the same settings"
+    return f"{text}."

@@ -21,9 +21,10 @@ COLOURS = {
     **dict.fromkeys(("failed", "critical", "blocked", "proven", "bad"), "red"),
     **dict.fromkeys(("unknown", "major", "aborted", "open", "timeouts", "warning"), "yellow"),
     **dict.fromkeys(
-        ("note", "unchecked", "not read", "gate", "suppress", "unproven", "look"), "yellow"
+        ("note", "unchecked", "partial", "not read", "gate", "suppress", "unproven", "look"),
+        "yellow",
     ),
-    **dict.fromkeys(("info", "not tried"), "dim"),
+    **dict.fromkeys(("info", "not run"), "dim"),
     "minor": "cyan",
 }
 """The colours of verdicts, severities, labels, and the states of applications and stores."""

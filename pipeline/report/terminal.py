@@ -1,12 +1,12 @@
-"""The screen at the end of a run: the verdict, findings with what to do, the coverage, and where the rest is."""
+"""The screen at the end of a run: the verdict, the problems, what could not be checked, and what to do next."""
 
 from __future__ import annotations
 
 import json
 import os
 import shlex
-from collections.abc import Iterator
-from typing import Protocol
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple, Protocol
 
 from rich.console import Console
 
@@ -17,9 +17,11 @@ from pipeline.coverage.doubts import (
 )
 from pipeline.detect import get_detector, lso_pinned
 from pipeline.model.advice import ANY_CLUSTER
+from pipeline.model.detector_state import Extent
 from pipeline.model.finding import Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import Summary
+from pipeline.model.text import format_count
 from pipeline.report import run_text
 from pipeline.report.advice import format_question, format_show_command
 from pipeline.report.examples import format_reference, group_by_cause, sort_findings
@@ -31,7 +33,12 @@ from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 from schemas.gold import CURRENT
 
 MAX_SHOWN = 5
-"""How many causes the screen shows, and how many things that could not be judged."""
+"""How many causes the screen shows, and how many things that could not be checked."""
+
+
+class _NextStep(NamedTuple):
+    purpose: str
+    command: str
 
 
 class Result(Protocol):
@@ -45,94 +52,150 @@ class Result(Protocol):
     def output_dir(self) -> str: ...
 
 
-def show(result: Result, style: str) -> None:
+def show(result: Result, style: str, *, with_details: bool = False) -> None:
     """Prints the screen for the style `text`, and the content of `summary.json` for `json`."""
     if style == "json":
         print(json.dumps(result.summary, indent=1, sort_keys=True))
     else:
-        render(result, make_console())
+        render(result, make_console(), with_details=with_details)
 
 
-def render(result: Result, target: Console) -> None:
+def render(result: Result, target: Console, *, with_details: bool = False) -> None:
+    """Prints the screen. The details are counts, timings and the names of the detectors that did not run."""
     summary = result.summary
     verdict, style = summary["verdict"].upper(), f"bold {COLOURS[summary['verdict']]}"
     if run_text.has_no_log(summary):
         reason, *others = summary["could_not_judge"]
         print_line(target, f"{verdict}: {reason}", style)
-        print_labelled(target, [*_list_unchecked(others), *_list_steps_for_text(summary)])
+        print_labelled(target, _list_unchecked(others))
+        _print_steps(target, _list_steps_for_text(summary))
         return
     headline = run_text.describe_verdict(summary)
     if selection := run_text.describe_selection(summary):
-        headline += f"; only {selection} was judged"
-    print_line(target, f"{verdict}: {headline[0].lower()}{headline[1:]}", style)
+        headline += f" The verdict covers only {selection}."
+    print_line(target, f"{verdict}: {headline}", style)
     print_labelled(target, run_text.list_rule_lines(summary))
-    print_labelled(target, run_text.list_first_lines(summary))
+    print_labelled(target, run_text.list_warnings(summary))
     current = [finding for finding in sort_findings(result.findings) if finding.status in CURRENT]
     do_notes_fail = summary["gate"]["severity"] == "info"
     faults = [finding for finding in current if do_notes_fail or finding.severity != "info"]
-    causes, advice_above = group_by_cause(faults), None
-    for finding, consequences in causes[:MAX_SHOWN]:
-        print_list_entry(target, finding, consequences, advice_above)
-        advice_above = finding.advice
-    for line in mention_rest(len(causes) - MAX_SHOWN):
-        print_line(target, line, "dim")
-    print_labelled(target, _list_last_lines(result))
+    _print_problems(target, faults)
+    _print_block(target, _list_results(result, len(faults)))
+    _print_block(target, _list_limits(summary, with_details=with_details))
+    if with_details:
+        _print_block(target, _list_details(summary))
+    print_whole(target, "")
     print_whole(target, f"Report    {result.output_dir}/report.html")
     if summary.get("data_docs"):
         print_whole(target, f"Data Docs {result.output_dir}/{summary['data_docs']}")
-    output, launcher = store.parent(store.parent(result.output_dir)), get_launcher()
-    rules = (
-        run_text.select_rules(summary, summary["verdict"]) if summary["verdict"] != "passed" else []
-    )
-    commands = [format_question(rule["name"], output) for rule in rules[:1]]
-    if notable := faults or [finding for finding in current if finding.code == lso_pinned.CODE]:
-        commands += [
-            format_show_command(notable[0], output, launcher),
-            f"{launcher} explain {notable[0].code}",
-        ]
-    accused = (finding.group_id for finding in faults if _can_show_application(finding))
-    if group_id := next(accused, None):
-        commands.append(format_question(group_id, output))
-    if run_text.list_possible_hangs(summary) and not summary["coverage"].get("fetched"):
-        commands.append(f"{launcher} blocked {ANY_CLUSTER}")
-    for number, command in enumerate(commands):
-        print_whole(target, f"{'' if number else 'Next':9} {command}")
-    print_labelled(target, _list_steps_for_text(summary))
+    output = store.parent(store.parent(result.output_dir))
+    blocking = [finding for finding in current if finding.code == lso_pinned.CODE]
+    steps = [*_list_steps(summary, faults or blocking, output), *_list_steps_for_text(summary)]
+    if not with_details:
+        command = f"{get_launcher()} report --details --output {shlex.quote(output)}"
+        steps.append(
+            _NextStep("To see counts, timings and the detectors that did not run:", command)
+        )
+    _print_steps(target, steps)
 
 
-def _can_show_application(finding: Finding) -> bool:
-    return get_detector(finding.code).is_about_applications and finding.has_plain_names
+def _print_problems(target: Console, faults: list[Finding]) -> None:
+    causes, advice_above = group_by_cause(faults), None
+    for finding, consequences in causes[:MAX_SHOWN]:
+        print_whole(target, "")
+        print_list_entry(target, finding, consequences, advice_above)
+        advice_above = finding.advice
+    for line in mention_rest(len(causes) - MAX_SHOWN):
+        print_whole(target, "")
+        print_line(target, line, "dim")
 
 
-def _list_steps_for_text(summary: Summary) -> Iterator[Line]:
-    """Yields the next command where the input was a shortened dump or the table of a tool."""
-    kinds = {doubt.kind for doubt in read_doubts(summary)}
-    if DoubtKind.NEEDS_DUMP in kinds:
-        yield Line(COMMAND, DUMP_COMMAND)
-    elif DoubtKind.TOOL_TABLE in kinds:
-        path, *others = summary["input"]["paths"]
-        file = shlex.quote(path) if not others and os.path.isfile(path) else "FILE"
-        yield Line(COMMAND, f"{get_launcher()} show --from={file}")
+def _print_block(target: Console, lines: Iterable[Line]) -> None:
+    if block := list(lines):
+        print_whole(target, "")
+        print_labelled(target, block)
+
+
+def _print_steps(target: Console, steps: Iterable[_NextStep]) -> None:
+    for number, (purpose, command) in enumerate(steps):
+        print_line(target, purpose, prefix=f"{'' if number else COMMAND:9} ")
+        print_whole(target, f"{'':11} {command}")
+
+
+def _list_results(result: Result, fault_count: int) -> Iterator[Line]:
+    """Yields what the run found besides the problems above."""
+    summary = result.summary
+    for check in run_text.list_unmet_expectations(summary):
+        if not run_text.is_rule(check):
+            yield Line("Gate", run_text.describe_unmet(check))
+    if fault_count > summary["gate"]["failing"]:
+        yield Line("Threshold", run_text.describe_threshold(summary))
+    yield from run_text.list_overview(summary)
+    _, *changes = run_text.describe_counts(summary)
+    yield from changes
+    if resolved := [finding for finding in result.findings if finding.status == "resolved"]:
+        yield Line("Resolved", join_some(list(map(format_reference, resolved)), "; "))
+    if count := summary["counts"]["by_status"].get("suppressed"):
+        yield Line("Suppress", f"Your suppressions hide {format_count(count, 'finding')}.")
+    yield from (Line("Suppress", text) for text in run_text.list_idle_suppressions(summary))
+
+
+def _list_limits(summary: Summary, *, with_details: bool) -> Iterator[Line]:
+    """Yields what the run could not check, and what it read. None of this may depend on a request."""
+    doubts = [doubt for doubt in read_doubts(summary) if doubt.kind is not DoubtKind.MAY_HANG]
+    yield from _list_unchecked(list_messages(doubts))
+    yield from (Line("Partial", text) for text in run_text.list_partly_checked(summary))
+    extents = list(summary["detector_extents"].values())
+    if with_details:
+        yield from (Line("Not run", text) for text in run_text.list_not_attempted(summary))
+    elif count := extents.count(Extent.NOT_ATTEMPTED):
+        detectors = f"{count} of {format_count(len(extents), 'detector')}"
+        yield Line("Not run", f"{detectors} did not run with this input and these settings.")
+    yield from run_text.describe_coverage(summary, with_sizes=with_details)
 
 
 def _list_unchecked(reasons: list[str]) -> list[Line]:
     return [Line("Unchecked", text) for text in shorten(reasons, MAX_SHOWN, "summary.json")]
 
 
-def _list_last_lines(result: Result) -> Iterator[Line]:
-    summary = result.summary
-    yield from run_text.describe_counts(summary)
-    if resolved := [finding for finding in result.findings if finding.status == "resolved"]:
-        yield Line("Resolved", join_some(list(map(format_reference, resolved)), "; "))
-    doubts = [doubt for doubt in read_doubts(summary) if doubt.kind is not DoubtKind.MAY_HANG]
-    yield from _list_unchecked(list_messages(doubts))
-    if not_attempted := run_text.list_not_attempted(summary):
-        yield Line("Not tried", "; ".join(not_attempted))
-    for check in run_text.list_unmet_expectations(summary):
-        if not run_text.is_rule(check):
-            outcome = f"{check['name']} {check['outcome']}"
-            yield Line("Gate", ": ".join([outcome, *check["evidence"][:1]]))
-    yield from (Line("Suppress", text) for text in run_text.list_idle_suppressions(summary))
-    yield from run_text.describe_coverage(summary)
-    yield Line("Run", f"{summary['run_id']}, {run_text.describe_timing(summary)}")
+def _list_details(summary: Summary) -> Iterator[Line]:
+    yield next(run_text.describe_counts(summary))
+    yield Line("Run", f"{summary['run_id']} took {run_text.describe_timing(summary)}")
     yield Line("Version", f"{summary['version']}, configuration {summary['configuration'][:12]}")
+
+
+def _list_steps(summary: Summary, findings: list[Finding], output: str) -> Iterator[_NextStep]:
+    """Yields the commands that tell more about the first rule, finding and application that need attention."""
+    launcher = get_launcher()
+    if summary["verdict"] != "passed":
+        for rule in run_text.select_rules(summary, summary["verdict"])[:1]:
+            yield _NextStep(
+                "To see more about the first rule:", format_question(rule["name"], output)
+            )
+    for finding in findings[:1]:
+        command = format_show_command(finding, output, launcher)
+        yield _NextStep("To see the evidence for the first finding:", command)
+        yield _NextStep("To learn what its detector checks:", f"{launcher} explain {finding.code}")
+    accused = (finding.group_id for finding in findings if _can_show_application(finding))
+    if group_id := next(accused, None):
+        yield _NextStep(
+            "To see what the application read and wrote:", format_question(group_id, output)
+        )
+    if run_text.list_possible_hangs(summary) and not summary["coverage"].get("fetched"):
+        command = f"{launcher} blocked {ANY_CLUSTER}"
+        yield _NextStep("To ask the running cluster whether a transaction hangs:", command)
+
+
+def _can_show_application(finding: Finding) -> bool:
+    return get_detector(finding.code).is_about_applications and finding.has_plain_names
+
+
+def _list_steps_for_text(summary: Summary) -> Iterator[_NextStep]:
+    """Yields the next command where the input was a shortened dump or the table of a tool."""
+    kinds = {doubt.kind for doubt in read_doubts(summary)}
+    if DoubtKind.NEEDS_DUMP in kinds:
+        yield _NextStep("To make a complete dump that the audit can check:", DUMP_COMMAND)
+    elif DoubtKind.TOOL_TABLE in kinds:
+        path, *others = summary["input"]["paths"]
+        file = shlex.quote(path) if not others and os.path.isfile(path) else "FILE"
+        yield _NextStep("To look up the rows of the table:", f"{get_launcher()} show --from={file}")

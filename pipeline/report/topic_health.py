@@ -31,17 +31,17 @@ class TopicHealth:
         self._is_fetched = any(row["offset"] == NO_OFFSET for row in self.topics.values())
 
     def check_replication(self, names: Collection[str]) -> tuple[State, str]:
-        risk = "With one replica, a lost disk loses committed records."
+        risk = "If a topic has one replica and its disk fails, committed records are lost."
         return self._check(
             names, "replication_factor", "Replication factor", lambda count: count < 2, risk
         )
 
     def check_min_isr(self, names: Collection[str]) -> tuple[State, str]:
-        risk = "With 1, a leader acknowledges records that no other broker has."
+        risk = "If it is 1, a leader can acknowledge records that no other broker has."
         return self._check(names, "min_insync_replicas", MIN_ISR, lambda count: count < 2, risk)
 
     def check_unclean_election(self, names: Collection[str]) -> tuple[State, str]:
-        risk = "With true, a replica that lacks committed records or markers may become the leader."
+        risk = "If it is true, a replica that lacks committed records or markers can become the leader."
         return self._check(names, "allows_unclean_election", UNCLEAN_ELECTION, bool, risk)
 
     def _check(
@@ -68,9 +68,7 @@ class TopicHealth:
         parts += [f"{absence} for {join_some(unset)}"] if unset else []
         text = f"{label} is {'; '.join(parts)} (as of {format_utc(self._until_ms)})."
         if self._is_fetched and self.topics.keys() & unset:
-            text += (
-                " To read a topic's settings, the user needs the permission DescribeConfigs on it."
-            )
+            text += " To read a topic's settings, the Kafka user needs the permission DescribeConfigs on it."
         if any(map(is_risky, by_value)):
             return "look", f"{text} {risk}"
         return "unknown" if unset else "good", text

@@ -18,6 +18,8 @@ from schemas.gold import SEVERITIES
 
 STATUSES = ("new", "resolved", "not_seen", "suppressed")
 """The last two are shown because they lower the number of current findings although nothing was resolved."""
+MAY_BE_WRONG = "Its tables failed their checks, so its numbers may be wrong."
+INCOMPLETE = "The run could not check everything, so there may be more findings."
 _OPTIONS = {
     name: "--" + name.removesuffix("_ms").replace("_", "-") for name in Selection.model_fields
 }
@@ -99,12 +101,12 @@ def _list_limiting_options(summary: Summary) -> list[str]:
 
 def _list_remarks(summary: Summary) -> Iterator[str]:
     if summary["exit_code"] == BROKEN_TABLES:
-        yield "Its tables failed their checks, so its numbers may be wrong."
+        yield MAY_BE_WRONG
     elif summary["verdict"] == Verdict.UNKNOWN or run_text.list_doubts(summary):
-        yield "Not everything could be judged, so there may be more findings."
+        yield INCOMPLETE
     if broken := run_text.select_rules(summary, "failed"):
         yield f"{format_count(len(broken), 'rule')} of the gate failed."
     if unproven := run_text.describe_unproven(summary):
-        yield f"{unproven}."
+        yield unproven
     if "selection" not in summary:
-        yield "Its version did not record whether the settings limited it."
+        yield "The version that made this run did not record whether the settings limited it to a selection."

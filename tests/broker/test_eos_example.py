@@ -59,7 +59,7 @@ def test_the_faulty_application_fails(reader: dict[str, str], tmp_path: Path) ->
     assert re.search(
         r"kafka-console-consumer.sh --bootstrap-server 127\S+ --topic invoices ", process.stdout
     )
-    assert "Not tried" not in process.stdout
+    assert "Not run" not in process.stdout
     assert "Warning" not in process.stdout
 
 

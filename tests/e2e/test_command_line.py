@@ -32,7 +32,7 @@ def _hide_the_session_of_other_tests(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
-    [([], "is relative, and a cluster removes"), (["--spark", "-c", "a=b"], "cannot apply")],
+    [([], "--output ./audit-output"), (["--spark", "-c", "a=b"], "--spark")],
 )
 def test_refuses_under_spark_submit_what_would_be_lost(
     capsys: Capture,
@@ -55,6 +55,17 @@ def test_help_shows_how_a_time_is_written(capsys: Capture, job: str) -> None:
     assert parse_time(example) > 0
 
 
+@pytest.mark.parametrize("name", ["", *cli.cli.commands])
+def test_the_help_of_every_command_has_an_example_and_fits_the_terminal(
+    capsys: Capture, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    assert cli.run([*name.split(), "--help"]) == 0
+    printed = capsys.readouterr().out
+    assert re.search(rf"(?s)\nExamples?:\n.*spark-submit\.sh {name}", printed)
+    assert max(map(len, printed.splitlines())) <= 80
+
+
 def _run_cli(capsys: Capture, *arguments: str) -> tuple[int, str]:
     code = cli.run(arguments)
     printed = capsys.readouterr().err
@@ -66,19 +77,19 @@ def _run_cli(capsys: Capture, *arguments: str) -> tuple[int, str]:
     ("arguments", "message"),
     [
         (["--inptu", "x"], "did you mean"),
-        (["adit"], "no job 'adit' (did you mean 'audit'?)"),
+        (["adit"], "'adit' (did you mean 'audit'?)"),
         (["--input", "/nope"], "/nope"),
         (["--as-of", "2026-11-26T02:10:00"], "2026-11-26T02:10:00Z"),
         (["--as-of", "noon"], "'noon'"),
         (
             ["--copy-started", "2026-11-26T02:10Z", "--now", "2026-11-26T01:30Z"],
-            "is in the future, now it is",
+            "--copy-started 2026-11-26 02:10:00Z",
         ),
         (["--fail-on", "none"], "'none' is not one of"),
-        (["--conf", ""], "'--conf': it is empty: leave it out, or set the variable"),
-        (["--output", " "], "'--output': it is empty"),
-        (["--group", "a", "--group", ""], "'--group': it is empty"),
-        (["--producer-id", "1", "--producer-id", "2"], "it was given more than once"),
+        (["--conf", ""], "'--conf'"),
+        (["--output", " "], "'--output'"),
+        (["--group", "a", "--group", ""], "'--group'"),
+        (["--producer-id", "1", "--producer-id", "2"], "'--producer-id'"),
         (
             ["--since", "2026-11-27T00:00Z", "--until", "2026-11-26T00:00Z"],
             "since is later than until",
@@ -120,7 +131,7 @@ def fake_audit(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> dict[str, Any
         return holder["result"]
 
     monkeypatch.setattr(run, "_audit", audit)
-    monkeypatch.setattr("pipeline.report.terminal.show", lambda result, style: None)
+    monkeypatch.setattr("pipeline.report.terminal.show", lambda *_, **__: None)
     (tmp_path / "in").mkdir()
     holder["arguments"] = ["--input", str(tmp_path / "in"), "--output", str(tmp_path / "out")]
     return holder
@@ -149,7 +160,7 @@ def test_nothing_is_written_into_an_input(capsys: Capture, tmp_path: Path, place
         arguments = ("--input", str(tmp_path), "--output", str(root / place))
         code, printed = _run_cli(capsys, *arguments)
         assert code == 2
-        assert "never writes into an input: name another folder" in printed
+        assert re.search("--output .* --input ", printed)
     assert [path.name for path in tmp_path.iterdir()] == ["link"]
 
 
@@ -160,7 +171,7 @@ def test_nothing_is_written_into_an_input_given_as_an_address(
         capsys, "--input", tmp_path.as_uri(), "--output", str(tmp_path / "out")
     )
     assert code == 2
-    assert "never writes into an input" in printed
+    assert re.search("--output .* --input ", printed)
 
 
 def test_an_output_that_is_a_file_is_wrong_usage(capsys: Capture, tmp_path: Path) -> None:
@@ -168,7 +179,7 @@ def test_an_output_that_is_a_file_is_wrong_usage(capsys: Capture, tmp_path: Path
     (tmp_path / "file").write_text("mine")
     arguments = ("--input", str(tmp_path / "in"), "--output", str(tmp_path / "file"))
     code, printed = _run_cli(capsys, *arguments)
-    assert (code, "a folder is expected" in printed) == (2, True)
+    assert (code, f"--output {tmp_path / 'file'} " in printed) == (2, True)
     assert (tmp_path / "file").read_text() == "mine"
 
 

@@ -4,6 +4,7 @@ import pytest
 from deltalake import DeltaTable
 
 from pipeline.model.summary import count_findings
+from pipeline.report.run_text import describe_verdict
 from pipeline.storage import unfinished
 from tests.gate.test_checkpoint import remove
 from tests.stored_output import RUN_ID, finding, make_finding
@@ -75,5 +76,5 @@ def test_broken_tables_are_no_finding_about_kafka(output, findings):
     assert output.run("gate") == 4
     summary = output.read("summary.json")
     assert (summary["verdict"], summary["exit_code"]) == ("unknown", 4)
-    assert "own tables fail their checks" in output.text
+    assert output.text.startswith(f"UNKNOWN: {describe_verdict(summary)}")
     assert "bronze.row_counts" in output.text

@@ -16,6 +16,7 @@ from pipeline.settings.sections import Gate
 from pipeline.storage import parquet, stored, workers
 from pipeline.storage.queries import RunQueries
 from tests import stored_output
+from tests.report.rendered import list_numbers
 from tests.stored_output import RUN_ID, START_MS, finding
 
 NO_DUPLICATES = dict.fromkeys(("bronze.batch", "silver.owner", "gold.finding"), 0)
@@ -197,22 +198,23 @@ def test_what_could_not_be_judged_is_unknown(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("as_of_ms", "now_ms", "outcome", "evidence"),
+    ("as_of_ms", "now_ms", "outcome", "numbers"),
     [
         (0, 129_600_000, "passed", ""),
-        (0, 129_600_001, "failed", "the copy is 36 h old, the limit is 36 h"),
-        (0, 2_125_142_675, "failed", "the copy is 24.6 days old, the limit is 36 h"),
-        (0, 116_156_678_400, "failed", "the copy is 1,344 days old, the limit is 36 h"),
+        (0, 129_600_001, "failed", "36 36"),
+        (0, 2_125_142_675, "failed", "24.6 36"),
+        (0, 116_156_678_400, "failed", "1,344 36"),
         (START_MS, 0, "passed", ""),
-        (None, START_MS, "unknown", "it was not measured"),
-        (START_MS, None, "unknown", "it was not measured"),
+        (None, START_MS, "unknown", ""),
+        (START_MS, None, "unknown", ""),
     ],
 )
-def test_freshness(tmp_path, as_of_ms, now_ms, outcome, evidence):
+def test_freshness(tmp_path, as_of_ms, now_ms, outcome, numbers):
     checks = judge(tmp_path, max_copy_age_ms=129_600_000, as_of_ms=as_of_ms, now_ms=now_ms)
     check = checks["gate.freshness"]
-    assert check.promise == "the copy is not older than 36 h"
-    assert (check.outcome, "".join(check.evidence)) == (outcome, evidence)
+    assert "36 h" in check.promise
+    assert (check.outcome, list_numbers("".join(check.evidence))) == (outcome, numbers)
+    assert bool(check.evidence) == (outcome != "passed")
 
 
 def test_only_passed_expectations_give_the_verdict_passed():

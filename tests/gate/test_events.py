@@ -16,6 +16,7 @@ from pipeline.model.errors import UsageError
 from pipeline.records import measure
 from pipeline.records.events import read_events
 from pipeline.report import terminal
+from pipeline.report.run_text import select_rules
 from pipeline.settings.config import load
 from pipeline.settings.sections import TABLES
 from tests import builders
@@ -23,6 +24,7 @@ from tests.builders import ABORT, COMMIT, Rec, batch, marker
 from tests.gate.test_record_formats import ORDER, PROTO, encode_avro, encode_proto, frame
 from tests.gate.test_record_gate import APPLICATION, write_restart
 from tests.log_layout import LogDir
+from tests.report.rendered import list_next_commands
 
 pytestmark = pytest.mark.spark
 PAGE = Path(__file__).parents[2] / "docs" / "records.md"
@@ -262,9 +264,9 @@ def test_reports_lead_with_a_broken_rule(run, capsys):
     assert first_case.result[0].message == broken
     page = (folder / "report.html").read_text()
     assert broken in page.partition("</li>")[0]
-    assert "data is lost, duplicated" not in page
+    assert 'class="tiles"' not in page
     terminal.show(run, "text")
-    _, *command = shlex.split(re.search(r"^Next +(.*)", capsys.readouterr().out, re.M)[1])
+    _, *command = shlex.split(list_next_commands(capsys.readouterr().out)[0])
     output = ["--output", str(folder.parents[1])]
     for arguments in (
         command,
@@ -296,15 +298,17 @@ def test_a_teams_suite_is_in_junit_and_data_docs(run):
 def test_gate_keeps_a_suite_and_does_not_pass_a_changed_one(run, tmp_path, capsys):
     output = shutil.copytree(Path(run.output_dir).parents[1], tmp_path / "out")
     write_suite(tmp_path / "suite.json", SUITE[:1])
-    for more, exit_code, words in (
-        ("  suites: {table: silver.transaction, file: suite.json}", 3, "did not run this file"),
-        ("", 1, "FAILED: the tables break 2 expectations of gate.suites"),
+    for more, exit_code, unmet in (
+        ("  suites: {table: silver.transaction, file: suite.json}", 3, ["unknown"]),
+        ("", 1, ["failed", "failed"]),
     ):
         file = write_settings(
             tmp_path / "audit.yaml", ["counts: in: 5"], f"  rules: {{severity: none}}\n{more}"
         )
-        assert cli.run(["gate", "--output", str(output), "--conf", file]) == exit_code
-        assert words in " ".join(capsys.readouterr().out.split())
+        arguments = ["gate", "--output", str(output), "--conf", file, "--format", "json"]
+        assert cli.run(arguments) == exit_code
+        rules = select_rules(json.loads(capsys.readouterr().out), unmet[0])
+        assert [rule["outcome"] for rule in rules if rule["name"].startswith("suites.")] == unmet
 
 
 def test_the_page_explains_only_words_that_are_printed(checks):

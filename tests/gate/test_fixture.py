@@ -96,7 +96,7 @@ def test_the_message_is_about_the_rule_and_its_records(printed):
         "AssertionError: FAILED: 1 key of orders is not in invoices",
         f"Rule: {RULE}",
         "- not in invoices: orders-1@7",
-        "To read orders-1@7 while the broker runs:",
+        "To read orders-1@7 while the broker is still running:",
     ]
     command, report = lines[4:]
     assert command.startswith(

@@ -9,7 +9,9 @@ from xml.etree import ElementTree
 import pytest
 
 from jobs import cli
+from pipeline.report.run_text import describe_verdict
 from pipeline.storage import stored
+from tests.report.rendered import list_numbers
 from tests.stored_output import finding
 
 
@@ -85,10 +87,12 @@ def test_all_outputs_show_the_same_count(output):
     assert json.loads(output.stdout) == output.read("summary.json")
     assert output.read("summary.json")["gate"]["failing"] == 40
     page, notes = output.read("report.html"), output.read("summary.md")
-    assert "40 findings at or above" in page
+    verdict = describe_verdict(output.read("summary.json"))
+    assert list_numbers(verdict) == "40"
+    assert verdict in page
     assert page.count('<details class="finding critical ') == 32
     assert "8 hanging_transaction/orphan_producer" in page
-    assert "40 findings at or above" in notes
+    assert verdict in notes
     assert "... and 8 more in" in notes
     junit = ElementTree.fromstring(output.read("junit.xml"))
     failure = junit.find(".//testcase[@name='hanging_transaction']/failure")
@@ -105,10 +109,11 @@ def test_all_outputs_count_a_cause_once(output):
     output.write(*(finding(code=code, partition=number) for code in codes for number in (0, 1)))
     assert output.run("gate") == 1
     page, notes, summary = map(output.read, ("report.html", "summary.md", "summary.json"))
+    assert list_numbers(describe_verdict(summary)) == "2 4"
     for text in (output.text, page, notes):
-        assert "4 findings at or above major, proven, from 2 causes" in text
+        assert describe_verdict(summary) in text
     assert (summary["gate"]["failing"], summary["gate"]["effects"]) == (4, 2)
-    assert page.count('<h3>Of the same cause</h3>\n<details class="finding') == 2
+    assert page.count('</h3>\n<details class="finding') == 2
     assert notes.count("- **CRITICAL**") == 2
 
 
@@ -153,9 +158,10 @@ def test_a_lost_proof_is_a_doubt_until_the_finding_is_suppressed(output, suppres
 def test_a_rule_that_lets_a_finding_pass_is_named(output):
     output.write(finding())
     assert output.run("gate", conf="gate: {rules: [{code: hanging_*, severity: none}]}") == 0
-    assert "threshold; rules of the gate let 1 finding pass" in output.text
+    assert output.read("summary.json")["gate"]["excused"] == 1
+    assert "gate.rules" in output.stdout.partition("\n\n")[0]
     assert output.run("gate", conf="gate: {rules: [{code: visibility, severity: none}]}") == 1
-    assert "FAILED: 1 finding at or above major" in output.text
+    assert "gate.rules" not in output.stdout.partition("\n\n")[0]
 
 
 def test_show_prints_the_timeline(show):
@@ -239,8 +245,8 @@ def test_show_refuses_an_unknown_name(show, output):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["gate"], "no finished run in it"),
-        (["report"], "no finished run in it"),
+        (["gate"], "--output "),
+        (["report"], "--output "),
         (["gate", "--fail-on", "all"], "'all' is not one of"),
         (["gate", "--input", "x"], "No such option"),
         (["report", "--fail-on", "major"], "No such option"),

@@ -89,4 +89,6 @@ def test_a_run_that_compared_only_sets_of_keys_hides_no_loss(output, written, ex
     output.write(records={"topics": topics, "comparisons": {"records.same_keys.a:b": {}}})
     assert output.run("gate", conf="gate: {records: {same_keys: {from: a, to: b}}}") == exit_code
     page = output.read("report.html")
-    assert ("Nothing leaves the verdict in doubt" in page) == (exit_code == 0)
+    assert ('class="fine"' in page.partition('id="coverage"')[2].partition("</section>")[0]) == (
+        exit_code == 0
+    )

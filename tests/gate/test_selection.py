@@ -1,6 +1,7 @@
 """A selection that matches nothing is refused. One that matches something without findings passes."""
 
 import json
+import re
 from unittest.mock import Mock
 from xml.etree import ElementTree
 
@@ -31,7 +32,7 @@ def write_run(output):
         (["--topics", "Orders"], "fits no topic (did you mean 'orders'?)"),
         (["--topics", "orders", "--topics", "x"], "--topics x fits no topic"),
         (["--topics", "^orders.*$"], "fits no topic (did you mean 'orders'?)"),
-        (["--topics", ""], "it is empty: leave it out"),
+        (["--topics", ""], "'--topics'"),
         (["--transactional-id", "payment-1"], "fits no transactional id (did you mean 'payments-1'?)"),
         (["--group", "biling"], "--group biling fits no group (did you mean 'billing'?)"),
         (["--producer-id", "1_000"], "--producer-id 1000 fits no producer id"),
@@ -61,9 +62,11 @@ def test_what_selects_nothing_is_refused(output, job, arguments, message):
 def test_the_verdict_names_the_selection(output, arguments, code, selected):
     assert output.run("gate", *arguments) == code
     page = output.read("report.html")
-    assert (f"; only {selected} was judged" in output.text) is bool(selected)
-    assert (f"Only <strong>{selected}</strong> was judged" in page) is bool(selected)
-    assert (f"Only `{selected}` was judged" in output.read("summary.md")) is bool(selected)
+    assert (f"only {selected}" in " ".join(output.stdout.partition("\n\n")[0].split())) is bool(
+        selected
+    )
+    assert (f"<strong>{selected}</strong>" in page) is bool(selected)
+    assert (f"`{selected}`." in output.read("summary.md")) is bool(selected)
     properties = ElementTree.parse(output.folder / "junit.xml").findall(
         ".//property[@name='selection']"
     )
@@ -76,7 +79,7 @@ def test_a_run_of_some_topics_stays_limited_to_them(output):
     output.tables["replica"].pop()
     output.write()
     assert output.run("gate") == 0
-    assert "only topics orders was judged" in output.text
+    assert "topics orders" in output.text
     assert output.run("gate", "--topics", "payments") == 2
 
 
@@ -84,7 +87,7 @@ def test_topics_that_the_audit_left_out_do_not_pass(output):
     output.summary["input"]["topics"] = "payments"
     output.write()
     assert output.run("gate", "--topics", "*") == 0
-    assert "only topics * within the audit's topics payments was" in output.text
+    assert re.search(r"topics \* .*topics payments", output.text)
     assert output.run("gate", "--topics", "__transaction_state") == 0
     for option in ("--topics=refunds", "--topics=payments,*ion*", "--transactional-id=payments-1"):
         assert output.run("gate", option) == 2
@@ -150,15 +153,15 @@ def test_a_later_audit_that_did_not_finish_is_named(output, monkeypatch):
     for is_unfinished in (True, False):
         for job, code in (("report", 0), ("gate", 1)):
             assert output.run(job) == code
-            first_lines = " ".join(output.stdout.splitlines()[:3])
-            assert ("a later audit did not finish" in first_lines) is is_unfinished
+            first_lines = output.stdout.partition("\n\n")[0]
+            assert (output.folder.name in first_lines) is is_unfinished
         unfinished.clear(str(output.root))
 
 
 def test_report_says_that_it_shows_less_than_was_judged(output):
     assert output.run("report", "--topics", "payments") == 0
     page = output.read("report.html")
-    assert "Only findings of topics payments are shown; the verdict also covers the others." in page
+    assert re.search('class="overview note">.*topics payments', page)
 
 
 def test_a_misspelt_rule_is_refused_and_a_rule_for_another_cluster_is_noted(output):
@@ -166,7 +169,7 @@ def test_a_misspelt_rule_is_refused_and_a_rule_for_another_cluster_is_noted(outp
         assert output.run("gate", conf=f"gate: {{rules: [{{topic: '{topic}'}}]}}") == 2
         assert f"rules.0.topic: {topic} fits no topic (did you mean 'payments'?)" in output.stderr
     assert output.run("gate", conf="gate: {rules: [{topic: 'scratch-*'}]}") == 1
-    assert "the gate's rule for scratch-* fits no topic" in output.text
+    assert re.search(r"(?m)^Note .*scratch-\*", output.stdout)
 
 
 def test_matching_names_are_found_beyond_the_names_kept_for_hints(output, monkeypatch):
@@ -178,4 +181,4 @@ def test_a_broker_of_the_previous_run_that_is_missing_is_named(output):
     output.summary["coverage"] |= {"missing_brokers": [2, 3], "missing_since_run": "r1"}
     output.write()
     assert output.run("gate") == 0
-    assert "Note brokers 2, 3 are not in this copy, but were in run r1" in output.text
+    assert re.search(r"(?m)^Note .*brokers 2, 3.* r1", output.stdout)

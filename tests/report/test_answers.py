@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import re
 from contextlib import redirect_stdout
 from functools import partial
 from pathlib import Path
@@ -144,10 +145,10 @@ def test_a_table_of_find_hanging_is_answered(several: Path) -> None:
     assert f"show {text.split('(finding ')[1][:12]} --output {several}" in text
 
 
-def test_every_report_begins_with_the_timeouts(flink: Path) -> None:
+def test_every_report_names_the_timeouts(flink: Path) -> None:
     sentence = "2 transactions of orders-sink (looks like Flink, a guess) ended by timeout, 75 records aborted "
     sentence += "(within fl-out-0"
-    screen = _read_first_lines(flink, "gate")
+    screen = _read_first_lines(flink, "gate", count=None)
     assert sentence in screen
     assert (
         "they are lost. Waiting No read_committed consumer waits at the end of this copy." in screen
@@ -155,10 +156,8 @@ def test_every_report_begins_with_the_timeouts(flink: Path) -> None:
     (summary,) = flink.glob("runs/*/summary.json")
     for name in ("summary.json", "summary.md", "junit.xml", "report.html"):
         assert sentence in summary.with_name(name).read_text()
-    assert (
-        "look at it</span></td><td>2 transactions ended by timeout"
-        in summary.with_name("report.html").read_text()
-    )
+    page = summary.with_name("report.html").read_text()
+    assert re.search(r'class="answer look">[^<]*</span></td><td>2 transactions', page)
 
 
 @pytest.mark.full

@@ -140,7 +140,7 @@ def test_page_terminal_and_notebook_say_the_same(output, capsys):
             "a former owner committed",
             "14 records",
             "The input count of gone is not exact, because in at least one case the input partition is not in",
-            "Changelog, 1 of 2 partitions: its start was deleted.",
+            "1 of 2 partitions",
             "A full restore reads 4.5 kB, at most 3 kB for one task.",
             "host-a (task 0_1): not checked, because a running process has locked",
             "host-a (task 0_0): its contents agree",
@@ -197,15 +197,15 @@ def test_the_first_line_names_unproven_findings(tmp_path, capsys):
         stored_output.finding(certainty="suspicion"),
     ]
     output = write_run(tmp_path, findings, group_topic=make_service("a"))
-    statement = "3 unproven findings about 2 applications need a look"
+    statement = "3 unproven findings about 2 applications"
     for words in (["gate"], ["report"], ["report", "--group", "d"]):
-        assert run_job(capsys, output, *words).splitlines()[0].startswith(f"PASSED: {statement}")
+        assert re.match(f"PASSED: .*{statement}", run_job(capsys, output, *words))
         assert "PASSED, with unproven findings" in read_file(output, "summary.md").splitlines()[0]
         heading = re.search('<h2 id="verdict">.*', read_file(output, "report.html"))[0]
-        assert to_text(heading).startswith(f"PASSED {statement}")
+        assert re.match(f"PASSED .*{statement}", to_text(heading))
     assert "tidy" not in cut_section(read_file(output, "report.html"))
     assert parse_metrics(read_file(output, "metrics.prom"))["application_state a unproven"] == 1
-    assert run_job(capsys, output, "gate", "--group", "d").startswith("PASSED: nothing at or")
+    assert re.match("PASSED: (?!.*unproven)", run_job(capsys, output, "gate", "--group", "d"))
     assert "Only the findings of group d are shown" in run_job(capsys, output, "show", "a")
     assert run_job(capsys, output, "gate", "--certainty", "consistent_with", code=1)[:6] == "FAILED"
     assert json.loads(read_file(output, "summary.json"))["gate"]["unproven"] == 1
@@ -244,7 +244,7 @@ def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
     for text, about in {
         "outputs-1 is damaged": summary(doubts=[doubt]),
         "needs a partition": summary(detectors=summary()["detectors"] | skipped),
-        "owner of 3 commits": summary(group_gaps={"tidy": {"commits": 3, "transactions": 0}}),
+        "3 commits": summary(group_gaps={"tidy": {"commits": 3, "transactions": 0}}),
         "of 2 transactions": summary(group_gaps={"tidy": {"commits": 0, "transactions": 2}}),
         "is uncounted": summary(doubts=[uncounted | {"group_id": "tidy"}]),
         "findings of topics x* are shown": summary(selection={"topics": "x*"}),
@@ -261,7 +261,7 @@ def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("limits", "blind_spot"), [((0, 1), "a loss"), ((1, None), "a duplicate"), ((1, 1), "")]
+    ("limits", "blind_spot"), [((0, 1), "lost"), ((1, None), "duplicate"), ((1, 1), "")]
 )
 def test_a_declaration_says_what_it_cannot_show(tmp_path, limits, blind_spot):
     output = write_run(tmp_path, group_topic=make_service("tidy"))

@@ -211,8 +211,9 @@ def test_the_page_works_with_and_without_its_assets(browser: Any, tmp_path: Path
     (page.parent / "report.js").unlink()
     browser.get(page.as_uri())
     text = browser.find_element("tag name", "main").text
-    for part in ("FAILED", "What changed", "could not be judged", "Findings", "once health"):
-        assert part in text
+    assert "FAILED" in text
+    for section in ("changes", "coverage", "findings", "health"):
+        assert browser.find_element("id", section).is_displayed()
     assert browser.execute_script("return document.getElementById('filters').offsetHeight") == 0
     assert len(_list_errors(browser)) == 2, "the two files that were removed"
 

@@ -79,9 +79,7 @@ def test_the_completeness_of_texts_and_exports_is_unknown(
         result = find_gaps(str(path))
         assert isinstance(result, UnknownCompleteness)
         assert doctor.run([str(path)], str(tmp_path / "out")) in (2, 3), "never clean"
-        assert re.search(
-            r"unsure copy .*: cannot be checked before the run: an? ", capsys.readouterr().out
-        )
+        assert re.search(f"(?m)^unsure copy .*{re.escape(result.why)}", capsys.readouterr().out)
 
 
 def test_the_plan_counts_the_bytes_of_each_input(copy: Path, tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 """An open transaction that a copy cannot decide leads every report, and looks clean in none."""
 
 import json
+import re
 import shutil
 from xml.etree import ElementTree
 
@@ -12,16 +13,11 @@ from pipeline.report.markdown import render_markdown
 from tests import harness, stored_output
 from tests.doubts import list_doubts
 from tests.recordings import recording
-from tests.report.rendered import change_summary, render_page, render_screen
+from tests.report.rendered import change_summary, list_next_commands, render_page, render_screen
 
 pytestmark = pytest.mark.spark
 
-LINES = """\
-May hang  h-topic-1@6 (the copied coordinator logs do not show 1 open
-          transaction). To find out, copy every partition of
-          __transaction_state, from all brokers, and audit again
-"""
-TEXT = " ".join(LINES.split()[2:])
+FIRST_WORDS = "May hang  h-topic-1@6 "
 
 
 @pytest.fixture
@@ -43,26 +39,28 @@ def output(tmp_path, run):
 
 
 def test_the_screen_names_it_once_below_the_verdict(run):
-    verdict, _, rest = render_screen(run).partition("\n")
+    text = render_screen(run)
+    verdict, _, rest = text.partition("\n")
     assert verdict.startswith("UNKNOWN")
-    assert rest.startswith(LINES)
+    assert rest.startswith(FIRST_WORDS)
     assert rest.count("h-topic-1@6") == 1
-    assert rest.endswith(" blocked --bootstrap-server <host:port>\n")
+    assert list_next_commands(text)[0].endswith(" blocked --bootstrap-server <host:port>")
 
 
 def test_the_page_does_not_say_that_nothing_is_blocked(run, output):
     verdict = render_page(run, [], output).partition("</section>")[0]
-    assert f"<strong>May hang:</strong> {TEXT}" in verdict
-    assert "blocked now" not in verdict
+    assert re.search('class="overview may-hang">.*h-topic-1@6', verdict)
+    assert 'class="tiles"' not in verdict
 
 
 def test_ci_sees_no_passed_detector(run, output):
-    assert f"May hang: `{TEXT}`" in render_markdown(run, [], 10, output).partition("###")[0]
+    assert "h-topic-1@6" in render_markdown(run, [], 10, output).partition("###")[0]
     cases = ElementTree.fromstring(render_junit(run, [], 10)).iterfind(".//testcase[error]")
     errors = {case.get("name"): case.find("error").get("message") for case in cases}
-    assert errors == {"hanging_transaction": f"May hang: {TEXT}"}
+    assert list(errors) == ["hanging_transaction"]
+    assert "h-topic-1@6" in errors["hanging_transaction"]
 
 
 def test_show_begins_with_it(output, capsys):
     assert cli.run(["show", "--output", output]) == 0
-    assert capsys.readouterr().out.startswith(LINES)
+    assert capsys.readouterr().out.startswith(FIRST_WORDS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import closing
 from itertools import product
 from pathlib import Path
@@ -37,9 +38,10 @@ from pipeline.settings.sections import Report
 from pipeline.storage.queries import RunQueries
 from schemas.codes import OFFSETS_TOPIC
 from tests import stored_output
+from tests.report.rendered import list_numbers
 from tests.stored_output import FIGURES, RUN_ID, START_MS, Tables, make_finding, summary
 
-LATENCY = "Commit latency (Prepare* to Complete*)"
+CHARTS = ("lag", "outcomes", "latency", "open", "backlog", "epochs", "ids", "producers")
 
 
 def _store(root: Path, rows: Tables | None = None, figures: Figures = FIGURES) -> ReportTables:
@@ -51,7 +53,7 @@ def _store(root: Path, rows: Tables | None = None, figures: Figures = FIGURES) -
 
 def _draw(tables: ReportTables, clock_skew_ms=1000, **limits):
     pictures = draw_pictures(tables, Report(**limits), START_MS + 5000, clock_skew_ms)
-    return {picture.title: picture for picture in pictures}
+    return dict(zip(CHARTS, pictures, strict=True))
 
 
 def _compute(spark, root: Path, rows: Tables) -> ReportTables:
@@ -112,41 +114,36 @@ def test_the_figures_of_the_small_run_are_stored_as_computed(spark, tmp_path: Pa
 
 
 def test_the_small_run(tmp_path: Path) -> None:
-    by_title = _draw(_store(tmp_path))
-    assert "1 commit. Most timeouts: 0/s" in by_title["Transaction outcomes"].words
-    latency = by_title[LATENCY].words
-    assert "1 transaction: p50 1 s, p95 1 s, p99 1 s, longest 1 s; 0 above 5 s" in latency
-    assert (
-        "Most at once: 1 (alert at 10,000); 0 not ended"
-        in by_title["Transactions open at once"].words
-    )
-    assert "1 id, 1 transaction " in by_title["Busiest transactional ids"].words
-    assert "1 producer wrote to 2 partitions" in by_title["Who writes where"].words
-    assert "highest 0 records" in by_title["Coordinator backlog"].words
-    assert "alert: 1,000 records (far beyond these bars)" in str(
-        by_title["Coordinator backlog"].svg
-    )
+    charts = _draw(_store(tmp_path))
+    expected = {
+        "outcomes": "1 0 1",
+        "latency": "1 1 1 1 1 0 5",
+        "open": "1 10,000 0",
+        "ids": "1 1",
+        "producers": "1 2",
+        "backlog": "0 1,000",
+    }
+    assert {name: list_numbers(charts[name].words) for name in expected} == expected
+    assert "alert: 1,000 records (far beyond these bars)" in str(charts["backlog"].svg)
 
 
 @pytest.mark.spark
 @pytest.mark.parametrize(
-    ("title", "words"),
+    ("chart", "pattern"),
     [
-        ("Transaction outcomes", "5 commit, 4 timeout, 3 fence, 1 without Complete*. Most timeouts: 1/s"),
-        (LATENCY, "12 transactions: p50 1 s"),
-        (LATENCY, "longest 90 s; 1 above 5 s; 1 without Complete*"),
-        (LATENCY, "Left out: 1 transaction whose coordinator changed between Prepare* and"),
-        (LATENCY, "from two clocks; the longest took about 11.8 s. "),
-        ("Transactions open at once", "Most at once: 4 (alert at 10,000); 1 not ended"),
-        ("LSO lag by partition", "Highest: 70 in orders-0. At the end of the copy 2 partitions are behind"),
+        ("outcomes", "5 4 3 1 1 1"),  # Commits, timeouts, fences, not completed; the rate and its limit.
+        # Transactions, p50, p95, p99 and the longest; one is above 5 s, one not completed, one has two clocks.
+        ("latency", r"12 1 \S+ \S+ 90 1 5 1 1 11\.8"),
+        ("open", "4 10,000 1"),
+        ("lag", r"0 70 2 \d+"),
         # 10 epochs a second: (32,767 - 80) / 10 seconds are left.
-        ("Producer epochs used up", f"in {format_span(3268.7 * 1000)}"),
-        ("Busiest transactional ids", "5 ids, 13 transactions"),
-        ("Who writes where", "2 producers wrote to 4 partitions"),
+        ("epochs", f"32,767 {list_numbers(format_span(3268.7 * 1000))}"),
+        ("ids", "13 5"),
+        ("producers", "2 4 2"),
     ],
 )  # fmt: skip
-def test_captions(troubled: ReportTables, title: str, words: str) -> None:
-    assert words in _draw(troubled)[title].words
+def test_the_numbers_of_captions(troubled: ReportTables, chart: str, pattern: str) -> None:
+    assert re.fullmatch(pattern, list_numbers(_draw(troubled)[chart].words))
 
 
 @pytest.mark.spark
@@ -154,17 +151,17 @@ def test_captions(troubled: ReportTables, title: str, words: str) -> None:
     ("limit_ms", "slow"), [(999, "12"), (1000, "3"), (1235, "at least 2"), (1240, "1")]
 )
 def test_the_limit_of_latency_may_change_after_the_audit(troubled, limit_ms, slow) -> None:
-    assert f"; {slow} above" in _draw(troubled, commit_latency_ms=limit_ms)[LATENCY].words
+    assert f", {slow} took" in _draw(troubled, commit_latency_ms=limit_ms)["latency"].words
 
 
 @pytest.mark.spark
 def test_alerts_and_clocks(troubled: ReportTables) -> None:
-    by_title = _draw(troubled, clock_skew_ms=20_000, timed_out_per_s=0.5)
-    assert "from two clocks. " in by_title[LATENCY].words
+    charts = _draw(troubled, clock_skew_ms=20_000, timed_out_per_s=0.5)
+    assert list_numbers(charts["latency"].words).endswith(" 5 1 1"), "11.8 s are within the skew"
     # A line across all transactions would be crossed by commits.
-    assert 'class="alert"' not in str(by_title["Transaction outcomes"].svg)
-    assert 'class="alert"' in str(by_title[LATENCY].svg)
-    assert "<circle" in str(by_title["LSO lag by partition"].svg)  # The partition without a marker.
+    assert 'class="alert"' not in str(charts["outcomes"].svg)
+    assert 'class="alert"' in str(charts["latency"].svg)
+    assert "<circle" in str(charts["lag"].svg)  # The partition without a marker.
 
 
 @pytest.mark.spark
@@ -183,7 +180,7 @@ def test_times_that_are_garbage_do_not_overflow(spark, tmp_path: Path) -> None:
     tables = _store(tmp_path, rows)
     with closing(RunQueries(spark, str(tmp_path), RUN_ID)) as queries:
         tables.figures = FIGURES._replace(transactions=measure_transactions(queries.select))
-    assert _draw(tables)["Transaction outcomes"].words.startswith("9 commit")
+    assert _draw(tables)["outcomes"].words.count(" 9 commit") == 1
 
 
 def test_lag_rises_until_the_marker_and_falls_with_it() -> None:
@@ -201,7 +198,7 @@ def test_long_names_keep_their_end() -> None:
 @pytest.mark.parametrize("epoch", [2, 16_384, 32_767])
 def test_a_bar_of_epochs_is_their_share(tmp_path: Path, epoch: int) -> None:
     tables = _store(tmp_path, figures=FIGURES._replace(epochs=[Epoch("payments-1", epoch, None)]))
-    svg = ElementTree.fromstring(str(_draw(tables)["Producer epochs used up"].svg))
+    svg = ElementTree.fromstring(str(_draw(tables)["epochs"].svg))
     bar, scale = next(svg.iter("rect")), next(svg.iter("line"))
     whole = float(scale.get("x2", 0)) - float(scale.get("x1", 0))
     assert float(bar.get("width", 0)) / whole == pytest.approx(epoch / 32_767, abs=0.01)
@@ -223,19 +220,12 @@ def test_health_distinguishes_good_from_unknown(tmp_path: Path) -> None:
 
 @pytest.mark.spark
 @pytest.mark.parametrize(
-    ("number", "words"),
-    [
-        (0, "1 with version 0, 12 with version 2"),
-        (1, "4 transactions ended by timeout. Longest timeout 2.78 h"),
-        (2, "twice was fenced 3 times"),
-        (4, "5 aborted records in 1 partition"),
-        (6, "Records: 2 transactional, 4 plain."),
-    ],
+    ("number", "numbers"), [(0, "1 0 12 2"), (1, "4 2.78"), (2, "3"), (4, "5 1"), (6, "2 4")]
 )
-def test_health_says_where_to_look(troubled: ReportTables, number: int, words: str) -> None:
+def test_health_says_where_to_look(troubled: ReportTables, number: int, numbers: str) -> None:
     answer = health.check_health(troubled, [], Config())[number]
     assert answer.state == "look"
-    assert words in answer.words
+    assert list_numbers(answer.words).startswith(numbers)
 
 
 @pytest.mark.parametrize(("broker_id", "state"), [(1, "look"), (2, "good")])
@@ -299,7 +289,7 @@ def test_markdown_stays_below_a_megabyte() -> None:
     findings = [make_finding(first_offset=n, title="t" * 100_000) for n in range(50)]
     text = render_markdown(summary(verdict="failed"), findings, 1000, "out")
     assert len(text.encode()) < 1_000_000
-    assert "Cut here" in text
+    assert "findings.jsonl" in text.splitlines()[-1]
 
 
 def test_drawings_are_xml_with_a_name() -> None:

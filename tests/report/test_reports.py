@@ -21,21 +21,25 @@ FAILED_CHECK = {"promise": "all rows", "outcome": "failed", "offences": 1, "evid
 LOST_ROWS, OLD_COPY = FAILED_CHECK | {"name": "rows"}, FAILED_CHECK | {"name": "gate.freshness"}
 REMOTE = {"remote_partitions": 1, "remote_history": ["pay-0 before offset 9"]}
 STATEMENTS = {
-    "2 findings at or above major, proven, from 1 cause": {
+    "1 problem caused 2 findings": {
         "verdict": "failed",
         "gate": {"failing": 2, "effects": 1},
     },
-    "what the tables hold do not agree": {"verdict": "failed", "expectations": [LOST_ROWS]},
-    "do not agree": {"verdict": "failed", "expectations": [LOST_ROWS, OLD_COPY]},
-    "copy is older than the settings allow": {"verdict": "failed", "expectations": [OLD_COPY]},
+    "tables do not match the logs": {"verdict": "failed", "expectations": [LOST_ROWS]},
+    "do not match": {"verdict": "failed", "expectations": [LOST_ROWS, OLD_COPY]},
+    "older than the setting gate.max_copy_age_ms": {
+        "verdict": "failed",
+        "expectations": [OLD_COPY],
+    },
     "UNKNOWN": {"verdict": "unknown"},
-    "threshold; rules of the gate let 2 findings pass": {"gate": {"excused": 2}},
-    "in 2 copies taken at different times": {"coverage": {"copies": 2}},
+    "gate.rules lets 2 findings pass": {"gate": {"excused": 2}},
+    "2 copies": {"coverage": {"copies": 2}},
     "12,345 bytes": {"coverage": {"bytes": 12345}},
-    "brokers 1 to 17, 19, 20:": {"coverage": {"brokers": [*range(1, 18), 19, 20]}},
-    "remote storage (tiered storage): pay-0 before offset 9": {"coverage": REMOTE},
+    "brokers 1 to 17, 19, 20.": {"coverage": {"brokers": [*range(1, 18), 19, 20]}},
+    "tiered storage: pay-0 before offset 9": {"coverage": REMOTE},
     "offset 9 and 1,497 more": {"coverage": REMOTE | {"remote_partitions": 1500}},
 }
+"""The subject of these tests is the text: every kind of report has to have it."""
 
 
 @pytest.fixture(scope="module")
@@ -45,7 +49,7 @@ def output(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 
 def _render_all(run: Row, output: str) -> list[str]:
-    terminal_text = " ".join(render_screen(run).split())
+    terminal_text = " ".join(render_screen(run, with_details=True).split())
     return [terminal_text, render_markdown(run, [], 10, output), render_page(run, [], output)]
 
 
@@ -80,16 +84,28 @@ def test_the_page_begins_with_the_causes_that_fail(
     causes = [make_finding(partition=number, advice=f"do {number}") for number in range(4)]
     run = change_summary(gate={"failing": failing, "effects": effects})
     page = render_page(run, [make_finding(code="lso_pinned", advice="do 9"), *causes], output)
-    begin = _cut(page, "Begin here")
+    begin = _cut(page, 'id="first"')
     assert re.findall(r"do \d", begin) == [str(cause.advice) for cause in causes[:count]]
     assert (f"#f-{causes[0].finding_id[:12]}" in begin) == bool(begin) == bool(count)
 
 
 def test_no_finding_is_green_only_where_everything_was_judged(output: str) -> None:
     page = render_page(summary(verdict="unknown", could_not_judge=["a cut log"]), [], output)
-    assert '<p class="">No finding in what could be judged.' in page
-    assert '<a href="#coverage">1 thing in scope could not be judged</a>' in page
-    assert '<p class="fine">No finding.</p>' in render_page(summary(), [], output)
+    assert 'class="fine"' not in page
+    assert '<a href="#coverage">1 ' in _cut(page, 'id="verdict"')
+    assert 'class="fine"' in _cut(render_page(summary(), [], output), 'id="findings"')
+
+
+def test_a_detector_that_checked_a_part_is_not_listed_with_those_that_did_not_run(
+    output: str,
+) -> None:
+    extents = {"half": "part", "most": "with_exceptions", "idle": "not_attempted"}
+    run = summary() | {"detectors": dict.fromkeys(extents, "why"), "detector_extents": extents}
+    page = render_page(run, [], output)
+    assert re.findall("<li>(.*):", _cut(page, 'id="partial"', "</ul>")) == ["half, most"]
+    assert re.findall("<li>(.*):", _cut(page, 'id="not-run"', "</ul>")) == ["idle"]
+    markdown = render_markdown(run, [], 10, output)
+    assert re.findall(r"### .*\n\n- `(.*):", markdown) == ["half, most", "idle"]
 
 
 def test_a_failed_check_is_named_beside_the_verdict(output: str) -> None:
@@ -106,7 +122,7 @@ def test_changes_are_named_everywhere_and_fail_nothing(output: str) -> None:
     run = change_summary(counts={"by_status": dict.fromkeys(statuses, 1)}, previous_run="r0")
     markdown = render_markdown(run, findings, 10, output)
     for text in (markdown, _cut(render_page(run, findings, output), 'id="changes"')):
-        assert tuple(re.findall(r"it is (\w+)", text)) == statuses
+        assert tuple(re.findall(r"it is (new|open|resolved|not_seen)", text)) == statuses
         assert "r0" in text
     assert re.findall(r"it is (\w+)", _cut(markdown, "### Resolved", "###")) == ["resolved"]
     root = ElementTree.fromstring(render_junit(run, [], 10, findings))
@@ -158,7 +174,7 @@ def test_the_show_command_names_the_output_unless_it_is_redacted(
 def test_markdown_begins_with_what_decided_the_verdict(verdict: str, step: int) -> None:
     run = summary(verdict=verdict, could_not_judge=["no owner"])
     text = render_markdown(run, [make_finding(topic=None, first_offset=None)], 10, "out")
-    assert re.findall("### (.*)", text)[:-1] == ["Could not be judged", "Findings"][::step]
+    assert re.findall("no owner|CRITICAL", text) == ["no owner", "CRITICAL"][::step]
     assert "`hanging_transaction/orphan_producer` (proven" in text
 
 

@@ -27,7 +27,7 @@ from pipeline.model.summary import parse_summary
 from pipeline.replay.markers.reasons import SENTENCES, Reason
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 from tests import stored_output
-from tests.report.rendered import change_summary, render_screen
+from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen
 
 MISLEADING = (
     f"may hang: orders-0 and orders-7 need {DUMP_COMMAND} or the output of kafka-transactions.sh"
@@ -61,14 +61,16 @@ def test_a_doubt_counts_for_a_partition_that_its_message_leaves_out(tmp_path):
         (DoubtKind.MAY_HANG, "May hang", "blocked --bootstrap-server <host:port>"),
         (DoubtKind.NEEDS_DUMP, "Unchecked", DUMP_COMMAND),
         (DoubtKind.TOOL_TABLE, "Unchecked", "show --from=FILE"),
-        (DoubtKind.DAMAGE, "Unchecked", "report.html"),
+        (DoubtKind.DAMAGE, "Unchecked", None),
     ],
 )
 def test_the_screen_follows_the_kind_of_a_doubt(message, kind, label, ending):
     run = change_summary(verdict="unknown") | store_doubts([Doubt(kind, message)])
-    lines = render_screen(run).splitlines()
-    assert {"May hang", "Unchecked"} & {line[:9].strip() for line in lines} == {label}
-    assert lines[-1].endswith(ending)
+    text = render_screen(run, with_details=True)
+    assert {"May hang", "Unchecked"} & set(list_labels(text)) == {label}
+    assert [command.endswith(ending) for command in list_next_commands(text)] == [True] * bool(
+        ending
+    )
 
 
 def test_the_gate_drops_its_own_doubts_by_kind():

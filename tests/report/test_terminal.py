@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import re
 import shlex
 from dataclasses import replace
@@ -14,7 +15,7 @@ from pipeline.coverage.doubts import (
     store_doubts,
 )
 from pipeline.report import finding_text, screen
-from tests.report.rendered import KAFKA_TOOL, change_summary, render_screen
+from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen
 from tests.stored_output import RUN_ID, make_finding, summary
 
 FAILED = change_summary(verdict="failed", gate={"failing": 1})
@@ -33,6 +34,7 @@ def test_the_whole_screen() -> None:
             "by_severity": {"critical": 2, "info": 1},
             "by_status": {"new": 3, "resolved": 1},
         },
+        "gate": FAILED["gate"] | {"failing": 2, "effects": 1},
         "previous_run": "r0",
         "overview": {"waiting": "Some wait.", "timeouts": "One timed out."},
         "detectors": {"hanging_transaction": "judged", "offset_race": "not attempted: needs x"},
@@ -45,38 +47,63 @@ def test_the_whole_screen() -> None:
         make_finding(severity="info", partition=5),
         make_finding(status="resolved", first_offset=20),
     ]
+    finding_text.print_list_entry(screen.make_console(entry := io.StringIO()), HANGING, [PINNED])
     expected = f"""\
-FAILED: 1 finding at or above major, proven
+FAILED: 1 problem caused 2 findings.
+
+{entry.getvalue()}
+Gate      The check rows failed: 2 rows are missing
 Timeouts  One timed out.
 Waiting   Some wait.
-CRITICAL  hanging_transaction/orphan_producer  orders-0 offset 0  proven, new
-          open transaction pins orders-0
-          Run:
-            {KAFKA_TOOL} abort --topic orders --partition 0 --start-offset 0
-          These findings have the same cause: lso_pinned/pinned orders-0 offset
-          0
-Findings  2 critical, 1 info
-Changed   since run r0: 3 new, 0 open, 1 resolved, 0 not seen
+Changed   Since run r0, 3 findings are new, 0 still open and 1 resolved.
 Resolved  hanging_transaction/orphan_producer orders-0 offset 20
+
 Unchecked orders-7 is absent
-Not tried offset_race (needs x)
-Gate      rows failed: 2 rows are missing
-Read      broker 1: 3 partitions (3 replicas), 3 segments, 600 bytes, 7 batches
-Times     2026-11-26 02:00:00Z to 2026-11-26 02:00:02Z
-Run       {RUN_ID}, 1 s; it replaces an earlier run of the same
-          copy and settings
-Version   {run["version"]}, configuration cccccccccccc
+Not run   1 of 2 detectors did not run with this input and these settings.
+Read      The audit read 3 partitions from broker 1. The logs cover 2026-11-26
+          02:00:00Z to 2026-11-26 02:00:02Z.
+
 Report    out/runs/r1/report.html
-Next      ./spark-submit.sh show abababababab --output out
-          ./spark-submit.sh explain hanging_transaction
+Next      To see the evidence for the first finding:
+            ./spark-submit.sh show abababababab --output out
+          To learn what its detector checks:
+            ./spark-submit.sh explain hanging_transaction
+          To see counts, timings and the detectors that did not run:
+            ./spark-submit.sh report --details --output out
 """
     assert render_screen(run, [PINNED, HANGING, *others]) == expected
 
 
+@pytest.mark.parametrize("with_details", [False, True])
+def test_only_details_wait_for_a_request(with_details: bool) -> None:
+    extents = {"whole": "whole", "half": "part", "most": "with_exceptions", "idle": "not_attempted"}
+    run = _fail_with_doubts("a gap") | {
+        "detectors": {code: f"state of {code}" for code in extents},
+        "detector_extents": extents,
+        "counts": {"by_severity": {}, "by_status": {"not_seen": 77, "suppressed": 88}},
+        "previous_run": "r0",
+    }
+    text = render_screen(run, with_details=with_details)
+    labels = ["Changed", "Suppress", "Unchecked", "Partial", "Partial", "Not run", "Read"]
+    details = ["Size", "Findings", "Run", "Version", "Report"]
+    assert list_labels(text) == labels + (details if with_details else ["Report", "Next"])
+    assert re.findall(r"(?m)^Partial +(\w+)", text) == ["half", "most"]
+    assert re.findall(r"(?m)^Not run +(\w+)", text) == ["idle" if with_details else "1"]
+    assert {"77", "88"} <= set(text.split())
+    assert (RUN_ID in text) == with_details
+
+
+@pytest.mark.parametrize("failing", [1, 2])
+def test_the_threshold_is_named_if_a_listed_finding_does_not_fail(failing: int) -> None:
+    run = change_summary(verdict="failed", gate={"failing": failing})
+    assert ("Threshold" in list_labels(render_screen(run, [HANGING, PINNED]))) == (failing == 1)
+
+
 def test_a_first_clean_run_prints_only_what_applies() -> None:
     text = render_screen(summary(), [make_finding(code="version_inferred", severity="info")])
-    assert text.startswith("PASSED: nothing at or above the threshold\n")
-    assert not re.search("Changed|replaces|Not read|Next", text)
+    assert text.startswith("PASSED: ")
+    assert list_labels(text) == ["Read", "Report", "Next"]
+    assert list_next_commands(text) == ["./spark-submit.sh report --details --output out"]
 
 
 def test_a_note_is_listed_if_it_fails_the_run() -> None:
@@ -89,16 +116,18 @@ def test_a_note_is_listed_if_it_fails_the_run() -> None:
 def test_a_shell_reads_the_next_command_as_it_is_meant(monkeypatch: pytest.MonkeyPatch) -> None:
     launcher, output = "../my audit/spark-submit.sh", "/audits/" + "prod " * 20 + "$(id)"
     monkeypatch.setenv("AUDIT_LAUNCHER", launcher)
-    line = render_screen(summary(), [replace(PINNED, severity="info")], output).splitlines()[-2]
-    assert shlex.split(line) == ["Next", launcher, "show", "cd" * 6, "--output", output]
+    text = render_screen(summary(), [replace(PINNED, severity="info")], output)
+    show, _, details = map(shlex.split, list_next_commands(text))
+    assert show == [launcher, "show", "cd" * 6, "--output", output]
+    assert details == [launcher, "report", "--details", "--output", output]
 
 
-def test_many_findings_fit_into_80_columns_and_70_lines() -> None:
+def test_many_findings_fit_into_80_columns_and_90_lines() -> None:
     many = [make_finding(title="long " * 30, advice="wait", first_offset=n) for n in range(100)]
     lines = render_screen(_fail_with_doubts(*["reason " * 20] * 100), many).splitlines()
     assert max(map(len, lines)) <= 80
     assert "... and 95 more in findings.jsonl" in lines
-    assert len(lines) < 70
+    assert len(lines) < 90
 
 
 def test_an_input_without_a_log_gets_only_the_reasons() -> None:

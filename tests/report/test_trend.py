@@ -15,6 +15,7 @@ from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
 from pipeline.report.figures.trend_chart import MAX_BARS
 from pipeline.report.page import MAX_OPEN_RUNS, render_page_files
+from pipeline.report.trend import INCOMPLETE, MAY_BE_WRONG
 from pipeline.run.finish import finish_run
 from pipeline.run.publish import AuditResult, build_run_row
 from pipeline.settings.config import Config
@@ -85,7 +86,7 @@ def test_the_trend_of_a_released_output_ends_at_the_chosen_run(tmp_path, monkeyp
     assert wednesday.endswith(" 1 0 0 7 3 6 0 1")
     assert tuesday.endswith(" 8 0 0 4 0 0 0 0")
     assert monday.endswith(" 8 0 0 4 12 0 0 0")
-    assert "3 runs up to this one: 3 failed." in section
+    assert ": 3 failed." in section
     assert ("did not record" in monday) == (release == RELEASES[0])
 
 
@@ -113,7 +114,7 @@ def test_gate_shows_its_own_judgement_and_report_leaves_it(tmp_path):
     store_nights(tmp_path, 2)
     options = ["--output", str(tmp_path)]
     assert cli.run(["report", *options, "--topics", "orders"]) == 0
-    assert "2 runs up to this one: 2 passed." in read_trend(tmp_path, "n2")
+    assert ": 2 passed." in read_trend(tmp_path, "n2")
     assert cli.run(["gate", *options, "--topics", "orders"]) == 0
     assert "1 passed, 1 not comparable." in read_trend(tmp_path, "n2")
 
@@ -124,9 +125,9 @@ def test_an_unknown_night_without_findings_does_not_look_clean(tmp_path):
     failed = make_night("c", verdict="failed", exit_code=1, could_not_judge=["a broker is missing"])
     section = render_trend(tmp_path, unknown, broken, failed)
     newest, middle, oldest = list_rows(section)
-    assert oldest.startswith("no broker time a unknown Not everything could be judged")
-    assert "numbers may be wrong" in middle
-    assert "failed Not everything could be judged" in newest
+    assert oldest.startswith(f"no broker time a unknown {INCOMPLETE}")
+    assert MAY_BE_WRONG in middle
+    assert f"failed {INCOMPLETE}" in newest
     assert section.count('class="shade"') == 2
     assert GREEN_DOT not in section
     assert "answer good" not in section
@@ -146,7 +147,7 @@ def test_an_unknown_night_without_findings_does_not_look_clean(tmp_path):
 def test_a_limited_run_is_not_comparable(tmp_path, night, options):
     section = render_trend(tmp_path, night, make_night("b"))
     whole, limited = list_rows(section)
-    assert f"Not comparable: limited by {options}." in limited
+    assert re.search(f"Not comparable: [^-]*{options}\\.", limited)
     assert "Not comparable" not in whole
     assert section.count(GREEN_DOT) == section.count("answer good") == 1
     assert section.count('class="shade"') == 1

@@ -1,6 +1,7 @@
 """A lost table or file is named where the answer needs it, and is never read as empty. Other answers are given."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -10,6 +11,7 @@ import kafka_transaction_audit as kta
 from jobs import cli
 from pipeline import catalog
 from pipeline.model.errors import UsageError
+from pipeline.model.summary import describe_loss
 from pipeline.report.figures.facts import NO_FIGURES
 from tests.recordings import recording
 from tests.spark.audits import run_audit
@@ -73,10 +75,10 @@ def test_verdict_and_page_need_only_the_findings(
     for job, expected in (("gate", 1), ("report", 0)):
         exit_code, text = ask(output, capsys, job)
         assert exit_code == expected
-        assert f"warning: The output has lost these tables of the run: {folder}" in text
+        assert re.search(f"warning: [^:]*: {folder}", text)
     assert read_judgement(output) == judgement
     page = read_newest(output, "report.html")
-    assert f"has lost these tables of the run: {folder}" in page
+    assert re.search(f'class="overview note">.*: {folder}', page)
     assert "h-topic-3" in page
     assert "blocked_partitions{" not in read_newest(output, "metrics.prom") or "/" in folder
     finding_id = json.loads(read_newest(output, "findings.jsonl").splitlines()[0])["finding_id"]
@@ -150,9 +152,9 @@ def test_the_next_audit_does_not_hide_the_loss(spark, tmp_path, capsys):
     selection = ("--topics", "__transaction_state")
     exit_code, text = ask(output, capsys, "gate", "--run-id", "tuesday", *selection)
     assert exit_code == 0
-    assert "has lost these tables of the run: bronze/entry, bronze/segment" in text
+    assert describe_loss(["bronze/entry", "bronze/segment"]) in " ".join(text.split())
     assert NO_FIGURES not in (output / "runs" / "tuesday" / "report.html").read_text()
-    assert "has lost" not in ask(output, capsys, "gate")[1]
+    assert "bronze/entry" not in ask(output, capsys, "gate")[1]
 
 
 @pytest.mark.parametrize("spoil", [Path.unlink, lambda file: file.write_bytes(b"PAR1" * 9)])

@@ -50,20 +50,20 @@ def fail_audit(error: Exception, output: Path, monkeypatch: pytest.MonkeyPatch) 
 @pytest.mark.parametrize(
     ("error", "cause"),
     [
-        (RuntimeError(WORKER), f"OSError: [Errno 28] Error writing bytes to file. Detail: [errno 28] {FULL} ("),
-        (RuntimeError(JAVA), f"IOException: {FULL} ("),
-        (OSError(errno.ENOSPC, FULL), f"OSError: [Errno 28] {FULL} ("),
-        (RuntimeError("from a worker\npyarrow.lib.ArrowInvalid: bad offsets"), "ArrowInvalid: bad offsets ("),
-        (MemoryError(), "MemoryError:  ("),
-        (ValueError("one\x1b[31m\nand more"), "ValueError: one\\x1b[31m ("),
+        (RuntimeError(WORKER), f"OSError: [Errno 28] Error writing bytes to file. Detail: [errno 28] {FULL}. "),
+        (RuntimeError(JAVA), f"IOException: {FULL}. "),
+        (OSError(errno.ENOSPC, FULL), f"OSError: [Errno 28] {FULL}. "),
+        (RuntimeError("from a worker\npyarrow.lib.ArrowInvalid: bad offsets"), "ArrowInvalid: bad offsets. "),
+        (MemoryError(), "MemoryError. "),
+        (ValueError("one\x1b[31m\nand more"), "ValueError: one\\x1b[31m. "),
     ],
 )  # fmt: skip
 def test_the_innermost_cause(
     error: Exception, cause: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     message = fail_audit(error, tmp_path, monkeypatch)
-    assert message.startswith(f"could not finish: {cause}"), message
-    assert message.endswith(f"(details: {tmp_path / run.LOG})")
+    assert message.partition(": ")[2].startswith(cause), message
+    assert message.endswith(str(tmp_path / run.LOG))
     assert "Traceback" in (tmp_path / run.LOG).read_text()
 
 
@@ -77,7 +77,7 @@ def test_no_room_for_the_log_either(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr(Path, "open", full)
     message = fail_audit(OSError(errno.ENOSPC, FULL), tmp_path, monkeypatch)
-    assert message.endswith(f"({tmp_path / run.LOG} cannot be written: {FULL})")
+    assert message.endswith(f"{tmp_path / run.LOG}: {FULL}")
 
 
 def test_a_file_that_vanishes_while_the_input_is_measured(

@@ -33,9 +33,12 @@ from schemas.gold import CURRENT
 from schemas.streams import CHANGELOG, STATE_STORE
 from schemas.table import Table
 
-_EARLIER_VERSION = "An earlier version made this run, and did not check applications. Audit again."
+_EARLIER_VERSION = (
+    "An earlier version made this run, and it did not check applications. Run the audit again."
+)
 _UNDECLARED = (
-    "No declared count was checked (setting: applications), so a loss can look like a filter."
+    "The setting applications does not declare how many records it should write, so a lost record can look like "
+    "one that it filtered out."
 )
 _REASONS: dict[str, Mapping[str, str]] = {
     "input": dict(INPUT_REASONS.items()),
@@ -167,9 +170,9 @@ class _Context:
         if not limits:
             return _UNDECLARED
         if not any(limit["min"] for limit in limits):
-            return "Its declaration allows inputs without output, so it cannot show a loss."
+            return "Its declaration allows inputs without output, so the audit cannot detect a lost record."
         if all(limit["max"] is None for limit in limits):
-            return "Its declaration has no maximum, so it cannot show a duplicate."
+            return "Its declaration has no maximum, so the audit cannot detect a duplicate."
         return ""
 
     def _list_doubts(self, topics: Sequence[str]) -> list[str]:
@@ -195,7 +198,7 @@ def _list_limits(output: str, summary: Summary) -> Iterator[str]:
         yield f"The detector {application_offsets.CODE} could not check the commits ({state.text})."
     for table in (GROUP_TOPIC, CHANGELOG, STATE_STORE):
         if not stored.exists(table, output):
-            yield f"The output has lost its table {table.layer}/{table.name}. Restore it, or audit again."
+            yield f"The output has lost its table {table.layer}/{table.name}. Restore it, or run the audit again."
     key: Literal["shown", "selection"] = "shown" if summary.get("shown") else "selection"
     if selection := run_text.describe_selection(summary, key):
         yield f"Only the findings of {selection} are shown."
@@ -204,8 +207,8 @@ def _list_limits(output: str, summary: Summary) -> Iterator[str]:
 def _describe_gaps(gaps: GroupGaps) -> Iterator[str]:
     if count := gaps["commits"]:
         yield (
-            f"The owner of {format_count(count, 'commit')} is not known, because assignments were compacted or not "
-            "copied. So a commit of a former owner would go unnoticed."
+            f"For {format_count(count, 'commit')}, it is not known which member owned the partition, because the "
+            "assignments were compacted or not copied. So the audit would not notice a commit by a former owner."
         )
     if count := gaps["transactions"]:
         yield (

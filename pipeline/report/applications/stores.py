@@ -24,20 +24,21 @@ CHANGELOG_COLUMNS = (
 STORE_COLUMNS = ("group_id", "instance", "task", "store", "topic", "status")
 
 _CHANGELOG_REMARKS = {
-    ChangelogStatus.TRIMMED: Remark("bad", "its start was deleted"),
+    ChangelogStatus.TRIMMED: Remark("bad", "its oldest records were deleted"),
     ChangelogStatus.RECREATED: Remark("bad", "the topic was deleted and created again"),
     ChangelogStatus.START_MOVED: Remark(
-        "look", "its start was deleted, which is only harmless for a window or session store"
+        "look",
+        "its oldest records were deleted, which is harmless only for a window or session store",
     ),
     ChangelogStatus.INCOMPLETE: Remark("look", "the copy lacks a part of it"),
     ChangelogStatus.EXPIRING: Remark("good", "only old windows were deleted"),
-    ChangelogStatus.WHOLE: Remark("good", "nothing was deleted from its start"),
+    ChangelogStatus.WHOLE: Remark("good", "no old records were deleted"),
 }
 _UNCHECKED_CHANGELOGS = (ChangelogStatus.START_MOVED, ChangelogStatus.INCOMPLETE)
 _DAMAGED_CHANGELOGS = (ChangelogStatus.TRIMMED, ChangelogStatus.RECREATED)
 _AGREES_WITH_DAMAGED = (
-    "That does not show that they are right, because the changelog has lost records. A store that was restored since "
-    "lacks them too."
+    "The contents may still be wrong, because the changelog has lost records. A store that was restored after the "
+    "loss lacks these records too."
 )
 _STORE_LEVELS = {
     **dict.fromkeys(CHECKED, "bad"),
@@ -82,10 +83,10 @@ def list_unchecked_stores(changelogs: Sequence[Row], local_stores: Sequence[Row]
     if topics := {row["topic"] for row in changelogs if row["has_unread_aborts"]}:
         yield (
             f"Aborted records of {join_some(sorted(topics))} were not compared with those that replaced them. "
-            "That needs deep: true and the payloads."
+            "This comparison needs the setting deep: true and a copy with payloads."
         )
     if changelogs and not local_stores:
-        yield "No state directory of this application was read. Name one with --state-dir."
+        yield "No state directory of this application was read. To check its stores, add --state-dir."
     if count := sum(row["status"] in _UNCOMPARED for row in local_stores):
         yield f"The contents of {format_count(count, 'local store')} were not compared with a changelog."
 
@@ -98,7 +99,7 @@ def _describe_changelog(logs: Sequence[Row]) -> Iterator[Remark]:
             partitions = format_count(len(logs), "partition")
             yield Remark(level, f"Changelog, {share}{partitions}: {text}.")
     if settings := sorted({name for row in logs for name in row["unsafe_settings"]}):
-        yield Remark("look", f"Settings of the changelog that endanger it: {', '.join(settings)}.")
+        yield Remark("look", f"These settings put the changelog at risk: {', '.join(settings)}.")
     sizes = [row["restore_bytes"] for row in logs]
     if None in sizes:
         yield Remark("neutral", "It is not known how much a restore would read.")

@@ -32,7 +32,9 @@ def print_view(target: Console, view: ApplicationView, ask: Callable[[str], str]
     _print_findings(target, view.findings)
     if view.topic_findings:
         names = join_some(list(map(format_reference, view.topic_findings)), "; ")
-        print_labelled(target, [("Topics", f"Findings in its topics: {names}")])
+        print_labelled(
+            target, [("Topics", f"These findings are about the topics that it uses: {names}")]
+        )
     for store in view.stores[:MAX_STORES]:
         print_labelled(target, [("Store", store.name)])
         for level, text in store.remarks:

@@ -11,7 +11,7 @@ from pipeline.model.query import build_row
 from pipeline.storage import stored
 from schemas import silver
 
-NO_FIGURES = "This run has no stored figures: run the job report where Spark can start, and it computes them."
+NO_FIGURES = "This run has no stored numbers for this. To compute them, run the command report where Spark can start."
 
 
 class Picture(NamedTuple):

@@ -32,7 +32,7 @@ def draw_pictures(
 
 
 def _draw_lag(lag: Lag, as_of_ms: int | None) -> Picture:
-    title = "LSO lag by partition"
+    title = "Lag of the last stable offset (LSO)"
     if lag.highest is None:
         return Picture(title, None, "No transactional data was read.")
     series = {}
@@ -43,16 +43,16 @@ def _draw_lag(lag: Lag, as_of_ms: int | None) -> Picture:
             series[name].append(Point(end_ms, final_lag))
     words = (
         "The lag is the number of offsets that a read_committed consumer could not read yet. It is measured just "
-        "before and after each marker, and straight lines join these points. It is 0 when nothing is open. "
-        f"Highest: {abbreviate(lag.highest.value)} in {lag.highest.name}. "
+        "before and after each marker, and straight lines join these points. It is 0 when no transaction is "
+        f"open. The highest lag was {abbreviate(lag.highest.value)}, in {lag.highest.name}. "
     )
     if behind := lag.partitions_behind:
         words += (
-            f"At the end of the copy {format_count(behind, 'partition is', 'partitions are')} behind, "
-            f"most of all {lag.lines[0].name} with {abbreviate(lag.lines[0].final_lag or 0)}."
+            f"At the end of the copy, {format_count(behind, 'partition has', 'partitions have')} a lag. "
+            f"The largest is {abbreviate(lag.lines[0].final_lag or 0)}, in {lag.lines[0].name}."
         )
     else:
-        words += "At the end of the copy no partition is behind."
+        words += "At the end of the copy, no partition has a lag."
     return Picture(title, charts.lines(title, "offsets behind the log end", series), words)
 
 
@@ -71,15 +71,15 @@ def _draw_backlog(replicas: list[Replica], limits: Report) -> Picture:
     shown = [row for row in rows if row[1] > 0][:MAX_LINES] or rows[:1]
     alert = Alert(limits.coordinator_backlog, f"alert: {limits.coordinator_backlog:,} records")
     words = (
-        f"Records of {TXN_TOPIC} above the checkpointed high watermark: highest {rows[0][2]} "
-        f"(alert at {limits.coordinator_backlog:,}). A checkpoint is written every few seconds, so some are normal "
-        "in a copy of a running broker."
+        f"The backlog is the number of records in {TXN_TOPIC} above the checkpointed high watermark. The largest "
+        f"backlog is {rows[0][2]}, and the alert level is {limits.coordinator_backlog:,}. A broker writes its "
+        "checkpoint every few seconds, so a small backlog is normal in a copy of a running broker."
     )
     return Picture(title, charts.ranking(title, shown, alert), words)
 
 
 def _draw_epochs(highest: list[Epoch]) -> Picture:
-    title = "Producer epochs used up"
+    title = "Producer epochs in use"
     if not highest:
         return Picture(title, None, "No transactional id was read.")
     bars, forecasts = [], []
@@ -90,12 +90,10 @@ def _draw_epochs(highest: list[Epoch]) -> Picture:
             forecasts.append((left_ms, name))
             words += f", {format_span(left_ms)} left"
         bars.append((name, epoch, words))
-    caption = f"A producer id has {MAX_EPOCH:,} epochs. Then the coordinator gives out a new id. "
+    caption = f"A producer id has {MAX_EPOCH:,} epochs. After the last one, the coordinator assigns a new id. "
     if forecasts:
         left_ms, name = min(forecasts)
-        caption += (
-            f"At the observed rate, {name} is the first to need one, in {format_span(left_ms)}."
-        )
+        caption += f"At the observed rate, {name} will be the first to need one, in {format_span(left_ms)}."
     else:
         caption += (
             f"No id used {FORECAST_EPOCHS} epochs while it was observed, so there is no forecast."
@@ -109,12 +107,12 @@ def _draw_top_ids(ids: Ids) -> Picture:
         return Picture(title, None, "No transaction was read.")
     bars = [(name, count, f"{count:,}") for name, count in ids.busiest]
     total = format_count(ids.transactions, "transaction")
-    words = f"{format_count(ids.ids, 'id')}, {total} in the history that is retained."
+    words = f"The retained logs have {total} of {format_count(ids.ids, 'transactional id')}."
     return Picture(title, charts.ranking(title, bars), words)
 
 
 def _draw_producer_map(writes: Writes) -> Picture:
-    title = "Who writes where"
+    title = "Which producer writes to which partition"
     if not writes.producers:
         return Picture(title, None, "No producer was read.")
     rows, columns = [row.name for row in writes.busiest_producers], writes.busiest_partitions
@@ -124,7 +122,7 @@ def _draw_producer_map(writes: Writes) -> Picture:
         for place, count in producer.records
     }
     words = (
-        f"{format_count(writes.producers, 'producer')} wrote to {format_count(writes.partitions, 'partition')}; "
-        f"the {plural(len(rows), 'one with most records is', f'{len(rows)} with most records are')} shown."
+        f"{format_count(writes.producers, 'producer')} wrote to {format_count(writes.partitions, 'partition')}. "
+        f"The chart shows the {plural(len(rows), 'producer', f'{len(rows)} producers')} with the most records."
     )
     return Picture(title, charts.dots(title, rows, columns, values), words)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pipeline.gold.figures import Transactions
-from pipeline.model.text import format_count, format_span
+from pipeline.model.text import format_count, format_span, plural
 from pipeline.report import charts
 from pipeline.report.charts import Alert
 from pipeline.report.figures.facts import Picture
@@ -16,7 +16,7 @@ _OUTCOMES = {
     "timeout": ("timeout", "#b42318"),
     "fence": ("fence", "#7a4fa3"),
     "unknown_abort": ("abort, cause unknown", "#5b6472"),
-    "waiting": ("without Complete*", "#d97706"),
+    "waiting": ("not completed", "#d97706"),
 }
 """The name and the colour of each outcome. It keeps its colour, whichever others occur."""
 
@@ -52,12 +52,15 @@ def _draw_outcomes(figures: Transactions, limits: Report) -> Picture:
     svg = charts.stacked(title, unit, bucket_ms, starts, series, colours=colours)
     totals = ", ".join(f"{sum(heights):,} {name}" for name, heights in series.items())
     timed_out = max(series.get("timeout", [0])) / (bucket_ms / 1000)
-    words = f"{totals}. Most timeouts: {timed_out:.3g}/s (alert at {limits.timed_out_per_s:g}/s)."
+    words = (
+        f"The transactions ended as follows: {totals}. The highest rate of timeouts was {timed_out:.3g}/s, and the "
+        f"alert level is {limits.timed_out_per_s:g}/s."
+    )
     return Picture(title, svg, words)
 
 
 def _draw_latency(figures: Transactions, limits: Report, left_out: str) -> Picture:
-    title = "Commit latency (Prepare* to Complete*)"
+    title = "Commit latency"
     bins, waiting, limit_ms = figures.latency_bins, figures.waiting, limits.commit_latency_ms
     if not bins:
         return Picture(title, None, left_out or "No completed transaction was read.")
@@ -75,10 +78,12 @@ def _draw_latency(figures: Transactions, limits: Report, left_out: str) -> Pictu
     # Only a limit with more than three significant digits can lie inside a bin.
     is_inside = any(row.shortest_ms <= limit_ms < row.longest_ms for row in bins)
     slow = f"at least {above + 1:,}" if is_inside else f"{above:,}"
-    so_far = f"; {waiting:,} without Complete*, counted as far as the log goes" if waiting else ""
+    so_far = f"For {waiting:,} that did not complete, it counts until the end of the log. "
     words = (
-        f"{format_count(total, 'transaction')}: {overall}; {slow} above {limit}{so_far}. {left_out}"
-        "Until Complete* the id cannot begin another transaction."
+        "The latency is the time from PrepareCommit or PrepareAbort to CompleteCommit or CompleteAbort. During "
+        "this time, the transactional id cannot begin another transaction. "
+        f"For {format_count(total, 'transaction')}, it was: {overall}. Of these, {slow} took longer than {limit}. "
+        f"{so_far if waiting else ''}{left_out}"
     )
     alert = Alert(limits.commit_latency_ms, f"alert: {limit}")
     return Picture(title, charts.lines(title, "ms", series, alert), words)
@@ -88,22 +93,23 @@ def _describe_left_out(count: int, longest_ms: int, clock_skew_ms: int) -> str:
     """Describes the transactions whose latency was measured by two clocks, if there are any."""
     if not count:
         return ""
-    longest = f"; the longest took about {format_span(longest_ms)}"
+    longest = f". The longest of them took about {format_span(longest_ms)}"
     return (
-        f"Left out: {format_count(count, 'transaction')} whose coordinator changed between Prepare* and Complete*, "
-        f"so that the times come from two clocks{longest if longest_ms > clock_skew_ms else ''}. "
+        f"The chart leaves out {format_count(count, 'transaction')} whose coordinator changed before completion, "
+        f"because the two times come from different clocks{longest if longest_ms > clock_skew_ms else ''}. "
     )
 
 
 def _draw_ongoing(figures: Transactions, limits: Report) -> Picture:
     """Draws how many transactions were between Ongoing and Complete* at the same time."""
-    title = "Transactions open at once"
+    title = "Transactions open at the same time"
     if not figures.open_line:
         return Picture(title, None, "No transaction with a start was read.")
     alert = Alert(limits.ongoing, f"alert: {limits.ongoing:,}")
     svg = charts.lines(title, "transactions", {"open": figures.open_line}, alert, is_level=True)
     most = max(point.value for point in figures.open_line)
     words = (
-        f"Most at once: {most:,} (alert at {limits.ongoing:,}); {figures.not_ended:,} not ended."
+        f"At most {most:,} {plural(int(most), 'was', 'were')} open at the same time, and the alert level is "
+        f"{limits.ongoing:,}. At the end of the logs, {figures.not_ended:,} had not ended."
     )
     return Picture(title, svg, words)

@@ -28,11 +28,13 @@ _LABEL_WIDTH = 80.0
 def draw_trend(runs: Sequence[TrendRun]) -> Markup:
     """Draws the newest `MAX_BARS` of the runs, which are given oldest first."""
     runs = runs[-MAX_BARS:]
-    canvas = Canvas(WIDTH, HEIGHT, "Findings and verdict of each run; the table has the numbers")
+    canvas = Canvas(
+        WIDTH, HEIGHT, "Findings and verdict of each run. The table below has the numbers."
+    )
     highest = max(sum(run.counts[severity] for severity in _COLOURS) for run in runs)
     ticks = [tick for tick in choose_value_ticks(max(highest, 4)) if tick == int(tick)]
     scale = (BASE - TOP) / max(ticks[-1], highest)
-    canvas.text(LEFT, TOP - 14, "current findings above info")
+    canvas.text(LEFT, TOP - 14, "new and open findings, without info")
     canvas.text(LEFT - 6, BASE + 16, "verdict", anchor="end")
     for tick in ticks:
         y = BASE - tick * scale

@@ -37,7 +37,7 @@ class Timeline(NamedTuple):
 
     def describe_left_out(self) -> str:
         count = format_count(self.left_out, "more event")
-        return f"... and {count} of the same producer, transactional id or group, further away"
+        return f"... and {count} of the same producer, transactional id or group, at earlier or later times"
 
 
 def build_timelines(

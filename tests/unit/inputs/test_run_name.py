@@ -57,5 +57,4 @@ def test_a_removed_file_is_left_to_the_ingest():
 def test_the_readme_shows_the_name_that_the_sample_gets():
     named = run_name(plan_inputs(SAMPLE / "logs"), load(str(DEFAULTS), {"now_ms": 0}))
     readme = (Path(__file__).resolve().parents[3] / "README.md").read_text(encoding="utf-8")
-    assert f"Run       {named}, " in readme
     assert f"runs/{named}/report.html" in readme

@@ -1,0 +1,108 @@
+"""Makes the command reference from the argument parsers, so that it always says what `--help` says."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Iterable, Iterator
+
+import click
+
+from jobs.cli import cli
+from jobs.help_texts import COMMANDS, PROGRAM_HELP, SPARK_NOTE, Help
+from pipeline import collect
+from pipeline.model.installation import DISTRIBUTION, LAUNCHER
+
+_CODE = re.compile(r'(?<![\w-])--[a-z][a-z-]*[a-z]|\b_*[a-z]+(?:_[a-z]+)+\b|s3://[\w/]*|"[^"]+"')
+"""Matches what Markdown should show as code: options, identifiers, addresses and quoted text."""
+
+
+def render_page() -> str:
+    """Returns the page, with a section for each command."""
+    context = click.Context(cli)
+    commands = {name: cli.commands[name] for name in cli.list_commands(context)}
+    summaries = (
+        (f"[`{name}`](#{name})", command.get_short_help_str(limit=200))
+        for name, command in commands.items()
+    )
+    blocks = [
+        "# Commands",
+        "This page lists every command and option. It is generated from the same texts as `--help`.",
+        _mark_code(PROGRAM_HELP.description),
+        f"In a clone of the repository, the program is `{LAUNCHER}`. After `pip install`, it is `{DISTRIBUTION}`.",
+        "To print its version, use `--version`.",
+        SPARK_NOTE.replace("after --spark", "after `--spark`").replace(": --", ": `--") + "`",
+        _render_table(("Command", "What it does"), summaries),
+    ]
+    first_with_options: dict[str, str] = {}
+    for name, command in commands.items():
+        blocks.append(f"## {name}")
+        if name in COMMANDS:
+            blocks += _render_command(name, command, first_with_options)
+        else:
+            blocks += _render_argparse(name, collect.build_parser(f"{LAUNCHER} {name}"))
+    return "\n\n".join(blocks) + "\n"
+
+
+def _render_command(
+    name: str, command: click.Command, first_with_options: dict[str, str]
+) -> Iterator[str]:
+    """`first_with_options` has the command that first showed each table of options. Later ones link to it."""
+    context, text = click.Context(command), COMMANDS[name]
+    yield text.summary
+    yield _mark_code(text.description)
+    yield f"Usage: `{' '.join([name, *command.collect_usage_pieces(context)])}`"
+    yield from _render_examples(text)
+    options = (param for param in command.params if isinstance(param, click.Option))
+    if records := list(filter(None, (option.get_help_record(context) for option in options))):
+        table = _render_options(records)
+        first = first_with_options.setdefault(table, name)
+        yield table if first == name else f"It takes the same options as [`{first}`](#{first})."
+    if text.exit_codes:
+        rows = ((str(code), meaning) for code, meaning in text.exit_codes.items())
+        yield _render_table(("Exit code", "Meaning"), rows)
+
+
+def _render_examples(text: Help) -> Iterator[str]:
+    for purpose, arguments in text.examples.items():
+        yield f"{purpose}:"
+        yield f"```\n{LAUNCHER} {arguments}\n```"
+
+
+def _render_argparse(name: str, parser: argparse.ArgumentParser) -> Iterator[str]:
+    for paragraph in (parser.description or "").split("\n\n"):
+        yield _mark_code(" ".join(paragraph.split()))
+    actions = [action for action in parser._actions if action.dest != "help"]
+    arguments = " ".join(f"{action.metavar}..." for action in actions if not action.option_strings)
+    yield f"Usage: `{name} [OPTIONS] {arguments}`"
+    yield f"```\n{parser.epilog}\n```"
+    yield _render_options(
+        (
+            f"{' '.join(action.option_strings)} {action.metavar or ''}".strip(),
+            f"{action.help}{' [required]' if action.required else ''}",
+        )
+        for action in actions
+    )
+
+
+def _render_options(records: Iterable[tuple[str, str]]) -> str:
+    rows = []
+    for option, text in records:
+        words = re.sub(r" +\[default: (.*)\]", r" The default is \1.", text)
+        words = re.sub(r" +\[required\]", " It is required.", words).removesuffix("  [x>=0]")
+        # A bar cannot stand in a table, so each choice gets a code span of its own.
+        flag, _, choices = option.removesuffix("]").partition(" [")
+        if choices:
+            words += f" The values are {', '.join(f'`{value}`' for value in choices.split('|'))}."
+        rows.append((f"`{flag}`", _mark_code(words)))
+    return _render_table(("Option", "Meaning"), rows)
+
+
+def _render_table(header: tuple[str, str], rows: Iterable[tuple[str, str]]) -> str:
+    return "\n".join(f"| {left} | {right} |" for left, right in (header, ("---", "---"), *rows))
+
+
+def _mark_code(text: str) -> str:
+    parts = text.split("`")
+    parts[::2] = [_CODE.sub(lambda match: "`" + match[0].strip('"') + "`", p) for p in parts[::2]]
+    return "`".join(parts)
