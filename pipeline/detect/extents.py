@@ -62,6 +62,6 @@ def _describe_detector(facts: Facts, code: str, unmet_need: str | None) -> Detec
         return DetectorState(Extent.NOT_ATTEMPTED, f"not attempted: {unmet_need}")
     if unjudged := BY_CODE[code].explain_unjudged(facts):
         return DetectorState(Extent.PART, unjudged)
-    if exceptions := "; and except for ".join(BY_CODE[code].list_exceptions(facts)):
-        return DetectorState(Extent.WITH_EXCEPTIONS, f"judged except for {exceptions}")
+    if exceptions := "; and except ".join(BY_CODE[code].list_exceptions(facts)):
+        return DetectorState(Extent.WITH_EXCEPTIONS, f"checked everything except {exceptions}")
     return DetectorState(Extent.WHOLE, "judged")

@@ -111,7 +111,8 @@ def test_what_needs_payloads_says_so(states_without_payloads):
     states = states_without_payloads
     assert states["content_duplicate"].text.startswith("not attempted")
     assert "payloads" in states["content_duplicate"].text
-    assert states["damaged_log"].text.startswith("judged except for the checksums")
+    assert states["damaged_log"].extent == "with_exceptions"
+    assert "checksums" in states["damaged_log"].text
 
 
 @shared_fixture
