@@ -261,10 +261,8 @@ def audit_of_cut_follower(root, is_cut):
 @pytest.mark.parametrize("is_cut", [False, True])
 def test_a_cut_follower_is_named_in_the_states_but_is_no_doubt(audit_of_cut_follower, is_cut):
     codes, states, doubts = audit_of_cut_follower
-    expected = (
-        "checked everything except the indexes and snapshots of broker 2" if is_cut else "judged"
-    )
-    assert {state.text.partition(":")[0] for state in states.values()} == {expected}
+    found = {(state.extent, "broker 2" in state.text) for state in states.values()}
+    assert found == {("with_exceptions" if is_cut else "whole", is_cut)}
     assert doubts == list_unmet_requirements(codes, states) == []
 
 
