@@ -32,7 +32,7 @@ def _parse(command: str) -> None:
     job = words.pop(0) if words and words[0] in cli.commands else "audit"
     if job == "collect":
         collect.build_parser("collect.py").parse_args(words)
-    elif words != ["--help"]:
+    elif words not in (["--help"], ["--version"]):
         cli.commands[job].make_context(job, words)
 
 
