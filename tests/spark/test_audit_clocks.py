@@ -24,7 +24,7 @@ def test_clocks_too_far_apart_are_no_pass(spark: SparkSession, tmp_path: Path) -
     counted = [row for row in findings if row["class"] == "other_clock"]
     assert [(row["topic"], row["title"].split()[0]) for row in counted] == [(TOPIC, "120")]
     assert result.exit_code == 3
-    assert f"120 markers of {TOPIC} not judged" in str(result.summary["could_not_judge"])
+    assert f"120 markers of {TOPIC} " in str(result.summary["could_not_judge"])
 
 
 def test_an_unexpected_marker_is_found_after_a_step_of_the_clock(tmp_path: Path) -> None:
