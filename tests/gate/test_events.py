@@ -22,7 +22,7 @@ from pipeline.settings.sections import TABLES
 from tests import builders
 from tests.builders import ABORT, COMMIT, Rec, batch, marker
 from tests.gate.test_record_formats import ORDER, PROTO, encode_avro, encode_proto, frame
-from tests.gate.test_record_gate import APPLICATION, write_restart
+from tests.gate.test_record_gate import APPLICATION, assert_answer, write_restart
 from tests.log_layout import LogDir
 from tests.report.rendered import list_next_commands
 
@@ -54,74 +54,74 @@ TOPICS = {
 }
 ID = "by: value.id"
 CASES = [
-    ("same_keys: from: in, to: firsts", "unknown", "2 keys repeat in in, and firsts lacks 3 of"),
-    ("same_keys: from: in, to: all", "unknown", "by: value.FIELD"),
-    ("same_keys: from: in, to: cancelled", "unknown", "cannot tell those events apart"),
-    ("same_keys: from: in, to: more", "failed", "1 key occurs more often than in in"),
-    ("same_keys: from: in, to: firsts, deduplicates: true", "passed", "each key of in occurs once"),
-    ("same_keys: from: in, to: rest, deduplicates: true", "failed", "1 key occurs twice"),
-    ("same_keys: from: in, to: firsts, by: value", "failed", "3 values of in are not in firsts"),
-    (f"same_keys: from: in, to: all, {ID}", "passed", "each id of in occurs once"),
-    (f"same_keys: from: in, to: cancelled, {ID}", "failed", "1 id occurs twice; 1 id of in is not"),
-    ("same_keys: from: in, to: all, by: [key, header.id]", "passed", "occurs once"),
-    ("same_keys: from: users, to: mirror", "passed", "occurs once"),
-    (f"same_keys: from: users, to: mirror, {ID}", "passed", "occurs once"),
-    ("same_keys: from: users, to: firsts, by: record", "failed", "1 tombstone of users is not in"),
-    (f"same_keys: from: firsts, to: users, {ID}", "failed", "1 tombstone of users is not in"),
-    ("same_keys: from: users, to: firsts, tombstones: ignore", "passed", "occurs once"),
+    ("same_keys: from: in, to: firsts", "unknown", {"fewer": 2}),
+    ("same_keys: from: in, to: all", "unknown", {"ambiguous": 2}),
+    ("same_keys: from: in, to: cancelled", "unknown", {"ambiguous": 2}),
+    ("same_keys: from: in, to: more", "failed", {"ambiguous": 2, "repeated": 1}),
+    ("same_keys: from: in, to: firsts, deduplicates: true", "passed", {}),
+    ("same_keys: from: in, to: rest, deduplicates: true", "failed", {"repeated": 1}),
+    ("same_keys: from: in, to: firsts, by: value", "failed", {"missing": 3}),
+    (f"same_keys: from: in, to: all, {ID}", "passed", {}),
+    (f"same_keys: from: in, to: cancelled, {ID}", "failed", {"missing": 1, "repeated": 1}),
+    ("same_keys: from: in, to: all, by: [key, header.id]", "passed", {}),
+    ("same_keys: from: users, to: mirror", "passed", {}),
+    (f"same_keys: from: users, to: mirror, {ID}", "passed", {}),
+    ("same_keys: from: users, to: firsts, by: record", "failed", {"missing_tombstone": 1}),
+    (f"same_keys: from: firsts, to: users, {ID}", "failed", {"extra_tombstone": 1}),
+    ("same_keys: from: users, to: firsts, tombstones: ignore", "passed", {}),
     (
         "same_keys: from: users, to: nulls",
         "failed",
-        "2 keys of users are not in nulls; 1 tombstone",
+        {"extra_tombstone": 1, "missing": 2},
     ),
-    ("same_keys: from: back, to: users", "failed", "1 key of back is too rare in users"),
-    (f"same_keys: from: in, to: [firsts, rest], {ID}", "passed", "firsts + rest: each id"),
-    (f"same_keys: from: in, to: [all, none], {ID}", "passed", "occurs once"),
-    (f"same_keys: from: in, to: [all, firsts], {ID}", "failed", "2 ids occur twice"),
-    (f"same_keys: from: in, to: [firsts, absent], {ID}", "unknown", "has no topic absent"),
-    (f"same_keys: from: part-*, to: all, {ID}", "passed", "each id of part-*"),
-    (f"same_keys: from: part-*, to: part-eu, {ID}", "unknown", "part-eu matches both"),
-    (f"same_keys: from: in, to: {{topic: avro, by: value.order.id}}, {ID}", "passed", "once"),
+    ("same_keys: from: back, to: users", "failed", {"too_few": 1}),
+    (f"same_keys: from: in, to: [firsts, rest], {ID}", "passed", {}),
+    (f"same_keys: from: in, to: [all, none], {ID}", "passed", {}),
+    (f"same_keys: from: in, to: [all, firsts], {ID}", "failed", {"repeated": 2}),
+    (f"same_keys: from: in, to: [firsts, absent], {ID}", "unknown", "absent"),
+    (f"same_keys: from: part-*, to: all, {ID}", "passed", {}),
+    (f"same_keys: from: part-*, to: part-eu, {ID}", "unknown", "part-eu"),
+    (f"same_keys: from: in, to: {{topic: avro, by: value.order.id}}, {ID}", "passed", {}),
     (
         "same_keys: from: {topic: in, by: header.id}, to: proto, by: value.id",
         "failed",
-        "1 id of in",
+        {"missing": 1},
     ),
-    (f"same_keys: from: in, to: retried, {ID}", "failed", "1 id of in is not in retried"),
+    (f"same_keys: from: in, to: retried, {ID}", "failed", {"missing": 1}),
     (
         f"same_keys: from: firsts, to: poisoned, {ID}",
         "unknown",
         "poisoned-0@1",
     ),
-    (f"unique: topic: poisoned, {ID}", "unknown", "2 records of poisoned could not be decoded"),
-    ("unique: topic: in, by: header.other", "unknown", "it has no header.other"),
-    ("unique: topic: cleaned", "passed", "in 2 committed records"),
-    ("unique: topic: absent-*", "unknown", "has no topic absent-*"),
-    (f"subset: from: in, to: firsts, {ID}", "passed", "at most once"),
-    ("subset: from: users, to: firsts", "passed", "at most once"),
-    (f"subset: from: in, to: invented, {ID}", "failed", "1 id of invented is not in in"),
-    (f"subset: from: in, to: pairs, {ID}", "failed", "2 ids occur twice"),
-    ("subset: from: in, to: pairs", "unknown", "2 keys repeat in in"),
-    (f"subset: from: in, to: none, {ID}", "unknown", "nothing was compared"),
-    ("fan_out: from: firsts, to: pairs, times: 2", "passed", "occurs 2 times"),
+    (f"unique: topic: poisoned, {ID}", "unknown", "poisoned-0@1"),
+    ("unique: topic: in, by: header.other", "unknown", "header.other"),
+    ("unique: topic: cleaned", "passed", " 2 "),
+    ("unique: topic: absent-*", "unknown", "absent-*"),
+    (f"subset: from: in, to: firsts, {ID}", "passed", {}),
+    ("subset: from: users, to: firsts", "passed", {}),
+    (f"subset: from: in, to: invented, {ID}", "failed", {"extra": 1}),
+    (f"subset: from: in, to: pairs, {ID}", "failed", {"repeated": 2}),
+    ("subset: from: in, to: pairs", "unknown", {"ambiguous": 2}),
+    (f"subset: from: in, to: none, {ID}", "unknown", "none"),
+    ("fan_out: from: firsts, to: pairs, times: 2", "passed", {}),
     (
         "fan_out: from: firsts, to: lines, times: 2",
         "failed",
-        "of firsts; 1 key of firsts is too rare",
+        {"repeated": 1, "too_few": 1},
     ),
-    ("fan_out: from: firsts, to: lines, times: 1..", "passed", "at least once"),
-    ("fan_out: from: firsts, to: part-eu, times: 1..", "failed", "1 key of firsts is not in"),
-    (f"same_order: from: in, to: all, {ID}", "passed", "in the order of the input"),
-    (f"same_order: from: in, to: [firsts, rest], {ID}", "passed", "in the order of the input"),
-    (f"same_order: from: in, to: swapped, {ID}", "failed", "1 record is out of order"),
-    ("same_order: from: users, to: undeleted", "failed", "1 record is out of order"),
-    ("same_order: from: in, to: scattered", "unknown", "several partitions"),
-    ("same_order: from: in, to: invented", "unknown", "in has no such value"),
-    ("same_order: from: pairs, to: firsts", "unknown", "2 values repeat in pairs"),
-    (f"ordered: topic: all, {ID}", "passed", "value.id never falls within one key"),
-    (f"ordered: topic: back, {ID}", "passed", "never falls"),
-    ("ordered: topic: swapped, by: header.id", "failed", "1 record is out of order"),
-    ("ordered: topic: all, by: key", "unknown", "not a whole number"),
+    ("fan_out: from: firsts, to: lines, times: 1..", "passed", {}),
+    ("fan_out: from: firsts, to: part-eu, times: 1..", "failed", {"missing": 1}),
+    (f"same_order: from: in, to: all, {ID}", "passed", {}),
+    (f"same_order: from: in, to: [firsts, rest], {ID}", "passed", {}),
+    (f"same_order: from: in, to: swapped, {ID}", "failed", {"reordered": 1}),
+    ("same_order: from: users, to: undeleted", "failed", {"reordered": 1}),
+    ("same_order: from: in, to: scattered", "unknown", {"spread": 1}),
+    ("same_order: from: in, to: invented", "unknown", {"unmatched": 1}),
+    ("same_order: from: pairs, to: firsts", "unknown", {"ambiguous": 2}),
+    (f"ordered: topic: all, {ID}", "passed", {}),
+    (f"ordered: topic: back, {ID}", "passed", {}),
+    ("ordered: topic: swapped, by: header.id", "failed", {"reordered": 1}),
+    ("ordered: topic: all, by: key", "unknown", "all-0@0"),
 ]
 SPLIT = [f"fan_out: from: in, to: [all, rest], {ID}", "counts: part-*: 3"]
 SUITE = [
@@ -205,11 +205,10 @@ def checks(run):
     return {check["name"]: check for check in run.summary["expectations"]}
 
 
-@pytest.mark.parametrize(("text", "outcome", "words"), CASES, ids=[case[0] for case in CASES])
-def test_rules_on_events(checks, tmp_path, text, outcome, words):
+@pytest.mark.parametrize(("text", "outcome", "expected"), CASES, ids=[case[0] for case in CASES])
+def test_rules_on_events(run, tmp_path, text, outcome, expected):
     (rule,) = load(write_settings(tmp_path / "audit.yaml", [text]), {}).gate.records.rules
-    assert checks[rule.name]["outcome"] == outcome, checks[rule.name]
-    assert words in checks[rule.name]["evidence"][0]
+    assert_answer(run.summary, rule.name.removeprefix("records."), outcome, expected)
 
 
 @pytest.mark.full

@@ -58,10 +58,17 @@ def run_audit(spark, root, rules, **settings):
     return audit.run(spark, load(None, {**places, "gate.records": rules, **settings}))
 
 
-def assert_answer(summary, name, outcome, words):
+def assert_answer(summary, name, outcome, expected):
+    """`expected` is the number of ids for each kind of offence, or a name or number that the answer has to show."""
     (check,) = [check for check in summary["expectations"] if check["name"] == f"records.{name}"]
     assert check["outcome"] == outcome, check
-    assert words in check["evidence"][0]
+    if isinstance(expected, str):
+        assert expected in check["evidence"][0]
+        return
+    offences = summary["records"]["comparisons"][check["name"]]
+    assert {kind: offence["keys"] for kind, offence in offences.items()} == expected
+    if outcome == "failed":
+        assert any(f"{count} " in check["evidence"][0] for count in expected.values())
 
 
 def build_rules(cases):
@@ -79,36 +86,36 @@ RESTARTED = (
 )
 STOPPED = [
     ("unique.restarted", "failed", RESTARTED),
-    ("unique.orders", "passed", "no key occurs twice in 3 committed records"),
-    ("unique.orders:by_value", "failed", "1 value occurs more than once"),
-    ("unique.spread", "failed", "1 key occurs twice"),
-    ("unique.deleted", "passed", "in 2 committed records"),
-    ("unique.keyless", "unknown", "2 committed records without a key"),
-    ("unique.keyless:by_record", "passed", "no record occurs twice"),
-    ("unique.empty", "unknown", "nothing was compared"),
-    ("unique.blocked", "unknown", "blocked-0 stop at offset 1: a transaction is still open"),
-    ("unique.lost_abort", "unknown", "bytes that could not be read"),
-    ("unique.trimmed_twice", "failed", "1 key occurs twice"),
-    ("unique.recreated", "unknown", "a deleted topic"),
-    ("unique.odrers", "unknown", "no topic odrers (did you mean 'orders'?)"),
-    ("unique.xcluded", "unknown", "--topics leaves it out"),
-    ("same_keys.orders:retried", "passed", "each key of orders occurs once"),
+    ("unique.orders", "passed", " 3 "),
+    ("unique.orders:by_value", "failed", {"repeated": 1}),
+    ("unique.spread", "failed", {"repeated": 1}),
+    ("unique.deleted", "passed", " 2 "),
+    ("unique.keyless", "unknown", "value.FIELD"),
+    ("unique.keyless:by_record", "passed", {}),
+    ("unique.empty", "unknown", "empty"),
+    ("unique.blocked", "unknown", "blocked-0"),
+    ("unique.lost_abort", "unknown", "lost_abort-0"),
+    ("unique.trimmed_twice", "failed", {"repeated": 1}),
+    ("unique.recreated", "unknown", "recreated"),
+    ("unique.odrers", "unknown", "'orders'"),
+    ("unique.xcluded", "unknown", "--topics"),
+    ("same_keys.orders:retried", "passed", {}),
     ("same_keys.orders:restarted", "failed", RESTARTED),
-    ("same_keys.orders:trimmed_twice", "failed", "1 key occurs twice"),
-    ("same_keys.spread:trimmed_twice", "unknown", "complete only from offset 2"),
+    ("same_keys.orders:trimmed_twice", "failed", {"missing": 2, "repeated": 1}),
+    ("same_keys.spread:trimmed_twice", "unknown", "offset 2"),
     (
         "same_keys.orders:other",
         "failed",
-        "2 keys of orders are not in other; 1 key of other is not in orders",
+        {"extra": 1, "missing": 2},
     ),
-    ("same_keys.orders:empty", "failed", "3 keys of orders are not in empty"),
-    ("same_keys.orders:blocked", "unknown", "still open"),
-    ("same_keys.orders:trimmed", "unknown", "complete only from offset 2"),
-    ("same_keys.trimmed:orders", "unknown", "complete only from offset 2"),
-    ("same_keys.orders:compacted", "unknown", "compaction"),
-    ("same_keys.orders:half", "unknown", "no readable log of half-1"),
-    ("same_keys.orders:cut", "unknown", "below its high watermark 3"),
-    ("same_keys.orders:legacy", "unknown", "1 record of legacy could not be decoded"),
+    ("same_keys.orders:empty", "failed", {"missing": 3}),
+    ("same_keys.orders:blocked", "unknown", "offset 1"),
+    ("same_keys.orders:trimmed", "unknown", "offset 2"),
+    ("same_keys.trimmed:orders", "unknown", "offset 2"),
+    ("same_keys.orders:compacted", "unknown", {"missing": 2}),
+    ("same_keys.orders:half", "unknown", "half-1"),
+    ("same_keys.orders:cut", "unknown", "cut-0"),
+    ("same_keys.orders:legacy", "unknown", "0.11"),
 ]
 COUNTS = {
     "retried": 3,
@@ -120,13 +127,13 @@ COUNTS = {
     "trimmed": {"min": 1},
 }
 COUNTED = [
-    ("counts.retried", "passed", "3 committed records"),
-    ("counts.deleted", "passed", "3 committed records"),
-    ("counts.empty", "passed", "0 committed records"),
-    ("counts.orders", "failed", "orders: 3 committed records, expected 4"),
-    ("counts.spread", "failed", "expected at most 1"),
+    ("counts.retried", "passed", " 3 "),
+    ("counts.deleted", "passed", " 3 "),
+    ("counts.empty", "passed", " 0 "),
+    ("counts.orders", "failed", " 4"),
+    ("counts.spread", "failed", " 2 "),
     ("counts.half", "unknown", "half-1"),
-    ("counts.trimmed", "passed", "expected at least 1"),
+    ("counts.trimmed", "passed", " 1 "),
 ]
 
 
@@ -172,9 +179,9 @@ def stopped(spark, tmp_path_factory):
     )
 
 
-@pytest.mark.parametrize(("name", "outcome", "words"), STOPPED + COUNTED)
-def test_stopped_brokers(stopped, name, outcome, words):
-    assert_answer(stopped.summary, name, outcome, words)
+@pytest.mark.parametrize(("name", "outcome", "expected"), STOPPED + COUNTED)
+def test_stopped_brokers(stopped, name, outcome, expected):
+    assert_answer(stopped.summary, name, outcome, expected)
 
 
 def test_every_output_begins_with_the_failure(stopped, capsys):
@@ -237,14 +244,14 @@ def test_high_watermarks_and_running_brokers(spark, tmp_path):
     follower.segment("unreplicated", 0, [make_batch("a"), make_batch("a", 1)])
     follower.finish(high_watermarks={("unreplicated", 0): 1})
     cases = [
-        ("unique.stale", "failed", "1 key occurs twice"),
+        ("unique.stale", "failed", {"repeated": 1}),
         ("unique.unreplicated", "unknown", "high watermark"),
         (
             "same_keys.orders:behind",
             "unknown",
-            "1 key of orders is not in behind, but records may have been",
+            {"missing": 1},
         ),
-        ("same_keys.orders:level", "passed", "occurs once"),
+        ("same_keys.orders:level", "passed", {}),
     ]
     summary = run_audit(spark, tmp_path, build_rules(cases)).summary
     for case in cases:
