@@ -25,7 +25,7 @@ from pipeline.settings.record_rules import (
 )
 
 Measured = Mapping[str, Any]
-_NOT_MEASURED = (
+NOT_MEASURED = (
     "this rule was not measured in this run. To check it, audit the logs again with these settings"
 )
 _BY_ID = "`by: value.FIELD`, `by: header.NAME`, or `by: value` if the values do not change"
@@ -109,7 +109,7 @@ def build_suite(rule: RecordRule, measured: Measured) -> RecordSuite:
             return _build_count(rule, measured["topics"][rule.topic])
     elif rule.name in measured.get("comparisons", ()):
         return _Compared(rule, measured).build_suite()
-    return RecordSuite([], [_NOT_MEASURED])
+    return RecordSuite([], [NOT_MEASURED])
 
 
 def find_dropped_rules(rules: RecordRules, measured: Measured) -> list[str]:
@@ -238,7 +238,7 @@ class _Compared:
             [side.topic for side in sides] for sides in (self.sources, self.targets)
         )
         if sources and not self.offences and may_hide_differences(self.measured, sources, targets):
-            yield f"the topics differ in their numbers of records or tombstones, and {_NOT_MEASURED}"
+            yield f"the topics differ in their numbers of records or tombstones, and {NOT_MEASURED}"
 
     def _list_bounds(self) -> Iterator[NumberExpectation]:
         rule, source, target = self.rule, self.source, self.target

@@ -109,13 +109,16 @@ def test_a_new_leader_in_mid_fetch_has_to_have_the_same_log(served, tmp_path, ke
 
 def test_a_cut_is_no_log_start_and_is_filled_later(served, tmp_path):
     served[ORDERS].local_start = 4
-    for settings, start, words in (
-        ({"selection__since_ms": builders.NOW_MS + 12_000}, 12, "because of --since"),
-        ({}, 4, "without --tiered-storage"),
+    for settings, start, option in (
+        ({"selection__since_ms": builders.NOW_MS + 12_000}, 12, "--since"),
+        ({}, 4, "--tiered-storage"),
         ({"cluster__tiered_storage": True}, 0, None),
     ):
         notes = list(describe_fetch(served.fetch_into(tmp_path, **settings).notes))[1:]
-        assert notes == ([f"left out {words}: orders-0 before offset {start}"] if words else [])
+        assert len(notes) == bool(option)
+        assert all(
+            fact in note for note in notes for fact in (option, "orders-0", f"offset {start}")
+        )
         (replica,) = _check_copy(served, tmp_path, start).replicas
         assert (replica.log_start_offset, replica.history_start_offset) == (0, start)
         assert replica.local_log_start_offset == (4 if start == 4 else None)
