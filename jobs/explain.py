@@ -1,23 +1,27 @@
-"""`explain NAME` prints the page of a detector or of a client's error."""
+"""`explain NAME` prints the page of a detector, of a client's error or of a symptom."""
 
 from __future__ import annotations
 
+import re
 import textwrap
 
 from pipeline.answers import client_errors
 from pipeline.answers.mentions import find_mentions
 from pipeline.answers.pasted import describe_pasted
+from pipeline.answers.symptoms import SYMPTOMS, Symptom, find_symptom
 from pipeline.detect.pages import CLASSES, PAGES
 from pipeline.model.errors import UsageError
 from pipeline.model.text import sanitise, suggest_nearest
 
 WIDTH = 80
+_ITEM = re.compile(r"\n(?=\* |\d\. )")
 
 
 def run(name: str | None) -> int:
     """Prints the page for a name, or without a name the list of detectors.
 
-    The name is a detector, a class, `detector/class`, or an exception, alone or in a line of an application's log.
+    The name is a detector, a class, `detector/class`, a symptom, or an exception.
+    An exception may stand alone or in a line of an application's log.
     """
     if name is None:
         _list_detectors()
@@ -33,19 +37,38 @@ def run(name: str | None) -> int:
                 f"{code}/{label} ({entry.format_severities()}; {entry.certainty}): {entry.meaning}"
             )
             _print_page(PAGES[code])
+        if symptom := find_symptom(name):
+            _print_page(f"If you meant the symptom, run `explain {symptom.name}`.")
     elif errors := client_errors.find_errors(name):
         for error in errors:
-            _print_page(client_errors.render_page(error))
-        if advice := find_mentions(name).advise_copy():
-            _print_page(sanitise(advice))
+            _print_page(client_errors.render_page(error, name))
         _print_page(client_errors.FIND_OUT)
-    elif lines := describe_pasted(find_mentions(name)):
-        from pipeline.report import screen  # It imports rich, which is slow.
+        if advice := find_mentions(name).advise_copy():
+            _print_page(
+                sanitise(
+                    f"If you cannot reach the cluster, a copy needs only a few directories. {advice}"
+                )
+            )
+    elif answer := describe_pasted(find_mentions(name)):
+        # These import rich, which is slow.
+        from pipeline.answers.answer_text import print_answer
+        from pipeline.report.screen import make_console
 
-        screen.print_labelled(screen.make_console(), lines)
+        print_answer(make_console(), answer, str)
+    elif symptom := find_symptom(name):
+        _print_symptom(symptom)
     else:
         raise UsageError(f"no detector or class {sanitise(name)!r}{_suggest_name(word, label)}")
     return 0
+
+
+def _print_symptom(symptom: Symptom) -> None:
+    _print_page(f"{symptom.name.capitalize()}: {symptom.meaning}")
+    _print_page(client_errors.render_causes(symptom.causes))
+    print("To find out which one it is:")
+    for number, step in enumerate(symptom.steps, 1):
+        _print_wrapped(f"{number}. {step.text}", 3)
+        print(f"     {step.command}")
 
 
 def _suggest_name(word: str, label: str) -> str:
@@ -55,7 +78,7 @@ def _suggest_name(word: str, label: str) -> str:
     codes = [code for code in PAGES if word and word in code]
     names = [*PAGES, *(entry.name for classes in CLASSES.values() for entry in classes)]
     hint = f" (did you mean {codes[0]!r}?)" if codes else suggest_nearest(word, names)
-    return f"{hint}; `explain` alone lists all"
+    return f"{hint}. It is no known error or symptom either. Run `explain` without a name to see what it accepts"
 
 
 def _list_detectors() -> None:
@@ -64,8 +87,12 @@ def _list_detectors() -> None:
         _print_wrapped(f"{code:{indent}}{get_first_sentence(page)}", indent)
     print()
     _print_page(
-        "`explain NAME` describes a detector or a class of its findings. It also says what a client's exception means "
-        "for your records: give its name, as in `explain ProducerFencedException`, or the line from the log."
+        "`explain` accepts:\n"
+        "* A detector from the list above, or a class of its findings.\n"
+        "* A client's exception, as in `explain ProducerFencedException`, or a whole line from a log. It then "
+        "says what the error means for your records.\n"
+        "* A symptom. It then lists the possible causes, and the commands that decide between them. The symptoms "
+        f"are: {', '.join(symptom.name for symptom in SYMPTOMS)}."
     )
 
 
@@ -76,10 +103,10 @@ def get_first_sentence(page: str) -> str:
 
 def _print_page(page: str) -> None:
     for paragraph in page.split("\n\n"):
-        first, *items = paragraph.split("\n* ")
+        first, *items = _ITEM.split(paragraph)
         _print_wrapped(first)
         for item in items:
-            _print_wrapped("* " + item.replace("\n  ", " "), 2)
+            _print_wrapped(item.replace("\n  ", " "), item.index(" ") + 1)
         print()
 
 

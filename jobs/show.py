@@ -5,7 +5,6 @@ from __future__ import annotations
 import codecs
 import json
 import re
-import shlex
 import sys
 from collections.abc import Sequence
 from functools import partial
@@ -13,28 +12,35 @@ from pathlib import Path
 from typing import NamedTuple
 
 from jobs import self_check
-from pipeline.answers import client_errors, questions
+from pipeline.answers import questions
+from pipeline.answers.absent_names import is_whole
+from pipeline.answers.answer import Answer, Fact
+from pipeline.answers.answer_text import print_answer
+from pipeline.answers.application_list import print_applications
 from pipeline.answers.copy_tables import CopyTables, open_copies
 from pipeline.answers.mentions import find_mentions, parse_place
 from pipeline.answers.pasted import describe_pasted
+from pipeline.answers.pasted_answers import answer_errors, answer_text
+from pipeline.answers.symptoms import find_symptom
 from pipeline.model.errors import AuditError, LostTable, UsageError
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import PartialSummary, Summary, parse_summary
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import finding_text, rule_text, run_text, screen
-from pipeline.report.advice import format_question, format_show_command
+from pipeline.report.advice import format_question
 from pipeline.report.applications.read import read_applications
 from pipeline.report.applications.terminal import print_view
 from pipeline.report.causes import find_effects
 from pipeline.report.examples import sort_findings
 from pipeline.report.timeline.build import Timeline, build_timelines
-from pipeline.report.words import Line, join_some
+from pipeline.report.words import join_some
 from pipeline.settings.patterns import suggest
 from pipeline.storage import commits, store, unfinished
 from pipeline.storage.lost_tables import find_lost_tables
 from pipeline.storage.stored import read_completed_runs, refuse_tables
 from schemas import bronze
+from schemas.codes import OFFSETS_TOPIC
 from schemas.table import Table
 
 MIN_ID_LENGTH = 6
@@ -42,8 +48,8 @@ EVENTS, LANES = 200, 50
 """The limits of a finding's timeline. A lane is a partition, a transactional id or a group."""
 CONTEXT_EVENTS = 12
 """How many events follow an answer that has no finding."""
-MAX_QUESTIONS = 10
-"""How many subjects of a pasted text are answered."""
+APPLICATIONS = "applications"
+"""This question lists all applications, unless the run has something of that name."""
 MAX_TEXT_BYTES = 16 << 20
 _ID = re.compile(rf"[0-9a-f]{{{MIN_ID_LENGTH},64}}", re.IGNORECASE)
 _NAMES = ("topic", "transactional_id", "group_id", "code", "class")
@@ -64,7 +70,7 @@ class StoredRun(NamedTuple):
         try:
             return {**parse_summary(store.read_bytes(file)), "run_id": self.run_id}
         except ValueError:
-            raise AuditError(f"{sanitise(file)} is damaged; audit the same copy again") from None
+            raise AuditError(f"{sanitise(file)} is damaged. Audit the same input again") from None
 
     def read_findings(self) -> list[Finding]:
         """Returns the lines of `findings.jsonl`."""
@@ -75,7 +81,7 @@ class StoredRun(NamedTuple):
                 findings.append(Finding.from_row(json.loads(line)))
             except (ValueError, KeyError, TypeError):
                 raise AuditError(
-                    f"{sanitise(file)}:{number}: not a finding, the file is damaged; audit the same copy again"
+                    f"{sanitise(file)}:{number}: not a finding, the file is damaged. Audit the same input again"
                 ) from None
         return findings
 
@@ -87,7 +93,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     Args:
         question: At least six characters of a finding's id; `topic-partition@offset`, a partition, topic,
             transactional id, application, producer id, group, detector, class or rule; or a text that names some
-            of these. Empty lists the rules that did not pass, and all findings.
+            of these. Empty lists the rules that did not pass, all findings and the first applications.
         only: The one run to ask.
 
     Returns:
@@ -98,7 +104,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     """
     runs = [only] if only else _list_runs(output)
     if not runs:
-        _show_errors(question)
+        _print_answers(answer_errors(question), str, is_spaced=True)
         if unfinished.is_marked(output):
             raise UsageError(
                 unfinished.describe_next_step(output)
@@ -107,8 +113,8 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         advice = find_mentions(question).advise_copy()
         return _show_text_alone(
             question,
-            f"no run in {sanitise(output)}: --output names the folder of an audit. "
-            f"Audit a running cluster with --bootstrap-server, or a copy with --input. {advice}",
+            f"no run in {sanitise(output)}: --output must name the output folder of an audit. "
+            f"First audit a running cluster with --bootstrap-server, or a copy with --input. {advice}",
         )
     if _ID.fullmatch(question) and any(_show_by_id(question, stored) for stored in runs):
         return 0
@@ -125,7 +131,9 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
             copies = open_copies(newest.root, summary, findings)
         with refuse_tables(_select_needed(lost, copies, question)):
             is_answered = _show_answer(question, newest, copies, findings, ask)
-            if not is_answered and not _show_pasted(question, copies, newest.root):
+            if not is_answered and question == APPLICATIONS:
+                _show_applications(newest, findings, ask, is_asked=True)
+            elif not is_answered and not _show_pasted(question, copies, ask):
                 if (
                     bronze.GROUP_METADATA in lost
                 ):  # It may be a group that has committed no offsets.
@@ -137,12 +145,38 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
         screen.print_labelled(target, run_text.list_possible_hangs(summary))
         heading = f"Findings of run {newest.run_id}: {len(findings) or 'none'}"
         finding_text.print_names(target, heading, sort_findings(findings))
+        _show_applications(newest, findings, ask, is_asked=False)
     if doubts := summary.get("could_not_judge"):
         count = format_count(len(doubts), "thing")
-        screen.print_line(
-            target, f"{count} in scope could not be judged: see summary.json", "yellow"
-        )
+        text = f"The audit could not check {count}. See could_not_judge in summary.json."
+        screen.print_line(target, text, "yellow")
     return 0
+
+
+def _show_applications(
+    stored: StoredRun, findings: list[Finding], ask: rule_text.Ask, *, is_asked: bool
+) -> None:
+    """Unless they are asked for, applications are left out if there are none or their tables are lost."""
+    summary = stored.read_summary()
+    with refuse_tables(find_lost_tables(stored.root, stored.run_id) if is_asked else {}):
+        views, limits = read_applications(stored.root, summary, findings) if summary else ([], [])
+    target = screen.make_console()
+    if views:
+        if not is_asked:
+            print()
+        print_applications(target, views, ask, None if is_asked else ask(APPLICATIONS))
+    elif is_asked:
+        screen.print_line(target, " ".join(["The run has no application.", *limits]))
+
+
+def _print_answers(
+    answers: Sequence[Answer], ask: rule_text.Ask, *, is_spaced: bool = False
+) -> None:
+    """Puts an empty line between the answers, and with `is_spaced` also after the last."""
+    for answer in answers:
+        print_answer(screen.make_console(), answer, ask)
+        if is_spaced or answer is not answers[-1]:
+            print()
 
 
 def _select_needed(
@@ -158,12 +192,13 @@ def _select_needed(
 
 
 def _show_text_alone(text: str, reason: str) -> int:
-    lines = describe_pasted(find_mentions(text))
-    if not lines:
+    answer = describe_pasted(find_mentions(text))
+    if not answer:
         raise UsageError(reason)
-    screen.print_labelled(
-        screen.make_console(), [("UNKNOWN", f"Only the text was read; {reason}"), *lines]
+    answer.facts.insert(
+        0, Fact("UNKNOWN", f"Only the text itself was read, because of this: {reason}")
     )
+    _print_answers([answer], str)
     return 3
 
 
@@ -176,12 +211,12 @@ def read_pasted(file: str) -> str:
         raise UsageError(f"--from {file}: {error.strerror}") from None
     if len(content) > MAX_TEXT_BYTES:
         raise UsageError(
-            f"--from {file} is larger than {MAX_TEXT_BYTES >> 20} MiB; keep the lines around the error"
+            f"--from {file} is larger than {MAX_TEXT_BYTES >> 20} MiB. Keep only the lines around the error"
         )
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     text = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace").strip()
     if not text or "\0" in text:
-        raise UsageError(f"--from {file} holds no text; Kafka's own files are audited with --input")
+        raise UsageError(f"--from {file} holds no text. To audit Kafka's own files, use --input")
     return text
 
 
@@ -242,21 +277,21 @@ def _show_answer(
     target = screen.make_console()
     exact, related = questions.match_findings(findings, question)
     try:
-        lines = questions.answer(copies, question)
+        answers = questions.answer(copies, question)
     except LostTable as error:
         if not exact and not related:
             raise
-        lines = [Line("UNKNOWN", f"Only the findings can be shown: {error}.")]
-    screen.print_labelled(target, lines)
+        answers = [Answer([Fact("UNKNOWN", f"Only the findings can be shown: {error}.")])]
+    _print_answers(answers, ask)
     summary = stored.read_summary()
     views = read_applications(stored.root, summary, findings, question).views if summary else []
     for view in views:
-        if lines:
+        if answers:
             print()
         print_view(target, view, ask)
         exact = [finding for finding in exact if finding.group_id != view.group_id]
     if exact:
-        if lines:
+        if answers:
             print()
         _show_finding(exact[0], findings, stored)
         if exact[1:] or related:
@@ -265,56 +300,18 @@ def _show_answer(
         finding_text.print_names(
             target, f"Findings of run {stored.run_id} for {question}:", related
         )
-    elif lines or views:
+    elif answers or views:
         screen.print_labelled(target, [("Run", stored.run_id)])
         if subject := questions.find_timeline_subject(copies, question):
             _show_timeline(subject, stored, CONTEXT_EVENTS)
-    return bool(lines or views or exact or related)
+    return bool(answers or views or exact or related)
 
 
-def _show_pasted(text: str, copies: Sequence[CopyTables], output: str) -> bool:
+def _show_pasted(text: str, copies: Sequence[CopyTables], ask: rule_text.Ask) -> bool:
     """Prints the answer for each subject of a text; returns whether the run knows any."""
-    if not re.search(r"[\s=]", text):
-        _show_errors(text)
-        return False
-    target, mentions = screen.make_console(), questions.read_text(copies, text)
-    subjects = questions.list_questions(copies, mentions)
-    answers = {subject: questions.answer(copies, subject) for subject in subjects[:MAX_QUESTIONS]}
-    for lines in filter(None, [questions.answer_timeouts(copies, subjects), *answers.values()]):
-        screen.print_labelled(target, lines)
-        print()
-    _show_errors(text)
-    if rest := subjects[MAX_QUESTIONS:]:
-        more = f"The text also names {join_some(rest)}. Ask for them by name."
-        screen.print_labelled(target, [("More", more)])
-    if not any(answers.values()):
-        return False
-    if absent := [subject for subject, lines in answers.items() if not lines]:
-        advice = mentions.advise_copy(answered=set(subjects).difference(absent))
-        screen.print_labelled(
-            target, [("UNKNOWN", f"The run has nothing about {', '.join(absent)}. {advice}")]
-        )
-    if unused := list(dict.fromkeys(mentions.unused)):
-        advice = "Ask for TOPIC-PARTITION@OFFSET, or for TRANSACTIONAL_ID epoch N."
-        screen.print_labelled(target, [("Warning", f"Not used: {join_some(unused)}. {advice}")])
-    if pasted := describe_pasted(mentions):
-        note = "The text may be older or newer than the copy. By itself it shows:"
-        screen.print_labelled(target, [("Note", note), *pasted])
-    printed = " ".join(line.text for lines in answers.values() for line in lines)
-    for finding in sort_findings(copies[0].findings):
-        if finding.finding_id[:12] in printed:
-            command = format_show_command(finding, output, get_launcher())
-            screen.print_whole(target, f"Next      {command}")
-    return True
-
-
-def _show_errors(text: str) -> None:
-    target = screen.make_console()
-    for error in client_errors.find_errors(text):
-        screen.print_labelled(target, [("Error", f"{error.names[0]}: {error.happened}")])
-        screen.print_whole(
-            target, f"          {get_launcher()} explain {shlex.quote(error.names[0])}"
-        )
+    answers = answer_text(copies, text) if re.search(r"[\s=]", text) else []
+    _print_answers(answers or answer_errors(text), ask, is_spaced=not answers)
+    return bool(answers)
 
 
 def _explain_no_match(
@@ -327,9 +324,18 @@ def _explain_no_match(
     if is_name:
         names = {name for finding in findings for name in map(finding.get_column, _NAMES) if name}
         message += suggest(question, names | questions.list_names(copies))
+    if is_name and (symptom := find_symptom(question)):
+        message += f". If that is a symptom, run {get_launcher()} explain {symptom.name}"
+    if (
+        re.fullmatch(r"[\w.-]+", question)
+        and copies
+        and not copies[0].is_redacted
+        and is_whole(copies[0], OFFSETS_TOPIC)
+    ):
+        message += f". The audit read {OFFSETS_TOPIC}, which holds no group of that name"
     if "redaction" in summary:
         message += (
-            ". The run is redacted: ask for ids, groups and Streams topics by their pseudonyms"
+            ". The run is redacted, so ask for ids, groups and Streams topics by their pseudonyms"
         )
     if "input" in summary and summary["input"].get("only_some_topics"):
         message += ". The run read only the topics of --topics"

@@ -206,8 +206,8 @@ def render_client_errors_page() -> str:
         title, *parts = client_errors.render_page(error).split("\n\n")
         lines += [f"## {title}", ""]
         for part in parts:
-            name, _, text = part.partition(": ")
-            lines.append(f"* **{name}**: {text}")
+            name, _, text = part.partition(":")
+            lines.append(f"* **{name}**:" + text.replace("\n", "\n    "))
         lines.append("")
     return "\n".join(lines)
 

@@ -44,11 +44,14 @@ from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 MAX_SHOWN = 20
 OVERDUE_MS = 120_000
 """A coordinator looks for timeouts every 10 or 60 seconds. The rest allows for this machine's clock."""
-_OVERDUE = "by this machine's clock its deadline has passed, but its coordinator has not aborted it"
-_LEGAL = "Do not abort: its owner can still commit it. {deadline}"
-_UNDECIDED = "Do not abort: it is not known whether it hangs, because {reason}."
-_REFUTED_BY = "a later look at the cluster, in which it has ended or its owner lists the partition"
+_OVERDUE = "its deadline has passed by this machine's clock, but its coordinator has not aborted it"
+_LEGAL = "Do not abort it, because its producer can still commit it. {deadline}"
+_UNDECIDED = "Do not abort it. It is not known whether it hangs, because {reason}."
+_REFUTED_BY = "a later check in which the transaction has ended, or in which its coordinator lists the partition"
 _REST = "--format json"
+_NOTHING_HANGS = (
+    "If a consumer is stuck nevertheless, this command lists the other possible causes:"
+)
 
 
 @dataclass(frozen=True)
@@ -118,7 +121,7 @@ class Blocked:
         lists = {
             "Unchecked": list(map(str, self._list_doubts())),
             "Open": [
-                f"{self._introduce(txn)}. It is legal. {_advise_waiting(self._outlooks[txn])}"
+                f"{self._introduce(txn)}. It is still running. {_advise_waiting(self._outlooks[txn])}"
                 for txn in legal
             ],
         }
@@ -128,6 +131,9 @@ class Blocked:
             print_line(target, proof.instruction, prefix=f"{COMMAND:9} ")
             print_whole(target, f"{'':9} {proof.command}")
         print_remedies(target, list(map(self._make_hang, hanging[:MAX_SHOWN])), self.address)
+        if verdict is Verdict.PASSED and not legal:
+            print_line(target, _NOTHING_HANGS, prefix=f"{COMMAND:9} ")
+            print_whole(target, f"{'':9} {self.launcher} explain consumer stuck")
         print_labelled(target, [("Note", note) for note in self._list_notes()])
         extent = (
             f"{format_count(self._count_partitions(), 'partition')} of "
@@ -148,19 +154,20 @@ class Blocked:
         needs_markers = any(txn in self.records and txn.topic != OFFSETS_TOPIC for txn in unknown)
         if needs_markers and not self.config.cluster.read_markers:
             return Step(
-                "The markers in the blocked partition can often prove whether the records were committed. Before you "
-                "act on records that are not known, run:",
+                "The markers in the blocked partition can often prove whether the records were committed. Before "
+                "you act on a transaction whose records are marked 'not known', run:",
                 f"{self.launcher} blocked {self.own_options} --read-markers",
             )
         # Where a lost commit is proven, only the batches are in doubt, and more history does not help.
         if any(self._outlooks[txn].txn.basis is not Basis.PARTLY_LOST_COMMIT for txn in unknown):
             return Step(
-                "The audit reads the whole logs, so it may prove whether the records were committed:",
+                "Run a full audit. It reads the whole logs, so it may prove whether the records were committed:",
                 audit,
             )
         if self._select(UNACCOUNTED):
             return Step(
-                "The audit reads the whole logs, so it may tell whether a transaction hangs:", audit
+                "Run a full audit. It reads the whole logs, so it may tell whether a transaction hangs:",
+                audit,
             )
         return None
 

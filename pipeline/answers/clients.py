@@ -7,37 +7,61 @@ from typing import Any
 
 import pyarrow.compute as pc
 
+from pipeline.answers.absent_names import is_whole
+from pipeline.answers.answer import Cause, Explanation, Fact, Part, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.endings import (
+    OUTCOMES,
+    describe_end,
+    explain_decision,
+    explain_marker,
+    name_outcome,
+    summarise_end,
+)
+from pipeline.answers.id_history import describe_id_history
 from pipeline.answers.mentions import Writer
 from pipeline.answers.timeouts import total_timeouts
 from pipeline.answers.transactions import (
-    OUTCOMES,
-    describe_cause,
-    describe_end,
+    advise_on_open,
     describe_open,
-    describe_timeout_effect,
     describe_unfinished,
     format_at,
-    list_ways_out,
     name_offsets,
     name_owner,
 )
 from pipeline.model.text import format_count
 from pipeline.replay.application import Framework
-from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
+from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from schemas import silver
-from schemas.codes import INTERNAL_TOPICS, ControlType
+from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType
+
+_NO_TRANSACTION_CAUSES: tuple[Cause[CopyTables], ...] = (
+    Cause("wrote_nothing", "The producer began no transaction with this id and epoch."),
+    Cause("newer_than_copy", "The transaction began after the logs were copied.", "Audit again."),
+    Cause(
+        "removed",
+        "Compaction or retention has removed the transaction from the logs, or its logs were not copied.",
+        condition=lambda copy: decide(
+            refuted=is_whole(copy, TXN_TOPIC)
+            and all(row["is_complete"] for row in copy.partitions.values())
+        ),
+    ),
+)
 
 
-def answer_application(copy: CopyTables, name: str) -> Iterator[Line]:
+def answer_application(copy: CopyTables, name: str) -> Iterator[Part]:
     """Answers for a transactional id, or for all ids of the application of that name."""
     if name in copy.transactional_ids:
         yield from _describe_writer(copy, name, "transactional_id", {name})
-        if all(row["state"] is None for row in copy.read(silver.OWNER, transactional_id=[name])):
-            yield Line("Expired", "The coordinator has removed this transactional id.")
+        yield from total_timeouts(copy, [Writer(name)])
+        yield from describe_id_history(copy, Writer(name))
     elif ids := {id_ for id_ in copy.transactional_ids if _belongs_to(copy, id_, name)}:
         yield from total_timeouts(copy, [Writer(id_) for id_ in ids])
         yield from _describe_writer(copy, name, "transactional_id", ids)
+        yield Fact(
+            "Ids",
+            f"This answer is about the transactional ids that are named after {name}: {join_some(sorted(ids))}.",
+        )
 
 
 def _belongs_to(copy: CopyTables, transactional_id: str, name: str) -> bool:
@@ -49,11 +73,13 @@ def _belongs_to(copy: CopyTables, transactional_id: str, name: str) -> bool:
     return name in (application.name, max(clusters, key=len))
 
 
-def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Line]:
+def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Part]:
     """Answers for a producer id, even if no copied coordinator knows it."""
     name, only = f"producer {producer_id}", {"producer_id": [producer_id]}
-    if next(copy.read(silver.OWNER, **only), None):
+    if owner := next(copy.read(silver.OWNER, **only), None):
         yield from _describe_writer(copy, name, "producer_id", {producer_id})
+        yield from total_timeouts(copy, [Writer(owner["transactional_id"], producer_id)])
+        yield from describe_id_history(copy, Writer(None, producer_id))
         return
     partitions = copy.count_records(producer_id)
     if not partitions:
@@ -63,10 +89,10 @@ def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Line]:
     wrote = f"Producer {producer_id} has {records} in {join_some(names)}."
     is_transactional = pc.field("is_transactional") | pc.field("marker_offset").is_valid()
     if not any(copy.scan(silver.PARTITION_TXN, is_transactional, **only)):
-        yield Line("WRITTEN", f"{wrote} It used no transactions there and blocks nobody.")
+        yield Fact("WRITTEN", f"{wrote} It used no transactions there, so it blocks no consumer.")
         return
     yield from _describe_open_records(copy, "producer_id", {producer_id})
-    yield Line("Records", f"{wrote} No coordinator in the copy knows its transactional id.")
+    yield Fact("Records", f"{wrote} No coordinator in the copy knows its transactional id.")
     for row in copy.read_last(
         silver.PARTITION_TXN,
         ["marker_ms"],
@@ -75,10 +101,10 @@ def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Line]:
         is_transactional=[True],
         **only,
     ):
-        yield Line("Recent", f"{name_offsets(row)}: {describe_end(copy, row)}")
+        yield Fact("Recent", f"{name_offsets(row)}: {summarise_end(copy, row)}")
 
 
-def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Line]:
+def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Part]:
     """Answers for the named producer id and epoch alone. Other transactions of the id are only counted."""
     named = {column: [value] for column, value in writer._asdict().items() if value is not None}
     column = "producer_id" if writer.transactional_id is None else "transactional_id"
@@ -92,44 +118,45 @@ def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Line]:
         if all([row[name]] == value for name, value in in_partitions.items())
     ]
     for row in open_rows[:MAX_NAMED]:
-        yield Line(
+        yield Fact(
             "OPEN",
-            f"For {writer}: records in {name_offsets(row)} belong to {describe_open(copy, row)}",
+            f"The records of {writer} in {name_offsets(row)} belong to {describe_open(copy, row)}",
         )
-    yield from list_ways_out(copy, open_rows)
+    yield from advise_on_open(copy, open_rows)
     outcomes = copy.count_values(silver.TRANSACTION, "outcome", **named)
     if outcomes.total() > 1:
-        yield Line(
+        yield Fact(
             "Several",
             f"{outcomes.total():,} transactions fit {writer}: {outcomes[ControlType.COMMIT]:,} committed, "
-            f"{outcomes[ControlType.ABORT]:,} aborted. An offset would name one. Most recent first:",
+            f"{outcomes[ControlType.ABORT]:,} aborted. To select one, ask for the offset of one of its records. "
+            "The most recent are:",
         )
     for row in copy.read_last(silver.TRANSACTION, ["first_step_offset"], MAX_NAMED, **named):
         if row["is_ended"]:
-            label = OUTCOMES.get(row["outcome"], "unknown").upper()
-            yield Line(
-                label,
-                f"With producer {row['producer_id']} and epoch {row['producer_epoch']}, "
-                f"a transaction of {_describe_ended(copy, row)}",
-            )
+            lead = f"With producer {row['producer_id']} and epoch {row['producer_epoch']}, a transaction"
+            if outcomes.total() > 1:
+                yield Fact(name_outcome(row, "outcome"), f"{lead} of {_summarise_ended(copy, row)}")
+            else:
+                yield from _answer_ended(copy, row, name_outcome(row, "outcome"), lead)
         elif not open_rows:
-            yield Line(
+            yield Fact(
                 "OPEN", f"The transaction of {writer} is open. {describe_unfinished(copy, row)}"
             )
     if not outcomes and not open_rows:
         yield from _describe_without_coordinator(copy, writer, owner)
     others = copy.count_values(silver.TRANSACTION, "outcome", **owner) - outcomes
     if others:
-        yield Line(
+        yield Fact(
             "Others",
             f"The id has {format_count(others.total(), 'other transaction')} ({others[None]:,} open), which this "
-            f"answer is not about. Ask for {named[column][0]} alone to see the last.",
+            f"answer is not about. To see the most recent one, ask for {named[column][0]} without an epoch.",
         )
+    yield from describe_id_history(copy, writer)
 
 
 def _describe_without_coordinator(
     copy: CopyTables, writer: Writer, owner: dict[str, list[Any]]
-) -> Iterator[Line]:
+) -> Iterator[Part]:
     """Compaction soon removes an epoch from the coordinator's log, but its markers stay in the partitions."""
     owners = list(copy.read(silver.OWNER, None, **owner))
     only: dict[str, list[Any]] = {
@@ -151,44 +178,42 @@ def _describe_without_coordinator(
             f"Producer {row['producer_id']} wrote {name_offsets(row)} with epoch {row['max_epoch']}"
         )
         if row["is_open"]:
-            yield Line("OPEN", f"{text} in {describe_open(copy, row)}")
+            yield Fact("OPEN", f"{text} in {describe_open(copy, row)}")
         elif row["is_transactional"]:
-            yield Line(
-                OUTCOMES.get(row["marker_type"], "unknown").upper(),
-                f"{text}. That was {describe_end(copy, row)}",
+            yield Fact(
+                name_outcome(row, "marker_type"),
+                f"{text}. That transaction was {summarise_end(copy, row) if rows[1:] else describe_end(row)}",
             )
+            yield from [] if rows[1:] else explain_marker(copy, row)
         elif row["record_count"]:
-            yield Line("WRITTEN", f"{text}, without a transaction.")
+            yield Fact("WRITTEN", f"{text}, without a transaction.")
     if len(rows) == MAX_NAMED:
-        yield Line("", "These are the most recent. All are in silver.partition_txn.")
+        yield Fact("", "These are the most recent. All are in silver.partition_txn.")
     if is_known and not rows:
-        yield Line(
-            "UNKNOWN",
-            f"The copy holds no transaction of {writer}. It wrote nothing, is newer than the copy, or was removed "
-            "by compaction or retention.",
-        )
+        yield Fact("UNKNOWN", f"The logs hold no transaction of {writer}.")
+        yield weigh("there is none", _NO_TRANSACTION_CAUSES, copy)
 
 
-def _describe_open_records(copy: CopyTables, column: str, values: Collection[Any]) -> list[Line]:
+def _describe_open_records(copy: CopyTables, column: str, values: Collection[Any]) -> list[Part]:
     rows = [row for row in copy.open_transactions if row[column] in values]
     if not rows:
         return []
-    text = f"Records in {name_offsets(rows[0])} belong to {describe_open(copy, rows[0])}"
+    text = f"The records in {name_offsets(rows[0])} belong to {describe_open(copy, rows[0])}"
     if rows[1:]:
-        text += f" Also open: {join_some([name_offsets(row) for row in rows[1:]])}."
-    return [Line("OPEN", text), *list_ways_out(copy, rows)]
+        text += f" Records are also open in {join_some([name_offsets(row) for row in rows[1:]])}."
+    return [Fact("OPEN", text), *advise_on_open(copy, rows)]
 
 
 def _describe_writer(
     copy: CopyTables, name: str, column: str, values: Collection[Any]
-) -> Iterator[Line]:
+) -> Iterator[Part]:
     only = {column: values}
     # The records of one id are in one log, whose order is more reliable than clocks.
     order = ["first_step_offset"] if len(values) == 1 else ["complete_ms", "first_step_offset"]
     open_lines = (
         _describe_open_records(copy, column, values)
         or [
-            Line(
+            Fact(
                 "OPEN",
                 f"A transaction of {name_owner(copy, row)} is open. {describe_unfinished(copy, row)}",
             )
@@ -200,16 +225,14 @@ def _describe_writer(
     last = copy.read_last(silver.TRANSACTION, order, 1, is_ended=[True], **only)
     if not last:
         if not open_lines:
-            yield Line(
+            yield Fact(
                 "IDLE", f"The coordinator knows {name}, but its log holds no transaction of it."
             )
         return
-    label = "Last" if open_lines else OUTCOMES.get(last[0]["outcome"], "unknown").upper()
-    yield Line(
-        label, f"In this copy, the last ended transaction of {_describe_ended(copy, last[0])}"
-    )
+    label = "Last" if open_lines else name_outcome(last[0], "outcome")
+    yield from _answer_ended(copy, last[0], label, "The last ended transaction")
     counts = copy.count_values(silver.TRANSACTION, "outcome", is_ended=[True], **only)
-    yield Line(
+    yield Fact(
         "In all",
         f"Transactions of {name}: {counts[ControlType.COMMIT]:,} committed, "
         f"{counts[ControlType.ABORT]:,} aborted{'' if open_lines else ', none open'}.",
@@ -218,7 +241,18 @@ def _describe_writer(
         silver.TRANSACTION, order, MAX_NAMED, is_ended=[True], outcome=[ControlType.ABORT], **only
     ):
         if row != last[0]:
-            yield Line("Aborted", f"A transaction of {_describe_ended(copy, row)}")
+            yield Fact("Aborted", f"A transaction of {_summarise_ended(copy, row)}")
+
+
+def _answer_ended(copy: CopyTables, transaction: Row, label: str, lead: str) -> Iterator[Part]:
+    yield Fact(label, f"{lead} of {_describe_ended(copy, transaction)}")
+    yield from explain_decision(transaction)
+
+
+def _summarise_ended(copy: CopyTables, transaction: Row) -> str:
+    """Works like `_describe_ended` and adds the proven cause, for an entry of a list."""
+    causes = map(Explanation.summarise, explain_decision(transaction))
+    return " ".join([_describe_ended(copy, transaction), *causes])
 
 
 def _describe_ended(copy: CopyTables, transaction: Row) -> str:
@@ -232,14 +266,12 @@ def _describe_ended(copy: CopyTables, transaction: Row) -> str:
     rows = [row for row in partition_txns if row["topic"] not in INTERNAL_TOPICS]
     text = (
         f"{name_owner(copy, transaction)} was {OUTCOMES.get(transaction['outcome'], 'ended')}"
-        f"{format_at(transaction['prepare_ms'] or transaction['complete_ms'])} {describe_cause(transaction)}."
+        f"{format_at(transaction['prepare_ms'] or transaction['complete_ms'])}."
     )
     if not rows:
-        return f"{text} No copied record was matched with it."
+        return f"{text} None of its records was found in the partitions that were read."
     records = format_count(sum(row["record_count"] for row in rows), "record")
     text += f" It has {records} within {join_some(sorted(map(name_offsets, rows)))}."
     if torn := [row for row in rows if row["marker_type"] not in (None, transaction["outcome"])]:
         text += f" The marker in {join_some(sorted(map(name_partition, torn)))} says the opposite."
-    if transaction["cause"] == "timeout":
-        text += describe_timeout_effect(copy.find_application(transaction["transactional_id"]))
     return text

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from enum import Enum
 
 import numpy as np
@@ -21,7 +22,7 @@ class Content(Enum):
     """What an offset holds, in the singular and the plural."""
 
     READABLE = ("readable record", "readable records")
-    WAITING = ("record from the last stable offset on", "records from the last stable offset on")
+    WAITING = ("record that is held back", "records that are held back")
     ABORTED = ("aborted record", "aborted records")
     UNDECIDED = ("record of unknown outcome", "records of unknown outcome")
     MARKER = ("marker", "markers")
@@ -31,13 +32,30 @@ class Content(Enum):
 _KINDS = list(Content)
 
 
+@dataclass
+class Contents:
+    """What a log holds from some offset on.
+
+    Attributes:
+        next_data: The first offset that is neither a marker nor aborted, and what it holds.
+    """
+
+    counts: Counter[Content] = field(default_factory=Counter)
+    next_data: tuple[int, Content] | None = None
+
+    def merge(self, other: Contents) -> None:
+        self.counts.update(other.counts)
+        found = filter(None, (self.next_data, other.next_data))
+        self.next_data = min(found, key=lambda data: data[0], default=None)
+
+
 def describe_contents(counts: Counter[Content]) -> str:
     """Lists the readable records and whatever else there is."""
     kinds = (kind for kind in Content if counts[kind] or kind is Content.READABLE)
     return ", ".join(format_count(counts[kind], *kind.value) for kind in kinds)
 
 
-def count_contents(copy: CopyTables, stable: Mapping[int, range]) -> dict[int, Counter[Content]]:
+def count_contents(copy: CopyTables, stable: Mapping[int, range]) -> dict[int, Contents]:
     """Counts each replica from the start of its range to the log's end. The range stops at the last stable offset."""
     marker_type = pc.field("marker_type")
     is_hidden = marker_type.is_null() | (marker_type != ControlType.COMMIT.value)
@@ -56,10 +74,10 @@ def count_contents(copy: CopyTables, stable: Mapping[int, range]) -> dict[int, C
         ordered = pa.concat_tables(pieces).sort_by("first_offset").combine_chunks()
         for replica_id, of_replica in _split(ordered, "replica_id"):
             hidden[replica_id] = dict(_split(of_replica, "producer_id"))
-    counts = {replica_id: Counter[Content]() for replica_id in stable}
+    counts = {replica_id: Contents() for replica_id in stable}
     for piece in copy.scan(bronze.BATCH, replica_id=list(stable)):
         for replica_id, batches in _split(piece, "replica_id"):
-            counts[replica_id].update(
+            counts[replica_id].merge(
                 _count_batches(batches, stable[replica_id], hidden[replica_id])
             )
     return counts
@@ -76,9 +94,7 @@ def _to_longs(rows: pa.Table, column: str) -> Longs:
     return np.asarray(rows[column].cast(pa.int64()).fill_null(-1))
 
 
-def _count_batches(
-    batches: pa.Table, stable: range, hidden: Mapping[int, pa.Table]
-) -> dict[Content, int]:
+def _count_batches(batches: pa.Table, stable: range, hidden: Mapping[int, pa.Table]) -> Contents:
     batches = batches.filter(pc.field("last_offset") >= stable.start)
     base, last, records, producers, transactional, control = (
         _to_longs(batches, column)
@@ -106,4 +122,11 @@ def _count_batches(
     is_uncounted = (records < 0) | ((skipped > 0) & (records > 0) & (records <= last - base))
     kinds[is_uncounted] = code(Content.UNCOUNTED)
     amounts = np.where(is_uncounted, 1, np.maximum(records - skipped, 0))
-    return {kind: int(amounts[kinds == code(kind)].sum()) for kind in Content}
+    counts = Counter({kind: int(amounts[kinds == code(kind)].sum()) for kind in Content})
+    data = np.flatnonzero(
+        (amounts > 0) & (kinds != code(Content.MARKER)) & (kinds != code(Content.ABORTED))
+    )
+    if not data.size:
+        return Contents(counts)
+    first = data[base[data].argmin()]
+    return Contents(counts, (max(int(base[first]), stable.start), _KINDS[kinds[first]]))

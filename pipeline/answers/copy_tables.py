@@ -42,12 +42,19 @@ _COLUMNS = {
     ),
     silver.TRANSACTION: (
         "coordinator_partition", "first_step_offset", "transactional_id", "producer_id", "producer_epoch",
-        "outcome", "cause", "txn_timeout_ms", "start_ms", "prepare_ms", "complete_ms", "is_ended",
+        "outcome", "cause", "prepare_epoch", "transaction_version", "txn_timeout_ms",
+        "start_ms", "prepare_ms", "complete_ms", "is_ended",
     ),
-    silver.OWNER: ("transactional_id", "producer_id", "state"),
+    bronze.SIDECAR: ("replica_id", "entry_kind", "topic", "partition", "producer_id", "last_offset"),
+    silver.COORDINATOR_STEP: (
+        "transactional_id", "offset", "append_ms", "state", "producer_id", "producer_epoch",
+        "previous_producer_epoch", "cause",
+    ),
+    silver.OWNER: ("transactional_id", "producer_id", "state", "is_current", "coordinator_partition"),
     silver.COMMITTED_OFFSET: (
         "group_id", "topic", "partition", "offsets_partition", "record_offset", "committed_offset", "outcome",
-        "producer_id", "append_ms", "previous_committed_offset",
+        "producer_id", "append_ms", "previous_committed_offset", "previous_record_offset", "is_transactional",
+        "group_member_count",
     ),
 }  # fmt: skip
 
@@ -64,6 +71,7 @@ class CopyTables:
     ) -> None:
         self._run = output, summary["run_id"]
         self._application_pattern = summary.get("application_pattern")
+        self.is_redacted = "redaction" in summary
         self._copy = replicas[0]["copy"]
         self.findings = [
             finding for finding in findings if finding.status not in ("resolved", "not_seen")
@@ -105,6 +113,14 @@ class CopyTables:
         for piece in self.scan(table, **only):
             last = [pa.concat_tables([*last, piece]).sort_by(keys).slice(0, limit)]
         return list(last[0].to_pylist()) if last else []
+
+    def read_next(
+        self, table: Table, column: str, after: int, **only: Collection[Any]
+    ) -> Row | None:
+        """Returns the matching row with the lowest value above `after` in a column."""
+        pieces = self.scan(table, pc.field(column) > after, **only)
+        firsts = (piece.sort_by(column).slice(0, 1).to_pylist()[0] for piece in pieces)
+        return min(firsts, key=lambda row: row[column], default=None)
 
     def aggregate(
         self,

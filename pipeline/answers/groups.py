@@ -2,115 +2,226 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import pyarrow.compute as pc
 
-from pipeline.answers.contents import Content, count_contents, describe_contents
+from pipeline.answers.answer import Cause, Fact, NextStep, Part, weigh
+from pipeline.answers.contents import Content, Contents, count_contents, describe_contents
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.group_history import (
+    AUTO_RESET,
+    REWIND_CLASSES,
+    Key,
+    describe_rebalances,
+    describe_removals,
+    describe_rewinds,
+    examine_commit,
+    read_generations,
+    read_newest,
+)
+from pipeline.answers.offset_causes import (
+    BELOW_START_CAUSES,
+    BEYOND_END_CAUSES,
+    SMALL_LAG_CAUSES,
+    WITHOUT_MEMBER_CAUSES,
+    Commit,
+    Lag,
+    LogStart,
+)
 from pipeline.answers.partitions import (
     MAX_PARTITIONS,
+    cite_finding,
     describe_pending,
+    find_pending_writers,
     find_stable_range,
     is_partly_read,
     list_objections,
     name_marker,
 )
-from pipeline.answers.transactions import describe_open, format_at, list_ways_out
-from pipeline.model.text import format_count, format_span
-from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
+from pipeline.answers.records import describe_next_data
+from pipeline.answers.transactions import advise_on_open, describe_open
+from pipeline.model.advice import format_option, make_command
+from pipeline.model.text import format_count
+from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from schemas import bronze, silver
-from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
+from schemas.codes import OFFSETS_TOPIC
 
 _STORM_REBALANCES, _STORM_MS = 5, 3_600_000
 """So many rebalances without a commit, in the last hour of a copy, are more than a start or a stop."""
+_PAST_BLOCKER_CAUSES: tuple[Cause[None], ...] = (
+    Cause(
+        "read_uncommitted", "The group uses read_uncommitted, so open transactions do not block it."
+    ),
+    Cause("moved", "A tool or the application moved the group past the transaction."),
+)
 
 
 class _Position(NamedTuple):
-    """A committed offset in a copied partition, with the marker at that offset and what follows it."""
+    """A commit for a copied partition, with the marker at its offset and what the log holds from there on."""
 
-    offset: int
+    commit: Row
     replica: Row
     marker: Row | None
-    left: Counter[Content]
+    left: Contents
+
+    @property
+    def offset(self) -> int:
+        return int(self.commit["committed_offset"])
+
+    @property
+    def lag(self) -> int:
+        return int(self.replica["log_end_offset"] - self.offset)
+
+    @property
+    def is_done(self) -> bool:
+        """Whether nothing but markers and aborted records is left."""
+        return self.left.counts[Content.MARKER] + self.left.counts[Content.ABORTED] == self.lag
+
+    @property
+    def is_at_last_record(self) -> bool:
+        hidden = self.left.counts[Content.MARKER] + self.left.counts[Content.ABORTED]
+        return self.left.next_data == (self.offset, Content.READABLE) and hidden == self.lag - 1
 
 
-def answer_group(copy: CopyTables, group: str) -> Iterator[Line]:
+def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
     """Begins with all that speaks against the group's progress. Only without any is it CLEAR."""
-    generations = _read_generations(copy, group) if group.isprintable() else []
+    generations = read_generations(copy, group) if group.isprintable() else []
     if group not in copy.groups and not generations:
         return
-    newest = _read_newest(copy, group, ["materialised", "deleted", "no_group"])
+    newest = read_newest(copy, group, ["materialised", "deleted", "no_group"])
     commits = {key: row for key, row in newest.items() if row["outcome"] == "materialised"}
     positions = _locate(copy, commits)
     outcomes = copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[group])
-    harmful_removals, other_removals = _describe_removals(copy, group, commits)
     troubles = {
-        key: line for key, at in positions.items() if (line := _check_position(copy, group, at))
+        key: parts for key, at in positions.items() if (parts := _check_position(copy, group, at))
     }
-    objections = [
+    parts: list[Part] = [
         *_describe_blocks(copy, group, commits),
-        *list(troubles.values())[:MAX_NAMED],
-        *harmful_removals,
+        *(part for parts in list(troubles.values())[:MAX_NAMED] for part in parts),
+        *describe_removals(copy, group, commits),
         *_list_doubts(copy, group, commits, outcomes["undecided"]),
+        *describe_rewinds(copy, group, generations),
         *list_objections(copy, [position.replica for position in positions.values()]),
+        *_check_rebalances(copy, group, generations, positions),
     ]
-    since_ms = max([copy.end_ms - _STORM_MS, *(row["append_ms"] or 0 for row in commits.values())])
-    recent = sum((row["max_timestamp_ms"] or 0) > since_ms for row in generations)
-    if recent >= _STORM_REBALANCES and any(at.left[Content.READABLE] for at in positions.values()):
-        text = f"Group {group} has records to read, and rebalanced {recent:,} times in the last hour without a commit."
-        objections.append(Line("WARNING", text))
-    yield from objections or [
-        Line("CLEAR", f"No transaction blocks group {group} where it has committed offsets.")
-        if commits
-        else Line(
-            "IDLE",
-            f"Group {group} has no committed offset in this copy. Ask for the topics that it reads.",
+    objections = [part for part in parts if isinstance(part, Fact) and part.label.isupper()]
+    if objections:
+        yield from objections
+    elif commits:
+        yield Fact(
+            "CLEAR",
+            f"No transaction blocks group {group} in the partitions for which it has committed offsets.",
         )
-    ]
+    else:
+        yield Fact(
+            "IDLE",
+            f"Group {group} has no committed offset in these logs. Ask for the topics that it reads.",
+        )
     keys = sorted(commits, key=lambda key: (key not in copy.blockers, key not in troubles, key))
     for key in keys[:MAX_PARTITIONS]:
-        lag = (
-            _describe_lag(copy, positions[key])
-            if key in positions
-            else "; the partition is not in the copy"
-        )
-        yield Line(
-            "Partition",
-            f"{key[0]}-{key[1]}: committed offset {commits[key]['committed_offset']}{lag}",
-        )
+        yield _describe_partition(copy, commits[key], positions.get(key))
     if keys[MAX_PARTITIONS:]:
-        yield Line("", f"... and {len(keys) - MAX_PARTITIONS:,} more in silver.committed_offset.")
-    yield from other_removals
-    yield Line("Members", _describe_rebalances(generations))
+        yield Fact("", f"... and {len(keys) - MAX_PARTITIONS:,} more in silver.committed_offset.")
+    yield from (part for part in parts if part not in objections)
+    yield Fact("Members", describe_rebalances(generations))
+    yield from _describe_without_members(
+        commits, is_explained=any(at.lag < 0 for at in positions.values())
+    )
     if outcomes["aborted"]:
-        yield Line(
-            "Aborted",
-            f"Aborted transactions discarded {format_count(outcomes['aborted'], 'offset commit')}.",
+        text = (
+            f"Aborted transactions discarded {format_count(outcomes['aborted'], 'offset commit')}."
         )
-    yield from list_ways_out(copy, [copy.blockers[key] for key in keys if key in copy.blockers])
+        yield Fact("Aborted", text)
+    free = [at for key, at in positions.items() if key not in troubles and key not in copy.blockers]
+    yield from _explain_lag(group, free)
 
 
-def _read_newest(
-    copy: CopyTables, group: str, outcomes: Sequence[str]
-) -> dict[tuple[str, int], Row]:
-    """Returns the newest record with one of these outcomes for each partition."""
-    newest: dict[tuple[str, int], Row] = {}
-    for piece in copy.scan(silver.COMMITTED_OFFSET, group_id=[group], outcome=outcomes):
-        last = piece.group_by(["topic", "partition"]).aggregate([("record_offset", "max")])
-        is_last = pc.field("record_offset").isin(last["record_offset_max"].combine_chunks())
-        for row in piece.filter(is_last).to_pylist():
-            key = row["topic"], row["partition"]
-            if row["record_offset"] >= newest.get(key, row)["record_offset"]:
-                newest[key] = row
-    return dict(sorted(newest.items()))
+def _check_rebalances(
+    copy: CopyTables, group: str, generations: Sequence[Row], positions: dict[Key, _Position]
+) -> Iterator[Part]:
+    since_ms = max(
+        [copy.end_ms - _STORM_MS, *(at.commit["append_ms"] or 0 for at in positions.values())]
+    )
+    recent = sum((row["max_timestamp_ms"] or 0) > since_ms for row in generations)
+    if recent >= _STORM_REBALANCES and any(
+        at.left.counts[Content.READABLE] for at in positions.values()
+    ):
+        text = (
+            f"Group {group} has records to read, but it rebalanced {recent:,} times in the last hour without a "
+            "commit."
+        )
+        yield Fact("WARNING", text, "rebalances")
+        text = (
+            "Look in the consumers' logs for the reason of the rebalances, such as a crash or an exceeded "
+            "max.poll.interval.ms."
+        )
+        yield NextStep("check_rebalances", text)
 
 
-def _locate(
-    copy: CopyTables, commits: dict[tuple[str, int], Row]
-) -> dict[tuple[str, int], _Position]:
+def _describe_without_members(commits: dict[Key, Row], *, is_explained: bool) -> Iterator[Part]:
+    names = [
+        name_partition(row)
+        for row in commits.values()
+        if row["group_member_count"] == 0 and not row["is_transactional"]
+    ]
+    if names:
+        text = f"The group had no members when its offsets for {join_some(names)} were committed."
+        yield Fact("Commits", text, "without_members")
+        if not is_explained:
+            yield weigh("offsets were committed without a member", WITHOUT_MEMBER_CAUSES, Commit())
+
+
+def _explain_lag(group: str, positions: Sequence[_Position]) -> Iterator[Part]:
+    """Explains the lag of the partitions in which nothing else stands in the group's way."""
+    done = [at for at in positions if at.is_done]
+    if names := [name_partition(at.replica) for at in done if at.lag]:
+        yield weigh(
+            f"a lag remains in {join_some(names)}", SMALL_LAG_CAUSES, Lag(has_records=False)
+        )
+    behind = [at for at in positions if at.left.counts[Content.READABLE]]
+    if behind and all(at.is_at_last_record for at in behind):
+        names = [name_partition(at.replica) for at in behind]
+        text = (
+            f"In {join_some(names)}, the committed offset is that of the last record. That is a readable record, "
+            "not a marker."
+        )
+        yield Fact("Lag", text, "last_record_left")
+        is_next = any(at.offset > 0 for at in done)
+        yield weigh(
+            "one record is left",
+            SMALL_LAG_CAUSES,
+            Lag(has_records=True, commits_next_offset=is_next),
+        )
+    elif behind:
+        for at in [at for at in behind if _is_before_aborts(at)][:MAX_NAMED]:
+            text = (
+                f"{name_partition(at.replica)}: {describe_next_data(at.replica, at.offset, at.left)} A consumer "
+                "gets there only if it keeps polling after an empty poll."
+            )
+            yield Fact("Following", text, "stretch")
+        yield NextStep(
+            "check_consumer",
+            "No transaction holds back the records that are left in "
+            f"{join_some([name_partition(at.replica) for at in behind])}. If the lag does not shrink, check that "
+            "the consumers run and have partitions:",
+            make_command(
+                "kafka-consumer-groups.sh",
+                "--describe --members --verbose",
+                format_option("--group", group),
+            ).command,
+        )
+
+
+def _is_before_aborts(position: _Position) -> bool:
+    next_data = position.left.next_data
+    return bool(
+        position.left.counts[Content.ABORTED] and next_data and next_data[0] > position.offset + 1
+    )
+
+
+def _locate(copy: CopyTables, commits: dict[Key, Row]) -> dict[Key, _Position]:
     replicas = {
         copy.partitions[key]["replica_id"]: key for key in commits if key in copy.partitions
     }
@@ -133,17 +244,14 @@ def _locate(
         if row["base_offset"] == offsets[row["replica_id"]]
     }
     return {
-        key: _Position(offsets[id_], copy.partitions[key], markers.get(id_), left[id_])
+        key: _Position(commits[key], copy.partitions[key], markers.get(id_), left[id_])
         for id_, key in replicas.items()
     }
 
 
-def _describe_blocks(
-    copy: CopyTables, group: str, commits: dict[tuple[str, int], Row]
-) -> Iterator[Line]:
-    yield from describe_pending(
-        copy, [row for row in copy.pending_commits if row["group_id"] == group]
-    )
+def _describe_blocks(copy: CopyTables, group: str, commits: dict[Key, Row]) -> Iterator[Part]:
+    pending = [row for row in copy.pending_commits if row["group_id"] == group]
+    yield from describe_pending(copy, pending)
     # A group that is blocked at the first offset of a partition never commits there.
     topics = {topic for topic, _ in commits}
     if blocked := sorted((key not in commits, key) for key in copy.blockers if key[0] in topics):
@@ -154,170 +262,120 @@ def _describe_blocks(
             f"{name_partition(blocker)} because of {describe_open(copy, blocker)}"
         )
         if is_unread:
-            text += " The group has no offset there, but reads other partitions of the topic."
+            text += " The group has no offset there, but it reads other partitions of the topic."
         elif commits[key]["committed_offset"] > blocker["last_stable_offset"]:
-            text += " The group has committed a later offset, so it may use read_uncommitted."
-        yield Line("BLOCKED", text)
+            text += " The group has nevertheless committed a later offset."
+            yield weigh("the group is past the open transaction", _PAST_BLOCKER_CAUSES, None)
+        yield Fact("BLOCKED", text, "unread_partition" if is_unread else "open_transaction")
+    blockers = [copy.blockers[key] for _, key in blocked]
+    yield from advise_on_open(copy, [*find_pending_writers(copy, pending), *blockers])
 
 
 def _list_doubts(
-    copy: CopyTables, group: str, commits: dict[tuple[str, int], Row], undecided: int
-) -> Iterator[Line]:
+    copy: CopyTables, group: str, commits: dict[Key, Row], undecided: int
+) -> Iterator[Fact]:
     own_logs = {(OFFSETS_TOPIC, row["offsets_partition"]) for row in commits.values()}
     if unread := [
         f"{key[0]}-{key[1]}"
         for key in sorted(commits.keys() | own_logs)
         if key not in copy.partitions or is_partly_read(copy, copy.partitions[key])
     ]:
-        yield Line(
-            "UNKNOWN",
-            f"Group {group} depends on {join_some(unread)}, of which the copy has no whole, current replica.",
+        text = (
+            f"Group {group} depends on {join_some(unread)}. The audit did not get a complete replica of that "
+            "which is known to be in sync."
         )
+        yield Fact("UNKNOWN", text, "partly_read")
     if undecided:
-        yield Line(
-            "UNKNOWN", f"The outcome of {format_count(undecided, 'offset commit')} is unknown."
-        )
+        text = f"The outcome of {format_count(undecided, 'offset commit')} is unknown."
+        yield Fact("UNKNOWN", text, "undecided")
     findings = [
         finding
         for finding in copy.findings
         if finding.group_id == group
         and finding.severity != "info"
-        and finding.label not in ("blocked", "window")
+        and finding.label not in ("blocked", "window", "beyond_end", *REWIND_CLASSES)
     ]
     for finding in findings[:MAX_NAMED]:
-        yield Line("WARNING", f"Finding {finding.finding_id[:12]}: {finding.title}.")
+        yield cite_finding("WARNING", finding)
 
 
-def _check_position(copy: CopyTables, group: str, position: _Position) -> Line | None:
-    """Says why a consumer may not be able to go on from a committed offset."""
-    offset, replica, marker, left = position
-    segments = copy.segments[replica["replica_id"]]
-    log_start, end = replica["log_start_offset"], replica["log_end_offset"]
-    start = copy.find_start(replica)
-    stands = f"Group {group} stands at offset {offset} of {name_partition(replica)}"
-    reset = "auto.offset.reset decides where the group goes on."
+def _check_position(copy: CopyTables, group: str, position: _Position) -> list[Part]:
+    """Says what may keep a consumer from continuing at a committed offset."""
+    offset, replica, marker = position.offset, position.replica, position.marker
+    stands = f"Group {group} has committed offset {offset} of {name_partition(replica)}"
     if offset < 0:
-        return Line("WARNING", f"{stands}, which means no offset: {reset}")
-    if offset < start:
-        if offset >= (log_start or 0) and (
-            log_start is not None or replica["local_log_start_offset"]
-        ):
-            return Line(
-                "UNKNOWN",
-                f"{stands}, but the copied log starts at {start}. Older offsets are in tiered storage, were not "
-                "copied, or were removed by retention.",
-            )
-        start = log_start or start
-        missed = f"{format_count(start - offset, 'offset')} ({offset} to {start - 1})"
-        unless = "" if log_start else ", unless older segments were left out of the copy"
-        return Line(
-            "REMOVED",
-            f"{stands}, but the log starts at {start}. Retention or DeleteRecords removed {missed} that it had "
-            f"not committed as read{unless}. {reset}",
-        )
-    if offset > end:
-        beyond = f"{stands}, beyond the copied log's end ({end})."
+        return [Fact("WARNING", f"{stands}, which stands for no offset. {AUTO_RESET}", "no_offset")]
+    if offset < copy.find_start(replica):
+        return _describe_below_start(copy, position, stands)
+    if position.lag < 0:
+        text = f"{stands}, but the copied log ends at {replica['log_end_offset']}. So its lag is negative."
         if replica["is_one_instant"]:
-            return Line("WARNING", f"{beyond} It skips the next records, or {reset}")
-        return Line(
-            "UNKNOWN", f"{beyond} The partition was copied before that commit, or it was truncated."
-        )
-    if marker and left[Content.READABLE] and any(row["last_offset"] == offset for row in segments):
-        return Line(
-            "WARNING",
-            f"{stands}, which is {name_marker(marker)} at the end of a segment. A fetch there returns no record. "
-            f"If the group does not move, its client does not step over the marker: update it, or set the offset "
-            f"to {offset + 1}, which skips no record.",
-        )
-    return None
-
-
-def _describe_removals(
-    copy: CopyTables, group: str, commits: dict[tuple[str, int], Row]
-) -> tuple[list[Line], list[Line]]:
-    """Names the removed offsets that the group may still need, and then the others."""
-    removed = _read_newest(copy, group, ["deleted", "no_group"])
-    needed = [
-        key for key in removed if key not in commits and (key in copy.partitions or not commits)
-    ]
-    keys = needed or list(removed)
-    objections: list[Line] = []
-    notes: list[Line] = []
-    for key in keys[:MAX_NAMED]:
-        row = removed[key]
-        offset = row[
-            "committed_offset" if row["outcome"] == "no_group" else "previous_committed_offset"
+            text += (
+                f" If a consumer starts now, {AUTO_RESET} If the log grows past that offset first, the consumer "
+                "skips the records before it."
+            )
+        return [
+            Fact("WARNING" if replica["is_one_instant"] else "UNKNOWN", text, "beyond_end"),
+            weigh(
+                "the offset is beyond the end of the log",
+                BEYOND_END_CAUSES,
+                examine_commit(copy, position.commit),
+            ),
         ]
-        text = "The committed offset" if offset is None else f"Committed offset {offset}"
-        text += f" of group {group} in {name_partition(row)} was removed"
-        if row["outcome"] == "no_group":
-            text += " with the group."
-        else:
-            text += format_at(row["append_ms"])
-            text += ": it expired (offsets.retention.minutes), or it, the group or the topic was deleted."
-        text += (
-            " The group has committed again since."
-            if key in commits
-            else " auto.offset.reset decides where the group goes on."
+    segments = copy.segments[replica["replica_id"]]
+    if (
+        marker
+        and position.left.counts[Content.READABLE]
+        and any(row["last_offset"] == offset for row in segments)
+    ):
+        text = (
+            f"{stands}, which is {name_marker(marker)} at the end of a segment. A fetch at that offset returns no "
+            "record, and some clients do not step over the marker."
         )
-        if needed:
-            objections.append(Line("REMOVED", text))
-        else:
-            notes.append(Line("Removed", text))
-    if keys[MAX_NAMED:]:
-        others = join_some([name_partition(removed[key]) for key in keys[MAX_NAMED:]])
-        notes.append(Line("Removed", f"Also the offsets in {others}."))
-    return objections, notes
-
-
-def _describe_lag(copy: CopyTables, position: _Position) -> str:
-    offset, replica, marker, left = position
-    end = replica["log_end_offset"]
-    if offset > end:
-        return f", beyond the copied log's end ({end})"
-    text = f", log end {end}, lag {end - offset:,}"
-    if blocker := copy.blockers.get((replica["topic"], replica["partition"])):
-        text += f"; blocked at offset {blocker['last_stable_offset']}"
-    if offset < end:
-        is_done = left[Content.MARKER] + left[Content.ABORTED] == end - offset
-        text += (
-            "; only markers or aborted records are left"
-            if is_done
-            else f"; left: {describe_contents(left)}"
+        advice = (
+            "If the group does not move, update its client library. You can also set its offset in "
+            f"{name_partition(replica)} to {offset + 1}, which skips no record."
         )
-    return f"{text}; offset {offset} is {name_marker(marker)}" if marker else text
+        return [Fact("WARNING", text, "marker_ends_segment"), NextStep("pass_marker", advice)]
+    return []
 
 
-def _read_generations(copy: CopyTables, group: str) -> list[Row]:
-    """Returns the first record of each generation or group epoch, oldest first."""
-    columns = (
-        "base_offset",
-        "record_type",
-        "max_timestamp_ms",
-        "generation_or_epoch",
-        "member_count",
+def _describe_below_start(copy: CopyTables, position: _Position, stands: str) -> list[Part]:
+    offset, replica = position.offset, position.replica
+    log_start, start = replica["log_start_offset"], copy.find_start(replica)
+    if offset >= (log_start or 0) and (log_start is not None or replica["local_log_start_offset"]):
+        text = (
+            f"{stands}, but the copied log starts at {start}. The older offsets may still exist, in tiered "
+            "storage or in segments that were not copied."
+        )
+        return [Fact("UNKNOWN", text, "before_copy")]
+    start = log_start or start
+    text = (
+        f"{stands}, but the log starts at {start}. The log no longer holds "
+        f"{format_count(start - offset, 'offset')} ({offset} to {start - 1}) that the group had not committed as "
+        f"read. {AUTO_RESET}"
     )
-    rows = (
-        row
-        for row in copy.read_group_records(columns, group_id=group)
-        if row["record_type"] in GROUP_RECORDS
+    advice = (
+        "Decide where the group should continue. With auto.offset.reset=latest, it also skips all records that "
+        "are still in the log."
     )
-    generations, previous = [], None
-    for row in sorted(rows, key=lambda row: row["base_offset"]):
-        if row["generation_or_epoch"] not in (previous, None, 0):
-            generations.append(row)
-        previous = row["generation_or_epoch"]
-    return generations
+    return [
+        Fact("REMOVED", text, "below_start"),
+        weigh("the older offsets are gone", BELOW_START_CAUSES, LogStart(is_known=bool(log_start))),
+        NextStep("choose_offset", advice),
+    ]
 
 
-def _describe_rebalances(generations: Sequence[Row]) -> str:
-    if not generations:
-        return "The copy holds no rebalance of this group."
-    first, last = generations[0], generations[-1]
-    text = f"The copy holds {format_count(len(generations), 'rebalance')}"
-    if generations[1:] and first["max_timestamp_ms"] and last["max_timestamp_ms"]:
-        text += f" within {format_span(last['max_timestamp_ms'] - first['max_timestamp_ms'])}"
-    text += f". The last{format_at(last['max_timestamp_ms'])} began "
-    if last["member_count"] is None:
-        return f"{text}group epoch {last['generation_or_epoch']}."
-    return f"{text}generation {last['generation_or_epoch']} with {format_count(last['member_count'], 'member')}."
+def _describe_partition(copy: CopyTables, commit: Row, position: _Position | None) -> Fact:
+    """The lag counts offsets, as in kafka-consumer-groups.sh. What these offsets hold is said separately."""
+    text = f"{name_partition(commit)}: committed offset {commit['committed_offset']}"
+    if position is None:
+        return Fact("Partition", f"{text}. The partition is not in the copy.", "not_copied")
+    text += f", log end {position.replica['log_end_offset']}, lag {position.lag:,}."
+    if blocker := copy.blockers.get((commit["topic"], commit["partition"])):
+        text += f" It is blocked at offset {blocker['last_stable_offset']}."
+    if position.lag > 0:
+        text += f" Left to read: {describe_contents(position.left.counts)}."
+    if position.marker:
+        text += f" Offset {position.offset} is {name_marker(position.marker)}."
+    return Fact("Partition", text, "on_marker" if position.marker else "")

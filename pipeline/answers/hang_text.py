@@ -25,6 +25,12 @@ _OUTCOMES = {
     None: "not decided",
 }
 """The words for what became of the records, in the order in which their advice is printed."""
+_HEADLINES = {
+    RecordOutcome.COMMITTED: "the records were committed",
+    RecordOutcome.UNKNOWN: "it is not known whether the records were committed",
+    RecordOutcome.NOT_COMMITTED: "the records were not committed",
+    None: "the outcome is not decided yet",
+}
 _HEADINGS = ("PARTITION@OFFSET", "RECORDS", "PRODUCER", "TRANSACTIONAL ID")
 
 
@@ -62,11 +68,13 @@ def print_remedies(
     sections = defaultdict(list)
     for hang in hangs:
         sections[_classify(hang)].append(hang)
-    for (_, outcome, *_), section in sorted(sections.items(), key=lambda item: item[0]):
+    for _, section in sorted(sections.items(), key=lambda item: item[0]):
         places = list(map(_name_place, section))
-        subject = places[0] if len(places) == 1 else format_count(len(places), "hang")
+        subject = (
+            places[0] if len(places) == 1 else format_count(len(places), "hanging transaction")
+        )
         target.print()
-        print_line(target, f"{outcome.capitalize()}: {subject}", "bold")
+        print_line(target, f"{subject}: {_HEADLINES[section[0].outlook.txn.outcome]}", "bold")
         if 1 < len(section) < len(hangs):
             print_line(target, ", ".join(places), prefix="  ")
         _print_steps(target, section, address)
@@ -86,14 +94,13 @@ def _name_scope(places: Sequence[str], all_places: Sequence[str]) -> str:
     return f"For {', '.join(places)}: "
 
 
-def _classify(hang: Hang) -> tuple[int, str, bool, bool, bool]:
+def _classify(hang: Hang) -> tuple[int, bool, bool, bool]:
     """Hangs share a section only if they have the same choices, so that no step of another hang can be misapplied."""
     txn = hang.outlook.txn
     outcome = txn.outcome
     is_same_for_all = outcome is RecordOutcome.NOT_COMMITTED
     return (
         list(_OUTCOMES).index(outcome),
-        _OUTCOMES[outcome],
         hang.is_offsets,
         not is_same_for_all and not txn.can_commit,
         bool(txn.basis and txn.basis.points_to_commit),

@@ -44,6 +44,13 @@ _OFFSETS = re.compile(
 )
 _OFFSET_OF = re.compile(rf"(?i)offset {_NUMBER} (?:in|of|for partition) {_PARTITION}", re.ASCII)
 _TERSE_PLACE = re.compile(rf"{_PARTITION}[:#/]{_NUMBER}(?! ?ms\b)", re.ASCII)
+_SPARK_PLACE = re.compile(
+    r"(records? for \S+) ([\w.-]{1,249})[- ](\d{1,9}) "
+    r"(?:even after seeking to offset (\d+)(?: got offset \d+)?|(\d+)(?= after polling))"
+)
+"""Spark names the partition and the offset that it could not read without any label."""
+_BROKER_ID = re.compile(r"\btransactionalId:? (?=[^\s=:'\"]+ (?:due to|with|and)\b)")
+"""A broker writes no `=` before the id."""
 _WRAPPED_NUMBER = re.compile(r"\b(offsets?|epoch|partition) ?\r?\n[> ]*(?=\d+\b(?![-:/]))")
 _ANY_OFFSET = re.compile(r"(?i)offsets?[ =:\"'#]{1,4}(\d(?:[\w,.']| (?=\d{3}\b)){0,30})")
 _RANGE = re.compile(r"(\d{1,18})(?: to | ?- ?|\.\.)(\d{1,18})\b", re.ASCII)
@@ -60,7 +67,7 @@ _PRODUCER_REFUSED = re.compile(r"(?i)producer(?:(?:Id)? \d+|'s epoch) at offset"
 _VALUE = r"(?:['\"]? ?[=:] ?| (?=['\"]))(?:'([^']+)'|\"([^\"]+)\"|([^\s,\]})'\"]+))"
 _TRANSACTIONAL_ID = re.compile(rf"(?i)\btransactional[._ -]?id{_VALUE}")
 _GROUP = re.compile(rf"(?i)\bgroup[._-]?id{_VALUE}")
-_FAILURE = re.compile(r"ERROR|FATAL|Exception")
+_FAILURE = re.compile(r"ERROR|FATAL|Exception|is out of range")
 _WRITER = re.compile(r"(?:(.+?) )??(?:producer (\d{1,18}) ?)?(?:epoch (\d{1,5}))?", re.ASCII)
 _DUMP_LINE = re.compile(
     r"\b(?:baseOffset|offset): \d+ (?:lastOffset|position|producerId|count|CreateTime|LogAppendTime|endTxnMarker): "
@@ -112,7 +119,9 @@ def clean_text(text: str) -> str:
 
 
 def _normalise(line: str) -> str:
-    return _BRACKETED_PARTITION.sub(r"-\1", re.sub(r"[ \t]+", " ", line))
+    line = _BROKER_ID.sub("transactionalId=", re.sub(r"[ \t]+", " ", line))
+    line = _SPARK_PLACE.sub(r"partition \2-\3 offset \4\5", line)
+    return _BRACKETED_PARTITION.sub(r"-\1", line)
 
 
 def _parse_offset(number: str) -> int:
@@ -171,9 +180,7 @@ class Mentions:
             dict.fromkeys(place.partition("@")[0] for place in self.places if place in missing)
         )
         names = (
-            partitions[:MAX_DIRECTORIES]
-            if self.places
-            else ["those of the topics that the client uses"]
+            partitions[:MAX_DIRECTORIES] if self.places else ["the partitions that the client uses"]
         )
         if partitions[MAX_DIRECTORIES:]:
             names.append(f"{len(partitions) - MAX_DIRECTORIES:,} more that the text names")

@@ -8,12 +8,13 @@ from itertools import chain
 
 import pyarrow.compute as pc
 
+from pipeline.answers.answer import Fact, NextStep, Part
 from pipeline.answers.contents import Content, count_contents, describe_contents
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.endings import summarise_end
 from pipeline.answers.transactions import (
-    describe_end,
+    advise_on_open,
     describe_open,
-    list_ways_out,
     name_offsets,
     name_owner,
 )
@@ -21,8 +22,9 @@ from pipeline.coverage.doubts import (
     DoubtKind,
 )
 from pipeline.detect import get_detector, hanging_transaction
+from pipeline.model.finding import Finding
 from pipeline.model.text import format_count
-from pipeline.report.words import MAX_NAMED, Line, Row, join_some, name_partition
+from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, ControlType
 
@@ -31,25 +33,24 @@ MAX_PARTITIONS = 40
 _MARKERS = {ControlType.ABORT: "an ABORT marker", ControlType.COMMIT: "a COMMIT marker"}
 
 
-def answer_partition(copy: CopyTables, replica: Row) -> Iterator[Line]:
+def answer_partition(copy: CopyTables, replica: Row) -> Iterator[Part]:
     """Says whether a partition is blocked, why lag may remain, and what was aborted last."""
     name, end = name_partition(replica), replica["log_end_offset"]
     blocker = copy.blockers.get((replica["topic"], replica["partition"]))
     yield from _describe_state(copy, name, [replica])
-    text = (
-        f"The last stable offset is {_find_stable_offset(copy, replica)}, the log end offset {end}."
-    )
+    text = f"The last stable offset is {_find_stable_offset(copy, replica)}, and the log end offset is {end}."
     if replica["high_watermark"] is not None and replica["high_watermark"] < end:
         text += f" {describe_high_watermark(replica)}"
-    yield Line("Offsets", text)
+    yield Fact("Offsets", text)
     if replica["topic"] not in INTERNAL_TOPICS:
-        yield Line("End", _describe_last_offsets(copy, replica, is_blocked=blocker is not None))
+        yield _describe_last_offsets(copy, replica, is_blocked=blocker is not None)
         yield _count_records(copy, [replica])
     yield from _list_aborts(copy, [replica])
-    yield from list_ways_out(copy, [blocker] if blocker else [])
+    yield from advise_readers(copy, [replica])
+    yield from _list_groups(copy, [replica])
 
 
-def answer_topic(copy: CopyTables, topic: str) -> Iterator[Line]:
+def answer_topic(copy: CopyTables, topic: str) -> Iterator[Part]:
     """Describes each copied partition of a topic in one line, beginning with the blocked ones."""
     keys = [key for key in copy.partitions if key[0] == topic]
     keys.sort(key=lambda key: (key not in copy.blockers, key))
@@ -69,14 +70,37 @@ def answer_topic(copy: CopyTables, topic: str) -> Iterator[Line]:
         end = replica["log_end_offset"]
         text = f"{name_partition(replica)}: last stable offset {_find_stable_offset(copy, replica)}, log end {end}"
         if key in copy.blockers:
-            text += "; blocked"
+            text += ". It is blocked."
         elif skipped := end - data_ends.get(replica["replica_id"], end):
-            text += f"; ends with {format_count(skipped, 'offset')} of markers or aborted records"
-        yield Line("Partition", text)
+            text += (
+                f". It ends with {format_count(skipped, 'offset')} of markers or aborted records."
+            )
+        yield Fact("Partition", text)
     if len(keys) > MAX_PARTITIONS:
-        yield Line("", f"... and {len(keys) - MAX_PARTITIONS:,} more; ask for them by name.")
+        yield Fact(
+            "", f"... and {len(keys) - MAX_PARTITIONS:,} more partitions. Ask for them by name."
+        )
     yield from _list_aborts(copy, replicas)
-    yield from list_ways_out(copy, [copy.blockers[key] for key in keys if key in copy.blockers])
+    yield from advise_readers(copy, replicas)
+    yield from _list_groups(copy, replicas)
+
+
+def advise_readers(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Part]:
+    """Says what to do about the transactions that block these partitions, or that hold offsets for them."""
+    keys = dict.fromkeys((replica["topic"], replica["partition"]) for replica in replicas)
+    pending = [row for row in copy.pending_commits if (row["topic"], row["partition"]) in keys]
+    blockers = [copy.blockers[key] for key in keys if key in copy.blockers]
+    yield from advise_on_open(copy, [*blockers, *find_pending_writers(copy, pending)])
+
+
+def _list_groups(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Part]:
+    only = {column: {row[column] for row in replicas} for column in ("topic", "partition")}
+    if groups := sorted(copy.count_values(silver.COMMITTED_OFFSET, "group_id", **only)):
+        yield Fact("Groups", f"These groups have committed offsets here: {join_some(groups)}.")
+        text = (
+            "If a consumer is stuck, lags or reads records twice, ask about its group, for example:"
+        )
+        yield NextStep("ask_group", text, question=groups[0])
 
 
 def _list_absent(copy: CopyTables, topic: str) -> list[str]:
@@ -96,12 +120,12 @@ def _list_absent(copy: CopyTables, topic: str) -> list[str]:
     return [f"{topic}-{number}" for number in sorted(known - copied)]
 
 
-def _count_records(copy: CopyTables, replicas: Sequence[Row]) -> Line:
+def _count_records(copy: CopyTables, replicas: Sequence[Row]) -> Fact:
     counts = count_contents(
         copy, {row["replica_id"]: find_stable_range(copy, row) for row in replicas}
     )
-    contents = describe_contents(sum(counts.values(), Counter[Content]()))
-    return Line("Records", f"For read_committed consumers, the copy holds {contents}.")
+    contents = describe_contents(sum((each.counts for each in counts.values()), Counter[Content]()))
+    return Fact("Records", f"For read_committed consumers, the logs hold {contents}.")
 
 
 def find_stable_range(copy: CopyTables, replica: Row, start: int = 0) -> range:
@@ -109,27 +133,37 @@ def find_stable_range(copy: CopyTables, replica: Row, start: int = 0) -> range:
     return range(max(start, replica["log_start_offset"] or 0), _find_stable_offset(copy, replica))
 
 
-def describe_pending(copy: CopyTables, pending: Sequence[Row]) -> Iterator[Line]:
+def find_pending_writers(copy: CopyTables, pending: Sequence[Row]) -> list[Row]:
+    """Returns the open transactions that hold these pending commits."""
+    writers = {(OFFSETS_TOPIC, row["offsets_partition"], row["producer_id"]) for row in pending}
+    return [
+        row
+        for row in copy.open_transactions
+        if (row["topic"], row["partition"], row["producer_id"]) in writers
+    ]
+
+
+def cite_finding(label: str, finding: Finding) -> Fact:
+    """Returns the fact that the run has this finding."""
+    text = f"Finding {finding.finding_id[:12]} ({finding.severity}): {finding.title.rstrip('.')}."
+    return Fact(label, text, "finding", finding.finding_id)
+
+
+def describe_pending(copy: CopyTables, pending: Sequence[Row]) -> Iterator[Fact]:
     """Says which groups cannot fetch their offsets because of these pending commits."""
     groups = sorted({row["group_id"] for row in pending})
     for group in groups[:MAX_NAMED]:
         commits = [row for row in pending if row["group_id"] == group]
         places = join_some(sorted(set(map(name_partition, commits))))
-        text = f"A consumer of group {group} that starts cannot fetch its offset of {places}."
-        writers = {(OFFSETS_TOPIC, row["offsets_partition"], row["producer_id"]) for row in commits}
-        rows = [
-            row
-            for row in copy.open_transactions
-            if (row["topic"], row["partition"], row["producer_id"]) in writers
-        ]
-        for row in rows[:MAX_NAMED]:
+        text = f"When a consumer of group {group} starts, it cannot fetch its committed offset for {places}."
+        for row in find_pending_writers(copy, commits)[:MAX_NAMED]:
             text += f" An offset commit is pending in {describe_open(copy, row)}"
-        yield Line("BLOCKED", text)
+        yield Fact("BLOCKED", text, "pending_offsets")
     if groups[MAX_NAMED:]:
-        yield Line("BLOCKED", f"Offsets are also pending for {join_some(groups[MAX_NAMED:])}.")
+        yield Fact("BLOCKED", f"Offsets are also pending for {join_some(groups[MAX_NAMED:])}.")
 
 
-def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Line]:
+def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Fact]:
     """Returns what else in the run speaks against reading these partitions to their ends."""
     free = {
         name_partition(row): row
@@ -137,10 +171,7 @@ def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Line]:
         if (row["topic"], row["partition"]) not in copy.blockers
     }
     lines = [
-        Line(
-            "BLOCKED" if finding.severity == "critical" else "UNKNOWN",
-            f"Finding {finding.finding_id[:12]}: {finding.title}.",
-        )
+        cite_finding("BLOCKED" if finding.severity == "critical" else "UNKNOWN", finding)
         for finding in copy.findings
         if finding.code == hanging_transaction.CODE
         and finding.label == "snapshot_only"
@@ -148,18 +179,26 @@ def list_objections(copy: CopyTables, replicas: Sequence[Row]) -> list[Line]:
     ]
     free_keys = {(row["topic"], row["partition"]) for row in free.values()}
     lines += [
-        Line("UNKNOWN", f"The run could not judge this: {doubt}.")
+        Fact(
+            "UNKNOWN",
+            f"The audit could not check everything here: {str(doubt).rstrip('.')}.",
+            "doubt",
+        )
         for doubt in copy.doubts
         # Whether a marker fits its decision does not change how far a consumer can read.
         if doubt.kind is not DoubtKind.CLOCKS_DIFFER and not doubt.partitions.isdisjoint(free_keys)
     ]
     lines += [
-        Line("WARNING", line.text)
+        line._replace(label="WARNING")
         for replica in replicas
         for line in find_contradiction(copy, replica)
     ]
     lines += [
-        Line("WARNING", f"The end of {name} is not replicated. {describe_high_watermark(replica)}")
+        Fact(
+            "WARNING",
+            f"The end of {name} is not replicated. {describe_high_watermark(replica)}",
+            "not_replicated",
+        )
         for name, replica in free.items()
         if _find_stable_offset(copy, replica) < replica["log_end_offset"]
     ]
@@ -176,7 +215,7 @@ def describe_blockers(copy: CopyTables, blockers: Sequence[Row]) -> str:
         f"for {describe_open(copy, first)}"
     )
     others = [f"{name_partition(row)}@{row['last_stable_offset']}" for row in blockers[1:]]
-    return f"{text} Others wait at {join_some(others)}." if others else text
+    return f"{text} Consumers also wait at {join_some(others)}." if others else text
 
 
 def is_partly_read(copy: CopyTables, replica: Row) -> bool:
@@ -245,15 +284,17 @@ def find_data_ends(copy: CopyTables, replicas: Sequence[Row]) -> dict[int, int]:
     return ends
 
 
-def find_contradiction(copy: CopyTables, replica: Row) -> Iterator[Line]:
+def find_contradiction(copy: CopyTables, replica: Row) -> Iterator[Fact]:
     """Warns when a finding says that consumers may get something else than this log holds."""
     for finding in copy.findings:
         is_relevant = get_detector(finding.code).affects_reads
         is_here = finding.partition_name == name_partition(replica)
         if is_relevant and is_here and finding.severity != "info":
-            yield Line(
+            yield Fact(
                 "Warning",
-                f"Consumers may see something else: {finding.title} (finding {finding.finding_id[:12]}).",
+                f"Consumers may receive something other than this log holds. {cite_finding('', finding).text}",
+                "contradiction",
+                finding.finding_id,
             )
             return
 
@@ -271,44 +312,46 @@ def _find_stable_offset(copy: CopyTables, replica: Row) -> int:
 
 def _describe_state(
     copy: CopyTables, name: str, replicas: Sequence[Row], absent: Sequence[str] = ()
-) -> list[Line]:
+) -> list[Fact]:
     """Returns all that speaks against reading these partitions. Only without any are they CLEAR."""
     keys = dict.fromkeys((replica["topic"], replica["partition"]) for replica in replicas)
     blockers = [copy.blockers[key] for key in keys if key in copy.blockers]
-    lines = [Line("BLOCKED", describe_blockers(copy, blockers))] if blockers else []
+    lines = (
+        [Fact("BLOCKED", describe_blockers(copy, blockers), "open_transaction")] if blockers else []
+    )
     lines += describe_pending(
         copy, [row for row in copy.pending_commits if (row["topic"], row["partition"]) in keys]
     )
     unread = [*absent, *(name_partition(row) for row in replicas if is_partly_read(copy, row))]
     if unread and not blockers:
         text = (
-            f"No transaction is open in what was read of {name}, but all or a part of "
-            f"{join_some(unread)} is missing or unreadable, or its replica may be out of sync."
+            f"No transaction is open in the parts of {name} that were read. But one may be open in "
+            f"{join_some(unread)}, because the audit did not get a complete replica that is known to be in sync."
         )
-        lines.append(Line("UNKNOWN", text))
+        lines.append(Fact("UNKNOWN", text, "partly_read"))
     lines += list_objections(copy, replicas)
     if lines:
         return lines
     if replicas[0]["topic"] in INTERNAL_TOPICS:
         return [
-            Line(
+            Fact(
                 "INTERNAL", f"{name} belongs to Kafka itself. Ask for a transactional id or group."
             )
         ]
     scope = "these partitions" if replicas[1:] else "this partition"
     return [
-        Line(
+        Fact(
             "CLEAR",
-            f"{name} is not blocked: no transaction is open in {scope} at the end of this copy.",
+            f"{name} is not blocked. No transaction was open in {scope} when the logs were copied.",
         )
     ]
 
 
-def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) -> str:
+def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) -> Fact:
     end, replica_id = replica["log_end_offset"], replica["replica_id"]
     batches = copy.read_last(bronze.BATCH, ["base_offset"], 1, replica_id=[replica_id])
     if not batches:
-        return "No batch of this log was read."
+        return Fact("End", "No batch of this log was read.")
     content = name_marker(batches[0]) if batches[0]["is_control"] else "a record"
     text = f"The last offset, {batches[0]['last_offset']}, is {content}."
     data_end = end if is_blocked else find_data_ends(copy, [replica]).get(replica_id, end)
@@ -317,19 +360,25 @@ def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) 
     if end > data_end:
         text += (
             f" A read_committed consumer that has committed offset {data_end} shows a lag of {end - data_end:,} "
-            "and has nothing left to read."
+            "although it has nothing left to read."
         )
-    return text
+    return Fact("End", text, "lag_without_records" if end > data_end else "")
 
 
-def _list_aborts(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Line]:
+def _list_aborts(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Fact]:
     only = {"replica_id": [row["replica_id"] for row in replicas], "is_transactional": [True]}
     counts = copy.count_values(silver.PARTITION_TXN, "marker_type", is_open=[False], **only)
-    text = f"{counts[ControlType.ABORT]:,} of {format_count(counts.total(), 'ended transaction')} with records"
-    text += ", counted in each partition." if len(replicas) > 1 else "."
+    if not counts:
+        yield Fact("Aborts", "No transaction with records has ended here.", "no_transactions")
+        return
+    text = (
+        f"Aborted: {counts[ControlType.ABORT]:,} of {format_count(counts.total(), 'ended transaction')} with "
+        "records."
+    )
+    text += " A transaction counts once for each of its partitions." if replicas[1:] else ""
     if counts[None]:
         text += f" The outcome of {counts[None]:,} is unknown."
-    yield Line("Aborts", text + (" Most recent first:" if counts[ControlType.ABORT] else ""))
+    yield Fact("Aborts", text + (" The most recent are:" if counts[ControlType.ABORT] else ""))
     for row in copy.read_last(
         silver.PARTITION_TXN,
         ["marker_ms", "marker_offset"],
@@ -337,5 +386,5 @@ def _list_aborts(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Line]:
         marker_type=[ControlType.ABORT],
         **only,
     ):
-        end = describe_end(copy, row)
-        yield Line("", f"* {name_offsets(row)}, written by {name_owner(copy, row)}: {end}")
+        end = summarise_end(copy, row)
+        yield Fact("", f"- {name_offsets(row)}, written by {name_owner(copy, row)}: {end}")

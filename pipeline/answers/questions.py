@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 
+from pipeline.answers.answer import Answer, Fact, Part
 from pipeline.answers.clients import answer_application, answer_epoch, answer_producer
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.groups import answer_group
@@ -20,18 +21,18 @@ from pipeline.answers.records import answer_record, find_batch, find_partition_t
 from pipeline.answers.timeouts import total_timeouts
 from pipeline.model.finding import Coordinates, Finding
 from pipeline.report.examples import covers, format_location, sort_findings
-from pipeline.report.words import Line, name_partition
+from pipeline.report.words import name_partition
 from schemas import silver
 
 _PRODUCER = re.compile(r"(?:producer )?(\d{1,18})", re.ASCII)
 
 
-def answer(copies: Sequence[CopyTables], question: str) -> list[Line]:
+def answer(copies: Sequence[CopyTables], question: str) -> list[Answer]:
     """Returns the answer of each copy that holds the subject."""
     return _ask_each(copies, lambda copy: _answer_from(copy, question))
 
 
-def answer_timeouts(copies: Sequence[CopyTables], subjects: Sequence[str]) -> list[Line]:
+def answer_timeouts(copies: Sequence[CopyTables], subjects: Sequence[str]) -> list[Answer]:
     """Totals the timeouts of the transactional ids among several subjects."""
     return _ask_each(
         copies,
@@ -47,19 +48,23 @@ def answer_timeouts(copies: Sequence[CopyTables], subjects: Sequence[str]) -> li
 
 
 def _ask_each(
-    copies: Sequence[CopyTables], ask: Callable[[CopyTables], Iterator[Line]]
-) -> list[Line]:
-    lines = []
+    copies: Sequence[CopyTables], ask: Callable[[CopyTables], Iterator[Part]]
+) -> list[Answer]:
+    """Only the newest copy that has the subject gives next steps, because those of older copies may be outdated."""
+    answers: list[Answer] = []
     for copy in copies:
-        copy_lines = list(ask(copy))
-        if copy_lines and copies[1:]:
+        if not (result := Answer().add(ask(copy))):
+            continue
+        if copies[1:]:
             age = "The newest" if copy is copies[0] else "An older one"
-            lines.append(Line("Copy", f"{age} of {len(copies)} copies: {copy.log_dir}"))
-        lines += copy_lines
-    return lines
+            result.facts.insert(0, Fact("Copy", f"{age} of {len(copies)} copies: {copy.log_dir}"))
+        if answers:
+            result.steps.clear()
+        answers.append(result)
+    return answers
 
 
-def _answer_from(copy: CopyTables, question: str) -> Iterator[Line]:
+def _answer_from(copy: CopyTables, question: str) -> Iterator[Part]:
     """Answers each meaning of a name: a Streams application is also a group, and may be a topic."""
     place = parse_place(question)
     if place and (replica := copy.partitions.get((place.topic, place.partition))):
@@ -143,6 +148,7 @@ def read_text(copies: Sequence[CopyTables], text: str) -> Mentions:
 def list_questions(copies: Sequence[CopyTables], mentions: Mentions) -> list[str]:
     """Returns what a pasted text clearly names, then its other words that are names in the run."""
     subjects, names = mentions.list_subjects(), list_names(copies)
+    partitions = {name_partition(row) for copy in copies for row in copy.partitions.values()}
     groups = sorted({group for copy in copies for group in copy.connect_groups})
     tasks = {f"{group}-{task}": task for task in mentions.connect_tasks for group in groups}
     subjects += [task_id for task_id in tasks if task_id in names]
@@ -161,6 +167,16 @@ def list_questions(copies: Sequence[CopyTables], mentions: Mentions) -> list[str
         for row in mentions.rows
         if {"topic", "partition", "committed"} <= row.keys() and row.get("lag") != "0"
     ]
+    # The answer about a group includes the partitions in its rows of a table of lags.
+    groups = [row["groupId"] for row in mentions.rows if row.get("groupId") in names]
+    covered = {
+        name_partition(row)
+        for row in mentions.rows
+        if {"topic", "partition"} <= row.keys()
+        and row.get("groupId") in groups
+        and name_partition(row) in partitions
+    }
+    subjects = [*groups, *(subject for subject in subjects if subject not in covered)]
     return _drop_wider(copies, list(dict.fromkeys(subjects)), mentions)
 
 

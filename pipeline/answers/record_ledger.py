@@ -14,10 +14,11 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.answers.answer import Fact
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.transactions import format_at, name_offsets, name_owner
 from pipeline.model.text import format_count
-from pipeline.report.words import Line, Row, name_partition
+from pipeline.report.words import Row, name_partition
 from schemas.applications import (
     INPUT_REASONS,
     OUTPUT_REASONS,
@@ -66,13 +67,13 @@ def _explain(reason: str) -> str:
     return INPUT_REASONS[InputReason(reason)].replace("`", "")
 
 
-def _count_rest(label: str, rows: Sequence[Any], noun: str, table: Table) -> Iterator[Line]:
+def _count_rest(label: str, rows: Sequence[Any], noun: str, table: Table) -> Iterator[Fact]:
     if (rest := len(rows) - _MAX_LINES) > 0:
         more = format_count(rest, f"more {noun}")
-        yield Line(label, f"See {table.layer}.{table.name} for {more}.")
+        yield Fact(label, f"See {table.layer}.{table.name} for {more}.")
 
 
-def describe_inputs(copy: CopyTables, partition_txn: Row) -> Iterator[Line]:
+def describe_inputs(copy: CopyTables, partition_txn: Row) -> Iterator[Fact]:
     """Names the input ranges of the transaction that wrote to an output partition, and who owned them."""
     if partition_txn["marker_offset"] is None:
         return
@@ -90,19 +91,22 @@ def describe_inputs(copy: CopyTables, partition_txn: Row) -> Iterator[Line]:
     ):
         return  # Nothing shows that this producer has an input.
     if not is_linked:
-        yield Line("Input", f"Its input is not known. {_NOT_LINKED}")
+        yield Fact("Input", f"Its input is not known. {_NOT_LINKED}")
         return
     for commit in commits[:_MAX_LINES]:
-        yield Line("Input", _describe_range(commit) + _describe_owner(commit))
+        yield Fact("Input", _describe_range(commit) + _describe_owner(commit))
     yield from _count_rest("Input", commits, "partition", TRANSACTION_INPUT)
     others = _read_transaction(copy, TRANSACTION_OUTPUT, output)
     is_unsure = any(row["topic"] == OFFSETS_TOPIC for row in others)
     if is_unsure or (not commits and output["link"] != Link.COORDINATOR):
-        yield Line(
+        yield Fact(
             "Input", f"The transaction may hold commits that were not read from {OFFSETS_TOPIC}."
         )
     elif not commits:
-        yield Line("Input", "The transaction holds no offsets, although others of its producer do.")
+        yield Fact(
+            "Input",
+            "The transaction holds no offsets, although other transactions of its producer do.",
+        )
 
 
 def _describe_range(commit: Row) -> str:
@@ -110,7 +114,8 @@ def _describe_range(commit: Row) -> str:
     first, end, reason = commit["first_offset"], commit["committed_offset"], commit["count_reason"]
     if commit["outcome"] != LedgerOutcome.COMMITTED:
         return (
-            f"Offset {end} of {partition} for group {group}. {_WITHOUT_EFFECT[commit['outcome']]}"
+            f"The transaction holds offset {end} of {partition} for group {group}. "
+            f"{_WITHOUT_EFFECT[commit['outcome']]}"
         )
     if first == end:
         return f"Group {group} committed offset {end} of {partition} again, so it consumed nothing there."
@@ -140,7 +145,7 @@ def _describe_owner(commit: Row) -> str:
     return f" Member {commit['owner_member_id']}{process} owned the partition then."
 
 
-def describe_consumers(copy: CopyTables, replica: Row, offset: int) -> Iterator[Line]:
+def describe_consumers(copy: CopyTables, replica: Row, offset: int) -> Iterator[Fact]:
     """Says for each group of a partition which commit passed an offset, and which output was committed with it."""
     first, end = pc.field("first_offset"), pc.field("committed_offset")
     may_pass = (end > offset) & (first.is_null() | (first <= offset))
@@ -162,7 +167,7 @@ def describe_consumers(copy: CopyTables, replica: Row, offset: int) -> Iterator[
     yield from _count_rest("Group", groups, "group", TRANSACTION_INPUT)
 
 
-def _describe_group(copy: CopyTables, commits: Sequence[Row], offset: int) -> Iterator[Line]:
+def _describe_group(copy: CopyTables, commits: Sequence[Row], offset: int) -> Iterator[Fact]:
     group, latest = commits[0]["group_id"], commits[-1]
     beyond = [commit for commit in commits if commit["committed_offset"] > offset]
     passing = [
@@ -172,45 +177,49 @@ def _describe_group(copy: CopyTables, commits: Sequence[Row], offset: int) -> It
         or (commit["first_offset"] is not None and commit["first_offset"] <= offset)
     ]
     if len(passing) > 1:
-        yield Line("Group", f"Group {group} committed past this offset {len(passing):,} times.")
+        yield Fact("Group", f"Group {group} committed past this offset {len(passing):,} times.")
     for commit in passing[:_MAX_COMMITS]:
         yield from _describe_passing(copy, commit)
     if beyond and not passing:
         reason = _explain(beyond[0]["count_reason"] or InputReason.COMMITS_MISSING)
-        yield Line(
+        yield Fact(
             "Group",
             f"Group {group} has committed past this offset. Which commit passed it is not known, because {reason}.",
         )
     if latest["is_latest"] and latest["committed_offset"] <= offset:
-        state = "has gone back since" if beyond else "has not committed past this offset"
-        yield Line("Group", f"Group {group} {state}. It is at offset {latest['committed_offset']}.")
+        state = (
+            "has since gone back to an earlier offset"
+            if beyond
+            else "has not committed past this offset"
+        )
+        yield Fact("Group", f"Group {group} {state}. It is at offset {latest['committed_offset']}.")
 
 
-def _describe_passing(copy: CopyTables, commit: Row) -> Iterator[Line]:
+def _describe_passing(copy: CopyTables, commit: Row) -> Iterator[Fact]:
     how = "outside a transaction"
     if commit["is_transactional"]:
         how = f"in a transaction of {name_owner(copy, commit)}"
-    yield Line(
+    yield Fact(
         "Group",
         f"{_describe_range(commit)} It did so {how}{format_at(commit['append_ms'])}.{_describe_owner(commit)}",
     )
     if not commit["is_transactional"]:
         return
     if commit["transaction_key"] is None:
-        yield Line("Output", f"Its output is not known. {_NOT_LINKED}")
+        yield Fact("Output", f"Its output is not known. {_NOT_LINKED}")
         return
     rows = _read_transaction(copy, TRANSACTION_OUTPUT, commit)
     outputs = [row for row in rows if row["topic"] != OFFSETS_TOPIC]
     for output in outputs[:_MAX_LINES]:
-        yield Line("Output", _describe_output(output))
+        yield Fact("Output", _describe_output(output))
     yield from _count_rest("Output", outputs, "partition", TRANSACTION_OUTPUT)
     if commit["link"] != Link.COORDINATOR:
-        yield Line(
+        yield Fact(
             "Output",
             "The coordinator's list of its partitions was not read, so it may have written to others too.",
         )
     elif not outputs:
-        yield Line("Output", "That transaction wrote no records.")
+        yield Fact("Output", "That transaction wrote no records.")
 
 
 def _describe_output(output: Row) -> str:

@@ -6,27 +6,49 @@ from collections.abc import Iterator
 
 import pyarrow.compute as pc
 
+from pipeline.answers.answer import Cause, Fact, NextStep, Part, decide, weigh
+from pipeline.answers.contents import Content, Contents, count_contents
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.endings import (
+    describe_end,
+    describe_timeout_effect,
+    explain_marker,
+    name_outcome,
+)
+from pipeline.answers.offset_causes import BELOW_START_CAUSES, LogStart
 from pipeline.answers.partitions import (
     describe_high_watermark,
     find_contradiction,
     find_replicated_end,
+    find_stable_range,
     name_marker,
 )
 from pipeline.answers.record_ledger import describe_consumers, describe_inputs
 from pipeline.answers.transactions import (
-    OUTCOMES,
-    describe_end,
+    advise_on_open,
     describe_open,
-    describe_timeout_effect,
-    list_ways_out,
     name_offsets,
     name_owner,
 )
+from pipeline.model.advice import CONSOLE_CONSUMER, format_option, make_command
 from pipeline.model.text import format_count
-from pipeline.report.words import Line, Row, name_partition
+from pipeline.report.words import Row, name_partition
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, ControlType
+
+_GAP_CAUSES: tuple[Cause[tuple[Row, int]], ...] = (
+    Cause(
+        "compaction",
+        "Compaction removed it. It removes aborted records, markers and the older values of a key.",
+        condition=lambda at: decide(proven=at[1] < (at[0]["cleaner_offset"] or 0)),
+    ),
+    Cause(
+        "not_copied",
+        "Its segment was not copied.",
+        "Copy the whole directory of the partition, and audit again.",
+    ),
+)
+"""The evidence is the replica and the offset."""
 
 
 def find_batch(copy: CopyTables, replica: Row, offset: int) -> Row | None:
@@ -35,40 +57,34 @@ def find_batch(copy: CopyTables, replica: Row, offset: int) -> Row | None:
     return next(copy.read(bronze.BATCH, includes, replica_id=[replica["replica_id"]]), None)
 
 
-def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Line]:
-    """Says what happened to the record at an offset. The label of the first line is the outcome."""
+def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]:
+    """Says what happened to the record at an offset. The label of the first fact is the outcome."""
     place = f"{name_partition(replica)}@{offset}"
     log_start = replica["log_start_offset"] or 0
     batch = find_batch(copy, replica, offset)
     if offset < log_start:
-        yield Line(
-            "REMOVED",
-            f"{place} was removed by retention or DeleteRecords: the log starts at offset {log_start}.",
-        )
+        text = f"{place} is no longer in the log, which starts at offset {log_start}."
+        yield Fact("REMOVED", text, "below_start")
         yield from describe_consumers(copy, replica, offset)
+        yield weigh("the offset was removed", BELOW_START_CAUSES, LogStart(is_known=True))
     elif batch is None:
-        label, text = _explain_absence(copy, replica, offset)
-        yield Line(label, f"{place} {text}")
+        yield from _describe_absence(copy, replica, offset)
     elif batch["is_control"]:
-        yield Line(
-            "MARKER", f"{place} is {name_marker(batch)}, not a record. No consumer receives it."
-        )
-        if ended := find_partition_txn(copy, batch):
-            end = describe_end(copy, ended)
-            yield Line("Ended", f"The transaction of {name_owner(copy, ended)} was {end}")
+        yield from _describe_marker(copy, replica, batch)
     elif batch["records_count"] == 0:
-        yield Line("REMOVED", f"{place} was removed by compaction; only its batch header is left.")
+        text = f"{place} was removed by compaction. Only the header of its batch is left."
+        yield Fact("REMOVED", text, "compacted")
     else:
         if batch["is_transactional"]:
             yield from _describe_transactional(copy, replica, batch, offset)
         else:
             producer_id = batch["producer_id"]
             writer = "" if producer_id in (None, -1) else f" by producer {producer_id}"
-            yield Line("WRITTEN", f"{place} was written{writer} without a transaction.")
-            yield _describe_readers(copy, replica, batch, offset)
+            yield Fact("WRITTEN", f"{place} was written{writer} without a transaction.")
+            yield from _describe_readers(copy, replica, batch, offset)
             yield from describe_consumers(copy, replica, offset)
         if _is_compacted(batch):
-            yield Line(
+            yield Fact(
                 "Note",
                 f"Compaction left {format_count(batch['records_count'], 'record')} of offsets {batch['base_offset']} "
                 f"to {batch['last_offset']}. The batch header does not show whether this is one of them.",
@@ -81,51 +97,160 @@ def _is_compacted(batch: Row) -> bool:
     return count is not None and 0 <= count <= batch["last_offset"] - batch["base_offset"]
 
 
-def _explain_absence(copy: CopyTables, replica: Row, offset: int) -> Line:
-    """Says why no batch holds an offset; the text follows the place."""
+def _describe_absence(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]:
+    """Answers for an offset that no batch holds."""
+    place, first = f"{name_partition(replica)}@{offset}", copy.first_offsets[replica["replica_id"]]
     if offset >= replica["log_end_offset"]:
-        return _explain_beyond_end(copy, replica, offset)
-    if offset < (replica["local_log_start_offset"] or 0):
-        return Line("UNKNOWN", "is older than the local log, and tiered storage was not read.")
-    if replica["topic"] in INTERNAL_TOPICS:
-        return Line("INTERNAL", "is in a log of Kafka itself. Ask for a transactional id or group.")
-    if replica["is_damaged"]:
-        return Line("UNKNOWN", "is in no batch that could be read, and the log is damaged.")
-    if offset < (replica["cleaner_offset"] or 0):
-        return Line(
-            "REMOVED",
-            f"is not in the log, which was compacted up to offset {replica['cleaner_offset']}. Compaction removes "
-            "aborted records and older values of a key alike, so the outcome is unknown.",
+        yield _describe_beyond_end(copy, replica, offset)
+    elif offset < (replica["local_log_start_offset"] or 0):
+        text = f"{place} is older than the local log, and tiered storage was not read."
+        yield Fact("UNKNOWN", text, "tiered")
+    elif replica["topic"] in INTERNAL_TOPICS:
+        yield Fact(
+            "INTERNAL", f"{place} is in a log of Kafka itself. Ask for a transactional id or group."
         )
-    first = copy.first_offsets[replica["replica_id"]]
-    if offset < first:
-        return Line(
+    elif replica["is_damaged"]:
+        yield Fact(
             "UNKNOWN",
-            f"is before the copied log, which begins at offset {first}. Retention or compaction removed it, or "
-            "its segment was not copied.",
+            f"{place} is in no batch that could be read, and the log is damaged.",
+            "damaged",
         )
-    return Line("UNKNOWN", "is in a gap of the log: it was compacted, or a segment was not copied.")
+    elif offset < first and offset >= (replica["cleaner_offset"] or 0):
+        text = f"{place} is before the copied log, which begins at offset {first}."
+        yield Fact("UNKNOWN", text, "before_copy")
+        yield weigh("the offset is missing", BELOW_START_CAUSES, LogStart(is_known=False))
+    else:
+        explanation = weigh("the offset is missing", _GAP_CAUSES, (replica, offset))
+        text = f"{place} is in a gap of the log, so its outcome is unknown."
+        if explanation.is_proven:
+            text += f" The log was compacted up to offset {replica['cleaner_offset']}."
+        yield (
+            Fact("REMOVED", text, "compacted")
+            if explanation.is_proven
+            else Fact("UNKNOWN", text, "gap")
+        )
+        yield explanation
 
 
-def _explain_beyond_end(copy: CopyTables, replica: Row, offset: int) -> Line:
-    beyond = f"is beyond the end of the copied log (log end offset {replica['log_end_offset']})."
+def _describe_beyond_end(copy: CopyTables, replica: Row, offset: int) -> Fact:
+    name, end = name_partition(replica), replica["log_end_offset"]
+    beyond = f"{name}@{offset} is not in the copied log, whose log end offset is {end}."
     if offset < (replica["high_watermark"] or 0):
-        return Line(
-            "UNKNOWN",
-            f"{beyond} It was written, because the high watermark is {replica['high_watermark']}. Copy "
-            f"{name_partition(replica)} again.",
+        text = (
+            f"{beyond} It was written, because the high watermark is {replica['high_watermark']}. Copy {name} "
+            "again to see it."
         )
+        return Fact("UNKNOWN", text, "not_copied")
     for other in copy.replicas:
-        if name_partition(other) == name_partition(replica) and offset < other["log_end_offset"]:
-            return Line("UNKNOWN", f"{beyond} An outdated replica in {other['log_dir']} is longer.")
+        if name_partition(other) == name and offset < other["log_end_offset"]:
+            text = f"{beyond} An outdated replica in {other['log_dir']} is longer."
+            return Fact("UNKNOWN", text, "in_outdated_replica")
     if replica["is_damaged"]:
-        return Line("UNKNOWN", f"{beyond} The log is damaged and may have been longer.")
+        return Fact("UNKNOWN", f"{beyond} The log is damaged and may have been longer.", "damaged")
     if replica["is_one_instant"]:
-        return Line(
-            "UNWRITTEN",
-            f"{beyond} The copied brokers did not have it when they stopped or were fetched.",
+        text = f"{beyond} The brokers did not have this offset when they stopped or when their logs were fetched."
+        return Fact("UNWRITTEN", text, "beyond_end" if offset > end else "at_end")
+    return Fact(
+        "UNKNOWN", f"{beyond} It may have been written after the logs were copied.", "after_copy"
+    )
+
+
+def _describe_marker(copy: CopyTables, replica: Row, batch: Row) -> Iterator[Part]:
+    offset = batch["base_offset"]
+    text = (
+        f"{name_partition(replica)}@{offset} is {name_marker(batch)}, not a record. It takes up an offset, but a "
+        "client library does not hand it to the application."
+    )
+    yield Fact("MARKER", text, "marker")
+    if ended := find_partition_txn(copy, batch):
+        yield Fact(
+            "Ended", f"The transaction of {name_owner(copy, ended)} was {describe_end(ended)}"
         )
-    return Line("UNKNOWN", f"{beyond} It was never written, or it is newer than this copy.")
+        yield from explain_marker(copy, ended)
+    yield from _describe_stretch(copy, replica, offset)
+    yield NextStep(
+        "check_library",
+        "If a consumer received this offset as an empty or unreadable message, its client library does not "
+        "filter out markers. Update or replace the library.",
+    )
+
+
+def describe_next_data(replica: Row, offset: int, contents: Contents) -> str:
+    """Says how far the markers and aborted records reach that begin at an offset, and what follows them."""
+    stop, content = contents.next_data or (replica["log_end_offset"], None)
+    text = (
+        f"Offsets {offset} to {stop - 1} hold nothing for a read_committed consumer. "
+        if stop - offset > 1
+        else ""
+    )
+    if content is None:
+        return f"{text}No record follows up to the log end offset, {stop}."
+    if content is Content.READABLE:
+        return f"{text}The next readable record is at offset {stop}."
+    return f"{text}At offset {stop} follows a {content.value[0]}."
+
+
+def _describe_stretch(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]:
+    """Tells a reader that stands on a marker or an aborted record where it can continue."""
+    stable, replica_id = find_stable_range(copy, replica, offset), replica["replica_id"]
+    if offset not in stable:
+        if blocker := copy.blockers.get((replica["topic"], replica["partition"])):
+            yield from _describe_wait(copy, blocker)
+        return
+    contents = count_contents(copy, {replica_id: stable})[replica_id]
+    stop = contents.next_data[0] if contents.next_data else replica["log_end_offset"]
+    if _count_missing(copy, replica, offset, stop):
+        text = "A later part of the log is missing or unreadable, so the next readable record is not known."
+        yield Fact("Following", text, "unknown_stretch")
+        return
+    yield Fact("Following", describe_next_data(replica, offset, contents), "stretch")
+    text = (
+        "If a consumer does not get past this offset, check that it keeps polling after an empty poll. It must "
+        "not seek back, or expect a record at every offset."
+    )
+    if stop in stable or stop == stable.stop:
+        text += f" You can also move it to offset {stop}, which skips no committed record."
+    yield NextStep("pass_stretch", text)
+
+
+def _describe_aborted(copy: CopyTables, replica: Row, txn: Row, offset: int) -> Iterator[Part]:
+    text = (
+        "The broker sends aborted records to every consumer. With read_committed, the client library must filter "
+        "them out. With read_uncommitted, the application receives them."
+    )
+    is_indexed = any(
+        copy.scan(
+            bronze.SIDECAR,
+            replica_id=[replica["replica_id"]],
+            entry_kind=["aborted_txn"],
+            producer_id=[txn["producer_id"]],
+            last_offset=[txn["marker_offset"]],
+        )
+    )
+    if is_indexed:
+        text += " The broker's transaction index lists this abort, so the broker tells clients about it."
+    yield Fact("Readers", text, "aborted")
+    transaction = copy.find_transaction(txn)
+    if transaction and transaction["cause"] == "timeout":
+        yield from describe_timeout_effect(copy.find_application(transaction["transactional_id"]))
+    yield from explain_marker(copy, txn)
+    yield NextStep(
+        "send_again",
+        "If you need this record, check whether the application sent it again. Kafka does not do that.",
+    )
+    yield NextStep(
+        "check_library",
+        "If a consumer received this record, check that it sets isolation.level=read_committed. The default of "
+        "the Java client is read_uncommitted. If it does, compare with Kafka's own consumer. If that one skips "
+        "the record, your client library is at fault:",
+        make_command(
+            CONSOLE_CONSUMER,
+            format_option("--topic", replica["topic"]),
+            f"--partition {replica['partition']} --offset {offset} --isolation-level read_committed",
+            "--property print.offset=true --max-messages 1 --timeout-ms 10000",
+        ).command,
+    )
+    yield from _describe_stretch(copy, replica, offset)
 
 
 def find_partition_txn(copy: CopyTables, batch: Row) -> Row | None:
@@ -143,39 +268,39 @@ def find_partition_txn(copy: CopyTables, batch: Row) -> Row | None:
 
 def _describe_transactional(
     copy: CopyTables, replica: Row, batch: Row, offset: int
-) -> Iterator[Line]:
+) -> Iterator[Part]:
     place = f"{name_partition(replica)}@{offset}"
     partition_txn = find_partition_txn(copy, batch)
-    if partition_txn is None or _may_lack_marker(copy, replica, batch, partition_txn):
-        yield Line(
-            "UNKNOWN",
-            f"{place} was written in a transaction of producer {batch['producer_id']}. A later part of the log "
-            "is missing or unreadable, and its marker may be in that part.",
+    if partition_txn is None or _count_missing(
+        copy,
+        replica,
+        batch["last_offset"] + 1,
+        partition_txn["marker_offset"] or replica["log_end_offset"],
+    ):
+        text = (
+            f"{place} was written in a transaction of producer {batch['producer_id']}. A later part of the log is "
+            "missing or unreadable, and the marker of the transaction may be in that part."
         )
+        yield Fact("UNKNOWN", text, "marker_not_read")
         return
     marker_type = partition_txn["marker_type"]
     if partition_txn["is_open"]:
-        yield Line("OPEN", f"{place} belongs to {describe_open(copy, partition_txn)}")
-        yield Line("Readers", "read_committed consumers do not receive it while it is open.")
+        yield Fact("OPEN", f"{place} belongs to {describe_open(copy, partition_txn)}")
+        text = "read_committed consumers do not receive the record while its transaction is open."
+        yield Fact("Readers", text, "held_back")
+        yield from advise_on_open(copy, [partition_txn])
     else:
-        transaction = copy.find_transaction(partition_txn)
-        yield Line(
-            OUTCOMES.get(marker_type, "unknown").upper(),
+        yield Fact(
+            name_outcome(partition_txn, "marker_type"),
             f"{place} belongs to a transaction of {name_owner(copy, partition_txn)}. "
-            f"It was {describe_end(copy, partition_txn)}",
+            f"It was {describe_end(partition_txn)}",
+            partition_txn["alignment"],
         )
         if marker_type == ControlType.COMMIT:
-            yield _describe_readers(copy, replica, batch, offset)
+            yield from _describe_readers(copy, replica, batch, offset)
         elif marker_type == ControlType.ABORT:
-            text = (
-                "read_committed consumers skip aborted records; read_uncommitted ones receive them."
-            )
-            if transaction and transaction["cause"] == "timeout":
-                text += describe_timeout_effect(
-                    copy.find_application(transaction["transactional_id"])
-                )
-            yield Line("Readers", text)
-    yield Line(
+            yield from _describe_aborted(copy, replica, partition_txn, offset)
+    yield Fact(
         "Records",
         f"In this partition, the transaction has {format_count(partition_txn['record_count'], 'record')} "
         f"within {name_offsets(partition_txn)} "
@@ -184,16 +309,13 @@ def _describe_transactional(
     yield from describe_inputs(copy, partition_txn)
     if marker_type == ControlType.COMMIT:
         yield from describe_consumers(copy, replica, offset)
-    yield from list_ways_out(copy, [partition_txn])
 
 
-def _may_lack_marker(copy: CopyTables, replica: Row, batch: Row, partition_txn: Row) -> bool:
-    """Whether offsets are missing between a batch and the next marker that was read of its producer.
+def _count_missing(copy: CopyTables, replica: Row, start: int, end: int) -> int:
+    """Counts the offsets from `start` to before `end` that were not read.
 
     Gaps that the cleaner made do not count: it keeps a marker as long as a record of its transaction is left.
     """
-    start = batch["last_offset"] + 1
-    end = partition_txn["marker_offset"] or replica["log_end_offset"]
     if not replica["is_damaged"]:
         start = max(start, replica["cleaner_offset"] or 0)
         end = min(end, replica["history_start_offset"])
@@ -203,19 +325,28 @@ def _may_lack_marker(copy: CopyTables, replica: Row, batch: Row, partition_txn: 
         for piece in copy.scan(bronze.BATCH, between, replica_id=[replica["replica_id"]]):
             deltas = pc.subtract(piece["last_offset"], piece["base_offset"])
             missing -= pc.sum(deltas, min_count=0).as_py() + piece.num_rows
-    return bool(missing > 0)
+    return max(missing, 0)
 
 
-def _describe_readers(copy: CopyTables, replica: Row, batch: Row, offset: int) -> Line:
+def _describe_wait(copy: CopyTables, blocker: Row) -> Iterator[Part]:
+    text = (
+        f"read_committed consumers cannot read this far yet. They wait at offset {blocker['last_stable_offset']} "
+        f"for {describe_open(copy, blocker)}"
+    )
+    yield Fact("Readers", text, "held_back")
+    yield from advise_on_open(copy, [blocker])
+
+
+def _describe_readers(copy: CopyTables, replica: Row, batch: Row, offset: int) -> Iterator[Part]:
     """Says whether consumers can read a record that is committed or needs no commit."""
     blocker = copy.blockers.get((replica["topic"], replica["partition"]))
     if blocker is not None and blocker["last_stable_offset"] <= offset:
-        return Line(
-            "Readers",
-            f"read_committed consumers cannot read it yet. They wait at offset {blocker['last_stable_offset']} "
-            f"for {describe_open(copy, blocker)}",
-        )
-    if offset >= find_replicated_end(copy, replica):
-        return Line("Readers", f"It may not be readable yet. {describe_high_watermark(replica)}")
-    condition = " if compaction kept it" if _is_compacted(batch) else ""
-    return Line("Readers", f"read_committed consumers can read it{condition}.")
+        yield from _describe_wait(copy, blocker)
+    elif offset >= find_replicated_end(copy, replica):
+        text = f"It may not be readable yet. {describe_high_watermark(replica)}"
+        yield Fact("Readers", text, "not_replicated")
+    elif _is_compacted(batch):
+        text = "read_committed consumers can read it if compaction kept it."
+        yield Fact("Readers", text, "readable_if_kept")
+    else:
+        yield Fact("Readers", "read_committed consumers can read it.", "readable")

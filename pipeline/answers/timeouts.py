@@ -10,13 +10,15 @@ from itertools import islice, product
 
 import pyarrow as pa
 
+from pipeline.answers.answer import Fact
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.endings import describe_timeout_effect
 from pipeline.answers.mentions import Writer
-from pipeline.answers.transactions import describe_timeout_effect, name_offsets
+from pipeline.answers.transactions import name_offsets
 from pipeline.model.finding import Coordinates
 from pipeline.model.text import format_count
 from pipeline.replay.application import Application, Framework
-from pipeline.report.words import Line, Row, join_some, name_partition
+from pipeline.report.words import Row, join_some, name_partition
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC, ControlType
 
@@ -51,7 +53,7 @@ class _Totals:
                 self.add_place(application, place)
 
 
-def total_timeouts(copy: CopyTables, writers: Collection[Writer]) -> Iterator[Line]:
+def total_timeouts(copy: CopyTables, writers: Collection[Writer]) -> Iterator[Fact]:
     """Totals what timeouts aborted of these transactional ids, if anything."""
     wanted = set(writers)
 
@@ -62,7 +64,7 @@ def total_timeouts(copy: CopyTables, writers: Collection[Writer]) -> Iterator[Li
         return not wanted.isdisjoint(fitting)
 
     if wanted and (text := describe_timeouts(copy, is_selected)):
-        yield Line("Timeouts", text)
+        yield Fact("Timeouts", text)
 
 
 def describe_timeouts(copy: CopyTables, is_selected: IsSelected) -> str:
@@ -83,13 +85,13 @@ def describe_timeouts(copy: CopyTables, is_selected: IsSelected) -> str:
     text = f"{format_count(counts[first], 'transaction')} of {first} ended by timeout"
     if records[first]:
         ranges = join_some(sorted(map(name_offsets, totals.places[first].values())))
-        text += f", {format_count(records[first], 'record')} aborted (within {ranges})."
-        text += describe_timeout_effect(first)
+        text += f". That aborted {format_count(records[first], 'record')} within {ranges}."
+        text += "".join(f" {fact.text}" for fact in describe_timeout_effect(first))
     else:
-        text += "; the copy shows no records aborted by that."
+        text += ". The logs show no records that were aborted with it."
     if others:
         text += (
-            f" Also timed out: {format_count(counts.total() - counts[first], 'transaction')} of "
+            f" Timeouts also ended {format_count(counts.total() - counts[first], 'transaction')} of "
             f"{join_some(list(map(str, others)))}, with {format_count(records.total() - records[first], 'record')}."
         )
     return text

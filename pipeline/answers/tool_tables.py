@@ -4,12 +4,21 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from pipeline.answers.answer import Cause, Explanation, Fact, NextStep, Part, weigh
+from pipeline.answers.offset_causes import (
+    BEYOND_END_CAUSES,
+    LARGE_LAG_CAUSES,
+    SMALL_LAG_CAUSES,
+    Commit,
+    Lag,
+)
+from pipeline.model.advice import ANY_CLUSTER
 from pipeline.model.installation import get_launcher
 from pipeline.model.text import format_span
-from pipeline.report.words import COMMAND, Line, mention_rest
+from pipeline.report.words import mention_rest
 from schemas.codes import OFFSETS_TOPIC, TWO_PHASE_TIMEOUT_MS
 
 Cells = Mapping[str, str]
@@ -35,13 +44,41 @@ _WITHOUT_HEADINGS = (
     ("transactionalId", "coordinator", "producerId", "state"),
 )  # fmt: skip
 """Rows of `describe` and `list`, which their state identifies."""
-_SERVER = "--bootstrap-server <host:port>"
+_LATE_CAUSES: tuple[Cause[None], ...] = (
+    Cause(
+        "clock", "The clock of the machine that ran the tool differs from that of the coordinator."
+    ),
+    Cause(
+        "coordinator",
+        "The coordinator cannot write the abort.",
+        "Look for errors in the log of that broker.",
+    ),
+)
+_STUCK_CAUSES: tuple[Cause[None], ...] = (
+    Cause(
+        "no_leader",
+        "A partition of the transaction has no leader, or too few replicas in sync.",
+        "Check the leaders of these partitions.",
+    ),
+    Cause(
+        "coordinator",
+        "The coordinator cannot send its markers.",
+        "Look for errors in the log of that broker.",
+    ),
+    Cause(
+        "just_decided",
+        "The transaction ran for a long time and was decided only a moment ago.",
+        "Describe it again after a minute.",
+    ),
+)
 
 
 class _Reading(NamedTuple):
     urgency: int
+    kind: str
     text: str
-    command: str = ""
+    step: NextStep | None = None
+    explanation: Explanation | None = None
 
 
 def split_tables(text: str) -> Iterator[str | Cells]:
@@ -85,26 +122,30 @@ def _read_row(columns: Sequence[str], cells: Sequence[str]) -> Cells:
     return row | {"state": "Empty"} if ("offset", "None") in zip(columns, cells) else row
 
 
-def describe_rows(rows: Sequence[Cells]) -> list[Line]:
-    """Describes the rows, the most urgent first, and ends with the commands that lead further."""
-    if not rows:
-        return []
-    readings = sorted(map(_describe_row, rows), key=lambda reading: -reading.urgency)
-    texts = [reading.text for reading in readings[:MAX_ROWS]]
-    commands = [readings[0].command, f"{get_launcher()} blocked {_SERVER}"]
-    return [
-        *(Line("Table", text) for text in texts + mention_rest(len(rows) - MAX_ROWS, "the text")),
-        *(Line(COMMAND, command) for command in commands if command),
-    ]
+def describe_rows(rows: Sequence[Cells], audited: Collection[str] = ()) -> Iterator[Part]:
+    """Describes the rows, the most urgent first. The lag of an `audited` partition gets no causes and no steps."""
+    readings = sorted(
+        (_describe_row(row, audited) for row in rows), key=lambda reading: -reading.urgency
+    )
+    yield from (Fact("Table", reading.text, reading.kind) for reading in readings[:MAX_ROWS])
+    yield from (Fact("Table", text) for text in mention_rest(len(rows) - MAX_ROWS, "the text"))
+    yield from (reading.explanation for reading in readings[:MAX_ROWS] if reading.explanation)
+    if readings and readings[0].step:
+        yield readings[0].step
+    if any(
+        reading.kind not in ("audited_lag", "small_lag", "negative_lag") for reading in readings
+    ):
+        text = "Ask the running cluster whether a transaction hangs:"
+        yield NextStep("run_blocked", text, f"{get_launcher()} blocked {ANY_CLUSTER}")
 
 
-def _describe_row(row: Cells) -> _Reading:
+def _describe_row(row: Cells, audited: Collection[str]) -> _Reading:
     if not row:
-        return _Reading(
-            0,
-            "The table has no rows. That does not rule out a hanging transaction: "
-            "tools leave out what their filters or your rights hide.",
+        text = (
+            "The table has no rows. That does not rule out a hanging transaction, because the tools leave out "
+            "what their filters or your permissions hide."
         )
+        return _Reading(0, "no_rows", text)
     if "state" in row:
         return _describe_state(row)
     place = (
@@ -113,21 +154,29 @@ def _describe_row(row: Cells) -> _Reading:
         else "the partition"
     )
     if row.keys() & {"groupId", "committed", "lag"}:
-        return _describe_lag(row, place)
+        return _describe_lag(row, place, is_audited=place in audited)
     if "offset" not in row:
         return _Reading(
             0,
+            "incomplete",
             f"The row of {_name_writer(row)} has no state and no start offset. Paste all columns.",
         )
     idle = (
-        f" The time of its last record was {row['idle_min']} min old." if "idle_min" in row else ""
+        f" The timestamp of its last record was {row['idle_min']} min old."
+        if "idle_min" in row
+        else ""
     )
     return _Reading(
         2,
-        f"A transaction of {_name_writer(row)} was open in {place} from offset {row['offset']}; read_committed "
-        f"consumers cannot pass it.{idle} The row does not prove that it hangs. Do not abort it while a "
-        "coordinator holds it.",
-        f"kafka-transactions.sh {_SERVER} list",
+        "open_in_partition",
+        f"A transaction of {_name_writer(row)} was open in {place} from offset {row['offset']}, and "
+        f"read_committed consumers cannot pass it.{idle} The row does not prove that it hangs. Do not abort it "
+        "while a coordinator knows it.",
+        NextStep(
+            "list",
+            "Check whether a coordinator knows this producer:",
+            f"kafka-transactions.sh {ANY_CLUSTER} list",
+        ),
     )
 
 
@@ -138,16 +187,17 @@ def _name_writer(row: Cells) -> str:
 def _describe_state(row: Cells) -> _Reading:
     name, state = _name_writer(row), row["state"]
     if state == "Empty":
-        return _Reading(0, f"The row of {name} shows no open transaction.")
+        return _Reading(0, "idle", f"The row of {name} shows no open transaction.")
     if state.startswith("Complete"):
         outcome = "committed" if state == "CompleteCommit" else "aborted"
         return _Reading(
             0,
+            outcome,
             f"The last transaction of {name} was {outcome} ({state}). The row does not show whether a partition "
-            "still holds a hanging one.",
+            "still holds a hanging transaction.",
         )
     if state in ("Dead", "Unknown"):
-        return _Reading(0, f"The state of {name} is {state}, which shows no outcome.")
+        return _Reading(0, "no_outcome", f"The state of {name} is {state}, which shows no outcome.")
     duration_ms, timeout_ms = int(row.get("duration_ms", -1)), int(row.get("timeout_ms", -1))
     has_deadline = duration_ms >= 0 and 0 <= timeout_ms < TWO_PHASE_TIMEOUT_MS
     is_late = has_deadline and duration_ms > timeout_ms + _LATE_MS
@@ -155,61 +205,74 @@ def _describe_state(row: Cells) -> _Reading:
     partitions = row.get("partitions", "its partitions").replace(",", ", ")
     text = f"A transaction of {name} was in state {state}"
     text += f", {format_span(duration_ms)} after it began. " if duration_ms >= 0 else ". "
+    explanation = None
     if state != "Ongoing":
-        text += (
-            "It is decided, and stuck: no timeout ends it. "
-            if is_late
-            else "It is decided. It is stuck only if it stays so for a minute. "
-        )
-        text += "Do not abort it: "
-        text += (
-            "that would tear a commit. "
-            if state == "PrepareCommit"
-            else "the coordinator has to complete it. "
-        )
-        text += f"Look at the log of {coordinator}, which sends the markers, and at the leaders of {partitions}."
-    elif is_late:
-        text += (
-            f"That is past its timeout of {format_span(timeout_ms)}, so {coordinator} should have aborted it. Look "
-            "at that broker's log and clock. Do not abort single partitions: the producer could still commit."
-        )
-    else:
-        text += f"It is open, and read_committed consumers of {partitions} wait for it. Do not abort it by hand: "
-        if timeout_ms == TWO_PHASE_TIMEOUT_MS:
-            text += "it is a two-phase commit, and another system ends it."
-        elif has_deadline:
-            left = format_span(max(timeout_ms - duration_ms, 0))
-            text += f"it is legal, and {coordinator} ends it at its timeout of {format_span(timeout_ms)} ({left} left)."
+        kind = "decided_late" if is_late else "decided"
+        text += f"It is decided, and {coordinator} still has to write its markers to {partitions}. "
+        if is_late:
+            text += "It seems to be stuck, and no timeout ends a decided transaction. "
+            explanation = weigh(f"the transaction of {name} is not complete", _STUCK_CAUSES, None)
         else:
-            text += "the row does not show that it has passed its timeout."
+            text += "It is stuck only if it stays in this state for a minute. "
+        text += "Do not abort it, because " + (
+            "then only a part of it would be committed."
+            if state == "PrepareCommit"
+            else "the coordinator has to complete it."
+        )
+    elif is_late:
+        kind = "past_timeout"
+        text += (
+            f"That is past its timeout of {format_span(timeout_ms)}, so {coordinator} should have aborted it. Do "
+            "not abort it in single partitions, because the producer could still commit."
+        )
+        explanation = weigh(f"the transaction of {name} is still open", _LATE_CAUSES, None)
+    else:
+        text += f"It is open, and read_committed consumers of {partitions} wait for it. Do not abort it by hand. "
+        if timeout_ms == TWO_PHASE_TIMEOUT_MS:
+            kind = "two_phase"
+            text += "It is a two-phase commit, so another system ends it."
+        elif has_deadline:
+            kind, left = "within_timeout", format_span(max(timeout_ms - duration_ms, 0))
+            text += (
+                f"It is within its timeout of {format_span(timeout_ms)} ({left} left). After that, {coordinator} "
+                "aborts it."
+            )
+        else:
+            kind = "open"
+            text += "The row does not show that it has passed its timeout."
     if OFFSETS_TOPIC in partitions:
         text += " A group with offsets in it cannot fetch them until it ends."
     action = (
         f"describe --transactional-id={shlex.quote(name)}" if "transactionalId" in row else "list"
     )
-    return _Reading(3 if is_late else 1, text, f"kafka-transactions.sh {_SERVER} {action}")
+    step = NextStep(
+        "describe", "Check its current state:", f"kafka-transactions.sh {ANY_CLUSTER} {action}"
+    )
+    return _Reading(3 if is_late else 1, kind, text, step, explanation)
 
 
-def _describe_lag(row: Cells, place: str) -> _Reading:
+def _describe_lag(row: Cells, place: str, *, is_audited: bool) -> _Reading:
     group = f"Group {row['groupId']}" if "groupId" in row else "The group"
     if "lag" not in row and not {"committed", "end"} <= row.keys():
-        return _Reading(
-            1, f"{group}: the row of {place} lacks the committed offset or the log's end."
+        text = (
+            f"{group} has a row for {place} without a committed offset or without a log end offset."
         )
+        return _Reading(1, "incomplete", text)
     lag = int(row["lag"]) if "lag" in row else int(row["end"]) - int(row["committed"])
     text = f"{group} had a lag of {lag:,} in {place}"
     text += f", at offset {row['committed']}." if "committed" in row else "."
-    if lag == 0:
-        return _Reading(0, text)
+    if lag == 0 or is_audited:
+        return _Reading(0, "audited_lag" if is_audited else "no_lag", text)
+    advice = (
+        "Audit the cluster, and then repeat this command. The logs show what these offsets hold:"
+    )
+    step = NextStep("audit", advice, f"{get_launcher()} {ANY_CLUSTER}")
     if lag < 0:
-        return _Reading(2, f"{text} If that stays, the log was truncated or the offset is wrong.")
+        return _Reading(
+            2, "negative_lag", text, step, weigh("the lag is negative", BEYOND_END_CAUSES, Commit())
+        )
     if lag == 1:
         return _Reading(
-            1,
-            f"{text} With transactions that is usually the last marker, which no consumer receives.",
+            1, "small_lag", text, step, weigh("a lag of 1 remains", SMALL_LAG_CAUSES, Lag())
         )
-    return _Reading(
-        2,
-        f"{text} Lag counts markers and aborted records too. If the offset does not move, an open transaction "
-        "may hold the last stable offset there.",
-    )
+    return _Reading(2, "large_lag", text, step, weigh("the group lags", LARGE_LAG_CAUSES, Lag()))

@@ -1,34 +1,34 @@
-"""Sentences about one transaction: whose it is, how it ended, or until when it stays open."""
+"""Whose a transaction is, until when it stays open, and what to do about an open one."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from pipeline.answers.answer import Cause, NextStep, Part, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.detect import hanging_transaction
 from pipeline.detect.common.left_behind import LEFT_BEHIND
-from pipeline.model.finding import Finding
-from pipeline.model.text import format_span
-from pipeline.replay.application import Application, Framework
-from pipeline.report.words import COMMAND, Line, Row, format_utc, name_partition
-from schemas import silver
+from pipeline.model.advice import ANY_CLUSTER
+from pipeline.model.finding import PROVEN, Finding
+from pipeline.model.installation import get_launcher
+from pipeline.replay.application import Framework
+from pipeline.report.words import Row, format_utc, name_partition
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
 
-OUTCOMES = {ControlType.ABORT: "aborted", ControlType.COMMIT: "committed"}
-_CAUSES = {
-    "client_commit": "by the client",
-    "client_abort": "by the client",
-    "timeout": "by the coordinator after its timeout of {timeout}",
-    "fence": "by a fence: a newer producer took over the transactional id",
-}
-_NO_COORDINATOR = f"its partition of {TXN_TOPIC} is not in the copy"
-_WHY_NO_CAUSE = {
-    "not_copied": _NO_COORDINATOR,
-    "context": "the logs are not complete that far back",
-    "in_flight": "the copy of the coordinator's log ends earlier",
-}
 _LISTED = ("open", "past_deadline", "prepare_stuck")
 """With any other judgement, the producer's unfinished transaction may be a different one."""
+_UNDECIDED_CAUSES: tuple[Cause[Row], ...] = (
+    Cause(
+        "running",
+        "The transaction was still running when the logs were copied, or it ended during the copy.",
+    ),
+    Cause("hanging", "The transaction hangs: no coordinator will ever end it."),
+    Cause(
+        "marker_unreadable",
+        "Its marker is in the damaged part of the log.",
+        condition=lambda replica: decide(refuted=not replica["is_damaged"]),
+    ),
+)
 
 
 def name_offsets(row: Row) -> str:
@@ -39,14 +39,16 @@ def name_offsets(row: Row) -> str:
 
 
 def name_owner(copy: CopyTables, row: Row) -> str:
-    """Names the transactional id of a row and its application, or else its producer id."""
+    """Names the transactional id of a row, or else its producer id. It adds the framework that the id points to."""
     transactional_id = row["transactional_id"]
     if transactional_id is None:
         return f"producer {row['producer_id']}"
-    application = copy.find_application(transactional_id)
-    if application.name == transactional_id:
+    name, framework, is_guess = copy.find_application(transactional_id)
+    if not framework:
         return str(transactional_id)
-    return f"{transactional_id} of application {application}"
+    if is_guess:
+        return f"{transactional_id} (the id looks like {framework}, which is a guess)"
+    return f"{transactional_id} ({framework} application {name})"
 
 
 def is_flink(copy: CopyTables, row: Row) -> bool:
@@ -54,58 +56,9 @@ def is_flink(copy: CopyTables, row: Row) -> bool:
     return copy.find_application(row["transactional_id"] or "").framework is Framework.FLINK
 
 
-def describe_timeout_effect(application: Application) -> str:
-    """Says what a framework does about records that a timeout aborted; the text begins with a space or is empty."""
-    if application.framework is Framework.FLINK:
-        return " If this is a Flink job that was restored later from a checkpoint that includes them, they are lost."
-    if application.framework.is_streams:
-        if application.is_guess:
-            return " The copy shows no offsets of its group in its transactions, so the records may be lost."
-        return " Kafka Streams processes their input again when it continues from its committed offsets."
-    return ""
-
-
 def format_at(time_ms: int | None) -> str:
     """Returns " at TIME", or nothing when the time is unknown."""
     return "" if time_ms is None else f" at {format_utc(time_ms)}"
-
-
-def describe_cause(transaction: Row) -> str:
-    """Says who ended a transaction of the coordinator, as the end of a sentence."""
-    cause = _CAUSES.get(transaction["cause"], "for a reason that the logs no longer show")
-    return cause.format(timeout=format_span(transaction["txn_timeout_ms"]))
-
-
-def describe_end(copy: CopyTables, partition_txn: Row) -> str:
-    """Says how, when and why a marker ended a partition transaction; the text follows "It was"."""
-    marker_type, alignment = partition_txn["marker_type"], partition_txn["alignment"]
-    when = f"{format_at(partition_txn['marker_ms'])} (marker at offset {partition_txn['marker_offset']})"
-    if marker_type not in OUTCOMES:
-        return f"ended{when}. The input does not show whether that marker is a COMMIT or an ABORT."
-    ended = OUTCOMES[marker_type] + when
-    if alignment in ("torn", "wrong_outcome"):
-        return f"{ended}, although its coordinator decided the opposite."
-    if alignment == "unexpected":
-        return f"{ended}, although no coordinator decided that."
-    if alignment == "manual_abort":
-        return f"{ended} by an operator: no coordinator decided it."
-    transaction = copy.find_transaction(partition_txn)
-    if transaction is not None and transaction["outcome"] == marker_type:
-        return f"{ended} {describe_cause(transaction)}."
-    if marker_type == ControlType.COMMIT:
-        return f"{ended}."
-    if alignment == "ambiguous":
-        columns = ("cause", "txn_timeout_ms")
-        aborts = copy.count_values(
-            silver.TRANSACTION,
-            *columns,
-            producer_id=[partition_txn["producer_id"]],
-            outcome=[ControlType.ABORT],
-        )
-        if len(causes := {describe_cause(dict(zip(columns, key))) for key in aborts}) == 1:
-            return f"{ended}. Every abort of this producer in the coordinator's log was {causes.pop()}."
-    why = _WHY_NO_CAUSE.get(alignment, "the marker could not be matched with one transaction")
-    return f"{ended}. The reason is unknown, because {why}."
 
 
 def describe_unfinished(copy: CopyTables, transaction: Row) -> str:
@@ -113,8 +66,9 @@ def describe_unfinished(copy: CopyTables, transaction: Row) -> str:
     if transaction["outcome"] is not None:
         decision = ControlType(transaction["outcome"]).name
         return (
-            f"The coordinator decided {decision}{format_at(transaction['prepare_ms'])} and has not completed it. "
-            "No timeout applies any more."
+            f"The coordinator decided {decision}{format_at(transaction['prepare_ms'])} but has not written all "
+            "markers. "
+            "The timeout does not apply to a transaction that is decided."
         )
     if transaction["txn_timeout_ms"] == TWO_PHASE_TIMEOUT_MS:
         return "It is a two-phase commit and has no deadline."
@@ -122,28 +76,61 @@ def describe_unfinished(copy: CopyTables, transaction: Row) -> str:
         return "Its deadline is unknown."
     deadline_ms = transaction["start_ms"] + transaction["txn_timeout_ms"]
     if deadline_ms < copy.end_ms:
-        return f"Its deadline was {format_utc(deadline_ms)}; the copy shows no abort yet."
-    text = f"Its deadline is {format_utc(deadline_ms)}; then the coordinator aborts it."
+        return f"Its deadline was {format_utc(deadline_ms)}, but the logs show no abort yet."
+    text = f"Its deadline is {format_utc(deadline_ms)}. If it is still open then, its coordinator aborts it."
     if transaction["transactional_id"] in copy.left_behind:
         text += f" {LEFT_BEHIND}"
     elif is_flink(copy, transaction):
         text += (
-            " If this is a Flink job and it is down, restore it from its checkpoint before then: an abort loses the "
+            " If this is a Flink job and it is down, restore it from its checkpoint before the deadline. An "
+            "abort loses the "
             "records that the checkpoint includes."
         )
     return text
 
 
-def list_ways_out(copy: CopyTables, open_rows: Sequence[Row]) -> Iterator[Line]:
-    """Says how to end the first of these open partition transactions that its job has left behind."""
+def advise_on_open(copy: CopyTables, open_rows: Sequence[Row]) -> Iterator[Part]:
+    """Says what to do about open partition transactions. Each kind of step is given for the first that needs it."""
+    hanging, advised = index_hanging(copy), set()
     for row in open_rows:
-        if row["judgement"] == "open" and row["transactional_id"] in copy.left_behind:
-            for text, command in copy.left_behind[row["transactional_id"]].list_steps():
-                yield from (
-                    Line("To end it", text[0].upper() + text[1:]),
-                    Line(COMMAND, command or ""),
-                )
-            return
+        finding = hanging.get((name_partition(row), row["first_offset"]))
+        parts = _advise(copy, row, finding)
+        kinds = tuple(part.kind for part in parts if isinstance(part, NextStep))
+        if kinds not in advised:
+            advised.add(kinds)
+            yield from parts
+
+
+def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
+    subject = f"the transaction at {name_partition(row)}@{row['first_offset']}"
+    if row["judgement"] == "open":
+        if left_behind := copy.left_behind.get(row["transactional_id"]):
+            return [
+                NextStep("end_left_behind", text, command)
+                for text, command in left_behind.list_steps()
+            ]
+        if is_flink(copy, row):
+            text = (
+                f"Do not abort {subject} by hand. If it belongs to a Flink job, it ends with the job's next "
+                "checkpoint. Check that the job runs and completes its checkpoints."
+            )
+            return [NextStep("restore_job", text)]
+        text = (
+            f"Do not abort {subject} by hand, because its producer can still commit it. Check that the producer "
+            "is running."
+        )
+        return [NextStep("wait", text)]
+    if finding is not None and row["judgement"] != "in_flight":
+        text = f"Read the finding about {subject} before you act. It says whether an abort is safe:"
+        return [NextStep("read_finding", text, question=finding.finding_id[:12])]
+    replica = copy.partitions[row["topic"], row["partition"]]
+    return [weigh(f"{subject} has no marker", _UNDECIDED_CAUSES, replica), advise_blocked()]
+
+
+def advise_blocked() -> NextStep:
+    """Returns the step that decides whether an open transaction hangs."""
+    text = "Ask the running cluster whether a transaction hangs. Do not abort one before that is proven:"
+    return NextStep("run_blocked", text, f"{get_launcher()} blocked {ANY_CLUSTER}")
 
 
 def index_hanging(copy: CopyTables) -> dict[tuple[str, int | None], Finding]:
@@ -184,17 +171,18 @@ def describe_open(copy: CopyTables, partition_txn: Row) -> str:
     if transaction is not None:
         sentences.append(describe_unfinished(copy, transaction))
     if finding is not None and judgement not in ("open", "in_flight"):
-        hangs = "hangs" if finding.certainty == "proven" else "may hang"
+        hangs = "hangs" if finding.certainty == PROVEN else "may hang"
         deadline = " and has no deadline" if hangs == "hangs" and not is_listed else ""
         sentences.append(f"It {hangs}{deadline} (finding {finding.finding_id[:12]}).")
     elif judgement == "unaccounted":
         reason = partition_txn["reason"] or "no transaction of its coordinator accounts for it"
-        sentences.append(f"It may hang ({reason}). A later copy will show whether it ended.")
+        sentences.append(f"It may hang ({reason}).")
     elif judgement == "in_flight":
-        sentences.append("Its deadline is unknown; a later copy will show whether it ended.")
+        sentences.append("Its deadline is unknown.")
     elif transaction is None:
         reason = f" ({partition_txn['reason']})" if partition_txn["reason"] else ""
-        why = f", because {_NO_COORDINATOR}" if judgement == "owner_not_copied" else reason
+        is_missing = judgement == "owner_not_copied"
+        why = f", because its partition of {TXN_TOPIC} is not in the copy" if is_missing else reason
         sentences.append(f"No deadline is known{why}.")
     if copy.partitions[partition_txn["topic"], partition_txn["partition"]]["is_damaged"]:
         sentences.append("The log is damaged, so its marker may be among the unreadable bytes.")

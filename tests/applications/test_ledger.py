@@ -379,8 +379,8 @@ def _open_answers(ledger, root, ledger_tables=applications.TABLES[:2]):
     copies = open_copies(str(root), stored_output.summary(), [])
 
     def ask(partition, offset, *labels):
-        lines = answer(copies, f"{partition[0]}-{partition[1]}@{offset}")
-        return [line.text for line in lines if line.label in labels]
+        (result,) = answer(copies, f"{partition[0]}-{partition[1]}@{offset}")
+        return [fact.text for fact in result.facts if fact.label in labels]
 
     return ask
 

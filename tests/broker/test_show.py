@@ -104,10 +104,11 @@ def lab(request, tmp_path_factory):
 
 
 def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monkeypatch):
-    def show(question):
+    def show(question, *, is_joined=True):
         capsys.readouterr()
         assert cli.run(["show", question, "--output", str(output)]) == 0
-        return re.sub(r"\n +", " ", capsys.readouterr().out)
+        printed = capsys.readouterr().out
+        return re.sub(r"\n +", " ", printed) if is_joined else printed
 
     monkeypatch.setattr(left_behind, "_MIN_AGE_MS", 0)
     _play(lab)
@@ -119,9 +120,12 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
     for (topic, partition), label in PARTITIONS.items():
         text, (stable, end) = show(f"{topic}-{partition}"), lab.ask.fetch_ends(topic, partition)
         assert text.startswith(label), text
-        assert f"last stable offset is {stable}, the log end offset {end}." in text
+        assert re.findall(r"\d+", re.search(r"^Offsets .*", text, re.M)[0])[:2] == [
+            str(stable),
+            str(end),
+        ]
         assert (
-            f"holds {_count_received(lab, 'reader', topic, partition, OFFSET_BEGINNING)} readable"
+            f" {_count_received(lab, 'reader', topic, partition, OFFSET_BEGINNING)} readable"
             in text
         )
 
@@ -140,14 +144,14 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
             in answers[group]
         )
         if group != "pending":
-            left = sum(map(int, re.findall(r"left: (\d+) readable", answers[group])))
+            left = sum(map(int, re.findall(r"(\d+) readable", answers[group])))
             assert left == _count_received(lab, group, topic, int(partition), OFFSET_STORED), group
     with (
         _connect(lab, "pending") as consumer,
         pytest.raises(KafkaException, match=r"UNSTABLE|TIMED_OUT"),
     ):
         consumer.committed([TopicPartition(TOPIC, 0)], timeout=1)
-    assert "offset 11 is a COMMIT marker" in answers["on-marker"]
+    assert "11 is a COMMIT marker" in answers["on-marker"]
     assert "Committed offset 13 " in answers["deleted"]
     assert "4 rebalances" in answers["classic"]  # Two members came and went.
     assert "Group passed had a lag of 14 in cut-0" in show(table)
@@ -158,11 +162,13 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
     rebalances = [row for row in metrics if row["name"] == "group_rebalances"]
     assert sum(row["value"] for row in rebalances if row["application"] == "classic") == 4
 
-    describe, terminate = re.findall(r"^Next +(kafka-.*)", show("held-0"), re.MULTILINE)
+    describe, terminate = re.findall(
+        r"^ +(kafka-transactions.*)", show("held-0", is_joined=False), re.MULTILINE
+    )
     assert any(terminate in finding["advice"] for finding in list_findings(result))
     assert re.search(r"start time (\d+)", answers["waiting"])[1] in lab.ask.run_line(describe)
     if lab.cluster.bumps:
         count = sum(row["value"] for row in rebalances if row["application"] == "consumer")
-        assert f"holds {count:.0f} rebalances" in show("consumer")
+        assert f" {count:.0f} rebalances" in show("consumer")
         lab.ask.run_line(terminate)
         wait_until(lambda: _count_received(lab, "reader", "held", 0, OFFSET_BEGINNING) == 9)

@@ -348,7 +348,7 @@ def test_show_takes_the_beginning_of_an_id(capsys: Capture, tmp_path: Path) -> N
     assert cli.run(["show", "abcdef", "--output", str(tmp_path)]) == 2
     assert "2 findings begin with abcdef" in capsys.readouterr().err
     assert cli.run(["show", "123", "--output", str(tmp_path)]) == 2
-    assert "has nothing about 123. Ask for TOPIC" in capsys.readouterr().err
+    assert "has nothing about 123." in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

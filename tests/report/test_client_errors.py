@@ -73,30 +73,76 @@ def test_what_the_installed_clients_print_is_known(code: int, error: object) -> 
 
 
 @pytest.mark.parametrize(
-    ("text", "advice"),
+    ("text", "name"),
     [
-        ("TimeoutException: Expiring 3 record(s) for a-0:120001 ms has passed since batch creation", "Abort the"),
-        ('KafkaError{code=_TIMED_OUT,val=-185,str="2 message(s) timed out on a [0]"}', "Abort the"),
-        ("records have timed out before they were able to be produced", "Abort the"),
-        ("TimeoutException: Timeout expired after 20000ms while awaiting InitProducerId", "replication.factor"),
-        ("KafkaTimeoutError: Timeout expired while initializing transactional state in 5 ms.", "replication.factor"),
-        ("Failed to initialize Producer ID: Local: Timed out", "replication.factor"),
-        ("TimeoutException: Timeout expired after 5ms while awaiting EndTxn(true)", "commitTransaction again"),
-        ("KafkaJSRequestTimeoutError: Request EndTxn(key: 26, version: 1) timed out", "Repeat the same call"),
-        ("TimeoutException: Timeout expired after 5ms while awaiting AddOffsetsToTxn", "read the input again"),
-        ("TimeoutException: Topic a not present in metadata after 60000 ms.", "the topic exists"),
-        ("TimeoutException: Timeout of 5ms expired before the position for partition a-0", "for the group"),
-        ("The following partitions still have unstable offsets which are not cleared", "do not delete the group"),
-        ("TransactionAbortedException: Failing batch since transaction was aborted", "Send the records again"),
-        ("kafka server: The provided member is not known in the current generation", "poll again"),
-        ("KafkaJSProtocolError: The group is rebalancing, so a rejoin is needed", "poll again"),
-        ("Unknown error, how did this happen? Error code = 90", "Close this producer"),
-        ("KafkaJSProtocolError: Unknown error code 90", "Close this producer"),
-        ("got sarama.ErrInvalidProducerIDMapping", "Create a new producer"),
-        ("an operation with an old epoch. Either there is a newer producer with the same transactionalId, "
-         "type: 'INVALID_PRODUCER_EPOCH'", "Abort, then send"),
+        (
+            "TimeoutException: Expiring 3 record(s) for a-0:120001 ms has passed since batch creation",
+            "Expired records",
+        ),
+        (
+            'KafkaError{code=_TIMED_OUT,val=-185,str="2 message(s) timed out on a [0]"}',
+            "Expired records",
+        ),
+        ("records have timed out before they were able to be produced", "Expired records"),
+        (
+            "TimeoutException: Timeout expired after 20000ms while awaiting InitProducerId",
+            "Timeout of initTransactions",
+        ),
+        (
+            "KafkaTimeoutError: Timeout expired while initializing transactional state in 5 ms.",
+            "Timeout of initTransactions",
+        ),
+        ("Failed to initialize Producer ID: Local: Timed out", "Timeout of initTransactions"),
+        (
+            "TimeoutException: Timeout expired after 5ms while awaiting EndTxn(true)",
+            "Timeout of a commit or abort",
+        ),
+        (
+            "KafkaJSRequestTimeoutError: Request EndTxn(key: 26, version: 1) timed out",
+            "Timeout of a commit or abort",
+        ),
+        (
+            "TimeoutException: Timeout expired after 5ms while awaiting AddOffsetsToTxn",
+            "Timeout of sendOffsetsToTransaction",
+        ),
+        (
+            "TimeoutException: Topic a not present in metadata after 60000 ms.",
+            "Timeout before a send",
+        ),
+        (
+            "TimeoutException: Timeout of 5ms expired before the position for partition a-0",
+            "Timeout of a consumer's position",
+        ),
+        (
+            "The following partitions still have unstable offsets which are not cleared",
+            "UnstableOffsetCommitException",
+        ),
+        (
+            "TransactionAbortedException: Failing batch since transaction was aborted",
+            "TransactionAbortedException",
+        ),
+        (
+            "kafka server: The provided member is not known in the current generation",
+            "CommitFailedException",
+        ),
+        (
+            "KafkaJSProtocolError: The group is rebalancing, so a rejoin is needed",
+            "CommitFailedException",
+        ),
+        ("Unknown error, how did this happen? Error code = 90", "ProducerFencedException"),
+        ("KafkaJSProtocolError: Unknown error code 90", "ProducerFencedException"),
+        ("got sarama.ErrInvalidProducerIDMapping", "InvalidPidMappingException"),
+        (
+            "an operation with an old epoch. Either there is a newer producer with the same transactionalId, "
+            "type: 'INVALID_PRODUCER_EPOCH'",
+            "InvalidProducerEpochException",
+        ),
+        (
+            "TimeoutException: Cannot fetch record for offset 5 in 120000 milliseconds",
+            "Reader expects a record at an offset",
+        ),
     ],
-)  # fmt: skip
-def test_a_line_gets_one_advice(text: str, advice: str) -> None:
+)
+def test_a_line_gets_one_advice(text: str, name: str) -> None:
     (error,) = find_errors(text)
-    assert advice in error.next_step
+    assert error.names[0] == name

@@ -13,11 +13,12 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.mentions import find_mentions
 from pipeline.answers.overview import build_overview
 from pipeline.answers.questions import answer, list_questions
-from pipeline.detect.common.open_transactions import UNKNOWN_DEADLINE
+from pipeline.model.text import format_utc
 from pipeline.replay.application import find_connect_groups, identify_application
 from pipeline.storage import workers
 from schemas.codes import TWO_PHASE_TIMEOUT_MS
 from tests import stored_output
+from tests.report.answered import ask, list_codes
 from tests.stored_output import Row, summary
 
 OPEN = {"is_open": True, "marker_offset": None, "marker_type": None, "judgement": "open"}
@@ -41,58 +42,67 @@ def _write(root: Path, changes: dict[str, Row]) -> str:
 
 
 @pytest.mark.parametrize(
-    ("offset", "changes", "label", "part"),
+    ("offset", "changes", "label", "code"),
     [
-        ("@0", {"replica": {"log_start_offset": 1}}, "REMOVED", "retention or DeleteRecords"),
-        ("@0", {"replica": {"high_watermark": 1}}, "COMMITTED", "may not be readable yet"),
-        ("", {"replica": {"high_watermark": 1}}, "WARNING", "last stable offset is 0,"),
-        ("@2", {"replica": {"high_watermark": 3}}, "UNKNOWN", "It was written"),
-        ("@2", {"replica": {"is_one_instant": False}}, "UNKNOWN", "newer than this copy"),
+        ("@0", {"replica": {"log_start_offset": 1}}, "REMOVED", "open:retention"),
+        ("@0", {"replica": {"high_watermark": 1}}, "COMMITTED", "not_replicated"),
+        ("", {"replica": {"high_watermark": 1}}, "WARNING", "not_replicated"),
+        ("@2", {"replica": {"high_watermark": 3}}, "UNKNOWN", "not_copied"),
+        ("@2", {"replica": {"is_one_instant": False}}, "UNKNOWN", "after_copy"),
         ("@2", {"replica": {"is_damaged": True}}, "UNKNOWN", "damaged"),
-        ("", {"replica": {"is_damaged": True}}, "UNKNOWN", "missing or unreadable"),
-        ("@0", {"batch": {"replica_id": 9}, "segment": {"first_offset": 1}}, "UNKNOWN", "before the copied log"),
+        ("", {"replica": {"is_damaged": True}}, "UNKNOWN", "partly_read"),
+        ("@0", {"batch": {"replica_id": 9}, "segment": {"first_offset": 1}}, "UNKNOWN", "open:not_copied"),
         ("@0", {"batch": {"replica_id": 9}, "replica": {"local_log_start_offset": 1}}, "UNKNOWN", "tiered"),
-        ("", {"replica": {"history_start_offset": 1}}, "UNKNOWN", "missing or unreadable"),
-        ("", {"replica": {"history_start_offset": 1, "cleaner_offset": 1}}, "CLEAR", "not blocked"),
-        ("", {"replica": {"history_start_offset": 1}, "segment": {"first_offset": 1}}, "CLEAR", "not blocked"),
+        ("", {"replica": {"history_start_offset": 1}}, "UNKNOWN", "partly_read"),
+        ("", {"replica": {"history_start_offset": 1, "cleaner_offset": 1}}, "CLEAR", "lag_without_records"),
+        ("", {"replica": {"history_start_offset": 1}, "segment": {"first_offset": 1}}, "CLEAR", "lag_without_records"),
         (
             "@0",
             {
                 "partition_txn": {"marker_type": 0, "transactional_id": "a-0_1", "transaction_offset": 1},
                 "transaction": {"outcome": 0, "cause": "timeout", "transactional_id": "a-0_1", "first_step_offset": 1},
             },
-            "ABORTED", "the records may be lost",
+            "ABORTED", "may_be_lost",
         ),
-        ("", {"partition_txn": OPEN | {"judgement": "unaccounted"}}, "BLOCKED", "It may hang"),
-        ("@0", {"batch": {"records_count": 0}}, "REMOVED", "compaction"),
-        ("@0", {"batch": {"last_offset": 1}}, "COMMITTED", "if compaction kept it"),
-        ("@0", {"partition_txn": {"marker_type": None}}, "UNKNOWN", "a COMMIT or an ABORT"),
-        ("@0", {"partition_txn": {"marker_type": 0, "alignment": "not_copied"}}, "ABORTED", "reason is unknown"),
-        ("@0", {"partition_txn": {"marker_type": 0, "alignment": "manual_abort"}}, "ABORTED", "by an operator"),
-        ("@0", {"partition_txn": {"alignment": "torn"}}, "COMMITTED", "decided the opposite"),
-        ("", {"partition_txn": {"marker_type": 0}}, "CLEAR", "Offsets 0 to 1 hold only markers or aborted"),
-        ("@0", {"partition_txn": OPEN | {"judgement": "owner_not_copied"}}, "OPEN", UNKNOWN_DEADLINE),
-        ("@0", {"partition_txn": OPEN | {"judgement": "in_flight"}, "transaction": ONGOING}, "OPEN", "is unknown"),
+        ("", {"partition_txn": OPEN | {"judgement": "unaccounted"}}, "BLOCKED", "open:hanging"),
+        ("@0", {"batch": {"records_count": 0}}, "REMOVED", "compacted"),
+        ("@0", {"batch": {"last_offset": 1}}, "COMMITTED", "readable_if_kept"),
+        ("@0", {"partition_txn": {"marker_type": None}}, "UNKNOWN", "exact"),
+        ("@0", {"partition_txn": {"marker_type": 0, "alignment": "not_copied"}}, "ABORTED", "open:timeout"),
+        ("@0", {"partition_txn": {"marker_type": 0, "alignment": "manual_abort"}}, "ABORTED", "proven:operator"),
+        ("@0", {"partition_txn": {"alignment": "torn"}}, "COMMITTED", "torn"),
+        ("", {"partition_txn": {"marker_type": 0}}, "CLEAR", "lag_without_records"),
+        ("@0", {"partition_txn": OPEN | {"judgement": "owner_not_copied"}}, "OPEN", "run_blocked"),
+        ("@0", {"partition_txn": OPEN | {"judgement": "in_flight"}, "transaction": ONGOING}, "OPEN", "open:running"),
         (
-            "@0", {"partition_txn": OPEN, "transaction": ONGOING | {"transactional_id": "sink-0-6"}},
-            "OPEN", "02:01:00Z; then the coordinator aborts it. If this is a Flink job and it is down, restore it",
+            "@0", {"partition_txn": OPEN | {"transactional_id": "sink-0-6"}, "transaction": ONGOING},
+            "OPEN", "restore_job",
         ),
         (
             "@0", {"partition_txn": OPEN, "transaction": ONGOING | {"txn_timeout_ms": TWO_PHASE_TIMEOUT_MS}},
-            "OPEN", "has no deadline",
+            "OPEN", "wait",
         ),
         (
             "@0", {"partition_txn": {"marker_offset": 5}, "replica": {"history_start_offset": 5}},
-            "UNKNOWN", "its marker may be in that part",
+            "UNKNOWN", "marker_not_read",
         ),
     ],
 )  # fmt: skip
 def test_an_answer_claims_only_what_the_copy_shows(
-    tmp_path: Path, offset: str, changes: dict[str, Row], label: str, part: str
+    tmp_path: Path, offset: str, changes: dict[str, Row], label: str, code: str
 ) -> None:
-    lines = answer(open_copies(_write(tmp_path, changes), summary(), []), f"orders-0{offset}")
-    assert lines[0].label == label
-    assert part in " ".join(line.text for line in lines)
+    result = ask(open_copies(_write(tmp_path, changes), summary(), []), f"orders-0{offset}")
+    assert result.facts[0].label == label
+    assert code in list_codes(result)
+
+
+@pytest.mark.parametrize(
+    ("timeout_ms", "has_deadline"), [(60_000, True), (TWO_PHASE_TIMEOUT_MS, False)]
+)
+def test_a_two_phase_commit_has_no_deadline(tmp_path, timeout_ms, has_deadline):
+    changes = {"partition_txn": OPEN, "transaction": ONGOING | {"txn_timeout_ms": timeout_ms}}
+    result = ask(open_copies(_write(tmp_path, changes), summary(), []), "orders-0@0")
+    assert (format_utc(stored_output.START_MS + timeout_ms) in result.facts[0].text) == has_deadline
 
 
 def test_a_question_that_is_not_utf_8_has_no_answer(tmp_path: Path) -> None:
@@ -133,7 +143,7 @@ def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypa
     monkeypatch.setattr(timeouts, "_ROUND_TIMEOUTS", 300)
     text = build_overview(output, summary(), [], lambda row: True)["timeouts"]
     assert text.startswith("1,000 transactions of payments")
-    assert text.endswith("2,000 records aborted (within orders-0 offsets 10 to 1009).")
+    assert all(part in text for part in ("2,000 records", "orders-0 offsets 10 to 1009"))
     text = build_overview(output, summary(), [], lambda txn: txn.first_offset == 12)["timeouts"]
     assert text.startswith("1 transaction of payments")
 
@@ -186,7 +196,7 @@ def test_a_connect_task_is_found_by_its_log_and_its_cluster(tmp_path: Path, text
     copies = open_copies(_write(tmp_path, changes), summary(), [])
     copies[0].transactional_ids |= {"loaders-lines-1", "other-lines-1"}
     assert list_questions(copies, find_mentions(text)) == ["loaders-lines-1"]
-    assert answer(copies, "loaders")[0].label == "OPEN"
+    assert ask(copies, "loaders").facts[0].label == "OPEN"
 
 
 def test_without_logs_the_directories_to_copy_are_named(
@@ -199,7 +209,7 @@ def test_without_logs_the_directories_to_copy_are_named(
     ):
         assert cli.run(arguments) == exit_code
         printed = " ".join(" ".join(capsys.readouterr()).split())
-        assert "A batch did not follow" in printed
+        assert "OutOfOrderSequenceException" in printed
         assert "log.dirs: orders-3, then __transaction_state-*." in printed
 
 

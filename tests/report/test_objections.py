@@ -1,17 +1,19 @@
 """CLEAR and the name of a framework need evidence. Group billing has committed offset 0 of orders-0."""
 
+import re
+
 import pytest
 
 from pipeline.answers.copy_tables import open_copies
-from pipeline.answers.questions import answer
 from schemas import silver
 from schemas.codes import OFFSETS_TOPIC
 from tests import stored_output
+from tests.report.answered import ask, list_codes, list_numbers
 from tests.report.test_fates import ONGOING, OPEN
 from tests.stored_output import START_MS, make_finding, summary
 
 
-def _build_rows():
+def build_rows():
     rows = stored_output.tables()
     rows["entry"][1]["control_type"] = 1
     rows["replica"].append(rows["replica"][2] | {"replica_id": 4, "topic": OFFSETS_TOPIC})
@@ -27,48 +29,57 @@ def _build_rows():
 
 def _ask(root, rows, question, findings=(), doubts=()):
     about = summary(could_not_judge=list(doubts))
-    lines = answer(open_copies(stored_output.write(root, rows, about), about, findings), question)
-    return lines[0].label, " ".join(line.text for line in lines)
+    result = ask(open_copies(stored_output.write(root, rows, about), about, findings), question)
+    return result.facts[0].label, result
 
 
 @pytest.mark.parametrize(
-    ("changes", "label", "part"),
+    ("changes", "label", "code", "numbers"),
     [
-        ({}, "CLEAR", "lag 2; left: 1 readable record, 1 marker"),
-        ({"committed_offset": {"committed_offset": 1}}, "CLEAR", "offset 1 is a COMMIT marker"),
-        ({"partition_history": {"marker_type": 0}}, "CLEAR", "only markers or aborted records"),
-        ({"replica": {"is_current": False}}, "UNKNOWN", "current replica"),
-        ({"segment": {"base_offset": 1}, "partition_history": OPEN}, "BLOCKED", "cannot pass offset 1"),
-        ({"replica": {"log_start_offset": 1}}, "REMOVED", "1 offset (0 to 0)"),
-        ({"segment": {"base_offset": 1}}, "REMOVED", "unless older segments were left out"),
-        ({"segment": {"base_offset": 1}, "replica": {"local_log_start_offset": 1}}, "UNKNOWN", "tiered"),
-        ({"committed_offset": {"committed_offset": 9}}, "WARNING", "beyond"),
-        ({"committed_offset": {"committed_offset": 9}, "replica": {"is_one_instant": False}}, "UNKNOWN", "beyond"),
-        ({"committed_offset": {"outcome": "undecided"}}, "UNKNOWN", "outcome of 1 offset commit"),
-        ({"committed_offset": {"outcome": "deleted", "previous_committed_offset": 73}}, "REMOVED", "offset 73"),
-        ({"committed_offset": {"outcome": "no_group"}}, "REMOVED", "with the group"),
-        ({"committed_offset": {"partition": 1}, "partition_history": OPEN}, "BLOCKED", "has no offset there"),
+        ({}, "CLEAR", "last_record_left", {"Partition": [0, 2, 2, 1, 1]}),
+        ({"committed_offset": {"committed_offset": 1}}, "CLEAR", "on_marker", {}),
+        ({"partition_history": {"marker_type": 0}}, "CLEAR", "proven:markers", {}),
+        ({"replica": {"is_current": False}}, "UNKNOWN", "partly_read", {}),
+        ({"segment": {"base_offset": 1}, "partition_history": OPEN}, "BLOCKED", "open_transaction", {"BLOCKED": [1]}),
+        ({"replica": {"log_start_offset": 1}}, "REMOVED", "below_start", {"REMOVED": [0, 1, 1, 0, 0]}),
+        ({"segment": {"base_offset": 1}}, "REMOVED", "open:not_copied", {}),
+        ({"segment": {"base_offset": 1}, "replica": {"local_log_start_offset": 1}}, "UNKNOWN", "before_copy", {}),
+        ({"committed_offset": {"committed_offset": 9}}, "WARNING", "beyond_end", {}),
+        (
+            {"committed_offset": {"committed_offset": 9}, "replica": {"is_one_instant": False}},
+            "UNKNOWN", "open:read_at_different_times", {},
+        ),
+        ({"committed_offset": {"outcome": "undecided"}}, "UNKNOWN", "undecided", {}),
+        (
+            {"committed_offset": {"outcome": "deleted", "previous_committed_offset": 73}},
+            "REMOVED", "deleted", {"REMOVED": [73]},
+        ),
+        ({"committed_offset": {"outcome": "no_group"}}, "REMOVED", "no_group", {}),
+        ({"committed_offset": {"partition": 1}, "partition_history": OPEN}, "BLOCKED", "unread_partition", {}),
     ],
 )  # fmt: skip
-def test_a_group_is_clear_only_without_an_objection(tmp_path, changes, label, part):
-    rows = _build_rows()
+def test_a_group_is_clear_only_without_an_objection(tmp_path, changes, label, code, numbers):
+    rows = build_rows()
     for table, values in changes.items():
         rows[table][0].update(values)
-    first_label, text = _ask(tmp_path, rows, "billing")
+    first_label, result = _ask(tmp_path, rows, "billing")
     assert first_label == label
-    assert part in text
+    assert code in list_codes(result)
+    assert {key: list_numbers(result, key)[: len(numbers[key])] for key in numbers} == numbers
 
 
 def test_a_marker_that_ends_a_segment_can_stop_a_client(tmp_path):
-    rows = _build_rows()
+    rows = build_rows()
     rows["committed_offset"][0]["committed_offset"] = 1
     rows["replica"][0] |= {"log_end_offset": 3, "high_watermark": 3}
     rows["entry"].append(
         rows["entry"][0] | {"base_offset": 2, "last_offset": 2, "is_transactional": False}
     )
-    label, text = _ask(tmp_path, rows, "billing")
+    label, result = _ask(tmp_path, rows, "billing")
     assert label == "WARNING"
-    assert "set the offset to 2" in text
+    (step,) = result.steps
+    assert step.kind == "pass_marker"
+    assert "2" in re.findall(r"\d+", step.text)
 
 
 @pytest.mark.parametrize("question", ["orders-0", "orders", "billing"])
@@ -83,11 +94,11 @@ def test_a_marker_that_ends_a_segment_can_stop_a_client(tmp_path):
     ],
 )
 def test_findings_and_doubts_speak_against_clear(tmp_path, question, findings, doubt, label):
-    assert _ask(tmp_path, _build_rows(), question, findings, [doubt])[0] == label
+    assert _ask(tmp_path, build_rows(), question, findings, [doubt])[0] == label
 
 
 def test_a_topic_with_an_absent_partition_is_not_clear(tmp_path):
-    rows = _build_rows()
+    rows = build_rows()
     del rows["replica"][0]
     assert _ask(tmp_path, rows, "orders")[0] == "UNKNOWN"
 
@@ -99,7 +110,7 @@ def test_a_topic_with_an_absent_partition_is_not_clear(tmp_path):
 def test_streams_is_known_by_the_offsets_in_its_transactions(
     tmp_path, group, producer_id, is_streams
 ):
-    rows, name = _build_rows(), "billing-5b0e7c1a-92d4-4c3e-8a61-0f7d2e9b4c55-1"
+    rows, name = build_rows(), "billing-5b0e7c1a-92d4-4c3e-8a61-0f7d2e9b4c55-1"
     rows["committed_offset"][0] |= {
         "group_id": group,
         "producer_id": producer_id,
@@ -109,9 +120,9 @@ def test_streams_is_known_by_the_offsets_in_its_transactions(
         row["transactional_id"] = name
     rows["coordinator"][3] |= {"outcome": 0, "cause": "timeout"}
     rows["partition_history"][0] |= {"marker_type": 0, "transaction_offset": 0}
-    _, text = _ask(tmp_path, rows, "orders-0@0")
-    assert ("processes their input again" in text) == is_streams
-    assert ("a guess" in text) != is_streams
+    _, result = _ask(tmp_path, rows, "orders-0@0")
+    assert ("processed_again" in list_codes(result)) == is_streams
+    assert ("may_be_lost" in list_codes(result)) != is_streams
 
 
 @pytest.mark.parametrize(
@@ -125,7 +136,7 @@ def test_streams_is_known_by_the_offsets_in_its_transactions(
     ],
 )
 def test_only_a_later_commit_of_its_subtask_leaves_a_transaction_behind(tmp_path, changes, is_left):
-    rows = _build_rows()
+    rows = build_rows()
     later = {
         "transactional_id": "sink-0-4",
         "producer_id": 8,
@@ -135,6 +146,7 @@ def test_only_a_later_commit_of_its_subtask_leaves_a_transaction_behind(tmp_path
     rows["partition_history"].append(rows["partition_history"][0] | later | changes)
     rows["partition_history"][0] |= OPEN | {"transactional_id": "sink-0-3"}
     rows["coordinator"][3] |= ONGOING | {"transactional_id": "sink-0-3", "state": 1}
-    _, text = _ask(tmp_path, rows, "orders-0")
-    assert ("forceTerminateTransaction --transactionalId=sink-0-3" in text) == is_left
-    assert ("restore it from its checkpoint" in text) != is_left
+    _, result = _ask(tmp_path, rows, "orders-0")
+    commands = " ".join(step.command or "" for step in result.steps)
+    assert ("forceTerminateTransaction --transactionalId=sink-0-3" in commands) == is_left
+    assert ("restore_job" in list_codes(result)) != is_left

@@ -5,9 +5,11 @@ import pytest
 from jobs import cli
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.mentions import find_mentions
+from pipeline.answers.pasted import describe_pasted
 from pipeline.answers.questions import answer, answer_timeouts, list_questions, read_text
 from pipeline.inputs.text_input import read_sections
 from tests import stored_output
+from tests.report.answered import list_codes
 from tests.stored_output import summary
 
 DESCRIBE = (
@@ -79,8 +81,9 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
         del rows["coordinator"][3]
     copies = open_copies(stored_output.write(tmp_path, rows, summary()), summary(), [])
     (subject,) = list_questions(copies, read_text(copies, text))
-    lines = answer_timeouts(copies, [subject]) + answer(copies, subject)
-    assert [label for label in dict(lines) if label != "Others"] == outcomes
+    answers = answer_timeouts(copies, [subject]) + answer(copies, subject)
+    labels = dict.fromkeys(fact.label for each in answers for fact in each.facts)
+    assert [label for label in labels if label != "Others"] == outcomes
 
 
 @pytest.mark.parametrize(
@@ -88,31 +91,32 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
     [
         (
             DESCRIBE + "2\tpay\t6\t4\tPrepareCommit\t60000\t1\t4200000\ta-7",
-            "stuck: no timeout ends it. Do not abort",
+            "decided_late",
         ),
         (
             DESCRIBE + "2\tSink: a\t6\t4\tPrepareAbort\t60000\t1\t40\ta-7",
             "--transactional-id='Sink: a'",
         ),
-        ("2 pay 6 4 Ongoing 60000 1 20000 a-7", "it is legal, and coordinator 2 ends it"),
-        (DESCRIBE + "2 pay 6 4 Ongoing 60000 1 900000 a-7", "past its timeout"),
-        (DESCRIBE + "2 pay 6 4 Ongoing 2147483647 1 900000 a-7", "two-phase"),
-        (DESCRIBE + "2 pay 6 4 CompleteAbort 60000 None None", "was aborted"),
+        ("2 pay 6 4 Ongoing 60000 1 20000 a-7", "within_timeout"),
+        (DESCRIBE + "2 pay 6 4 Ongoing 60000 1 900000 a-7", "past_timeout"),
+        (DESCRIBE + "2 pay 6 4 Ongoing 2147483647 1 900000 a-7", "two_phase"),
+        (DESCRIBE + "2 pay 6 4 CompleteAbort 60000 None None", "aborted"),
         (
             "| TransactionalId | TransactionState |\n|---|---|\n| pay | PrepareCommit |",
-            "stuck only if it stays",
+            "decided",
         ),
         (
             "ProducerId ProducerEpoch CurrentTransactionStartOffset\n1 0 None\n7 0 12",
-            "from offset 12",
+            "open_in_partition",
         ),
         (
             "Topic Partition ProducerId StartOffset Duration(min)\na 1 7 12 61",
-            "does not prove that it hangs",
+            "run_blocked",
         ),
-        (GROUPS + "billing a 0 11 12 1 - - -", "usually the last marker"),
-        (GROUPS + "billing a 0 - 12 - - - -", "lacks the committed offset"),
-        (DESCRIBE, "no rows"),
+        (GROUPS + "billing a 0 11 12 1 - - -", "open:off_by_one"),
+        (GROUPS + "billing a 0 - 12 - - - -", "incomplete"),
+        (GROUPS + "billing a 0 14 12 -2 - - -", "open:set_from_outside"),
+        (DESCRIBE, "no_rows"),
         (DATA, "producer 7 from offset 20, open"),
         (DATA + MARKER + "| offset: 21 endTxnMarker: ABORT", "marker at offset 21 (ABORT)"),
         (DATA + "Dumping b-0/0.log\n" + MARKER, "producer 7 from offset 20, open"),
@@ -121,8 +125,9 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
 def test_a_table_or_dump_is_read_without_an_audit(tmp_path, capsys, text, part):
     assert cli.run(["show", text, "--output", str(tmp_path)]) == 3
     printed = capsys.readouterr().out
-    assert part in " ".join(printed.split())
-    assert printed.splitlines()[-1].startswith("Next ")
+    result = describe_pasted(find_mentions(text))
+    assert part in (" ".join(printed.split()) if " " in part else list_codes(result))
+    assert printed.splitlines()[-1].strip() == result.steps[-1].command
     assert " abort --" not in printed
 
 

@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from pipeline.answers.copy_tables import open_copies
-from pipeline.answers.questions import answer
 from pipeline.coverage.certainty_limits import explain_missing_logs, list_unread
 from pipeline.coverage.doubts import (
     MAX_LISTED,
@@ -27,6 +26,7 @@ from pipeline.model.summary import parse_summary
 from pipeline.replay.markers.reasons import SENTENCES, Reason
 from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 from tests import stored_output
+from tests.report.answered import ask
 from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen
 
 MISLEADING = (
@@ -38,7 +38,7 @@ MISLEADING = (
 def _ask(root, doubts, question):
     about = stored_output.summary(**store_doubts(doubts))
     output = stored_output.write(root, stored_output.tables(), about)
-    return answer(open_copies(output, about, []), question)
+    return ask(open_copies(output, about, []), question).facts
 
 
 @pytest.mark.parametrize("message", ["reworded", MISLEADING])

@@ -73,8 +73,9 @@ class Flow(NamedTuple):
         partitions = format_count(self.partition_count, "partition")
         if not self.is_input:
             return partitions
-        lag = "unknown" if self.lag_count is None else format_count(self.lag_count, "record")
-        return f"{partitions}, lag {lag}"
+        if self.lag_count is None:
+            return f"{partitions}, unknown how many are left to read"
+        return f"{partitions}, {format_count(self.lag_count, 'record')} left to read"
 
 
 def format_total(flows: Sequence[Flow]) -> str:

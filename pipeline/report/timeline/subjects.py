@@ -137,7 +137,7 @@ class TimelineRows:
         list_txns = self._read(silver.PARTITION_TXN, _locate_partition_txns)
         for subject in self.subjects:
             subject.partition_txn = _find_partition_txn(subject.focus, list_txns(subject))
-        self.list_steps = self._read(silver.COORDINATOR_STEP, _locate_steps)
+        self.list_steps = self._read_steps()
         for subject in self.subjects:
             subject.steps = _select_transaction_steps(subject, self.list_steps(subject))
             subject.nearby_txns = _select_nearby_txns(subject, list_txns(subject))
@@ -147,6 +147,27 @@ class TimelineRows:
         self.list_producer_commits = self._read(silver.COMMITTED_OFFSET, _locate_producer_commits)
         self.list_group_commits = self._read(silver.COMMITTED_OFFSET, _locate_group_commits)
         self._group_ids = {finding.group_id for finding in findings if finding.group_id is not None}
+
+    def _read_steps(self) -> Callable[[Subject], list[Row]]:
+        """Works like `_read`, and gives an abort the cause that its transaction has.
+
+        With transaction version 2, only later records show that an abort may have been a fence.
+        """
+        list_steps = self._read(silver.COORDINATOR_STEP, _locate_steps)
+        steps = (row for subject in self.subjects for row in list_steps(subject))
+        fences = self._count(
+            silver.TRANSACTION,
+            "transactional_id",
+            "prepare_offset",
+            cause=["fence"],
+            prepare_offset={row["offset"] for row in steps if row["cause"] == "client_abort"},
+        )
+        return lambda subject: [
+            row | {"cause": "fence, or an abort just before a restart"}
+            if row["cause"] == "client_abort" and fences[row["transactional_id"], row["offset"]]
+            else row
+            for row in list_steps(subject)
+        ]
 
     def count_events(self) -> Iterator[int]:
         """Yields for each subject how many events the tables hold of its producers, ids and group, near or far."""
