@@ -64,7 +64,7 @@ _EPOCH = re.compile(
 )
 """The epoch of a producer. After `], ` stands that of a leader, as in `LeaderAndEpoch{leader=Optional[1], epoch=5}`."""
 _PRODUCER_REFUSED = re.compile(r"(?i)producer(?:(?:Id)? \d+|'s epoch) at offset")
-_VALUE = r"(?:['\"]? ?[=:] ?| (?=['\"]))(?:'([^']+)'|\"([^\"]+)\"|([^\s,\]})'\"]+))"
+_VALUE = r"(?:['\"]? ?[=:] ?| (?=['\"]))(?:'([^']+)'|\"([^\"]+)\"|([^\s,\]})'\"]*[^\s,\]})'\":;.]))"
 _TRANSACTIONAL_ID = re.compile(rf"(?i)\btransactional[._ -]?id{_VALUE}")
 _GROUP = re.compile(rf"(?i)\bgroup[._-]?id{_VALUE}")
 _FAILURE = re.compile(r"ERROR|FATAL|Exception|is out of range")
