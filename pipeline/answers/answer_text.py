@@ -15,7 +15,8 @@ _INDENT = " " * 10
 def print_answer(target: Console, answer: Answer, ask: Callable[[str], str]) -> None:
     """`ask` makes the command for a question to `show`."""
     print_labelled(target, [(fact.label, fact.text) for fact in answer.facts])
-    steps = [*_print_causes(target, answer.explanations), *answer.steps]
+    certain, possible = _print_causes(target, answer.explanations)
+    steps = [*certain, *answer.steps, *possible]
     for number, step in enumerate(steps, 1):
         prefix = f"{'Next' if number == 1 else '':9} {f'{number}. ' if steps[1:] else ''}"
         print_line(target, step.text, prefix=prefix)
@@ -23,14 +24,16 @@ def print_answer(target: Console, answer: Answer, ask: Callable[[str], str]) -> 
             print_whole(target, f"{' ' * len(prefix)}  {command}")
 
 
-def _print_causes(target: Console, explanations: Sequence[Explanation]) -> list[NextStep]:
-    """Returns the remedies. Each possible cause gets a letter, by which its remedy refers to it."""
-    remedies, count = [], 0
+def _print_causes(
+    target: Console, explanations: Sequence[Explanation]
+) -> tuple[list[NextStep], list[NextStep]]:
+    """Returns the remedies of the proven causes, and those of the possible ones, which refer to them by a letter."""
+    certain, possible, count = [], [], 0
     for explanation in explanations:
         effect, causes, is_proven = explanation
         if is_proven:
             print_labelled(target, [("Cause", f"Why {effect}: {explanation.summarise()}")])
-            remedies += [NextStep(cause.name, cause.remedy) for cause in causes if cause.remedy]
+            certain += [NextStep(cause.name, cause.remedy) for cause in causes if cause.remedy]
             continue
         lead = "Possible causes:" if causes[1:] else "A possible cause:"
         ending = lead if causes else "The logs rule out the usual causes."
@@ -40,5 +43,5 @@ def _print_causes(target: Console, explanations: Sequence[Explanation]) -> list[
             count += 1
             print_line(target, cause.text, prefix=f"{_INDENT}({letter}) ")
             if cause.remedy:
-                remedies.append(NextStep(cause.name, f"For ({letter}): {cause.remedy}"))
-    return remedies
+                possible.append(NextStep(cause.name, f"For ({letter}): {cause.remedy}"))
+    return certain, possible

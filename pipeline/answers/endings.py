@@ -20,7 +20,6 @@ _WITHOUT_DECISION = {
     "not_copied": f"Its partition of {TXN_TOPIC} is not in the copy.",
     "context": "The logs are not complete that far back.",
     "in_flight": "The copy of the coordinator's log ends before that marker.",
-    "ambiguous": "The marker fits several transactions in the coordinator's log.",
 }
 _AGAINST_DECISION = {
     "torn": "Its coordinator decided the opposite.",

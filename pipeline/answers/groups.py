@@ -95,7 +95,7 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
     positions = _locate(copy, commits)
     outcomes = copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[group])
     troubles = {
-        key: parts for key, at in positions.items() if (parts := _check_position(copy, group, at))
+        key: found for key, at in positions.items() if (found := _check_position(copy, group, at))
     }
     parts: list[Part] = [
         *_describe_blocks(copy, group, commits),
@@ -126,16 +126,17 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
         yield Fact("", f"... and {len(keys) - MAX_PARTITIONS:,} more in silver.committed_offset.")
     yield from (part for part in parts if part not in objections)
     yield Fact("Members", describe_rebalances(generations))
-    yield from _describe_without_members(
-        commits, is_explained=any(at.lag < 0 for at in positions.values())
-    )
+    kinds = {fact.kind for fact in objections}
+    # Who committed matters little beside another problem, but it may explain an offset below the log's start.
+    yield from _describe_without_members(commits, needs_cause=not kinds or "below_start" in kinds)
     if outcomes["aborted"]:
         text = (
             f"Aborted transactions discarded {format_count(outcomes['aborted'], 'offset commit')}."
         )
         yield Fact("Aborted", text)
     free = [at for key, at in positions.items() if key not in troubles and key not in copy.blockers]
-    yield from _explain_lag(group, free)
+    if not any(fact.label in ("BLOCKED", "UNKNOWN") for fact in objections):
+        yield from _explain_lag(group, free)
 
 
 def _check_rebalances(
@@ -160,7 +161,7 @@ def _check_rebalances(
         yield NextStep("check_rebalances", text)
 
 
-def _describe_without_members(commits: dict[Key, Row], *, is_explained: bool) -> Iterator[Part]:
+def _describe_without_members(commits: dict[Key, Row], *, needs_cause: bool) -> Iterator[Part]:
     names = [
         name_partition(row)
         for row in commits.values()
@@ -169,7 +170,7 @@ def _describe_without_members(commits: dict[Key, Row], *, is_explained: bool) ->
     if names:
         text = f"The group had no members when its offsets for {join_some(names)} were committed."
         yield Fact("Commits", text, "without_members")
-        if not is_explained:
+        if needs_cause:
             yield weigh("offsets were committed without a member", WITHOUT_MEMBER_CAUSES, Commit())
 
 

@@ -101,6 +101,11 @@ def _list_groups(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Part]:
             "If a consumer is stuck, lags or reads records twice, ask about its group, for example:"
         )
         yield NextStep("ask_group", text, question=groups[0])
+    elif replicas[0]["topic"] not in INTERNAL_TOPICS and not copy.blockers:
+        text = (
+            "If a reader is stuck or misses a record, ask for its offset as TOPIC-PARTITION@OFFSET."
+        )
+        yield NextStep("ask_record", text)
 
 
 def _list_absent(copy: CopyTables, topic: str) -> list[str]:

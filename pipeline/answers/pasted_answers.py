@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
 from pipeline.answers import questions
@@ -76,7 +76,7 @@ def answer_errors(text: str, clues: Clues | None = None) -> list[Answer]:
     ]
 
 
-def _is_ordinary(answers: Sequence[Answer]) -> bool:
+def _is_ordinary(answers: Iterable[Answer]) -> bool:
     """Whether the answers about a subject show nothing unusual. Such subjects are printed last."""
     labels = {fact.label for answer in answers for fact in answer.facts if fact.label.isupper()}
     return labels <= {"CLEAR", "WRITTEN"}

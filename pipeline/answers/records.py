@@ -209,7 +209,7 @@ def _describe_stretch(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
         "not seek back, or expect a record at every offset."
     )
     if stop in stable or stop == stable.stop:
-        text += f" You can also move it to offset {stop}, which skips no committed record."
+        text += f" You can also move it to offset {stop}, which skips no readable record."
     yield NextStep("pass_stretch", text)
 
 
@@ -234,10 +234,10 @@ def _describe_aborted(copy: CopyTables, replica: Row, txn: Row, offset: int) -> 
     if transaction and transaction["cause"] == "timeout":
         yield from describe_timeout_effect(copy.find_application(transaction["transactional_id"]))
     yield from explain_marker(copy, txn)
-    yield NextStep(
-        "send_again",
-        "If you need this record, check whether the application sent it again. Kafka does not do that.",
-    )
+    application = copy.find_application(txn["transactional_id"] or "")
+    if application.is_guess or not application.framework.is_streams:
+        text = "If you need this record, check whether the application sent it again. Kafka does not do that."
+        yield NextStep("send_again", text)
     yield NextStep(
         "check_library",
         "If a consumer received this record, check that it sets isolation.level=read_committed. The default of "

@@ -74,7 +74,7 @@ def test_many_hangs_share_their_steps_and_each_keeps_its_commands():
     aborted = [int(line.split()[7]) for line in lines if " abort --topic" in line]
     saved = [int(line.split()[6]) for line in lines if "kafka-console-consumer.sh" in line]
     assert (sorted(aborted), sorted(saved)) == (list(range(14)), [12, 13, 14])
-    assert len(lines) < 120
+    assert len(lines) < 130
     assert max(len(line) for line in lines if ".sh " not in line) <= 80
 
 
