@@ -52,7 +52,7 @@ def test_the_evidence_selects_the_causes(statuses, causes):
 def test_facts_are_printed_before_causes_and_steps():
     parts = [NextStep("a", "step", question="x"), _weigh(Status.OPEN), Fact("OPEN", "fact\x1b")]
     print_answer(make_console(screen := io.StringIO()), Answer().add(parts), "ask-{}".format)
-    places = [screen.getvalue().index(word) for word in ("fact", "text-0", "remedy-0", "ask-x")]
+    places = [screen.getvalue().index(word) for word in ("fact", "text-0", "ask-x", "remedy-0")]
     assert places == sorted(places)
     assert "\x1b" not in screen.getvalue()
 

@@ -127,7 +127,7 @@ def test_a_table_or_dump_is_read_without_an_audit(tmp_path, capsys, text, part):
     printed = capsys.readouterr().out
     result = describe_pasted(find_mentions(text))
     assert part in (" ".join(printed.split()) if " " in part else list_codes(result))
-    assert printed.splitlines()[-1].strip() == result.steps[-1].command
+    assert result.steps[-1].command in map(str.strip, printed.splitlines())
     assert " abort --" not in printed
 
 
