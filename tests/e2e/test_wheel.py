@@ -53,6 +53,8 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
     }
     folders |= {"pipeline/bundled/conf": CONF, "pipeline/bundled/sample/logs": SAMPLE / "logs"}
     folders |= {f"pipeline/bundled/{name}/logs": SAMPLES[name] for name in ("aborted", "groups")}
+    folders["pipeline/bundled/shop/logs"] = SAMPLES["shop"]
+    folders["pipeline/bundled/shop_after_abort/logs"] = SAMPLES["shop-after-abort"]
     folders["pipeline/bundled/notebooks"] = NOTEBOOKS
     folders["pytest_kafka_audit"] = ROOT / "kafka_transaction_audit" / "pytest_plugin"
     expected = {
@@ -65,6 +67,7 @@ def test_the_wheel_holds_every_file_of_the_product(wheel: Path) -> None:
         packed = {name for name in archive.namelist() if ".dist-info/" not in name}
     assert packed == expected | {
         "pipeline/bundled/sample/expect.json",
+        "pipeline/bundled/shop/expect.json",
         "pipeline/bundled/services/logs.tar.gz",
     }
 
@@ -130,6 +133,6 @@ def test_a_kernel_runs_all_notebooks_unchanged(command: Path, tmp_path: Path) ->
     assert [output for output in outputs if output.output_type != "display_data"] == []
     html = "".join(output.data["text/html"] for output in outputs)
     assert html.count("<svg") == html.count("time (UTC)") == 3
-    for text in ("resolved", "From Prepare to Complete", "offsets of g-simple", "ABORT marker"):
+    for text in ("resolved", "From Prepare to Complete", "offsets of shipping", "ABORT marker"):
         assert text in html
     assert "x1b" not in html
