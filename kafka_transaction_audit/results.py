@@ -25,6 +25,10 @@ from schemas import gold
 
 MAX_SHOWN = 200
 _WIDTH = 120
+_TABLE_WIDTH = 118
+"""About this many characters fit a cell of Jupyter on a laptop. A wider table is shown as one block for each row."""
+_UNBROKEN, _WRAPPED, _PADDING = 26, 18, 2
+"""In characters: the longest value that stays on one line, the width of a longer one, and the gap between columns."""
 _NULLABLE = {
     pa.int32(): pd.Int32Dtype(),
     pa.int64(): pd.Int64Dtype(),
@@ -53,9 +57,19 @@ class Rows(pd.DataFrame):  # type: ignore[misc]  # pandas has no types
             findings = [Finding.from_row(dict(zip(self.columns, row))) for row in rows]
             return render(findings=findings, **counts)
         cells = [list(map(format_cell, (label, *row))) for label, row in zip(shown.index, rows)]
-        return render(
-            names=map(format_cell, (self.index.name, *self.columns)), cells=cells, **counts
-        )
+        names = list(map(format_cell, (self.index.name, *self.columns)))
+        is_wide = _measure_table(names, cells) > _TABLE_WIDTH
+        return render(names=names, cells=cells, is_wide=is_wide, unbroken=_UNBROKEN, **counts)
+
+
+def _measure_table(names: Sequence[str], cells: Sequence[Sequence[str]]) -> int:
+    """Returns how many characters wide a table is, if its names break after underscores and its long values wrap."""
+    width = 0
+    for name, *values in zip(names, *cells):
+        pieces = [len(piece) + 1 for piece in name.split("_")]
+        pieces += [len(value) if len(value) <= _UNBROKEN else _WRAPPED for value in values]
+        width += max(pieces) + _PADDING
+    return width
 
 
 def convert_rows(table: pa.Table) -> Rows:

@@ -1,24 +1,28 @@
 # %% [markdown]
 # # Is my application exactly-once?
 #
-# This shows what one consumer group read and wrote, what the audit found, and what it could not check. For Kafka
-# Streams, the group is the `application.id`.
+# This notebook shows what one consumer group read and wrote, what the audit found, and what it could not check. For
+# Kafka Streams, the group is the `application.id`.
+#
+# As it is, the notebook audits the sample shop, whose group `invoicing` writes some invoices twice. To look at your
+# own application, set `OUTPUT` and `GROUP_ID` below.
 
 # %%
 import kafka_transaction_audit as kta
 
 # %% Parameters
-OUTPUT = None  # the output of an audit; None audits a bundled sample
-RUN_ID = None  # a run of it; None takes the newest completed one
-GROUP_ID = None  # a consumer group; None takes the one with the most severe finding
+OUTPUT = None  # The output folder of an audit. None audits the sample shop.
+RUN_ID = None  # A run of that output. None takes the newest completed run.
+GROUP_ID = None  # A consumer group. None takes the group with the most severe finding.
 
 # %%
-run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["services"])
+run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["shop"])
 
 # %% [markdown]
 # ## All applications
 #
-# Those with findings come first. `unchecked` means that there is no finding, but something could not be checked.
+# Applications with findings come first. The state `unchecked` means that the audit found nothing, but could not check
+# everything.
 
 # %%
 kta.display(run.applications)
@@ -29,17 +33,21 @@ group_id = run.applications.group_id[0] if GROUP_ID is None else GROUP_ID
 # %% [markdown]
 # ## Inputs, outputs, stores and findings
 #
-# Open a finding to see what to do.
+# Click a finding to see what to do about it.
 
 # %%
 application = run.application(group_id)
 kta.display(application)
 
 # %% [markdown]
-# ## Its newest 200 transactions whose input and output differ
+# ## Transactions whose input and output differ
 #
 # A filter writes fewer records than it consumes, and a fan-out writes more. If your application does neither, a
-# difference is a loss or a duplicate. A count is null if it is not known, and the column after it says why.
+# difference is a loss or a duplicate.
+#
+# The table shows the newest 200 committed transactions whose counts differ or are not known exactly. If a count is
+# not known, its cell is empty, and the next column gives the reason. For example, the logs do not show where a group
+# began to read before its first commit.
 
 # %%
 COMMITTED = (
@@ -55,10 +63,12 @@ uneven = run.sql(
 kta.display(uneven)
 
 # %% [markdown]
-# ## How far input and output are apart
+# ## The difference between input and output over time
 #
-# For an application that writes one record for each input, both lines stay at 0. Input that stays ahead suggests a
-# loss, and output that stays ahead suggests duplicates. This adds up the newest 10,000 transactions with exact counts.
+# If an application writes one record for each input record, both lines stay at 0. If the input stays ahead, records
+# may have been lost. If the output stays ahead, records may have been written twice.
+#
+# The plot adds up the newest 10,000 transactions whose counts are exact.
 
 # %%
 balance = run.sql(

@@ -1,20 +1,23 @@
 # %% [markdown]
-# # Two nights beside each other
+# # What has changed between two audits?
 #
-# Compares two runs of one output: their findings, what they could not judge, and how much they read.
+# This notebook compares two runs of one output: how much they read, what they could not check, and what they found.
+#
+# As it is, the notebook audits the sample shop twice, before and after an operator aborted its hanging transaction.
+# To compare your own runs, set `OUTPUT` below. The first result is the summary of the later run.
 
 # %%
 import kafka_transaction_audit as kta
 
 # %% Parameters
-OUTPUT = None  # the output of an audit; None audits a bundled sample
-BEFORE = None  # a run of it; None takes the one before NOW
-NOW = None  # a run of it; None takes the newest completed one
+OUTPUT = None  # The output folder of an audit. None audits the sample shop.
+BEFORE = None  # The earlier run. None takes the run before NOW.
+NOW = None  # The later run. None takes the newest completed run.
 
 # %%
 if OUTPUT is None:
-    OUTPUT = kta.audit(kta.SAMPLES["hanging"]).output
-    kta.audit(kta.SAMPLES["aborted"], output=OUTPUT)
+    OUTPUT = kta.audit(kta.SAMPLES["shop"]).output
+    kta.audit(kta.SAMPLES["shop-after-abort"], output=OUTPUT)
 run, runs = kta.open_run(OUTPUT, NOW), kta.list_runs(OUTPUT)
 if not BEFORE and run.run_id not in runs[1:]:
     raise kta.UsageError(f"{OUTPUT} holds no two completed runs to compare")
@@ -23,9 +26,11 @@ nights = {"before": before.run_id, "now": run.run_id}
 kta.display(run)
 
 # %% [markdown]
-# ## The runs
+# ## What each run has read
 #
-# Compare coverage first: a finding can also be missing because its partition was not copied.
+# Compare this first, because a finding also disappears if its partition was not copied. `one_instant` says whether
+# all files show the same moment, as the files of stopped brokers do. `not_checked` lists what the run could not
+# check.
 
 # %%
 kta.display(
@@ -34,18 +39,23 @@ kta.display(
         "get_json_object(summary, '$.coverage.partitions') as partitions, "
         "get_json_object(summary, '$.coverage.records') as records, "
         "get_json_object(summary, '$.coverage.is_one_instant') as one_instant, "
-        "get_json_object(summary, '$.could_not_judge') as could_not_judge "
+        "get_json_object(summary, '$.could_not_judge') as not_checked "
         "from gold_run where run_id in (:before, :now) order by sequence",
         **nights,
     )
 )
 
 # %% [markdown]
-# ## What differs
+# ## Findings that have changed
 #
-# A finding keeps its `finding_id` from run to run. `resolved` means that the audit looked for it and it has ended.
-# `not_seen` means that the audit could not look for it. The status is null in a run that does not have the finding.
-# Findings that only changed from `new` to `open` are left out.
+# A finding keeps its `finding_id` from run to run, and its status says what became of it:
+#
+# * `new`: The previous run did not have this finding.
+# * `resolved`: The audit checked again, and the fault has ended.
+# * `not_seen`: The audit could not check again, so the fault may still be there.
+#
+# If a run does not have the finding, its status is empty. The table leaves out findings that only changed from `new`
+# to `open`.
 
 # %%
 differences = run.sql(
@@ -61,7 +71,9 @@ differences = run.sql(
 kta.display(differences)
 
 # %% [markdown]
-# ## Counts by class
+# ## The number of findings of each class
+#
+# These counts include suppressed findings. They leave out findings that are `resolved` or `not_seen`.
 
 # %%
 kta.display(

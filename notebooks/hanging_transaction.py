@@ -1,33 +1,39 @@
 # %% [markdown]
-# # From a stuck last stable offset to its culprit
+# # Which transaction blocks my consumers?
 #
-# If a `read_committed` consumer stands still although records arrive, an open transaction pins the last stable offset
-# (LSO) of the partition. This notebook goes from the partition to that transaction, its producer, its coordinator's
-# records, and the findings of the audit.
+# A `read_committed` consumer reads only up to the last stable offset (LSO), which is the first offset of the oldest
+# open transaction. If that transaction never ends, the consumer stops although new records arrive.
+#
+# This notebook starts with the partition. It finds the open transaction, its producer and its coordinator's records,
+# and then shows what to do. As it is, it audits the sample shop, where `payments-1` is blocked. To look at your own
+# partition, set `OUTPUT`, `TOPIC` and `PARTITION` below.
 
 # %%
 import kafka_transaction_audit as kta
 
 # %% Parameters
-OUTPUT = None  # the output of an audit; None audits a bundled sample
-RUN_ID = None  # a run of it; None takes the newest completed one
-TOPIC = "h-topic"
+OUTPUT = None  # The output folder of an audit. None audits the sample shop.
+RUN_ID = None  # A run of that output. None takes the newest completed run.
+TOPIC = "payments"
 PARTITION = 1
 
 # %%
-run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["hanging"])
-STATES = "array('" + "', '".join(kta.STATE_NAMES.values()) + "')"  # names by number
+run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["shop"])
+STATES = (
+    "array('" + "', '".join(kta.STATE_NAMES.values()) + "')"
+)  # The tables store a state as a number.
 place = {"topic": TOPIC, "partition": PARTITION}
 
 # %% [markdown]
-# ## Where the LSO stands
+# ## The last stable offset
 #
-# `pinned_to_offset` is null while a transaction pins the LSO. If there is no row, nothing was open at the end of the
-# copy.
+# `lag` is the number of offsets that `read_committed` consumers cannot read yet. If the table has no rows, the copy
+# shows no open transaction in this partition. The column `copy` matters only if the input holds several copies of one
+# cluster.
 
 # %%
 pins = run.sql(
-    "select l.copy, l.producer_id, l.run_number, r.log_end_offset, "
+    "select l.copy, l.producer_id, r.log_end_offset, "
     "greatest(l.last_stable_offset, r.log_start_offset) as last_stable_offset, "
     "r.log_end_offset - greatest(l.last_stable_offset, r.log_start_offset) as lag "
     "from silver_lso l join silver_replica r using (replica_id) "
@@ -37,16 +43,15 @@ pins = run.sql(
 kta.display(pins)
 
 # %% [markdown]
-# ## What is open
+# ## The open transactions
 #
-# `judgement` is `open` if the coordinator still holds the transaction, which then ends by itself. Other values say how
-# it hangs. `reason` explains the judgement, or why there is none.
+# If `judgement` is `open`, the coordinator still knows the transaction and will end it. Other values say in which way
+# the transaction hangs. `reason` explains the judgement, or says why the audit could not make one.
 
 # %%
 kta.display(
     run.sql(
-        "select copy, producer_id, transactional_id, application(transactional_id) as application, "
-        "max_epoch, first_offset, last_offset, record_count, "
+        "select copy, producer_id, transactional_id, max_epoch, first_offset, last_offset, record_count, "
         "judgement, reason from silver_partition_txn "
         "where topic = :topic and partition = :partition and is_open order by copy, first_offset",
         **place,
@@ -54,15 +59,19 @@ kta.display(
 )
 
 # %% [markdown]
-# ## Who holds the producer id
+# ## Who owns the producer id
 #
-# `application` is derived from the id, and shows whom to call. If there is no row, no transactional id in the copied
-# `__transaction_state` ever had this producer id.
+# The audit derives `application` from the transactional id, so that you know which team to ask. If the id fits no
+# naming rule, the column shows the id itself. `state` and `listed_partitions` are what the coordinator last recorded
+# for the id.
+#
+# If the table has no rows, no transactional id in the copy of `__transaction_state` ever had this producer id.
 
 # %%
 kta.display(
     run.sql(
-        "select o.copy, o.producer_id, o.transactional_id, application(o.transactional_id) as application, "
+        "select o.copy, o.producer_id, o.transactional_id, "
+        "coalesce(application(o.transactional_id), o.transactional_id) as application, "
         f"o.is_current, get({STATES}, o.state) as state, o.producer_epoch, "
         "o.txn_timeout_ms, timestamp_millis(o.append_ms) as last_step, o.listed_partitions "
         "from silver_owner o join silver_partition_txn p using (copy, producer_id) "
@@ -72,9 +81,10 @@ kta.display(
 )
 
 # %% [markdown]
-# ## What its coordinator did
+# ## What the coordinator did
 #
-# The steps of those ids.
+# These are the coordinator's records for the transactional ids above. In the sample shop, the coordinator has
+# completed an abort. The open batch reached the partition after that, so no marker will follow it.
 
 # %%
 kta.display(
@@ -90,16 +100,16 @@ kta.display(
 )
 
 # %% [markdown]
-# ## What the audit says
+# ## What the audit found
 #
-# Each finding has advice, and says what would prove it wrong. Read that before you abort anything.
+# Click a finding to see what to do, and what would prove the finding wrong. Read both before you abort anything.
 
 # %%
 findings = run.findings[(run.findings.topic == TOPIC) & (run.findings.partition == PARTITION)]
 kta.display(findings)
 
 # %% [markdown]
-# ## The first of them, with its timeline
+# ## The evidence and the timeline of the first finding
 
 # %%
 kta.display(run.show(findings.finding_id.iloc[0] if len(findings) else f"{TOPIC}-{PARTITION}"))

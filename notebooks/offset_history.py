@@ -1,7 +1,11 @@
 # %% [markdown]
-# # What a group had committed, and how it got there
+# # Which offsets had a group committed, and when?
 #
-# This reads `__consumer_offsets`. A transactional commit counts from its COMMIT marker on. An aborted one never counts.
+# This notebook reads the history of one consumer group from `__consumer_offsets`. An offset that is committed in a
+# transaction takes effect with the COMMIT marker. If the transaction is aborted, the offset never takes effect.
+#
+# As it is, the notebook audits the sample shop. There, the group `shipping` stops advancing in `payments-1`, because
+# a hanging transaction blocks that partition. To look at your own group, set `OUTPUT`, `GROUP_ID` and `AT` below.
 
 # %%
 from pathlib import Path
@@ -9,26 +13,37 @@ from pathlib import Path
 import kafka_transaction_audit as kta
 
 # %% Parameters
-OUTPUT = None  # the output of an audit; None audits a bundled sample
-RUN_ID = None  # a run of it; None takes the newest completed one
-GROUP_ID = "g-simple"
-AT = "2100-01-01 00:00:00"  # moment in UTC; a time after the end of the log means its end
-PICTURE = None  # a file for the plot, if you want one
+OUTPUT = None  # The output folder of an audit. None audits the sample shop.
+RUN_ID = None  # A run of that output. None takes the newest completed run.
+GROUP_ID = "shipping"
+AT = "2100-01-01 00:00:00"  # A time in UTC. A time after the end of the log means its end.
+PICTURE = None  # To save the plot as SVG, give a file name.
 
 # %%
-run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["groups"])
+run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["shop"])
 
 # %% [markdown]
-# ## The newest 200 records of the group
+# ## The newest 200 commits of the group
 #
-# A `materialised` commit was in force. A `pending` one is in an open transaction, so a fetch of stable offsets waits. A
-# `superseded` one was replaced before it counted. A `deleted` one is a tombstone or was removed by one. The marker of
-# an `undecided` one is unreadable.
+# `outcome` says what became of each commit:
+#
+# * `materialised`: The commit took effect.
+# * `pending`: Its transaction is still open. A consumer that asks for stable offsets has to wait.
+# * `aborted`: Its transaction was aborted.
+# * `superseded`: A later commit replaced it before it took effect.
+# * `deleted`: The record is a tombstone, or a tombstone removed it.
+# * `undecided`: The marker of its transaction cannot be read.
+# * `no_group`: The transaction was committed, but the group had been deleted before the marker.
+#
+# `producer_id` is empty for a commit that was made without a transaction.
+# `record_offset` and `marker_offset` are offsets in `__consumer_offsets`. The column `copy` matters only if the input
+# holds several copies of one cluster.
 
 # %%
 history = run.sql(
-    "select copy, topic, partition, record_offset, committed_offset, previous_committed_offset, "
-    "timestamp_millis(append_ms) as written, is_transactional, producer_id, outcome, marker_offset "
+    "select copy, timestamp_millis(append_ms) as written, concat(topic, '-', partition) as log, "
+    "previous_committed_offset as previous_offset, committed_offset, outcome, "
+    "if(is_transactional, producer_id, null) as producer_id, record_offset, marker_offset "
     "from silver_committed_offset where group_id = :group "
     "order by append_ms desc, record_offset desc limit 200",
     group=GROUP_ID,
@@ -36,9 +51,10 @@ history = run.sql(
 kta.display(history)
 
 # %% [markdown]
-# ## What was in force, from when on
+# ## When each offset took effect
 #
-# The time of a transactional commit is that of its marker. These are the newest 10,000.
+# For a transactional commit, `since` is the time of its marker. The query returns the newest 10,000 commits, oldest
+# first.
 
 # %%
 IN_FORCE = (
@@ -61,9 +77,10 @@ in_force = run.sql(
 kta.display(in_force)
 
 # %% [markdown]
-# ## At that moment
+# ## The committed offsets at the time `AT`
 #
-# A null offset was deleted by then. If there is no row, nothing was committed yet, or the cleaner removed it.
+# If `committed_offset` is empty, the offset had been deleted by then. If a partition has no row, the group had not
+# committed an offset yet, or compaction has removed that commit.
 
 # %%
 at_moment = run.sql(
@@ -77,7 +94,7 @@ at_moment = run.sql(
 kta.display(at_moment)
 
 # %% [markdown]
-# ## The way there
+# ## The committed offsets over time
 
 # %%
 title = f"Committed offsets of {GROUP_ID}"

@@ -1,25 +1,33 @@
 # %% [markdown]
-# # One producer through time, over all partitions
+# # What did one producer do?
 #
-# Data, markers and coordinator records of one producer id or transactional id in one table.
+# This notebook puts the data, the markers and the coordinator's records of one producer into one table, for all
+# partitions.
+#
+# As it is, the notebook audits the sample shop. There, an old instance of `stock-service-1` writes a record after a
+# new instance has started. To look at your own producer, set `OUTPUT` below, and either `TRANSACTIONAL_ID` or
+# `PRODUCER_ID`.
 
 # %%
 import kafka_transaction_audit as kta
 
 # %% Parameters
-OUTPUT = None  # the output of an audit; None audits a bundled sample
-RUN_ID = None  # a run of it; None takes the newest completed one
-TRANSACTIONAL_ID = "h-late"  # or None, and
-PRODUCER_ID = None  # a producer id instead
+OUTPUT = None  # The output folder of an audit. None audits the sample shop.
+RUN_ID = None  # A run of that output. None takes the newest completed run.
+TRANSACTIONAL_ID = "stock-service-1"  # Set this to None if you give a producer id.
+PRODUCER_ID = None  # A producer id, for a producer whose transactional id you do not know.
 
 # %%
-run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["hanging"])
-STATES = "array('" + "', '".join(kta.STATE_NAMES.values()) + "')"  # names by number
+run = kta.open_run(OUTPUT, RUN_ID) if OUTPUT else kta.audit(kta.SAMPLES["shop"])
+STATES = (
+    "array('" + "', '".join(kta.STATE_NAMES.values()) + "')"
+)  # The tables store a state as a number.
 
 # %% [markdown]
 # ## The producer ids
 #
-# A transactional id gets a new producer id when its epoch is used up or it comes back after expiry.
+# A transactional id can have several producer ids. It gets a new one when its epochs are used up, or when it is used
+# again after it has expired. The column `copy` matters only if the input holds several copies of one cluster.
 
 # %%
 who = {"id": TRANSACTIONAL_ID or "", "producer": -1 if PRODUCER_ID is None else PRODUCER_ID}
@@ -29,15 +37,22 @@ OWNED = (
     "select distinct copy, producer_id, transactional_id from silver_partition_txn "
     "where producer_id = :producer"
 )
-kta.display(
-    run.sql(f"select *, application(transactional_id) as application from ({OWNED})", **who)
+producers = run.sql(
+    "select *, coalesce(application(transactional_id), transactional_id, 'unknown') as application "
+    f"from ({OWNED})",
+    **who,
 )
+kta.display(producers)
 
 # %% [markdown]
-# ## What it did
+# ## The timeline
 #
-# Rows are sorted by time. Under CreateTime, data has only the client's time, so it is shown without one, next to its
-# marker or at the end. Within one log the offsets give the true order, whatever the clocks say.
+# The rows are sorted by the brokers' time. In a topic with CreateTime, data carries only the client's time, which may
+# be wrong. So such data is shown without a time, just before its marker, or at the end if it has no marker. Within
+# one log, the offsets give the true order, whatever the clocks say.
+#
+# In the sample shop, the last transaction holds records of two epochs. The record with the older epoch is the zombie
+# write.
 
 # %%
 EVENTS = (
@@ -66,8 +81,8 @@ kta.display(timeline)
 # %% [markdown]
 # ## Batches with an irregular sequence or epoch
 #
-# `kind` says what is irregular: a duplicate, a gap, an epoch that went back. The first batch of an epoch is
-# listed too.
+# `kind` says what is irregular, for example a duplicate, a gap, or an epoch that went back. The first batch of an
+# epoch can be listed too, and that alone is no fault. In the sample shop, this producer's sequences are regular.
 
 # %%
 kta.display(

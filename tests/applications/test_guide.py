@@ -30,9 +30,10 @@ def test_the_examples_are_real(spark, tmp_path):
             assert part in printed
 
 
-def test_the_notebook_shows_the_loss_in_its_sample(spark):
+def test_the_notebook_shows_the_loss_in_the_sample_of_the_guide(spark):
     names = {}
     source = (NOTEBOOKS / "application.py").read_text(encoding="utf-8")
+    source = source.replace('SAMPLES["shop"]', 'SAMPLES["services"]')
     exec(source.replace("GROUP_ID = None", "GROUP_ID = 'billing'"), names)
     assert len(names["run"].applications) == 18
     (finding,) = names["application"].view.faults

@@ -37,6 +37,15 @@ def test_users_text_stays_text():
     )
 
 
+def test_rows_that_no_cell_is_wide_enough_for_are_not_a_table():
+    narrow = kta.Rows({"previous_committed_offset": [7], "reason": ["word " * 100]})
+    assert "<table" in narrow._repr_html_()
+    wide = kta.Rows({f"{HOSTILE}_{number}": [f"value-{number}-"] for number in range(30)})
+    assert "<table" not in wide._repr_html_()
+    assert all(f"value-{number}-" in wide._repr_html_() for number in range(30))
+    assert_stays_text(wide)
+
+
 def test_ids_beside_nulls_keep_all_digits():
     assert str(2**62 + 1) in convert_rows(pa.table({"id": [2**62 + 1, None]}))._repr_html_()
 

@@ -28,7 +28,7 @@ def run(name: str, **parameters: Any) -> dict[str, Any]:
 
 
 def test_hanging_transaction(output: Path, spark: SparkSession) -> None:
-    names = run("hanging_transaction", OUTPUT=str(output))
+    names = run("hanging_transaction", OUTPUT=str(output), TOPIC="h-topic")
     assert [row["last_stable_offset"] for row in names["pins"].to_dict("records")] == [6]
     codes = {row["code"] for row in names["findings"].to_dict("records")}
     assert {"hanging_transaction", "lso_pinned"} <= codes
@@ -36,7 +36,9 @@ def test_hanging_transaction(output: Path, spark: SparkSession) -> None:
 
 def test_coordinator_log(output: Path, spark: SparkSession, tmp_path: Path) -> None:
     picture = tmp_path / "picture.html"
-    names = run("coordinator_log", OUTPUT=str(output), PICTURE=str(picture))
+    names = run(
+        "coordinator_log", OUTPUT=str(output), TRANSACTIONAL_ID="h-ok", PICTURE=str(picture)
+    )
     assert "client_commit" in {row["cause"] for row in names["causes"].to_dict("records")}
     applications = names["applications"].to_dict("records")
     assert applications
@@ -46,16 +48,15 @@ def test_coordinator_log(output: Path, spark: SparkSession, tmp_path: Path) -> N
 
 def test_offset_history(output: Path, spark: SparkSession, tmp_path: Path) -> None:
     picture = tmp_path / "picture.html"
-    names = run("offset_history", OUTPUT=str(output), PICTURE=str(picture))
+    group = {"OUTPUT": str(output), "GROUP_ID": "g-simple", "PICTURE": str(picture)}
+    names = run("offset_history", **group)
     offsets = {
         (row["topic"], row["partition"]): row["committed_offset"]
         for row in names["at_moment"].to_dict("records")
     }
     assert offsets[("o-in", 3)] == 2
     assert picture.read_text(encoding="utf-8").startswith("<svg")
-    early = run(
-        "offset_history", OUTPUT=str(output), PICTURE=str(picture), AT="2001-01-01 00:00:00"
-    )
+    early = run("offset_history", **group, AT="2001-01-01 00:00:00")
     assert early["at_moment"].to_dict("records") == []
 
 
@@ -73,6 +74,7 @@ def test_application(output: Path, spark: SparkSession) -> None:
 def test_producer_timeline(output: Path, spark: SparkSession, who: dict[str, Any]) -> None:
     names = run("producer_timeline", OUTPUT=str(output), **who)
     what = {row["what"] for row in names["timeline"].to_dict("records")}
+    assert list(names["producers"].application) == [who["TRANSACTIONAL_ID"] or "unknown"]
     assert any("open:" in text for text in what)
     assert ("COMMIT marker" in what or "ABORT marker" in what) is ("PRODUCER_ID" not in who)
 
