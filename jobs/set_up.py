@@ -42,6 +42,9 @@ def main(arguments: Sequence[str]) -> int:
     if "--dev" in arguments:
         return _reach(Level.DEV)
     command = next((word.removeprefix(_FOR) for word in arguments if word.startswith(_FOR)), "")
+    if command == "doctor" and STAMP.exists() and _ONLY not in STAMP.read_text():
+        # After an upgrade, `doctor` has to check the Spark that the next audit will use.
+        return _reach(Level.SPARK)
     return _reach(levels.find_for_command(command))
 
 

@@ -154,6 +154,14 @@ def test_other_versions_make_every_level_outdated(installs: Path) -> None:
     assert not set_up.is_ready(is_dev=False)
 
 
+def test_doctor_keeps_an_environment_with_spark_whole_after_an_upgrade(installs: Path) -> None:
+    assert set_up.main(["--for=doctor"]) == 0
+    assert set_up.is_partial()
+    set_up.STAMP.write_text("1 2")
+    assert set_up.main(["--for=doctor"]) == 0
+    assert set_up.is_ready(is_dev=False)
+
+
 def test_two_set_ups_at_once_install_once(installs: Path) -> None:
     both = [threading.Thread(target=set_up.main, args=(["--for=fetch"],)) for _ in range(2)]
     for thread in both:
