@@ -66,6 +66,7 @@ nav:
       - limits.md
       - privacy.md
   - Reference:
+      - reference/commands.md
       - configuration.md
       - permissions.md
       - inputs.md
