@@ -192,8 +192,9 @@ def render_client_errors_page() -> str:
     lines = [
         "# Exceptions of clients",
         "",
-        "What an exception about transactions means for the records that were sent, and what to do. `explain` prints "
-        "the same; it takes the name or a line of the application's log:",
+        "This page explains the errors that Kafka clients report about transactions. For each error, it says what the "
+        "error means for your records, and what to do. The command `explain` prints the same text. Give it the name of "
+        "the error, or a line from your application's log:",
         "",
         "```",
         "./spark-submit.sh explain ProducerFencedException",
