@@ -93,6 +93,12 @@ READING: Options = (
         "as possible causes.",
     ),
     click.option(
+        "--incremental",
+        is_flag=True,
+        default=None,
+        help="Continue where the previous run in this output ended. Only what is new is read, checked and stored.",
+    ),
+    click.option(
         "--read-all",
         is_flag=True,
         default=None,

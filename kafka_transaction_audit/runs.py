@@ -208,6 +208,7 @@ def audit(
     conf: Place | None = None,
     settings: Mapping[str, object] | None = None,
     spark: SparkSession | None = None,
+    incremental: bool | None = None,
 ) -> Run:
     """Audits copies or a running cluster. Findings raise no error: look at `Run.verdict`.
 
@@ -220,10 +221,13 @@ def audit(
         conf: A file of settings.
         settings: Values that replace those of the file, by dotted name: `{"gate.severity": "minor"}`.
         spark: By default the running session, or a local one that is started once.
+        incremental: Continue where the previous run in `output` ended. By default the setting of that name decides.
 
     Raises:
         AuditError: The audit could not finish. For wrong arguments or settings it is a `UsageError`.
     """
+    if incremental is not None:
+        settings = {**(settings or {}), "incremental": incremental}
     config = build_config(
         *inputs,
         bootstrap_servers=bootstrap_servers,

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from pyspark.sql import SparkSession
 
 from pipeline.model.version import VERSION
 from pipeline.run.finish import finish_run, stop_early
 from pipeline.run.handover import StepRecord, write_ingest, write_record
+from pipeline.run.night import NightReader
 from pipeline.run.publish import AuditResult
 from pipeline.run.resume import extract_state, resume_run
 from pipeline.run.start import start_run
@@ -59,12 +61,17 @@ def _ingest(step: Step) -> tuple[Run, StepRecord]:
     """Writes the bronze tables, and what later steps need to know of the input."""
     origin, config, plan, names, cache = start_run(step)
     spark, run_id = step.spark, origin.run_id
-    ingested = ingest_logs(spark, plan, config.output, run_id, names=names, cache=cache)
-    step.begin_stage("finding how far each log was read")
     select, earlier_runs = step.open_queries(run_id), step.list_earlier_runs(origin)
-    run = measure_coverage(
-        spark, plan, ingested, config, run_id=run_id, select=select, earlier_runs=earlier_runs
-    )
+    ingest = partial(ingest_logs, spark, plan, config.output, run_id, names=names, cache=cache)
+    measure = partial(measure_coverage, run_id=run_id, select=select, earlier_runs=earlier_runs)
+    reader = NightReader(config, plan, run_id, earlier_runs) if config.incremental else None
+    ingested = reader.read(lambda resumes: ingest(resumes=resumes)) if reader else ingest()
+    step.begin_stage("finding how far each log was read")
+    if reader is None:
+        run = measure(spark, plan, ingested, config)
+    else:
+        run = measure(spark, plan, ingested, config, past=reader.describe_past())
+        run = run._replace(night=reader.describe_night(run.config.copy_started_ms))
     return run, write_ingest(origin, config, extract_state(run))
 
 

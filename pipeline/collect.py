@@ -83,8 +83,11 @@ class Block(NamedTuple):
         return _BLOCK_START.pack(MAGIC, VERSION, len(rest), zlib.crc32(rest)) + rest
 
 
-def read_blocks(read_at: Callable[[int, int], bytes], size: int) -> Iterator[Block]:
-    """Yields the blocks of a `.headers` file. Raises `Unreadable` at the first one that is damaged or too new."""
+def read_blocks(read_at: Callable[[int, int], bytes], size: int, after: int = 0) -> Iterator[Block]:
+    """Yields the blocks of a `.headers` file. Raises `Unreadable` at the first one that is damaged or too new.
+
+    The blocks that stand for the first `after` bytes of the segment are skipped without being read.
+    """
     at = 0
     while at < size:
         start = read_at(at, _BLOCK_START.size).ljust(_BLOCK_START.size, b"\0")
@@ -96,6 +99,11 @@ def read_blocks(read_at: Callable[[int, int], bytes], size: int) -> Iterator[Blo
                 "version can read. Upgrade kafka-transaction-audit",
             )
         is_framed = magic == MAGIC and _BLOCK_FIELDS.size <= length <= MAX_BYTES
+        if after and is_framed and at + len(start) + length <= size:
+            fields = _BLOCK_FIELDS.unpack(read_at(at + len(start), _BLOCK_FIELDS.size))
+            if Block._make((*fields, b"")).end <= after:
+                at += len(start) + length
+                continue
         rest = read_at(at + len(start), length) if is_framed else b""
         if not is_framed or len(rest) < length or zlib.crc32(rest) != crc:
             raise Unreadable("crc", f"the block at byte {at} is incomplete or damaged")

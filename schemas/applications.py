@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from schemas.table import Column, Table
+from schemas.table import IS_CARRIED, IS_PROVISIONAL, Column, Table
 
 
 class LedgerOutcome(StrEnum):
@@ -227,6 +227,8 @@ TRANSACTION_INPUT = Table(
         Column("owner_process_id", "string", "As in `silver.committed_offset`.", True),
         Column("group_protocol", "string", "As in `silver.committed_offset`.", True),
         Column("group_member_count", "int", "As in `silver.committed_offset`.", True),
+        IS_PROVISIONAL,
+        IS_CARRIED,
     ),
     ("copy", "offsets_partition", "record_offset"),
 )
@@ -260,6 +262,7 @@ TRANSACTION_OUTPUT = Table(
             "Why the count is not exact: one of the values of `output_reason` in `silver.transaction_ledger`.",
             True,
         ),
+        IS_PROVISIONAL,
     ),
     ("copy", "topic", "partition", "producer_id", "transaction_key", "marker_offset"),
 )
@@ -311,6 +314,7 @@ TRANSACTION_LEDGER = Table(
         ),
         Column("found_output_records", "long", "Records of its output that were read."),
         Column("is_exact", "boolean", "Both `input_records` and `output_records` are known."),
+        IS_PROVISIONAL,
     ),
     ("copy", "producer_id", "transaction_key", "group_id", "record_offset"),
 )

@@ -355,6 +355,15 @@ SEGMENT = Table(
             "boolean",
             "All of its offsets lie in a segment before it (`segment_overlap`).",
         ),
+        *(
+            Column(
+                f"earlier_{noun}_count",
+                "long",
+                f"The part of `{noun}_count` that earlier incremental audits have stored, and this run has not.",
+                True,
+            )
+            for noun in ("batch", "record", "marker")
+        ),
     ),
     ("segment_id",),
 )

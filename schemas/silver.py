@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from schemas import applications, cluster, streams
 from schemas.bronze import BATCH
-from schemas.table import Column, Table, union
+from schemas.table import IS_CARRIED, IS_PROVISIONAL, Column, Table, union
 
 PARTITION = (
     Column("copy", "int", "Which copy of the cluster, 0 unless one tree holds several."),
@@ -115,6 +115,7 @@ COORDINATOR_STEP = Table(
             True,
         ),
         Column("explanation", "string", "What was expected, for an offending step.", True),
+        IS_CARRIED,
     ),
     ("copy", "coordinator_partition", "offset"),
 )
@@ -168,6 +169,7 @@ TRANSACTION = Table(
             "array<struct<topic:string,partition:int,added_ms:long>>",
             "Listed partitions with the append time of the record that first listed each.",
         ),
+        IS_PROVISIONAL,
     ),
     ("copy", "coordinator_partition", "transactional_id", "first_step_offset"),
 )
@@ -194,6 +196,12 @@ OWNER = Table(
             "array<string>",
             "Partitions that the last state lists, `topic-partition`.",
         ),
+        Column(
+            "earlier_transaction_count",
+            "long",
+            "In an incremental audit: the transactions of this transactional id that only earlier runs hold.",
+            True,
+        ),
     ),
     ("copy", "producer_id", "transactional_id"),
 )
@@ -204,6 +212,13 @@ COORDINATOR = union(
     COORDINATOR_STEP,
     TRANSACTION,
     OWNER,
+)
+
+_IS_COUNTED_AGAIN = Column(
+    "is_counted_again",
+    "boolean",
+    "The ledger of the next incremental audit counts its transaction again. Null in other audits.",
+    True,
 )
 
 PARTITION_TXN = Table(
@@ -339,6 +354,9 @@ PARTITION_TXN = Table(
             "partition would end the records.",
             True,
         ),
+        IS_PROVISIONAL,
+        IS_CARRIED,
+        _IS_COUNTED_AGAIN,
     ),
     ("replica_id", "producer_id", "run_number"),
 )
@@ -376,6 +394,9 @@ TRANSACTION_PARTITION = Table(
             "present, missing, in_flight, ongoing, prepare_stuck, ambiguous, context or not_copied.",
         ),
         Column("reason", "string", "The reason for a status that needs one.", True),
+        IS_PROVISIONAL,
+        IS_CARRIED,
+        _IS_COUNTED_AGAIN,
     ),
     (
         "copy",
@@ -550,6 +571,8 @@ COMMITTED_OFFSET = Table(
             "consumers that assign partitions themselves.",
             True,
         ),
+        IS_PROVISIONAL,
+        IS_CARRIED,
     ),
     ("copy", "offsets_partition", "record_offset"),
 )

@@ -31,6 +31,22 @@ class Column(NamedTuple):
     nullable: bool = False
 
 
+IS_PROVISIONAL = Column(
+    "is_provisional",
+    "boolean",
+    "The next [incremental audit](incremental.md) writes this row again, and its values may change. Null in other "
+    "audits.",
+    True,
+)
+IS_CARRIED = Column(
+    "is_carried",
+    "boolean",
+    "In an [incremental audit](incremental.md): an earlier run has already counted this record or its transaction. "
+    "Null in other audits.",
+    True,
+)
+
+
 class Table(NamedTuple):
     """One logical table.
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from jobs import explain
 from pipeline.answers import client_errors
 from pipeline.detect.pages import CLASSES, PAGES
-from schemas import bronze, gold, silver
+from schemas import bronze, gold, nights, silver
 from schemas.table import Table
 from tools import commands, settings
 
@@ -23,7 +23,7 @@ LAYERS: tuple[tuple[str, tuple[Table, ...], str], ...] = (
     ("gold", gold.TABLES, "The gold tables hold the results: findings, metrics and runs."),
     (
         "silver",
-        silver.TABLES,
+        (*silver.TABLES, nights.PROGRESS),
         "The silver tables hold what brokers, coordinators and log compaction did, as the audit has replayed it.",
     ),
     (

@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from pipeline.coverage.log_coverage import ALWAYS, Coverage
+from pipeline.coverage.continuation import Past
+from pipeline.coverage.log_coverage import ALWAYS, NEVER, Coverage
 from pipeline.model.query import Query, Select
 from pipeline.wire.batch import CONTROL_COMMIT
 
@@ -38,18 +39,24 @@ _WITH_UNKNOWN_COMMITTERS = Query(
 
 
 def mark_absent_coordinators(
-    coverage: Coverage, select: Select, copies: Mapping[int, int]
+    coverage: Coverage, select: Select, copies: Mapping[int, int], past: Past
 ) -> Coverage:
     """Marks the coordinators of a copy as incompletely read if a COMMIT marker proves that one is missing.
 
     `copies` holds the copy of each replica, for copies whose number of coordinator partitions is not proven.
+    An incremental audit has only the new records, so it checks only the markers that follow the previous run.
     """
     everything, skew_ms = dict(coverage.everything), coverage.tolerances.clock_skew_ms
     # The cleaner may have removed the coordinator's records of older markers.
     logs = [
-        (replica_id, copy, min(everything[copy].frontier_ms + skew_ms, ALWAYS))
+        (
+            replica_id,
+            copy,
+            min(max(everything[copy].frontier_ms, past.as_of_ms or NEVER) + skew_ms, ALWAYS),
+        )
         for replica_id, copy in copies.items()
     ]
-    for (copy,) in select(_WITH_UNKNOWN_COMMITTERS, logs=logs):
-        everything[copy] = everything[copy]._replace(is_read=False)
+    lacking = set(copies.values()) if past.lacks_coordinator else set()
+    for copy in lacking | {row.copy for row in select(_WITH_UNKNOWN_COMMITTERS, logs=logs)}:
+        everything[copy] = everything[copy]._replace(is_read=False, is_proven_incomplete=True)
     return coverage._replace(everything=everything)

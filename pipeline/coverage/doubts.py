@@ -45,12 +45,15 @@ class DoubtKind(StrEnum):
     NOT_READ_AGAIN = "not_read_again"
     STORE_NOT_CHECKED = "store_not_checked"
     NO_DETECTOR_RAN = "no_detector_ran"
+    RETENTION_GAP = "retention_gap"
+    EXPIRED_ROWS = "expired_rows"
     UNSPECIFIED = "unspecified"
     """An earlier release stored only the message, or a later one has a kind that this one does not know."""
 
 
 _PLURALS = {
     DoubtKind.FETCH_FAILED: "failures of the fetch",
+    DoubtKind.RETENTION_GAP: "gaps that retention left between two runs",
     DoubtKind.MISSING_PIECE: "missing parts of logs",
     DoubtKind.DAMAGE: "cases of damage",
     DoubtKind.LEFTOVER_SEGMENT: "leftover segments",

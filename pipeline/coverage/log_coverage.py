@@ -58,6 +58,7 @@ class CoordinatorCoverage(NamedTuple):
         copied_ms: See `PartitionCoverage`, also for `is_current`.
         has_unread_records: A record could not be decoded, which leaves no hole in the offsets.
         begins_ms: The time of its first record.
+        is_proven_incomplete: Of all partitions together: a marker shows that the copy lacks one of them.
     """
 
     read_until_ms: int
@@ -70,6 +71,7 @@ class CoordinatorCoverage(NamedTuple):
     is_current: bool = True
     has_unread_records: bool = False
     begins_ms: int = NEVER
+    is_proven_incomplete: bool = False
 
 
 class EarlierEnd(NamedTuple):

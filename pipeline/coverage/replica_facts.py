@@ -18,8 +18,10 @@ from pipeline.coverage.clean_stops import (
 )
 from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
-from pipeline.coverage.segments import Segment
+from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import LogDir, Plan, Replica
+from pipeline.wire.altered import ALTERED
+from pipeline.wire.batch import NOT_JUDGED, is_damage, is_read_failure
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 
 STOPPED_TOGETHER_MS = 10_000
@@ -68,6 +70,27 @@ class ReplicaFacts(NamedTuple):
     unbroken_offset: int = 0
     skipped_count: int = 0
     has_unread_records: bool = False
+
+
+def describe_replicas(
+    plan: Plan, segments: Sequence[Segment], unreadable: Sequence[Unreadable]
+) -> list[ReplicaFacts]:
+    """Does what `collect_replica_facts` does, and notes what the ingest could not read."""
+    damaged = {
+        row.replica_id
+        for row in unreadable
+        if not row.is_tail
+        and not row.reason.startswith("sidecar")
+        and (is_damage(row.reason) or is_read_failure(row.reason))
+    }
+    # What the audit itself lost of a log must not look like something that the broker lacks.
+    unusable = {row.replica_id for row in unreadable if row.reason in (ALTERED, "io")}
+    whole = [segment for segment in segments if segment.replica_id not in unusable]
+    unread = {row.replica_id for row in unreadable if row.reason in (*NOT_JUDGED, "bad_record")}
+    return [
+        replica._replace(has_unread_records=replica.replica_id in unread)
+        for replica in collect_replica_facts(plan, whole, damaged)
+    ]
 
 
 def collect_replica_facts(
@@ -320,7 +343,7 @@ def set_frontiers(facts: list[ReplicaFacts], first_ms: dict[int, int | None]) ->
     """Sets `frontier_ms` of the coordinators' replicas to the time of the first record of their complete history."""
     return [
         replica._replace(frontier_ms=first_ms.get(replica.replica_id))
-        if replica.topic == TXN_TOPIC and not replica.is_complete
+        if replica.topic == TXN_TOPIC and not replica.is_complete and replica.frontier_ms is None
         else replica
         for replica in facts
     ]

@@ -15,7 +15,7 @@ class Segment(NamedTuple):
 
     Attributes:
         last_timestamp_ms: The time in its last batch, by any clock.
-        kept_bytes: The bytes that the segment cache saved from being read.
+        kept_bytes: The bytes that were not read, because an earlier run had read them.
         digest: The sum of a hash of each batch: of its offset, its leader epoch and its checksum.
         epoch_starts: Each leader epoch with its first offset.
         formats: The leader epoch, the format, the offset and the time in ms of the first record in each format.
@@ -40,6 +40,9 @@ class Segment(NamedTuple):
     last_broker_ms: int | None = None
     marker_count: int = 0
     is_superseded: bool = False
+    earlier_batch_count: int = 0
+    earlier_record_count: int = 0
+    earlier_marker_count: int = 0
     last_timestamp_ms: int | None = None
     kept_bytes: int = 0
     digest: int = 0

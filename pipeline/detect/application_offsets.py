@@ -42,6 +42,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.lasting import locate_commit
 from pipeline.detect.services.balances import find_missing_plus_one, find_offsets_ahead
 from pipeline.detect.services.deleted_input import find_deleted_input
 from pipeline.detect.services.plain_commits import find_offsets_outside
@@ -57,6 +58,7 @@ from pipeline.model.finding import (
     SUSPICION,
     Finding,
     FindingClass,
+    Place,
 )
 from pipeline.model.text import format_count
 from pipeline.silver.facts import Facts
@@ -141,6 +143,15 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
         yield f"the earlier plain commits of {format_count(count, 'group')}, which were compacted or not read"
 
 
+def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
+    """These two classes are found again from the latest commits and from those that went back."""
+    return (
+        locate_commit(facts, finding)
+        if finding.label not in ("overtaken", "repeated_rewind")
+        else None
+    )
+
+
 DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
@@ -150,4 +161,5 @@ DETECTOR = Detector(
     classes=CLASSES,
     is_about_applications=True,
     list_exceptions=_list_exceptions,
+    locate_lasting=_locate_lasting,
 )

@@ -194,6 +194,7 @@ _DELETED_AT_JOIN = Query(
     WHERE deleted.record_offset = at_join.previous_record_offset
         AND try_subtract(at_join.append_ms, deleted.commit_timestamp_ms) >= {_RETENTION_MS}""",
     needs=("committed_offset", "group_metadata"),
+    spans_nights=True,
 )
 """The tombstones of old offsets between an empty generation of a classic group and its next one.
 

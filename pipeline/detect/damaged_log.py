@@ -472,4 +472,5 @@ DETECTOR = Detector(
     refuted_by="another copy of the same files in which they match",
     list_doubts=lambda facts: [*_count_damage(facts), *describe_leftovers(facts)],
     list_exceptions=_list_exceptions,
+    checks_files=True,
 )

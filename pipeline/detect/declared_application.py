@@ -28,6 +28,7 @@ from dataclasses import replace
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.lasting import locate_commit
 from pipeline.detect.services.declared_counts import (
     SEVERAL_GROUPS,
     Count,
@@ -38,7 +39,15 @@ from pipeline.detect.services.declared_counts import (
 from pipeline.detect.services.deleted_input import find_deleted_input
 from pipeline.detect.services.profiles import Profile, read_profiles
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, PROVEN, Finding, FindingClass
+from pipeline.model.finding import (
+    CONSISTENT_WITH,
+    INFO,
+    MAJOR,
+    PROVEN,
+    Finding,
+    FindingClass,
+    Place,
+)
 from pipeline.model.text import format_count, sanitise, suggest_nearest
 from pipeline.silver.facts import Facts
 from schemas.applications import INPUT_REASONS, OUTPUT_REASONS, InputReason, OutputReason
@@ -194,6 +203,8 @@ def _explain_unchecked(facts: Facts, count: Count) -> str | None:
         return (
             "it commits its offsets outside transactions, so nothing links its input to its output"
         )
+    if tally is None and facts.is_continued and not count.left_out:
+        return None  # The application has committed nothing since the previous run.
     if tally is None:
         return f"no transaction could be counted ({'; '.join(_list_left_out(count))})"
     is_lasting = any(reason.code in _LASTING for reason in count.left_out)
@@ -233,6 +244,11 @@ def _list_exceptions(facts: Facts) -> Iterator[str]:
         yield f"{format_count(total, 'transaction')} that could not be counted"
 
 
+def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
+    """A wrong count stays open when its transactions are too old to be counted again."""
+    return locate_commit(facts, finding) if finding.label != "counted" else None
+
+
 DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
@@ -248,4 +264,5 @@ DETECTOR = Detector(
     ),
     list_exceptions=_list_exceptions,
     list_doubts=_list_doubts,
+    locate_lasting=_locate_lasting,
 )

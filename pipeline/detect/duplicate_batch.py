@@ -82,6 +82,7 @@ _ABORTED_BATCHES = Query(
     WHERE marker_type = {CONTROL_ABORT:d} AND `offset` BETWEEN first_offset AND marker_offset""",
     needs=("batches",),
     inputs={"batches": "replica_id bigint, producer_id bigint, offset bigint"},
+    spans_nights=True,
 )
 
 

@@ -25,7 +25,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.rows import UNUSUAL_OWNERS
+from pipeline.detect.common.lasting import locate_by_evidence
+from pipeline.detect.common.rows import UNUSUAL_OWNERS, Owner
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
     INFO,
@@ -178,13 +179,56 @@ _OVERLAPS = Query(
     ) WHERE last_offset > newer_first_offset""",
     needs=("owners", "partition_txn"),
     inputs={"owners": "copy int, transactional_id string, producer_id bigint, rank int"},
+    spans_nights=True,
 )
+
+
+class _Writer(NamedTuple):
+    copy: int
+    producer_id: int
+
+
+_WRITERS = Query(
+    _Writer,
+    """SELECT DISTINCT copy, producer_id FROM {partition_txn} LEFT SEMI JOIN {producers} USING (copy, producer_id)
+    WHERE first_offset IS NOT NULL""",
+    needs=("producers", "partition_txn"),
+    inputs={"producers": "copy int, producer_id bigint"},
+)
+_ID_TOTALS_OF_ALL_NIGHTS = Query(
+    IdTotals,
+    """SELECT copy, transactional_id, sum(transaction_count) AS transaction_count, 0L AS fence_count FROM (
+        SELECT copy, transactional_id, 1 AS transaction_count FROM {transaction}
+        UNION ALL
+        SELECT copy, transactional_id, max(earlier_transaction_count) FROM {owner} GROUP BY copy, transactional_id
+    ) GROUP BY copy, transactional_id HAVING sum(transaction_count) > 0""",
+    needs=("owner",),
+)
+
+
+def _list_replaced_owners(facts: Facts) -> list[Owner]:
+    """Returns the producer ids of the transactional ids that have had several.
+
+    An incremental audit needs only the ids of which an older producer id has written tonight.
+    """
+    owners = [owner for owner in facts.select(UNUSUAL_OWNERS) if owner.producer_count > 1]
+    if not facts.is_continued:
+        return owners
+    older = [owner for owner in owners if owner.rank < owner.producer_count]
+    writers = set(
+        facts.select(_WRITERS, producers=[(owner.copy, owner.producer_id) for owner in older])
+    )
+    names = {
+        owner.transactional_id for owner in older if (owner.copy, owner.producer_id) in writers
+    }
+    return [owner for owner in owners if owner.transactional_id in names]
 
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each application, id or copy, depending on the class."""
     limit_ms = facts.config.transaction_max_timeout_ms
-    yield from _find_unbounded(facts.select(ID_TOTALS), facts.config.health)
+    totals = facts.select(_ID_TOTALS_OF_ALL_NIGHTS if facts.is_continued else ID_TOTALS)
+    yield from _find_unbounded(totals, facts.config.health)
     if any((row.longest_timeout_ms or 0) > limit_ms for row in facts.select(TRANSACTION_TOTALS)):
         for timeouts in facts.select(_LONG_TIMEOUTS, limit_ms=limit_ms):
             yield _describe_above_max(facts, timeouts)
@@ -193,8 +237,7 @@ def find(facts: Facts) -> Iterator[Finding]:
         yield from map(_describe_returned, returned.values())
     owners = (
         (owner.copy, owner.transactional_id, owner.producer_id, owner.rank)
-        for owner in facts.select(UNUSUAL_OWNERS)
-        if owner.producer_count > 1
+        for owner in _list_replaced_owners(facts)
     )
     overlaps = sorted(facts.select(_OVERLAPS, owners=owners))
     for overlap in {
@@ -306,6 +349,15 @@ def _describe_interleaved(overlap: _Overlap, limits: Health) -> Finding:
     )
 
 
+def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
+    """The other classes are counted again each night."""
+    return (
+        locate_by_evidence(facts, finding)
+        if finding.label in ("interleaved_producers", "timeout_above_max")
+        else None
+    )
+
+
 DETECTOR = Detector(
     CODE,
     (Need.TRANSACTION_STATE,),
@@ -316,4 +368,5 @@ DETECTOR = Detector(
     advice=_ADVICE,
     refuted_by="the application's configuration of transactional.id and transaction.timeout.ms",
     is_about_health=True,
+    locate_lasting=_locate_lasting,
 )

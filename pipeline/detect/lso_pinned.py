@@ -17,6 +17,7 @@ Refuted by: The marker of the transaction, in a file that was copied later.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -109,11 +110,18 @@ _WAITING = Query(
 )
 
 
+_WAITING_SINCE_EARLIER_NIGHTS = replace(_WAITING, spans_nights=True)
+
+
 class Backlog(NamedTuple):
-    """The records and the bytes from the last stable offset on. Bytes include markers."""
+    """The records and the bytes from the last stable offset on. Bytes include markers.
+
+    Unless `is_whole`, runs with some of these records have expired, and the count is too low.
+    """
 
     record_count: int
     size_bytes: int | None
+    is_whole: bool = True
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -156,21 +164,29 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 def measure_backlogs(facts: Facts, stable_offsets: Mapping[int, int]) -> dict[int, Backlog]:
     """Returns the backlog of each replica, given its last stable offset."""
-    logs = (
+    logs = [
         (replica_id, lso, facts.replica_by_id[replica_id].topic == OFFSETS_TOPIC)
         for replica_id, lso in stable_offsets.items()
-    )
-    waiting = group_rows(facts.select(_WAITING, logs=logs), attrgetter("replica_id"))
+    ]
+    is_old = group_rows(logs, lambda log: log[1] < facts.get_night_log(log[0]).start_offset)
+    rows = [
+        *facts.select(_WAITING, logs=is_old[False]),
+        *facts.select(_WAITING_SINCE_EARLIER_NIGHTS, logs=is_old[True]),
+    ]
+    waiting = group_rows(rows, attrgetter("replica_id"))
     segments = group_rows(facts.segments, attrgetter("replica_id"))
     backlogs = {}
     for replica_id in stable_offsets:
         parts, log, size_bytes = waiting[replica_id], segments[replica_id], None
         if with_batches := [part for part in parts if part.base_offset is not None]:
             start = min(with_batches, key=attrgetter("base_offset", "segment_id"))
-            first = next(row for row in log if row.segment_id == start.segment_id)
-            later = (row.readable_bytes for row in log if row.base_offset > first.base_offset)
-            size_bytes = first.size_bytes - (start.position or 0) + sum(later)
-        backlogs[replica_id] = Backlog(sum(part.record_count or 0 for part in parts), size_bytes)
+            # An earlier night may have stored the rows of another replica.
+            if first := next((row for row in log if row.segment_id == start.segment_id), None):
+                later = (row.readable_bytes for row in log if row.base_offset > first.base_offset)
+                size_bytes = first.size_bytes - (start.position or 0) + sum(later)
+        is_whole = stable_offsets[replica_id] >= facts.get_night_log(replica_id).kept_offset
+        record_count = sum(part.record_count or 0 for part in parts)
+        backlogs[replica_id] = Backlog(record_count, size_bytes if is_whole else None, is_whole)
     return backlogs
 
 
@@ -195,12 +211,13 @@ def introduce_pin(txn: PartitionTxn, lso: int, log_end_offset: int) -> tuple[str
 def _explain_backlog(txn: PartitionTxn, backlog: Backlog) -> str:
     """Names the records that consumers do not get or groups cannot fetch."""
     size = "" if backlog.size_bytes is None else f" ({format_count(backlog.size_bytes, 'byte')})"
+    at_least = "" if backlog.is_whole else "at least "
     if txn.topic == OFFSETS_TOPIC:
         return (
-            f"The blocked part holds {format_count(backlog.record_count, 'offset commit')}{size}. Consumers "
+            f"The blocked part holds {at_least}{format_count(backlog.record_count, 'offset commit')}{size}. Consumers "
             "cannot fetch the offsets that are pending in the transaction (OffsetFetch with requireStable)."
         )
-    return f"read_committed consumers cannot read {format_count(backlog.record_count, 'record')}{size}."
+    return f"read_committed consumers cannot read {at_least}{format_count(backlog.record_count, 'record')}{size}."
 
 
 def _describe_pin(

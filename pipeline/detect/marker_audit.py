@@ -41,6 +41,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import Cause, Detector, Ending, Need
+from pipeline.detect.common.lasting import locate_if_proof_is_compacted
 from pipeline.detect.common.open_transactions import SKIPPED_PARTITION, is_same_partition
 from pipeline.detect.common.rows import (
     UNUSUAL_MARKERS,
@@ -252,6 +253,7 @@ _RIGHT_ELSEWHERE = Query(
     inputs={
         "wrong": "copy int, coordinator_partition int, transactional_id string, transaction_offset bigint"
     },
+    spans_nights=True,
 )
 _get_transaction = attrgetter(*_Transaction._fields)
 
@@ -414,6 +416,11 @@ def _lacks_marker(hanging: Finding, finding: Finding) -> bool:
     return ended_ms is None or began_ms is None or ended_ms >= began_ms
 
 
+def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
+    """A missing marker is judged again until it comes."""
+    return locate_if_proof_is_compacted(facts, finding) if finding.label != "missing" else None
+
+
 DETECTOR = Detector(
     CODE,
     (Need.BATCHES, Need.TRANSACTION_STATE),
@@ -435,4 +442,5 @@ DETECTOR = Detector(
     offset_elsewhere=("missing",),
     get_cause_key=_get_cause_key,
     kafka_issues={"missing": (8351, 13727, 14055), "early_completion": (17877,)},
+    locate_lasting=_locate_lasting,
 )

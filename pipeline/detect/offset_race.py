@@ -30,6 +30,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.log_coverage import NEVER
 from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.lasting import locate_if_proof_is_compacted
 from pipeline.detect.common.rows import (
     UNUSUAL_COMMITS,
     UNUSUAL_TXNS,
@@ -44,6 +45,7 @@ from pipeline.model.finding import (
     SUSPICION,
     Finding,
     FindingClass,
+    Place,
 )
 from pipeline.model.query import Query, format_list
 from pipeline.model.text import (
@@ -408,6 +410,15 @@ def _explain_unjudged(facts: Facts) -> str | None:
     )
 
 
+def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
+    """The other classes do not rest on the coordinator's log."""
+    return (
+        locate_if_proof_is_compacted(facts, finding)
+        if finding.label == "early_completion"
+        else None
+    )
+
+
 DETECTOR = Detector(
     CODE,
     (Need.CONSUMER_OFFSETS,),
@@ -417,4 +428,5 @@ DETECTOR = Detector(
     classes=CLASSES,
     explain_skip=_explain_skip,
     explain_unjudged=_explain_unjudged,
+    locate_lasting=_locate_lasting,
 )

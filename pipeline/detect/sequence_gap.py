@@ -121,6 +121,7 @@ _EXPIRIES = Query(
     SELECT * FROM spanned LEFT ANTI JOIN entry USING (replica_id, end_offset, producer_id)""",
     needs=("gaps", "sidecar"),
     inputs={"gaps": "replica_id bigint, producer_id bigint, previous_offset bigint, offset bigint"},
+    spans_nights=True,
 )
 """The gaps that span a snapshot which does not list their producer."""
 

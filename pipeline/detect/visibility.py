@@ -131,7 +131,8 @@ _UNEQUAL_ABORTS = Query(
     WITH marker AS (
         SELECT /*+ BROADCAST(log) */ replica_id, producer_id, marker_offset, coalesce(marker_epoch, -1) AS marker_epoch,
             if(is_transactional AND first_offset >= start_offset, first_offset, NULL) AS data_offset
-        FROM {{partition_txn}} JOIN {{logs}} AS log USING (replica_id) WHERE marker_type = {CONTROL_ABORT:d}
+        FROM {{partition_txn}} JOIN {{logs}} AS log USING (replica_id)
+        WHERE marker_type = {CONTROL_ABORT:d} AND marker_offset >= indexed_offset
     ), entry AS (
         SELECT /*+ BROADCAST(log) */ replica_id, producer_id, last_offset AS marker_offset, start_offset,
             first_offset AS listed_offset, end_offset AS segment_offset
@@ -145,7 +146,7 @@ _UNEQUAL_ABORTS = Query(
             AND (marker_epoch IS NULL OR listed_offset <> data_offset OR marker_offset < segment_offset)
     )""",
     needs=("logs",),
-    inputs={"logs": "replica_id bigint, start_offset bigint"},
+    inputs={"logs": "replica_id bigint, start_offset bigint, indexed_offset bigint"},
 )
 """The aborts that begin in the complete part of their log, and on which log and index do not plainly agree."""
 
@@ -175,6 +176,7 @@ _COVERED = Query(
     inputs={
         "entries": "replica_id bigint, producer_id bigint, marker_offset bigint, listed_offset bigint"
     },
+    spans_nights=True,
 )
 """It has no row for an entry whose producer is not in the log."""
 
@@ -186,7 +188,10 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 def judge(select: Select, replicas: Mapping[int, tuple[LogPlace, Segments]]) -> Iterator[Finding]:
     """Compares the `.txnindex` entries of some replicas with their markers."""
-    logs = ((replica_id, place.history_start_offset) for replica_id, (place, _) in replicas.items())
+    logs = (
+        (replica_id, place.history_start_offset, place.indexed_offset)
+        for replica_id, (place, _) in replicas.items()
+    )
     unmatched = {}
     for abort in select(_UNEQUAL_ABORTS, logs=logs):
         place, segments = replicas[abort.replica_id]
@@ -348,4 +353,5 @@ DETECTOR = Detector(
     list_doubts=_describe_index_gaps,
     affects_reads=True,
     kafka_issues={"aborted_exposed": (7866, 13727)},
+    checks_files=True,
 )

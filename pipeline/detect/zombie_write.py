@@ -25,6 +25,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 
 from pipeline.detect.common.detector import Detector, Need
+from pipeline.detect.common.lasting import locate_if_proof_is_compacted
 from pipeline.detect.common.open_transactions import (
     INSIDE_HANGING_TRANSACTION,
     identify_stray_write,
@@ -189,4 +190,5 @@ DETECTOR = Detector(
         ("after_fence", "epoch_regressed"),
         "an older instance with this id may still have been running",
     ),
+    locate_lasting=locate_if_proof_is_compacted,
 )

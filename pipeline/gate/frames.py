@@ -89,7 +89,11 @@ def tabulate_bronze_counts(profile: Profile, run: Judged) -> Iterator[Row]:
             comparisons.append(("records", states, "rows", "record_count"))
         for noun, counts, count_name, column in comparisons:
             actual = counts.get_segment_count(segment, count_name)
-            yield _compare(f"{segment['file']}: {noun}", actual, segment[column])
+            yield _compare(
+                f"{segment['file']}: {noun}",
+                actual,
+                segment[column] - (segment[f"earlier_{column}"] or 0),
+            )
     stray_ids = batches.by_segment.keys() - {segment["segment_id"] for segment in profile.segments}
     strays = sum(batches.by_segment[segment_id]["rows"] for segment_id in stray_ids)
     yield _compare("batches of no segment", strays, 0)
@@ -128,7 +132,12 @@ def tabulate_offsets(profile: Profile, run: Judged) -> Iterator[Row]:
 def tabulate_silver_counts(profile: Profile, run: Judged) -> Iterator[Row]:
     """Compares the rows of silver with the bronze rows that they were made from."""
     tables = profile.tables
-    yield _compare(
+
+    def compare(what: str, actual: int, expected: int) -> Row:
+        """An audit that continues an earlier one also writes rows that come from its state."""
+        return _compare(what, min(actual, expected) if profile.is_continued else actual, expected)
+
+    yield compare(
         "silver.transaction_partition: partitions that transactions list",
         tables[silver.TRANSACTION_PARTITION].rows,
         tables[silver.TRANSACTION].sums["partition_count"],
@@ -141,10 +150,10 @@ def tabulate_silver_counts(profile: Profile, run: Judged) -> Iterator[Row]:
         segments = [segment for segment in replayed if segment["topic"] == topic]
         if not _has_overlap(segments):
             expected = sum(map(tables[source].get_segment_count, segments))
-            yield _compare(f"silver.{table.name}: rows", tables[table].rows, expected)
+            yield compare(f"silver.{table.name}: rows", tables[table].rows, expected)
     if not _has_overlap(replayed):
         batches = tables[bronze.BATCH]
-        yield _compare(
+        yield compare(
             "silver.partition_txn: records of producers",
             tables[silver.PARTITION_TXN].sums["record_count"],
             sum(batches.get_segment_count(segment, "producer_records") for segment in replayed),

@@ -21,6 +21,7 @@ from pipeline.gate.accepted import ACCEPTED
 from pipeline.storage import parquet, stored, workers
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
+from pipeline.storage.nights import read_progress
 from pipeline.storage.search import Search
 from pipeline.storage.workers import Result
 from schemas import bronze, gold, silver
@@ -91,12 +92,14 @@ class Profile(NamedTuple):
         stored_types: The type that each column has in the files.
         segments: The rows of `bronze.segment`, each with `topic` and `is_replayed` of its replica.
         damage: The rows of `bronze.unreadable`.
+        is_continued: The run is an incremental audit that continued from an earlier one.
     """
 
     tables: dict[Table, TableCounts]
     stored_types: dict[Table, dict[str, str]]
     segments: list[Row]
     damage: list[Row]
+    is_continued: bool = False
 
 
 def map_shares(
@@ -134,7 +137,8 @@ def build_profile(output: str, run_id: str) -> Profile:
         for row in stored.read_rows(bronze.SEGMENT, output, run_id).to_pylist()
     ]
     damage = stored.read_details(bronze.UNREADABLE, output, run_id)
-    return Profile(totals, stored_types, segments, damage)
+    is_continued = any(row.previous_run_id for row in read_progress(output, run_id).values())
+    return Profile(totals, stored_types, segments, damage, is_continued)
 
 
 def format_type(kind: pa.DataType) -> str:

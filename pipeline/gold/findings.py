@@ -23,7 +23,7 @@ from pipeline.settings.patterns import fits
 from pipeline.settings.sections import Selection
 from pipeline.silver import broker_versions
 from pipeline.silver.broker_versions import Proven
-from pipeline.silver.facts import Facts
+from pipeline.silver.facts import Facts, group_rows
 from schemas import gold
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
@@ -69,6 +69,9 @@ _ENTRIES = Query(
 )
 
 
+_ENTRIES_OF_EARLIER_NIGHTS = replace(_ENTRIES, spans_nights=True)
+
+
 def compute_finding_id(finding: Finding) -> str:
     """Hashes what the fault is. The id does not depend on broker, segment, certainty or last offset."""
     left_out = get_detector(finding.code).not_in_id
@@ -77,16 +80,21 @@ def compute_finding_id(finding: Finding) -> str:
 
 
 def detect(
-    facts: Facts, attempted: Mapping[str, str | None], map_detectors: MapDetectors = map
+    facts: Facts,
+    attempted: Mapping[str, str | None],
+    map_detectors: MapDetectors = map,
+    previous: Iterable[Finding] = (),
 ) -> list[Finding]:
     """Runs each detector for which `attempted` holds no reason against it. The findings have no status yet.
 
-    With the `map` of a thread pool, Spark works on the queries of several detectors at once.
+    With the `map` of a thread pool, Spark works on the queries of several detectors at once. An incremental
+    audit takes the evidence in old batches from the `previous` findings.
     """
     detectors = [detector for detector in DETECTORS if attempted.get(detector.code) is None]
     by_detector = map_detectors(lambda detector: list(run_detector(detector, facts)), detectors)
     findings = [finding for of_detector in by_detector for finding in of_detector]
-    elections, positions = find_unclean_elections(facts), _locate_evidence(facts, findings)
+    known = {finding.finding_id: finding.evidence for finding in previous if facts.is_continued}
+    elections, positions = find_unclean_elections(facts), _locate_evidence(facts, findings, known)
     ceilings = certainty_limits.max_certainty_by_copy(facts.plan)
     get_version = broker_versions.find_proven(facts)
     by_id: dict[str, list[Finding]] = defaultdict(list)
@@ -171,24 +179,37 @@ def complete_advice(finding: Finding, get_version: Proven) -> Advice:
 
 
 def _locate_evidence(
-    facts: Facts, findings: list[Finding]
+    facts: Facts, findings: list[Finding], known: Mapping[str, Iterable[Evidence]]
 ) -> dict[tuple[object, ...], set[Position]]:
     """Returns the positions of each cited copy, topic, partition and offset, in all replicas that hold it."""
+    positions: dict[tuple[object, ...], set[Position]] = defaultdict(set)
     offsets = defaultdict(set)
     for finding in findings:
+        earlier = known.get(compute_finding_id(finding), ()) if known else ()
         for place in finding.places:
-            offsets[finding.copy, place.topic, place.partition].add(place.offset)
-    places = (
+            key = finding.copy, place.topic, place.partition
+            same = [item[:3] for item in earlier if item.file and item[3:] == place[2:]]
+            if same:
+                positions[*key, place.offset].update(same)
+            else:
+                offsets[key].add(place.offset)
+    places = [
         (log.replica_id, log.topic, offset)
         for log in facts.replicas
         for offset in offsets.get((log.copy, log.topic, log.partition), ())
+    ]
+    is_old = group_rows(
+        places, lambda place: (place[2] or 0) < facts.get_night_log(place[0]).start_offset
     )
-    files = {segment.segment_id: sanitise(segment.file) for segment in facts.segments}
-    positions: dict[tuple[object, ...], set[Position]] = defaultdict(set)
-    for entry in facts.select(_ENTRIES, places=places):
-        log = facts.replica_by_id[entry.replica_id]
-        position = log.broker_id, files.get(entry.segment_id), entry.position
-        positions[log.copy, log.topic, log.partition, entry.base_offset].add(position)
+    segments = {segment.segment_id: segment for segment in facts.segments}
+    for query, own in ((_ENTRIES, is_old[False]), (_ENTRIES_OF_EARLIER_NIGHTS, is_old[True])):
+        for entry in facts.select(query, places=own):
+            segment = segments.get(entry.segment_id)
+            log = facts.replica_by_id[entry.replica_id]
+            # An earlier night may have stored the rows of another replica.
+            holder = facts.replica_by_id.get(segment.replica_id, log) if segment else log
+            position = holder.broker_id, segment and sanitise(segment.file), entry.position
+            positions[log.copy, log.topic, log.partition, entry.base_offset].add(position)
     return positions
 
 

@@ -14,12 +14,14 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.coverage.log_coverage import PartitionCoverage
+from pipeline.coverage.night import MAX_AGE_MS
 from pipeline.detect import BY_CODE
 from pipeline.detect.common.detector import Ending
 from pipeline.model.finding import Finding
 from pipeline.model.query import Query
 from pipeline.silver.facts import Facts, group_rows
 from pipeline.silver.open_at_snapshot import read_producer_states
+from schemas.codes import INTERNAL_TOPICS
 
 
 class _Resolved(NamedTuple):
@@ -52,6 +54,38 @@ def find_resolved(
             if ending.is_open_transaction:
                 resolved.update(_find_ended_and_deleted(facts, findings))
     return resolved | set(_find_consequences(previous, resolved))
+
+
+def find_lasting(
+    facts: Facts, previous: list[Finding], findings: list[Finding]
+) -> Iterator[Finding]:
+    """Yields the earlier findings that stay open in an incremental audit, although its rows no longer show them."""
+    if (night := facts.night) is None:
+        return
+    get_place = attrgetter("code", "topic", "partition", "first_offset")
+    ids = {finding.finding_id for finding in findings}
+    # The same batch or marker may be described in another way now.
+    places = {get_place(finding) for finding in findings if finding.first_offset is not None}
+    for finding in previous:
+        if (
+            finding.status == "not_seen"
+            or finding.finding_id in ids
+            or get_place(finding) in places
+        ):
+            continue
+        place = (
+            BY_CODE[finding.code].locate_lasting(facts, finding)
+            if finding.code in BY_CODE
+            else None
+        )
+        if place is None or place.offset is None or place.partition is None:
+            continue
+        replica = facts.replayed_logs.get((finding.copy, place.topic, place.partition))
+        log = replica and night.logs[replica.replica_id]
+        is_too_old = (finding.last_timestamp_ms or night.as_of_ms) < night.as_of_ms - MAX_AGE_MS
+        is_expired = is_too_old and place.topic in INTERNAL_TOPICS
+        if log and log.reason is None and place.offset >= log.cleaned_offset and not is_expired:
+            yield finding
 
 
 def _find_ended_and_deleted(facts: Facts, findings: list[Finding]) -> Iterator[str]:

@@ -102,6 +102,7 @@ def _get_shape(task: Task) -> tuple[object, ...]:
 def _has_same_bytes(kept: _Kept, file: files.Opened) -> bool:
     """Compares the part and the next header, by which the order of its last batch is judged."""
     task = kept.task
+    start = 0 if task.is_stripped else task.start  # Its positions are those of the broker's file.
     end = task.size if task.end is None else task.end + HEADER.size
     try:
         with files.open_input(task.path) as earlier:
@@ -109,7 +110,7 @@ def _has_same_bytes(kept: _Kept, file: files.Opened) -> bool:
                 file.size == earlier.size == task.size
                 and all(
                     earlier.read_at(position, length) == file.read_at(position, length)
-                    for position in range(task.start, end, _COMPARED_BYTES)
+                    for position in range(start, end, _COMPARED_BYTES)
                     for length in [min(_COMPARED_BYTES, end - position)]
                 )
                 and earlier.version == kept.version

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from pipeline.ingest.chunk_rows import build_chunk_rows
 from pipeline.ingest.entry import Row, build_detail_batch, build_unreadable_row
@@ -14,7 +15,8 @@ from pipeline.ingest.equal_parts import DecodedChunk, EqualParts, Piece
 from pipeline.ingest.read_export import read_export_rows
 from pipeline.ingest.read_sidecar import read_sidecar_rows
 from pipeline.ingest.read_text import read_text_rows
-from pipeline.ingest.segment_stats import SegmentStats
+from pipeline.ingest.resume import confirm_start
+from pipeline.ingest.segment_stats import SegmentStats, repeat_scan
 from pipeline.ingest.tasks import Task
 from pipeline.inputs.stripped import scan_file, scan_stripped
 from pipeline.model.errors import InputReadError
@@ -64,7 +66,7 @@ def _name_failures(task: Task, rows: Iterator[pa.RecordBatch]) -> Iterator[pa.Re
 def scan_part(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
     """Yields the batches and the damaged places in the task's part of a segment."""
     if task.is_stripped:
-        return scan_stripped(file, task.base_offset)
+        return scan_stripped(file, task.base_offset, task.start)
     return scan(
         file.read_at, file.size, start=task.start, end=task.end, first_offset=task.base_offset
     )
@@ -72,6 +74,7 @@ def scan_part(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
 
 def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[pa.RecordBatch]:
     unreadable: list[Row] = []
+    task, earlier_scan = confirm_start(task)
     stats = SegmentStats(task.topic, task.start, _read_indexes(task, unreadable))
     if task.snapshot is not None:
         stats.feature_levels += _read_snapshot_levels(*task.snapshot)
@@ -94,13 +97,21 @@ def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[pa.
                 for damage in piece.damages:
                     note(damage)
                     stats.add_undecoded_record(damage)
-                yield from piece.rows
+                if piece.headers.base_offset[0] >= task.stored_offset:
+                    yield from piece.rows
+                else:
+                    stats.count_as_earlier(piece.headers, task.stored_offset)
+                    is_new = pc.field("base_offset") >= task.stored_offset
+                    yield from filter(len, (rows.filter(is_new) for rows in piece.rows))
             if file.size != task.size or file.version != version:
                 note(Damage(task.start, 0, CHANGED, "changed during read"))
     except OSError as error:
         note(Damage(task.start, 0, *files.describe_error(error)))
     stats.size = max(stats.size, stats.stop)
-    yield build_detail_batch(task, "scan", [stats.row(task.name, task.base_offset)])
+    scans = [stats.row(task.name, task.base_offset)]
+    if earlier_scan is not None:
+        scans.insert(0, repeat_scan(earlier_scan, file=task.name, size_bytes=stats.size))
+    yield build_detail_batch(task, "scan", scans)
     for row in unreadable:
         row["is_tail"] &= row["position"] + row["size_bytes"] >= stats.size
     if unreadable:
@@ -149,7 +160,7 @@ def _read_indexes(task: Task, unreadable: list[Row]) -> Iterator[IndexEntries]:
         except OSError as error:
             name = posixpath.join(posixpath.dirname(task.name), f"{task.base_offset:020d}.{kind}")
             reason, detail = files.describe_error(error)
-            if not task.start:
+            if not task.start or task.earlier_scan:
                 unreadable.append(build_unreadable_row(name, f"sidecar_{reason}", detail))
             continue
         if find_cause_in_sidecar(data) is None:

@@ -31,6 +31,8 @@ def read_sidecar_rows(task: Task) -> Iterator[pa.RecordBatch]:
         row = build_unreadable_row(task.name, f"sidecar_{reason}", detail, is_tail=True)
         yield build_detail_batch(task, "unreadable", [row])
         return
+    if task.kind == "txnindex" and task.stored_offset:
+        entries = [entry for entry in entries if entry.last_offset >= task.stored_offset]
     if entries:
         yield build_sidecar_batch(task, entries)
 

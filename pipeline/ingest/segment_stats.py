@@ -21,7 +21,14 @@ from pipeline.wire.sidecars.indexes import IndexEntries
 Row = dict[str, Any]
 NOTHING = 2**63 - 1
 """The first offset that counts in a segment that is left out completely."""
-_SUMS = ("readable_bytes", "batch_count", "record_count", "marker_count", "kept_bytes", "digest")
+_COUNTS = ("batch_count", "record_count", "marker_count")
+_SUMS = (
+    *_COUNTS,
+    *(f"earlier_{name}" for name in _COUNTS),
+    "readable_bytes",
+    "kept_bytes",
+    "digest",
+)
 _MULTIPLIER = np.uint64(0x9E3779B97F4A7C15)
 _LISTS = ("epoch_starts", "index_problems", "formats", "feature_levels")
 _CHOICES: dict[str, Callable[[list[int]], int]] = {
@@ -29,6 +36,7 @@ _CHOICES: dict[str, Callable[[list[int]], int]] = {
     "first_crc": itemgetter(0),
     "last_offset": itemgetter(-1),
     "last_crc": itemgetter(-1),
+    "last_position": itemgetter(-1),
     "last_timestamp_ms": itemgetter(-1),
     "max_leader_epoch": max,
     "hole_end_offset": max,
@@ -100,6 +108,7 @@ class SegmentStats:
             first_crc=int(headers.crc[0]),
             last_offset=int(lasts[-1]),
             last_crc=int(headers.crc[-1]),
+            last_position=int(headers.position[-1]),
             last_timestamp_ms=int(headers.max_timestamp_ms[-1]),
             max_leader_epoch=leader_epoch if leader_epoch >= 0 else None,
             hole_end_offset=_get_last(firsts[follows_hole & is_v2]),
@@ -112,6 +121,18 @@ class SegmentStats:
         self._epochs += find_epoch_changes(headers, previous_epoch)
         for check in self._index_checks:
             check.add(headers)
+
+    def count_as_earlier(self, headers: BatchArrays, offset: int) -> None:
+        """Notes that the batches of a chunk below an offset are not stored, because earlier runs have stored them."""
+        count = int(headers.base_offset.searchsorted(offset))
+        _merge(
+            self._figures,
+            earlier_batch_count=count,
+            earlier_record_count=int(headers.records_count[:count].sum()),
+            earlier_marker_count=int(
+                (headers.is_control & (headers.producer_id >= 0))[:count].sum()
+            ),
+        )
 
     def add_without_bytes(self, headers: BatchArrays) -> Chunk:
         """Adds all headers of a dump text or an export, and returns them as a chunk."""
@@ -138,7 +159,7 @@ class SegmentStats:
     def row(self, file: str, base_offset: int) -> Row:
         """Returns the columns of `bronze.segment`, and further facts that only the driver needs.
 
-        The part covers the bytes from `position` to `stop`. `kept_bytes` counts those that the segment cache saved.
+        The part covers the bytes from `position` to `stop`. `kept_bytes` counts those that were not read.
         """
         problems = (check.find_problem() for check in self._index_checks)
         return {
@@ -155,8 +176,14 @@ class SegmentStats:
         }
 
 
-def merge_parts(scans: Iterable[Row]) -> list[Segment]:
-    """Merges the scan rows of each file into one segment. The result is sorted by replica and base offset."""
+def repeat_scan(scan: Row, *, file: str, size_bytes: int) -> Row:
+    """Returns the scan row for the bytes of a segment that an earlier run has read."""
+    counts = {f"earlier_{name}": scan[name] for name in _COUNTS}
+    return scan | counts | {"file": file, "size_bytes": size_bytes, "kept_bytes": scan["stop"]}
+
+
+def merge_scans(scans: Iterable[Row]) -> list[Row]:
+    """Merges the scan rows of each file into one."""
     segments: dict[int, Row] = {}
     for part in sorted(scans, key=itemgetter("position")):
         segment = segments.get(part["segment_id"])
@@ -169,8 +196,13 @@ def merge_parts(scans: Iterable[Row]) -> list[Segment]:
         ):
             _merge(segment, hole_end_offset=part["first_offset"])
         _merge(segment, **part)
+    return list(segments.values())
+
+
+def merge_parts(scans: Iterable[Row]) -> list[Segment]:
+    """Makes one segment of the scan rows of each file. The result is sorted by replica and base offset."""
     get_order = attrgetter("replica_id", "base_offset", "file")
-    return sorted(map(_build_segment, segments.values()), key=get_order)
+    return sorted(map(_build_segment, merge_scans(scans)), key=get_order)
 
 
 def _build_segment(scan: Row) -> Segment:

@@ -35,6 +35,8 @@ class Task(NamedTuple):
             holds the state before the log.
         is_active: The copy has no newer segment of this log.
         fetch_payloads: See `Plan.payload_readers`. Only the tasks that read records have it.
+        stored_offset: In an incremental audit, rows below this offset are left out. Earlier runs have them.
+        earlier_scan: The scan row of the bytes before `start`, as JSON, if an earlier run has read them.
     """
 
     path: str
@@ -52,6 +54,8 @@ class Task(NamedTuple):
     is_active: bool = True
     is_stripped: bool = False
     fetch_payloads: Callable[[], Iterator[bytes]] | None = None
+    stored_offset: int = 0
+    earlier_scan: str | None = None
 
     @property
     def cost(self) -> int:
@@ -65,8 +69,12 @@ def list_tasks(
     kinds: Collection[str] = READ_KINDS,
     whole: Collection[int] = (),
     part_bytes: int = PART_BYTES,
+    adjust: Callable[[Task], Task | None] = lambda task: task,
 ) -> list[Task]:
-    """Lists the tasks for some kinds of files, by name and position. The segments in `whole` are not split."""
+    """Lists the tasks for some kinds of files, by name and position. The segments in `whole` are not split.
+
+    `adjust` gets the task of each whole file. It may move its start, or leave the file out.
+    """
     indexes: dict[tuple[int, int], dict[str, str]] = {}
     newest: dict[int, int] = {}
     for file in plan.files:
@@ -95,8 +103,10 @@ def list_tasks(
             is_active=file.base_offset >= newest.get(file.replica_id, 0),
             is_stripped=file.is_stripped,
         )
-        is_large = file.size >= 2 * part_bytes and file.segment_id not in whole
-        (large if is_large and "index" in beside and not file.is_stripped else tasks).append(task)
+        if (adjusted := adjust(task)) is not None:
+            is_large = file.size - adjusted.start >= 2 * part_bytes and file.segment_id not in whole
+            can_split = "index" in beside and not file.is_stripped
+            (large if is_large and can_split else tasks).append(adjusted)
     # Replicas with the same bytes have different indexes. Only the same index gives them the same parts.
     shared = {(_get_place(log), log.size): dict(log.indexes)["index"] for log in large}
     for parts in map_files(
@@ -130,7 +140,7 @@ def _split_task(part_bytes: int, task: Task, index_path: str) -> list[Task]:
     An index can be wrong, so an entry is used only if a batch header lies at its position. A header inside a record's
     value would pass too. Then the parts do not meet, and `read_segments` reads the file again in one piece.
     """
-    starts = [0]
+    starts = [task.start]
     try:
         data = read_bounded(index_path)
         index = read_index("index", data, task.base_offset)
@@ -142,8 +152,9 @@ def _split_task(part_bytes: int, task: Task, index_path: str) -> list[Task]:
                     starts.append(position)
     except (OSError, WireError):
         return [task]  # The reader of the whole file reports what is wrong.
+    later = task._replace(snapshot=None, earlier_scan=None)
     return [
-        task._replace(start=start, end=end, snapshot=None if start else task.snapshot)
+        (task if start == task.start else later)._replace(start=start, end=end)
         for start, end in zip(starts, [*starts[1:], None])
     ]
 

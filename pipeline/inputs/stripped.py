@@ -46,15 +46,18 @@ def scan_file(file: Opened) -> Iterator[Chunk | Damage]:
     return scan_stripped(file) if is_stripped(file) else scan(file.read_at, file.size)
 
 
-def scan_stripped(file: Opened, first_offset: int = 0) -> Iterator[Chunk | Damage]:
-    """Yields what `wire.scan` yields for the segment. Damage to the copy itself is not blamed on the broker."""
-    end, last_offset = 0, first_offset - 1
+def scan_stripped(file: Opened, first_offset: int = 0, start: int = 0) -> Iterator[Chunk | Damage]:
+    """Yields what `wire.scan` yields for the segment, from the batch at byte `start` of the broker's file on.
+
+    Damage to the copy itself is not blamed on the broker.
+    """
+    end, last_offset = start, first_offset - 1
     try:
-        for block in read_blocks(file.read_at, file.size):
-            if block.position != end or block.end <= end:
+        for block in read_blocks(file.read_at, file.size, start):
+            if max(block.position, start) != end or block.end <= end:
                 raise ValueError("blocks do not meet")
             if block.kind == BATCHES:
-                chunk, damages = _decode_batches(block, last_offset)
+                chunk, damages = _decode_batches(block, last_offset, start)
                 if len(chunk.arrays.position):
                     last_offset = int(chunk.arrays.last_offset[-1])
                     yield chunk
@@ -69,7 +72,7 @@ def scan_stripped(file: Opened, first_offset: int = 0) -> Iterator[Chunk | Damag
             yield Damage(end, 1, ALTERED, DAMAGED_COPY)
 
 
-def _decode_batches(block: Block, last_offset: int) -> tuple[Chunk, list[Damage]]:
+def _decode_batches(block: Block, last_offset: int, start: int) -> tuple[Chunk, list[Damage]]:
     body = inflate(block.body)
     kept_sizes = np.frombuffer(body, ">u4", block.batch_count).astype(np.int64)
     starts = 4 * block.batch_count + np.cumsum(kept_sizes) - kept_sizes
@@ -111,6 +114,7 @@ def _decode_batches(block: Block, last_offset: int) -> tuple[Chunk, list[Damage]
                 batch_offset=batch.header.base_offset,
             )
         )
+    is_valid &= positions >= start
     columns = build_arrays(positions, headers, markers)
     arrays = BatchArrays._make(column[is_valid] for column in columns)
     return Chunk(arrays, data, block.position, (starts[is_valid], kept_sizes[is_valid])), damages

@@ -160,6 +160,35 @@ class DoubtFacts(TypedDict):
     could_not_judge: list[str]
 
 
+class FullReads(TypedDict):
+    count: int
+    named: list[str]
+
+
+class NightFacts(TypedDict):
+    """What an incremental audit did, and what the next one has to know besides `silver.progress`.
+
+    Attributes:
+        continued_from: The run from whose state it continued; None if it read everything in full.
+        continued_partitions: How many partitions it continued.
+        full_reads: For each value of `FullRead`, how many partitions it read in full, and the names of the first.
+        new_batches: How many batches no earlier run had stored.
+        lacks_coordinator: A partition of `__transaction_state` is missing from the copy.
+        rows: The number of rows in each table that later runs rely on.
+    """
+
+    continued_from: str | None
+    continued_partitions: int
+    full_reads: dict[str, FullReads]
+    new_batches: int
+    settings_hash: str
+    as_of_ms: int
+    horizon_ms: int
+    longest_timeout_ms: int
+    lacks_coordinator: bool
+    rows: dict[str, int]
+
+
 class _Additions(TypedDict, total=False):
     """What is added when a run is judged or shown. A run that is judged again already has some of it.
 
@@ -204,6 +233,7 @@ class RunFacts(DoubtFacts, _Additions):
     input: Input
     previous_run: str | None
     command_line: list[str]
+    night: NotRequired[NightFacts]
     group_gaps: NotRequired[dict[str, GroupGaps]]
     duplicate_keys: NotRequired[dict[str, int]]
     lost_proofs: NotRequired[dict[str, str]]

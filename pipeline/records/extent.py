@@ -28,6 +28,7 @@ _NOT_COPIED = Query(
     _Partition,
     "SELECT DISTINCT topic, partition FROM {transaction_partition} WHERE status = 'not_copied'",
     needs=("transaction_partition",),
+    spans_nights=True,
 )
 
 

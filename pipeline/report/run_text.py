@@ -19,6 +19,7 @@ from pipeline.model.finding import PROVEN
 from pipeline.model.summary import Check, PartialSummary, Summary, read_detector_states
 from pipeline.model.text import format_count, plural
 from pipeline.model.verdict import BROKEN_TABLES
+from pipeline.report.night_text import describe_night
 from pipeline.report.words import (
     MAX_NAMED,
     Line,
@@ -305,6 +306,8 @@ def describe_coverage(summary: Summary, *, with_sizes: bool = True) -> Iterator[
             "the files of its copy"
         )
     yield Line("Read", f"{text}.")
+    if "night" in summary:
+        yield from (Line("Night", text) for text in describe_night(summary["night"]))
     if with_sizes:
         sizes = (
             format_count(coverage["replicas"], "replica"),

@@ -5,22 +5,29 @@ from __future__ import annotations
 import sys
 
 from pipeline.coverage.doubts import (
+    Doubt,
     store_doubts,
 )
+from pipeline.coverage.night import Night
+from pipeline.coverage.night_report import list_night_doubts, summarise_full_reads
 from pipeline.coverage.report import add_lost_brokers, summarise_coverage
 from pipeline.detect import extents
-from pipeline.model.summary import RunFacts
+from pipeline.model.summary import NightFacts, RunFacts
 from pipeline.model.text import sanitise_command_line
 from pipeline.model.version import VERSION
 from pipeline.run.handover import Origin
 from pipeline.run.second_read import list_lost_logs
 from pipeline.silver.run import Run
+from pipeline.silver.sequence_events import count_irregular_txns
+from pipeline.storage.nights import count_rows
 
 
 def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -> RunFacts:
     """Says what the run read and what it could check. `unmet_needs` says why each detector did not run, if so."""
     facts, topics = run.to_facts(), run.config.selection.topics
-    doubts = store_doubts([*list_lost_logs(run, origin), *extents.list_doubts(facts)])
+    doubts = store_doubts(
+        [*list_lost_logs(run, origin), *extents.list_doubts(facts), *_list_night_doubts(run)]
+    )
     states = extents.describe_detectors(facts, unmet_needs)
     described: RunFacts = {
         "run_id": run.run_id,
@@ -46,6 +53,34 @@ def describe_run(run: Run, origin: Origin, unmet_needs: dict[str, str | None]) -
     }
     if declared := run.config.applications:
         described["declared_applications"] = [entry.model_dump(mode="json") for entry in declared]
+    if run.night is not None:
+        described["night"] = _describe_night(run, run.night)
     if origin.redaction is not None:
         described["redaction"] = origin.redaction
     return described
+
+
+def _list_night_doubts(run: Run) -> list[Doubt]:
+    if run.night is None:
+        return []
+    return list(list_night_doubts(run.night, run.replicas, count_irregular_txns(run.to_facts())))
+
+
+def _describe_night(run: Run, night: Night) -> NightFacts:
+    segments = [segment for segment in run.ingested.segments if segment.replica_id in night.logs]
+    return {
+        "continued_from": night.previous_run_id,
+        "continued_partitions": len(night.list_continued()),
+        "full_reads": summarise_full_reads(night, run.replicas),
+        "new_batches": sum(
+            segment.batch_count - segment.earlier_batch_count for segment in segments
+        ),
+        "settings_hash": night.settings_hash,
+        "as_of_ms": night.as_of_ms,
+        "horizon_ms": night.horizon_ms,
+        "longest_timeout_ms": run.coverage.tolerances.transaction_max_timeout_ms,
+        "lacks_coordinator": any(
+            log.is_proven_incomplete for log in run.coverage.everything.values()
+        ),
+        "rows": count_rows(run.output, run.run_id),
+    }

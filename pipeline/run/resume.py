@@ -25,6 +25,7 @@ def extract_state(run: Run) -> RunState:
         newest=run.newest,
         counts=run.counts,
         copy_started_ms=run.config.copy_started_ms,
+        night=run.night,
     )
 
 
@@ -54,6 +55,7 @@ def resume_run(step: Step, earlier: StepRecord) -> tuple[Run, StepRecord]:
         counts=state.counts,
         select=step.open_queries(origin.run_id),
         earlier_runs=step.list_earlier_runs(origin),
+        night=state.night,
     )
     if config.stage == "replay":
         handover.forget_replay(config.output, origin.run_id)

@@ -20,6 +20,7 @@ from pydantic import BaseModel, TypeAdapter
 
 from pipeline.coverage.coordinator_activity import CoordinatorActivity
 from pipeline.coverage.log_coverage import Coverage
+from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.inventory import LogDir, Plan
@@ -41,6 +42,7 @@ class RunState(NamedTuple):
     newest: dict[int, dict[int, CoordinatorActivity]]
     counts: dict[int, int | None]
     copy_started_ms: int | None
+    night: Night | None = None
 
 
 def encode_state(state: RunState, *, is_redacted: bool) -> bytes:

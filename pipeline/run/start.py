@@ -126,7 +126,7 @@ def open_segment_cache(
     config: Config, history: list[dict[str, Any]]
 ) -> segment_cache.SegmentCache | None:
     """Opens the cache of segments that earlier runs read. File names in it are not redacted."""
-    if config.read_all or config.redact or config.now_ms is None:
+    if config.read_all or config.incremental or config.redact or config.now_ms is None:
         return None
     turn = history[-1]["sequence"] + 1 if history else 1
     return segment_cache.open_cache(config.output, turn, config.now_ms)

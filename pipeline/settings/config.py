@@ -87,6 +87,8 @@ class Config(Strict):
             settings. The default `suppressions.yaml` may be missing; any other file must exist. None: no suppressions.
         keep_runs: how many runs stay in the output. Older ones are removed.
         max_examples: how many findings of one code and class the reports show. Tables and `findings.jsonl` hold all.
+        incremental: [continue where the previous run ended](incremental.md), and read, replay and store only what
+            is new.
         read_all: read every byte again, even of segments that have not changed since an earlier run.
         deep: compare the contents of records, and of the stores in `state_dirs`, by keyed hash. This reads the log
             files a second time.
@@ -121,6 +123,7 @@ class Config(Strict):
     selection: Selection = Selection()
     keep_runs: Whole = Field(default=30, ge=1)
     max_examples: Whole = Field(default=32, ge=1)
+    incremental: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
     read_all: bool = False
     deep: bool = False
     redact: bool = False

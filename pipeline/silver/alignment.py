@@ -9,14 +9,14 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.coverage.log_coverage import Coverage
-from pipeline.replay.columns import Longs, group_row_numbers
+from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.coordinator.transaction_state import COMPLETE
 from pipeline.replay.markers.alignment import ABORT
 from pipeline.replay.markers.clock import is_crowded
@@ -51,21 +51,32 @@ _OUTPUT_ROWS = 1 << 15
 _SCHEMAS = {table.name: build_arrow_schema(table) for table in silver.TABLES}
 
 
-def judge_partition(
-    key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage
-) -> Iterator[TableRows]:
+class Judged(NamedTuple):
+    """What the rules say about the rows of one partition.
+
+    Attributes:
+        txn_columns: The computed columns of `silver.partition_txn`.
+        expected_columns: Those of `silver.transaction_partition`.
+        matches: For each partition transaction, the row of the expected marker that ended it, or -1.
+        partition: None if the partition has seen no transaction.
+    """
+
+    txn_columns: dict[str, Any]
+    expected_columns: dict[str, Any]
+    matches: Longs
+    partition: Partition | None = None
+
+
+def judge(key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage) -> Judged:
     """Judges a partition's partition transactions, with their owners, and the transactions that list it."""
     has_markers = txns["marker_offset"].null_count < len(txns)
     if not (len(expected) or has_markers or pc.any(txns["is_transactional"]).as_py()):
         # Most partitions of a cluster see no transaction, and matching has a fixed cost.
-        yield from build_rows(silver.PARTITION_TXN, key, txns, {"alignment": ["none"] * len(txns)})
-        return
+        return Judged({"alignment": ["none"] * len(txns)}, {}, np.full(len(txns), -1))
     partition = _align(key, txns, expected, coverage)
-    if len(txns):
-        judged = _TxnJudge(partition, txns).judge(expected["transactional_id"])
-        yield from build_rows(silver.PARTITION_TXN, key, txns, judged)
+    txn_columns, matches = _TxnJudge(partition, txns).judge(expected["transactional_id"])
     markers, first_marker = partition.markers, partition.alignment.first_marker
-    columns = {
+    expected_columns = {
         "marker_offset": _to_nullable(take_or_none(markers.offset, first_marker)),
         "marker_type": _to_nullable(take_or_none(markers.type, first_marker)),
         "marker_epoch": _to_nullable(take_or_none(markers.producer_epoch, first_marker)),
@@ -74,13 +85,13 @@ def judge_partition(
         "status": partition.statuses,
         "reason": partition.reasons,
     }
-    yield from build_rows(silver.TRANSACTION_PARTITION, key, expected, columns)
+    return Judged(txn_columns, expected_columns, matches, partition)
 
 
 def describe_open_transaction(
     key: Key, txns: pa.Table, expected: pa.Table, coverage: Coverage, producer_id: int
 ) -> PartitionTransaction | None:
-    """Returns the facts by which `judge_partition` would judge the open transaction of one producer."""
+    """Returns the facts by which `judge` would judge the open transaction of one producer."""
     partition = _align(key, txns, expected, coverage)
     rows = np.flatnonzero(
         (partition.txns.producer_id == producer_id) & (partition.txns.is_open > 0)
@@ -109,9 +120,9 @@ def _to_nullable(values: Longs) -> pa.Array:
 
 
 def build_rows(
-    table: Table, key: Key, rows: pa.Table, computed: Mapping[str, Any]
+    table: Table, key: Key, rows: pa.Table, computed: Mapping[str, Any], only: Mask | None = None
 ) -> Iterator[TableRows]:
-    """Yields the rows of one partition in the schema of a table, with some computed columns."""
+    """Yields the rows of one partition in the schema of a table, with some computed columns. A mask selects rows."""
     schema = _SCHEMAS[table.name]
     for start in range(0, len(rows), _OUTPUT_ROWS):
         part = rows.slice(start, _OUTPUT_ROWS)
@@ -119,7 +130,9 @@ def build_rows(
         columns |= {name: values[start : start + len(part)] for name, values in computed.items()}
         for name, value in zip(("copy", "topic", "partition"), key, strict=True):
             columns[name] = pa.repeat(pa.scalar(value, schema.field(name).type), len(part))
-        yield table, build_batch(schema, columns, len(part))
+        batch = build_batch(schema, columns, len(part))
+        is_wanted = None if only is None else only[start : start + len(part)]
+        yield table, batch if is_wanted is None or is_wanted.all() else batch.filter(is_wanted)
 
 
 class _ProducerTimeline:
@@ -165,8 +178,8 @@ class _TxnJudge:
             self._alignments[foreign.marker] = foreign.alignment
             self._matches[foreign.marker] = foreign.transaction
 
-    def judge(self, transactional_ids: pa.ChunkedArray) -> dict[str, Any]:
-        """Returns the computed columns of `silver.partition_txn`."""
+    def judge(self, transactional_ids: pa.ChunkedArray) -> tuple[dict[str, Any], Longs]:
+        """Returns the computed columns of `silver.partition_txn`, and `Judged.matches`."""
         partition, txns = self._partition, self._partition.txns
         marker_of = np.full(len(self._rows), -1)
         marker_of[partition.txn_of_marker] = np.arange(len(self._matches))
@@ -204,7 +217,7 @@ class _TxnJudge:
             "alignment": alignments,
             "before_ms": _to_nullable(partition.before_ms),
             "after_ms": _to_nullable(partition.after_ms),
-        }
+        }, matches
 
     def _was_only_way_out(self, marker: int) -> bool:
         """Whether an operator aborted records that no commit could end any more, as the advice for them says.

@@ -85,6 +85,7 @@ _WRITERS = Query(
     WHERE :logs AND is_transactional AND record_count > 0 GROUP BY replica_id""",
     needs=("logs", "partition_txn"),
     inputs={"logs": "replica_id bigint"},
+    spans_nights=True,
 )
 
 
@@ -98,6 +99,7 @@ _STREAMS_GROUPS = Query(
     """SELECT DISTINCT replica_id, group_id FROM {group_metadata}
     WHERE exists(members, member -> member.process_id IS NOT NULL)""",
     needs=("group_metadata",),
+    spans_nights=True,
 )
 
 
@@ -120,6 +122,7 @@ _CONTINUED = Query(
         > coalesce(max(append_ms) FILTER (WHERE is_reset), 0)""",
     needs=("deletions", "committed_offset"),
     inputs={"deletions": "copy int, group_id string, changelog string, deleted_ms bigint"},
+    spans_nights=True,
 )
 """The changelogs whose group had consumed input before the deletion, and has not been reset since."""
 
@@ -137,6 +140,7 @@ _BYTES = Query(
     WHERE :starts AND last_offset >= start_offset GROUP BY replica_id, start_offset""",
     needs=("starts",),
     inputs={"starts": "replica_id bigint, start_offset bigint"},
+    spans_nights=True,
 )
 
 

@@ -38,7 +38,10 @@ _INHERITED = (
     "partition_count",
 )
 """Columns of a transaction that its expected markers have too."""
-_NUMBERS = (*_INHERITED, "transaction_offset", "leader_epoch", "added_ms")
+_NUMBERS = (*_INHERITED, "transaction_offset", "leader_epoch", "origin", "added_ms")
+PROVISIONAL, CARRIED = 1, 2
+"""The `origin` of an expected marker in an incremental audit: the next run gets its transaction again, or an earlier
+run has had it for the last time. Otherwise it is 0."""
 _NEVER_NULL = ("producer_id", "transaction_offset")
 _MARKERS_PER_ROW = 4096
 _MARKERS_AT_ONCE = 1 << 18
@@ -51,13 +54,16 @@ TRANSACTION_COLUMNS = (
     "first_step_offset",
     "ongoing_leader_epoch",
     "partitions",
+    "is_provisional",
     *_INHERITED,
 )
 COMBINED = "copy int, topic string, partition int, numbers binary, transactional_ids array<string>"
 """Some expected markers of one partition. `numbers` has the `_NUMBERS` of each in turn, as 64-bit integers."""
 
 
-def combine_by_partition(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
+def combine_by_partition(
+    pieces: Iterable[pa.Table], *, is_carried: bool = False
+) -> Iterator[pa.RecordBatch]:
     """Turns the `TRANSACTION_COLUMNS` of transactions into `COMBINED` rows."""
     for transactions in _cut_by_markers(pieces):
         listed = transactions["partitions"].flatten()
@@ -78,7 +84,8 @@ def combine_by_partition(pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]
             transactions["prepare_leader_epoch"], transactions["ongoing_leader_epoch"]
         )
         columns = [*transactions.select([*_INHERITED, "first_step_offset"]).columns, leader_epoch]
-        columns.append(pa.nulls(len(transactions)))
+        origins = to_longs(transactions["is_provisional"], 0) + CARRIED * is_carried
+        columns += [pa.array(origins), pa.nulls(len(transactions))]
         of_transactions = np.stack([to_longs(column, NONE) for column in columns], axis=1)
         added_ms = to_longs(listed.field("added_ms"), NONE)
         for first in range(0, len(starts), _ROWS_AT_ONCE):

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TypeVar
 
 from pipeline.coverage.coordinator_activity import CoordinatorActivity
 from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
+from pipeline.coverage.night import FullRead, Night, NightLog
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment, Unreadable
 from pipeline.inputs.inventory import Plan
@@ -35,6 +36,7 @@ class Facts:
         coverage: How far each log was read.
         newest: Replica of `__transaction_state` -> leader epoch -> how long that coordinator lived.
         select: Runs a query. Its rows reach the driver, so they must not grow with a healthy history.
+        night: None unless the audit is incremental.
     """
 
     plan: Plan
@@ -46,6 +48,18 @@ class Facts:
     coverage: Coverage
     newest: dict[int, dict[int, CoordinatorActivity]]
     select: Select
+    night: Night | None = field(default=None, kw_only=True)
+
+    def get_night_log(self, replica_id: int) -> NightLog:
+        """Returns where the audit began in the partition of a replica. Without `night`, all offsets are 0."""
+        replica = self.replica_by_id[replica_id]
+        replayed = self.replayed_logs[replica.copy, replica.topic, replica.partition]
+        return self.night.logs[replayed.replica_id] if self.night else NightLog(FullRead.NO_STATE)
+
+    @property
+    def is_continued(self) -> bool:
+        """Whether the tables lack rows that earlier runs hold."""
+        return self.night is not None and self.night.previous_run_id is not None
 
     @cached_property
     def missing_pieces(self) -> list[MissingPiece]:

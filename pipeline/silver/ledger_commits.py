@@ -63,7 +63,16 @@ _OF_TRANSACTION = (
     "marker_ms",
     "marker_epoch",
 )
-_DECIDED = ("producer_id", "producer_epoch", "link", "outcome", "first_offset", "count_reason")
+_FLAGS = ("is_provisional", "is_carried")
+_DECIDED = (
+    "producer_id",
+    "producer_epoch",
+    "link",
+    "outcome",
+    "first_offset",
+    "count_reason",
+    *_FLAGS,
+)
 COMMIT = pa.schema(
     [
         *map(_INPUT.field, (*_COPIED, *_OF_TRANSACTION, *_DECIDED)),
@@ -82,6 +91,7 @@ COMMITS = Search(
         "marker_offset",
         "previous_committed_offset",
         "previous_record_offset",
+        *_FLAGS,
     ),
     # This leaves out a commit that a later one of its own transaction replaced.
     where=(pc.field("outcome") != "superseded") | pc.field("marker_offset").is_valid(),
@@ -96,7 +106,7 @@ def search_txns(replica_id: int) -> Search:
     """Returns the search for the partition transactions with commits in one replica of `__consumer_offsets`."""
     return Search(
         build_arrow_schema(silver.PARTITION_TXN),
-        (*LINK_COLUMNS, "first_offset"),
+        (*LINK_COLUMNS, "first_offset", "is_counted_again", "is_carried"),
         {"replica_id": [replica_id], "is_transactional": [True]},
     )
 
@@ -166,7 +176,11 @@ class _TransactionIndex:
 
     def __init__(self, replica_id: int, txns: pa.Table) -> None:
         self.replica_id = replica_id
-        self._columns = link_transactions(to_batch(txns))
+        rows = to_batch(txns)
+        self._columns = link_transactions(rows) | {
+            "is_provisional": rows["is_counted_again"],
+            "is_carried": rows["is_carried"],
+        }
         self._producer_ids = to_longs(txns["producer_id"], LOW)
         self._first_offsets = to_longs(txns["first_offset"], LOW)
         self._marker_offsets = to_longs(txns["marker_offset"], HIGH)
@@ -229,7 +243,27 @@ def _describe_commits(
             to_longs(commits["previous_record_offset"], LOW), has_previous
         ),
     }
+    if log.night is not None:
+        columns |= _choose_flags(commits, transactions, is_continued=log.night.reason is None)
     return build_batch(COMMIT, columns, len(commits))
+
+
+def _choose_flags(
+    commits: pa.RecordBatch, transactions: Mapping[str, pa.Array], *, is_continued: bool
+) -> dict[str, Mask]:
+    """A transactional commit belongs to the night of its transaction. If this run lacks that, an earlier run had it."""
+    own, of_txn = (
+        {name: to_longs(rows[name], 0) > 0 for name in _FLAGS}
+        for rows in (commits, transactions or commits)
+    )
+    is_linked = np.zeros(len(commits), np.bool_)
+    if transactions:
+        is_linked = to_longs(transactions["link"].is_valid(), 0) > 0
+    is_left_over = is_continued & (to_longs(commits["is_transactional"], 0) > 0) & ~is_linked
+    return {
+        "is_provisional": np.where(is_linked, of_txn["is_provisional"], own["is_provisional"]),
+        "is_carried": own["is_carried"] | of_txn["is_carried"] | is_left_over,
+    }
 
 
 def _is_previous_certain(commits: pa.RecordBatch, log: LedgerLog) -> Mask:

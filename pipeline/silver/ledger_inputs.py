@@ -9,6 +9,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from pipeline.coverage.night import NightLog
 from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import LOW
@@ -17,6 +18,7 @@ from pipeline.silver.ledger_links import choose_codes, has_value, to_nullable
 from pipeline.silver.ledger_logs import LedgerLog
 from pipeline.silver.ledger_packing import unpack
 from pipeline.silver.ledger_readable import BATCH_COLUMNS, ReadableCounter
+from pipeline.silver.nightly.batches import EarlierBatches
 from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch, to_batch, to_longs
@@ -27,7 +29,9 @@ from schemas.codes import OFFSETS_TOPIC
 
 SOURCES = {bronze.BATCH: select_columns(bronze.BATCH, BATCH_COLUMNS)}
 _SCHEMA = build_arrow_schema(TRANSACTION_INPUT)
-_NO_STATE = "a later commit may name any earlier offset, so the ledger needs the whole log"
+_NO_STATE = (
+    "a later commit may name any earlier offset, so the ledger reads the stored batches instead"
+)
 
 
 class InputReplay:
@@ -35,11 +39,18 @@ class InputReplay:
 
     Args:
         attached: The rows of `ledger_commits.combine_commits`.
+        earlier: In an incremental audit, the batches of the earlier nights. A commit may point at any of them.
     """
 
     state_type: Any = None
 
-    def __init__(self, logs: Mapping[Key, LedgerLog], _: int, attached: pa.Table) -> None:
+    def __init__(
+        self,
+        logs: Mapping[Key, LedgerLog],
+        replica_id: int,
+        attached: pa.Table,
+        earlier: EarlierBatches | None = None,
+    ) -> None:
         commits = to_batch(unpack(attached, COMMIT))
         groups = to_longs(commits["group_id"].dictionary_encode().indices, LOW)
         order = np.lexsort((to_longs(commits["record_offset"], LOW), groups))
@@ -62,6 +73,28 @@ class InputReplay:
         self._previous = self._find_previous()
         ends = [self._log.start_offset, self._log.end_offset] if self._log else [0]
         self._counter = ReadableCounter(np.concatenate((self._first, self._committed, ends)))
+        if earlier is not None and self._log and self._log.night:
+            self._log = self._count_earlier(self._log, self._log.night, earlier, replica_id)
+
+    def _count_earlier(
+        self, log: LedgerLog, night: NightLog, earlier: EarlierBatches, replica_id: int
+    ) -> LedgerLog:
+        """Reads the earlier batches from the lowest offset that a count needs, and returns the log from there on."""
+        is_new = to_longs(self._commits["is_carried"], 0) == 0
+        needed = np.append(
+            self._first[is_new].clip(log.start_offset),
+            self._committed[self._find_latest() | is_new],
+        )
+        offset = int(needed[needed >= 0].min(initial=night.start_offset))
+        offset = max(offset, night.kept_offset, min(log.start_offset, night.start_offset))
+        for rows in earlier.read(replica_id, offset):
+            self._counter.add(rows)
+        if offset <= log.unbroken_offset:
+            return log
+        return log._replace(unbroken_offset=offset, lacks_records=True)
+
+    def _find_latest(self) -> Mask:
+        return self._is_effective & ~self._has_later(self._is_effective | self._is_tombstone)
 
     def restore(self, state: Iterable[Any]) -> None:
         raise NotImplementedError(_NO_STATE)
@@ -75,7 +108,7 @@ class InputReplay:
 
     def finish(self) -> Iterator[TableRows]:
         commits, previous = self._commits, to_nullable(self._previous)
-        is_latest = self._is_effective & ~self._has_later(self._is_effective | self._is_tombstone)
+        is_latest = self._find_latest()
         owners = commits["owner_member_id"]
         columns = dict(zip(commits.schema.names, commits.columns, strict=True)) | {
             "is_latest": is_latest,

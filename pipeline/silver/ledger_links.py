@@ -36,6 +36,8 @@ LINK_COLUMNS = (
     "marker_ms",
 )
 """The columns of `silver.partition_txn` that `link_transactions` needs."""
+IS_OF_THIS_NIGHT = pc.field("is_carried").is_null() | ~pc.field("is_carried")
+"""The ledger of an incremental audit leaves out the other rows, because it has only a part of their transaction."""
 
 
 def link_transactions(txns: pa.RecordBatch) -> dict[str, pa.Array]:

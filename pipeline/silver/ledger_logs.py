@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from pipeline.coverage.log_coverage import ALWAYS, NEVER
+from pipeline.coverage.night import NightLog
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.inputs.inventory import LOG, Plan, Replica
 from pipeline.replay.markers.partition import Key
@@ -35,6 +36,7 @@ class LedgerLog(NamedTuple):
         lacks_records: The copy lacks records that the partition still has, so not every hole is due to compaction.
         has_unread_records: Records of an internal topic could not be decoded, which leaves no hole.
         has_true_end: Nothing suggests that the partition was longer when it was copied.
+        night: Where an incremental audit began in it; None in other audits.
     """
 
     replica_id: int
@@ -46,6 +48,7 @@ class LedgerLog(NamedTuple):
     has_unread_records: bool
     has_true_end: bool
     lifetime: Lifetime
+    night: NightLog | None = None
 
 
 def describe_logs(facts: Facts) -> dict[Key, LedgerLog]:
@@ -83,6 +86,7 @@ def describe_logs(facts: Facts) -> dict[Key, LedgerLog]:
             has_unread_records=replica.has_unread_records,
             has_true_end=coverage.is_current and not is_short,
             lifetime=lifetimes.get((replica.copy, replica.topic, replica.topic_id), Lifetime()),
+            night=facts.night.logs[replica.replica_id] if facts.night else None,
         )
     return logs
 

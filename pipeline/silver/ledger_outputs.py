@@ -16,6 +16,7 @@ from pipeline.replay.combined import rank_values
 from pipeline.replay.markers.partition import Key
 from pipeline.replay.producer.arrays import HIGH, LOW
 from pipeline.silver.ledger_links import (
+    IS_OF_THIS_NIGHT,
     LINK_COLUMNS,
     choose_codes,
     has_value,
@@ -32,6 +33,7 @@ from schemas.applications import TRANSACTION_OUTPUT, LedgerOutcome, Link, Output
 from schemas.codes import OFFSETS_TOPIC
 
 _PARTITION = ("copy", "topic", "partition")
+_FLAGS = ("is_counted_again", "is_carried")
 _WRITTEN = ("first_offset", "last_offset")
 _EXPECTED = (*_PARTITION, "producer_id", "producer_epoch", "transactional_id", "transaction_offset")
 _SCHEMA = build_arrow_schema(TRANSACTION_OUTPUT)
@@ -47,12 +49,14 @@ WRITTEN = Search(
         "record_count",
         "first_sequence",
         "alignment",
+        *_FLAGS,
     ),
+    where=IS_OF_THIS_NIGHT,
 )
 UNSEEN = Search(
     build_arrow_schema(silver.TRANSACTION_PARTITION),
-    (*_EXPECTED, "outcome", "status"),
-    where=~pc.field("status").isin(["present", "ongoing"]),
+    (*_EXPECTED, "outcome", "status", *_FLAGS),
+    where=~pc.field("status").isin(["present", "ongoing"]) & IS_OF_THIS_NIGHT,
 )
 """The partitions of decided transactions in which no marker was found."""
 
@@ -116,6 +120,7 @@ class OutputBuilder:
         may_hide_records = ~is_exact & is_listed
         may_hide_records &= has_records | ~has_value(txns["alignment"], "resent")
         columns |= {name: txns[name] for name in _PARTITION}
+        columns["is_provisional"] = txns["is_counted_again"]
         columns |= {
             name: to_nullable(to_longs(txns[name], LOW), is_counted)
             for name in (*_WRITTEN, "record_count")
@@ -132,6 +137,7 @@ def _convert_unseen(expected: pa.RecordBatch) -> pa.RecordBatch:
         OutputReason.MARKER_NOT_FOUND: np.ones(count, np.bool_),
     }
     columns = {name: expected[name] for name in _EXPECTED} | {
+        "is_provisional": expected["is_counted_again"],
         "transaction_key": expected["transaction_offset"],
         "link": pa.repeat(str(Link.COORDINATOR), count),
         "outcome": name_outcomes(expected["outcome"]),

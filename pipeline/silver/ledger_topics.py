@@ -55,6 +55,12 @@ def derive_group_topic(
     )
 
 
+def drop_carried_counts(commits: DataFrame) -> DataFrame:
+    """Keeps only the lag of the commits that an incremental audit repeats. An earlier night has counted them."""
+    counted = ("record_count", "retained_count", "count_reason", "is_transactional")
+    return commits.withColumns({name: F.expr(f"if(is_carried, NULL, {name})") for name in counted})
+
+
 def _sum_input_topics(commits: DataFrame) -> DataFrame:
     topic = ["copy", "group_id", "topic"]
     initial = f"if({_IS_FIRST}, retained_count, NULL)"

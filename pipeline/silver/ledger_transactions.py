@@ -19,7 +19,7 @@ import pyarrow.compute as pc
 from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.combined import number_combinations
 from pipeline.replay.producer.arrays import HIGH, LOW
-from pipeline.silver.ledger_links import choose_codes, has_value, to_nullable
+from pipeline.silver.ledger_links import IS_OF_THIS_NIGHT, choose_codes, has_value, to_nullable
 from pipeline.silver.ledger_packing import PACKED, pack_by_number, unpack
 from pipeline.silver.stateful import group_sorted
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
@@ -40,7 +40,15 @@ BUCKETS = f"bucket int, {PACKED}"
 ROWS_PER_BUCKET = 200_000
 
 _KEY = ("copy", "producer_id", "transaction_key")
-_SHARED = (*_KEY, "producer_epoch", "transactional_id", "marker_ms", "marker_epoch", "record_count")
+_SHARED = (
+    *_KEY,
+    "producer_epoch",
+    "transactional_id",
+    "marker_ms",
+    "marker_epoch",
+    "record_count",
+    "is_provisional",
+)
 _OF_COMMIT = (
     "group_id",
     "record_offset",
@@ -65,7 +73,10 @@ _NEUTRAL: dict[np.ufunc, int] = {np.add: 0, np.minimum: HIGH, np.maximum: LOW}
 _HASH_FACTOR = np.uint64(0x9E3779B97F4A7C15)
 
 INPUTS = Search(
-    _INPUT, (*_SHARED, *_OF_COMMIT, *_CODES, "marker_offset"), {"is_transactional": [True]}
+    _INPUT,
+    (*_SHARED, *_OF_COMMIT, *_CODES, "marker_offset", "is_carried"),
+    {"is_transactional": [True]},
+    IS_OF_THIS_NIGHT,
 )
 OUTPUTS = Search(
     build_arrow_schema(TRANSACTION_OUTPUT),
@@ -156,6 +167,10 @@ class _Bucket:
         outcomes = np.minimum(outcomes, _get_rank(LedgerOutcome.COMMITTED))
         for name in ("producer_epoch", "marker_ms", "marker_epoch"):
             columns[name] = to_nullable(self._reduce_txns(np.maximum, self._get(name, LOW)))
+        if self._parts["is_provisional"].null_count < len(self._parts):
+            columns["is_provisional"] = (
+                self._reduce_txns(np.minimum, self._get("is_provisional", 0)) > 0
+            )
         columns |= self._sum_inputs(is_by_epoch)
         columns |= self._sum_outputs(
             {

@@ -162,6 +162,7 @@ class CommittedOffsetReplay:
             columns[f"previous_{name}"] = list(map(attrgetter(name), previous))
         columns["copy"] = [self._replica.copy] * len(outcomes)
         columns["offsets_partition"] = [self._replica.partition] * len(outcomes)
+        columns["is_provisional"] = columns["is_carried"] = [None] * len(outcomes)
         arrays = {field.name: pa.array(columns[field.name], field.type) for field in _OUTPUT}
         for name in ("producer_id", "producer_epoch"):
             arrays[name] = pc.if_else(arrays["is_transactional"], arrays[name], None)

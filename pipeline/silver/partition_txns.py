@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from pipeline.coverage.log_coverage import NOT_COPIED, PartitionCoverage
+from pipeline.replay.columns import Longs
 from pipeline.replay.producer.arrays import HIGH, INPUT, LOW, PartitionTransactionBuilder
 from pipeline.silver.open_at_snapshot import restore_open
 from pipeline.storage.arrow_arrays import to_longs
@@ -23,7 +24,7 @@ def build_partition_txns(
     builder = PartitionTransactionBuilder(history_start_offset, is_offsets)
     for batches in steps:
         add_batches(builder, batches)
-    return finish_partition_txns(builder, log)
+    return convert_partition_txns(list_partition_txns(builder, log))
 
 
 def add_batches(builder: PartitionTransactionBuilder, batches: pa.RecordBatch | pa.Table) -> None:
@@ -31,13 +32,18 @@ def add_batches(builder: PartitionTransactionBuilder, batches: pa.RecordBatch | 
     builder.add({name: to_longs(batches[name], LOW) for name in INPUT})
 
 
-def finish_partition_txns(
+def list_partition_txns(
     builder: PartitionTransactionBuilder, log: PartitionCoverage
-) -> dict[str, pa.Array]:
-    """Returns what `build_partition_txns` does, after the last batches were added."""
-    arrays = restore_open(
+) -> dict[str, Longs]:
+    """Returns the builder's arrays after the last batches, with the open transactions of the producer snapshot."""
+    return restore_open(
         builder.finish(), log.state.entries if log.state else (), log.unbroken_offset
     )
+
+
+def convert_partition_txns(txns: dict[str, Longs]) -> dict[str, pa.Array]:
+    """Turns those arrays into the columns that `build_partition_txns` returns."""
+    arrays = dict(txns)
     txn_first, data_first = arrays.pop("txn_first_offset"), arrays.pop("data_first_offset")
     arrays["first_offset"] = np.where(txn_first != HIGH, txn_first, data_first)
     arrays["max_epoch_before"][arrays["max_epoch_before"] < 0] = LOW

@@ -14,19 +14,20 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.coverage.log_coverage import NOT_COPIED, Coverage
+from pipeline.replay.columns import Mask
 from pipeline.replay.markers.partition import Key
-from pipeline.replay.producer.arrays import INPUT, PartitionTransactionBuilder, SavedProducer
+from pipeline.replay.producer.arrays import INPUT, PartitionTransactionBuilder
 from pipeline.silver import expected_markers
-from pipeline.silver.alignment import build_rows, judge_partition
+from pipeline.silver.alignment import Judged, build_rows, judge
 from pipeline.silver.facts import Facts
 from pipeline.silver.open_at_snapshot import read_producer_states
-from pipeline.silver.partition_txns import add_batches, finish_partition_txns
+from pipeline.silver.partition_txns import add_batches, convert_partition_txns, list_partition_txns
 from pipeline.silver.producer_state import DERIVED
 from pipeline.silver.stateful import select_columns
 from pipeline.storage.arrow import parse_ddl
 from pipeline.storage.arrow_arrays import to_batch
 from pipeline.storage.parquet import TableRows
-from schemas import bronze
+from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC
 
 _OWNER = {
@@ -41,6 +42,7 @@ _OWNER = {
 """Columns of an owner, in the order in which they rank the owners of one producer id, and their new names."""
 
 SOURCES = {bronze.BATCH: select_columns(bronze.BATCH, INPUT)}
+_NO_STATE = "only `NightlyPartitionReplay` has a state"
 REPLICAS = "replica_id bigint, copy int, topic string, partition int"
 PRODUCERS = "replica_id bigint, producer_id bigint"
 
@@ -106,7 +108,7 @@ class PartitionReplay:
         attached: The rows of `find_owners`, and those of `expected_markers.address_to_replicas`.
     """
 
-    state_type: Any = SavedProducer
+    state_type: Any = None
 
     def __init__(self, partitions: Partitions, replica_id: int, attached: pa.Table) -> None:
         is_owner = attached["producer_id"].is_valid()
@@ -125,11 +127,11 @@ class PartitionReplay:
             self._log.history_start_offset, is_offsets=self._key[1] == OFFSETS_TOPIC
         )
 
-    def restore(self, state: Iterable[SavedProducer]) -> None:
-        self._builder.restore(state)
+    def restore(self, state: Iterable[Any]) -> None:
+        raise NotImplementedError(_NO_STATE)
 
-    def save(self) -> Iterable[SavedProducer]:
-        return self._builder.save()
+    def save(self) -> Iterable[Any]:
+        raise NotImplementedError(_NO_STATE)
 
     def apply(self, rows: pa.Table) -> Iterable[TableRows]:
         has_producer = rows["producer_id"].to_numpy() >= 0
@@ -137,12 +139,32 @@ class PartitionReplay:
         return ()
 
     def finish(self) -> Iterator[TableRows]:
-        txns = finish_partition_txns(self._builder, self._log)
+        txns = self._add_owners(
+            convert_partition_txns(list_partition_txns(self._builder, self._log))
+        )
+        yield from self._build_rows(txns, judge(self._key, txns, self._expected, self._coverage))
+
+    def _add_owners(self, txns: dict[str, pa.Array]) -> pa.Table:
         owners = to_batch(self._owners)
         owners = owners.take(pc.index_in(txns["producer_id"], owners["producer_id"]))
         txns |= {name: owners[name] for name in _OWNER.values()}
         txns["replica_id"] = pa.repeat(self._replica_id, len(owners))
-        rows = pa.table(txns)
-        yield from judge_partition(self._key, rows, self._expected, self._coverage)
-        for table, derive in DERIVED.items() if len(rows) else ():
-            yield from build_rows(table, self._key, derive(rows), {})
+        return pa.table(txns)
+
+    def _build_rows(
+        self,
+        txns: pa.Table,
+        judged: Judged,
+        is_txn_due: Mask | None = None,
+        is_expected_due: Mask | None = None,
+    ) -> Iterator[TableRows]:
+        """Yields the rows of all four tables. The masks select some of them."""
+        key, expected = self._key, self._expected
+        yield from build_rows(silver.PARTITION_TXN, key, txns, judged.txn_columns, is_txn_due)
+        yield from build_rows(
+            silver.TRANSACTION_PARTITION, key, expected, judged.expected_columns, is_expected_due
+        )
+        if is_txn_due is not None and not is_txn_due.all():
+            txns = txns.filter(is_txn_due)
+        for table, derive in DERIVED.items() if len(txns) else ():
+            yield from build_rows(table, key, derive(txns), {})

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame
 
 from pipeline.coverage.log_coverage import ALWAYS
+from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.coverage.segments import Segment, sum_digests
 from pipeline.model.query import Query, Select
@@ -98,7 +99,10 @@ def derive_replica_comparison(
 
 
 def find_unequal(
-    replicas: Sequence[ReplicaFacts], segments: Iterable[Segment], select: Select
+    replicas: Sequence[ReplicaFacts],
+    segments: Iterable[Segment],
+    select: Select,
+    night: Night | None = None,
 ) -> list[Pair]:
     """Returns the pairs whose digests differ where both have complete history. A follower that only lags is equal.
 
@@ -110,6 +114,10 @@ def find_unequal(
         for pair in _pair_replicas(replicas)
         if digests[pair.replica_id] != digests[pair.replayed_id]
     }
+    if night is not None:
+        for key, pair in pairs.items():
+            stored_from = night.logs[pair.replayed_id].start_offset
+            pairs[key] = pair._replace(start_offset=max(pair.start_offset, stored_from))
     log_ends = {replica.replica_id: replica.log_end_offset for replica in replicas}
     ranges = (
         (replica_id, pair.replica_id, pair.start_offset, end_offset)

@@ -9,13 +9,15 @@ from pyspark.sql import DataFrame, SparkSession
 
 from pipeline.coverage.coordinator_activity import CoordinatorActivity
 from pipeline.coverage.log_coverage import Coverage
+from pipeline.coverage.night import Night
 from pipeline.coverage.replica_facts import ReplicaFacts
 from pipeline.ingest.bronze import Ingested
 from pipeline.inputs.plan import Plan
 from pipeline.model.query import Select
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
-from pipeline.storage import tables
+from pipeline.storage import stored, tables
+from pipeline.storage.nights import History
 from pipeline.storage.parquet import Function
 from schemas.table import Table
 
@@ -40,10 +42,23 @@ class Run(NamedTuple):
     counts: dict[int, int | None]
     select: Select
     earlier_runs: Sequence[dict[str, Any]] = ()
+    night: Night | None = None
 
     def read(self, table: Table, columns: Sequence[str] = ()) -> DataFrame:
         """Returns this run's rows of a table, with all its columns or with some."""
         return tables.read(self.spark, table, self.output, self.run_id, columns)
+
+    def open_history(self) -> History:
+        """Returns the earlier nights. `silver.progress` has to be written."""
+        return History(self.output, self.run_id)
+
+    def list_state_tables(self, *state_tables: Table) -> list[Table]:
+        """Returns the tables that the run has to write. A full audit only empties those that hold rows with its id."""
+        return [
+            table
+            for table in state_tables
+            if self.night or stored.list_files(table, self.output, self.run_id)
+        ]
 
     def write(self, rows: DataFrame, table: Table, function: Function | None = None) -> None:
         """Replaces this run's rows of a table. See `tables.replace` for the function."""
@@ -65,4 +80,5 @@ class Run(NamedTuple):
             coverage=self.coverage,
             newest=self.newest,
             select=self.select,
+            night=self.night,
         )

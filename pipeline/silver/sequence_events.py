@@ -11,8 +11,9 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.model.query import Query, Select
+from pipeline.model.query import Query
 from pipeline.silver import history
+from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC
 
 OVERLAPS = "segment_id bigint, keep_from bigint"
@@ -24,18 +25,24 @@ _LAST = "last_irregular_offset"
 class _Irregular(NamedTuple):
     replica_id: int
     txn_count: int
+    last_offset: int
 
 
 _IRREGULAR = Query(
     _Irregular,
-    f"SELECT replica_id, count(*) AS txn_count FROM {{partition_txn}} WHERE {_LAST} IS NOT NULL GROUP BY replica_id",
+    f"""SELECT replica_id, count(*) AS txn_count, max({_LAST}) AS last_offset
+    FROM {{partition_txn}} WHERE {_LAST} IS NOT NULL GROUP BY replica_id""",
     needs=("partition_txn",),
 )
 
 
-def count_irregular_txns(select: Select) -> dict[int, int]:
-    """Returns the number of partition transactions with an irregular step, for each replica that has one."""
-    return {row.replica_id: row.txn_count for row in select(_IRREGULAR)}
+def count_irregular_txns(facts: Facts) -> dict[int, int]:
+    """Returns the number of partition transactions with an irregular step, for each replica that has a new one."""
+    return {
+        row.replica_id: row.txn_count
+        for row in facts.select(_IRREGULAR)
+        if row.last_offset >= facts.get_night_log(row.replica_id).start_offset
+    }
 
 
 def derive_sequence_event(

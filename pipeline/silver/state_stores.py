@@ -96,6 +96,7 @@ _PROCESSES = Query(
     ) LEFT SEMI JOIN {{processes}} USING (process_id) GROUP BY copy, process_id""",
     needs=("processes",),
     inputs={"processes": "process_id string"},
+    spans_nights=True,
 )
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from functools import partial, reduce
+from functools import cache, partial, reduce
 from itertools import groupby, pairwise
 from operator import itemgetter
 from typing import Any, NamedTuple, Protocol
@@ -33,13 +33,10 @@ from pipeline.silver.stored_logs import (
     may_hold,
 )
 from pipeline.storage import stored, tables
-from pipeline.storage.arrow import build_arrow_schema, parse_ddl
+from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.parquet import TableRows
 from pipeline.storage.search import Search
 from schemas.table import Table
-
-STATE = "replica_id bigint, state string"
-"""The stored state of replays: for each replica, one row of JSON for each item that `LogReplay.save` yields."""
 
 _BATCHES_PER_REPLICA = 5_000
 """A replica costs as much as so many batches, even if it is empty."""
@@ -51,11 +48,19 @@ _PART_COUNT = 3
 """A task gets the places, the attached rows and the state of each log."""
 
 
+class SavedRows(NamedTuple):
+    """An item of a state that consists of many rows. `producer_ids` names the producers whose owners it needs."""
+
+    name: str
+    rows: pa.Table
+    producer_ids: Sequence[int] | None = None
+
+
 class LogReplay(Protocol):
     """The replay of one log. It yields rows of any tables.
 
     Attributes:
-        state_type: The type of the items of its state. Pydantic has to be able to convert it to JSON and back.
+        state_type: The type of the items of its state, besides `SavedRows`. Pydantic converts it to JSON and back.
     """
 
     state_type: Any
@@ -67,7 +72,7 @@ class LogReplay(Protocol):
         """Takes the next rows of the log, in the order of their offsets."""
 
     def save(self) -> Iterable[Any]:
-        """Returns the state from which a later replay can continue. This is called just before `finish`."""
+        """Returns the state from which a later replay can continue. This is called after `finish`."""
 
     def finish(self) -> Iterable[TableRows]:
         """Returns the remaining rows, which include what is still open at the end of the log."""
@@ -106,7 +111,7 @@ def read_logs(run: Run, sources: Mapping[Table, Search], replica_ids: Collection
     costs = Counter(dict.fromkeys(replica_ids, _BATCHES_PER_REPLICA))
     for segment in run.ingested.segments:
         if segment.replica_id in costs:
-            costs[segment.replica_id] += segment.batch_count
+            costs[segment.replica_id] += segment.batch_count - segment.earlier_batch_count
     shares = divide_replicas(costs, count_tasks(run, costs.total()))
     return Logs(places, partial(LogReader, files, run.ingested.keep_from), shares)
 
@@ -171,11 +176,12 @@ def map_groups_with_state(
         logs: The groups.
         replay: Starts the replay of one group.
         attached: Further rows with a `replica_id`. A replay gets all of its own at its start.
-        initial_state: The `STATE` at which an earlier replay ended. `logs` then holds only the rows after it.
-        state_table: A table with the columns of `STATE`, which gets the state at the end of each log.
+        initial_state: The state at which an earlier replay ended. `logs` then holds only the rows after it.
+        state_table: One of `schemas.nights.STATE_TABLES`, which gets the state at the end of each log.
     """
     make = partial(_replay_share, logs.open_reader, replay, state_table)
-    parts = enumerate((logs.places, attached, initial_state))
+    state = None if initial_state is None else initial_state.drop("producer_ids")
+    parts = enumerate((logs.places, attached, state))
     frames = [rows.withColumn("part", F.lit(number)) for number, rows in parts if rows is not None]
     if not frames:
         return tables.TaskRows(None, make)
@@ -216,15 +222,39 @@ def _replay_share(
         replay = start_replay(replica_id, attached)
         del attached  # The replay keeps what it needs, in a smaller form.
         if len(state):
-            adapter = TypeAdapter(replay.state_type)
-            replay.restore(map(adapter.validate_json, state["state"].to_pylist()))
+            replay.restore(_decode_state(replay, state))
         for rows in reader.read(replica_id, places) if len(places) else ():
             yield from replay.apply(rows)
-        if state_table is not None:
-            adapter = TypeAdapter(replay.state_type)
-            items = ((replica_id, adapter.dump_json(item).decode()) for item in replay.save())
-            yield from ((state_table, rows) for rows in batch_rows(items, parse_ddl(STATE)))
         yield from replay.finish()
+        if state_table is not None:
+            items = ((replica_id, *values) for values in _encode_state(replay))
+            yield from (
+                (state_table, rows) for rows in batch_rows(items, build_arrow_schema(state_table))
+            )
+
+
+def _encode_state(replay: LogReplay) -> Iterator[tuple[Any, ...]]:
+    """Yields the columns `name`, `state`, `packed` and `producer_ids` of a state table."""
+    for item in replay.save():
+        if isinstance(item, SavedRows):
+            sink = pa.BufferOutputStream()
+            options = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
+            with pa.ipc.new_stream(sink, item.rows.schema, options=options) as stream:
+                stream.write_table(item.rows.combine_chunks())
+            yield item.name, None, sink.getvalue().to_pybytes(), item.producer_ids
+        else:
+            yield None, _get_adapter(replay.state_type).dump_json(item).decode(), None, None
+
+
+def _decode_state(replay: LogReplay, rows: pa.Table) -> Iterator[Any]:
+    for name, state, packed in zip(*rows.select(["name", "state", "packed"]).to_pydict().values()):
+        if name is None:
+            yield _get_adapter(replay.state_type).validate_json(state)
+        else:
+            yield SavedRows(name, pa.ipc.open_stream(packed).read_all())
+
+
+_get_adapter: Callable[[Any], TypeAdapter[Any]] = cache(TypeAdapter)
 
 
 def _split_parts(rows: pa.Table) -> list[pa.Table]:

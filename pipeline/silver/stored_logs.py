@@ -40,14 +40,18 @@ class BronzeFile(NamedTuple):
 
 
 def find_places(
-    replica_ids: Longs, files: Iterable[tuple[int, DataFile]]
+    replica_ids: Longs, files: Iterable[tuple[int, DataFile]], from_offset: int | None = None
 ) -> Iterator[pa.RecordBatch]:
-    """Yields the `PLACES` of some replicas, whose ids are sorted, in some numbered files."""
+    """Yields the `PLACES` of some replicas, whose ids are sorted, in some numbered files.
+
+    With `from_offset`, it leaves out the row groups of `bronze.batch` whose batches all end before that offset.
+    """
     for number, file in files:
         with parquet.open_file(file.address) as source:
             places = [
                 (replica_id, first_offset, number, group)
                 for group in range(source.num_row_groups)
+                if from_offset is None or _may_reach(source, group, from_offset)
                 for replica_id, first_offset in _find_first_offsets(source, group, replica_ids)
             ]
         yield from to_arrow(places, parse_ddl(PLACES)).to_batches()
@@ -74,6 +78,11 @@ def _find_first_offsets(
     first = rows.group_by("replica_id", use_threads=False).aggregate([(OFFSET, "min")])
     first = first.filter(np.isin(first["replica_id"].to_numpy(), replica_ids))
     return list(zip(first["replica_id"].to_pylist(), first[f"{OFFSET}_min"].to_pylist()))
+
+
+def _may_reach(source: pq.ParquetFile, group: int, offset: int) -> bool:
+    bounds = _get_bounds(source, group, "last_offset")
+    return bounds is None or bounds[1] >= offset
 
 
 def _get_bounds(source: pq.ParquetFile, group: int, name: str) -> tuple[int, int] | None:

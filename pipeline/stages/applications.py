@@ -19,13 +19,14 @@ from pipeline.silver import (
     ledger_transactions,
 )
 from pipeline.silver.ledger_logs import LedgerLog, describe_logs
+from pipeline.silver.nightly.batches import EarlierBatches
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import count_tasks, map_groups_with_state, read_logs
 from pipeline.storage import stored, tables
 from pipeline.storage.commits import DataFile
 from pipeline.storage.parquet import TableRows
 from pipeline.storage.search import Search
-from schemas import applications, silver
+from schemas import applications, bronze, silver
 from schemas.applications import (
     GROUP_TOPIC,
     TRANSACTION_INPUT,
@@ -83,9 +84,12 @@ def _write_inputs(run: Run, logs: Mapping[Key, LedgerLog], task_ids: set[int]) -
         ),
         ledger_commits.COMBINED,
     )
+    earlier = None
+    if run.to_facts().is_continued:
+        earlier = EarlierBatches(run.open_history(), ledger_inputs.SOURCES[bronze.BATCH], task_ids)
     replayed = map_groups_with_state(
         read_logs(run, ledger_inputs.SOURCES, task_ids),
-        partial(ledger_inputs.InputReplay, logs),
+        partial(ledger_inputs.InputReplay, logs, earlier=earlier),
         attached=commits,
     )
     run.write_all(replayed, TRANSACTION_INPUT)
@@ -155,9 +159,12 @@ def _list_sources(run: Run, searches: Mapping[Table, Search]) -> list[tuple[Data
 
 
 def _write_group_topics(run: Run) -> None:
+    history = run.open_history().limit_for_ledger()
     topics = ledger_topics.derive_group_topic(
-        transaction_input=run.read(TRANSACTION_INPUT),
-        transaction_output=run.read(TRANSACTION_OUTPUT),
+        transaction_input=ledger_topics.drop_carried_counts(
+            tables.read_history(run.spark, TRANSACTION_INPUT, history)
+        ),
+        transaction_output=tables.read_history(run.spark, TRANSACTION_OUTPUT, history),
         replica=run.read(silver.REPLICA),
     )
     run.write(topics, GROUP_TOPIC)

@@ -2,18 +2,32 @@
 
 from __future__ import annotations
 
+import pyarrow as pa
+
 from pipeline.coverage.read_ranges import list_coordinator_logs
 from pipeline.silver.coordinator_rows import SOURCES, CoordinatorReplay
+from pipeline.silver.nightly.coordinators import NightlyCoordinatorReplay
+from pipeline.silver.nightly.saved import read_previous
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
 from schemas import silver
+from schemas.nights import COORDINATOR_STATE
 
 
 def replay_coordinators(run: Run) -> None:
     """Replays `bronze.txn_state`, one partition of `__transaction_state` at a time, as its coordinator loads it."""
     logs = list_coordinator_logs(run.replicas, run.counts)
-    records = read_logs(run, SOURCES, logs)
+    night, written = run.night, (silver.COORDINATOR_STEP, silver.TRANSACTION, silver.OWNER)
+
+    def start(replica_id: int, _: pa.Table) -> CoordinatorReplay:
+        if night is None:
+            return CoordinatorReplay(logs[replica_id])
+        return NightlyCoordinatorReplay(logs[replica_id], night, night.logs[replica_id])
+
     replayed = map_groups_with_state(
-        records, lambda replica_id, _: CoordinatorReplay(logs[replica_id])
+        read_logs(run, SOURCES, logs),
+        start,
+        initial_state=read_previous(run, COORDINATOR_STATE),
+        state_table=COORDINATOR_STATE if night else None,
     )
-    run.write_all(replayed, silver.COORDINATOR_STEP, silver.TRANSACTION, silver.OWNER)
+    run.write_all(replayed, *written, *run.list_state_tables(COORDINATOR_STATE))

@@ -14,11 +14,17 @@ from pyspark.sql import SparkSession
 from pipeline.coverage import read_ranges
 from pipeline.coverage.absent_coordinators import mark_absent_coordinators
 from pipeline.coverage.clean_stops import verify_clean_stops
+from pipeline.coverage.continuation import (
+    Past,
+    encode_coordinator,
+    extend_activities,
+    extend_history,
+)
 from pipeline.coverage.coordinator_times import read_coordinator_times
 from pipeline.coverage.earlier_copies import read_stored_ends
 from pipeline.coverage.replica_facts import (
     ReplicaFacts,
-    collect_replica_facts,
+    describe_replicas,
     set_current,
     set_frontiers,
 )
@@ -28,14 +34,17 @@ from pipeline.inputs.manifest import find_copy_started_ms
 from pipeline.inputs.plan import Plan
 from pipeline.model.query import Select
 from pipeline.model.text import sanitise
+from pipeline.run.previous_night import can_continue
 from pipeline.settings.config import Config
 from pipeline.silver.broker_versions import set_abort_scan
 from pipeline.silver.run import Run
 from pipeline.storage import stored
-from pipeline.wire.altered import ALTERED
-from pipeline.wire.batch import NOT_JUDGED, is_damage, is_read_failure
+from pipeline.storage.nights import Progress
 from schemas import silver
 from schemas.codes import TXN_TOPIC
+from schemas.nights import PROGRESS
+
+_NO_PAST = Past()
 
 
 def measure_coverage(
@@ -47,13 +56,15 @@ def measure_coverage(
     run_id: str,
     select: Select,
     earlier_runs: Sequence[dict[str, Any]] = (),
+    past: Past = _NO_PAST,
 ) -> Run:
-    """Returns the run as all later stages need it."""
+    """Returns the run as all later stages need it. `past` is what earlier incremental audits know of the logs."""
     if config.copy_started_ms is None:
         started_ms = find_copy_started_ms(log_dir.manifest for log_dir in plan.log_dirs)
         config = config.model_copy(update={"copy_started_ms": started_ms})
     plan = verify_clean_stops(plan, ingested.segments)
-    replicas = _describe_replicas(plan, ingested)
+    replicas = describe_replicas(plan, ingested.segments, ingested.unreadable)
+    replicas = [extend_history(replica, past) for replica in replicas]
     counts = {
         copy: read_ranges.count_partitions(
             plan, copy, TXN_TOPIC, config.transaction_state_partitions
@@ -62,6 +73,10 @@ def measure_coverage(
     }
     starts = _list_history_starts([log for log in replicas if log.topic == TXN_TOPIC], ingested)
     newest, first, longest_ms = read_coordinator_times(select, starts)
+    newest, longest_ms = (
+        extend_activities(newest, replicas, past),
+        max(longest_ms, past.longest_timeout_ms),
+    )
     replicas = set_frontiers(replicas, first)
     before = read_stored_ends(config.output, earlier_runs, replicas)
     coverage = read_ranges.compute_coverage(
@@ -75,7 +90,7 @@ def measure_coverage(
         and replica.copy not in logged
         and coverage.everything[replica.copy].is_read
     }
-    coverage = mark_absent_coordinators(coverage, select, unproven)
+    coverage = mark_absent_coordinators(coverage, select, unproven, past)
     run = Run(
         spark=spark,
         plan=plan,
@@ -105,31 +120,39 @@ def _list_history_starts(logs: list[ReplicaFacts], ingested: Ingested) -> dict[i
 
 
 def write_replicas(run: Run) -> None:
-    """Writes `silver.replica`, which the replays read."""
+    """Writes `silver.replica` and `silver.progress`, which the replays read."""
     stored.replace_rows(list_replica_rows(run), silver.REPLICA, run.output, run.run_id)
+    for table in run.list_state_tables(PROGRESS):
+        stored.replace_rows(_list_progress(run), table, run.output, run.run_id)
+
+
+def _list_progress(run: Run) -> list[Progress]:
+    """An input with several copies, or without the brokers' own files, leaves nothing to continue from."""
+    if (night := run.night) is None or not can_continue(run.plan):
+        return []
+    return [
+        Progress(
+            topic=replica.topic,
+            partition=replica.partition,
+            topic_id=replica.topic_id,
+            replica_id=replica.replica_id,
+            previous_run_id=None if log.reason else night.previous_run_id,
+            full_read_reason=log.reason and log.reason.value,
+            start_offset=log.start_offset,
+            end_offset=replica.log_end_offset,
+            leader_epoch=replica.max_leader_epoch,
+            unbroken_offset=replica.unbroken_offset,
+            flushed_offset=log.flushed_offset,
+            coordinator=encode_coordinator(replica, run.newest.get(replica.replica_id, {}))
+            if replica.topic == TXN_TOPIC
+            else None,
+        )
+        for replica in run.replicas
+        if (log := night.logs.get(replica.replica_id))
+    ]
 
 
 def list_replica_rows(run: Run) -> list[tuple[object, ...]]:
     """Returns `silver.replica`. Folder names are sanitised only here, because the facts use them as keys."""
     count = len(silver.REPLICA.columns)
     return [replica._replace(log_dir=sanitise(replica.log_dir))[:count] for replica in run.replicas]
-
-
-def _describe_replicas(plan: Plan, ingested: Ingested) -> list[ReplicaFacts]:
-    damaged = {
-        row.replica_id
-        for row in ingested.unreadable
-        if not row.is_tail
-        and not row.reason.startswith("sidecar")
-        and (is_damage(row.reason) or is_read_failure(row.reason))
-    }
-    # What the audit itself lost of a log must not look like something that the broker lacks.
-    unusable = {row.replica_id for row in ingested.unreadable if row.reason in (ALTERED, "io")}
-    whole = [segment for segment in ingested.segments if segment.replica_id not in unusable]
-    unread = {
-        row.replica_id for row in ingested.unreadable if row.reason in (*NOT_JUDGED, "bad_record")
-    }
-    return [
-        replica._replace(has_unread_records=replica.replica_id in unread)
-        for replica in collect_replica_facts(plan, whole, damaged)
-    ]

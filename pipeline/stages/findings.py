@@ -48,15 +48,16 @@ def detect_findings(run: Run, begin_stage: Callable[[str], None]) -> Detected:
     selection.check(config.selection, run.output, run.run_id, summarise_coverage(facts))
 
     begin_stage("detecting")
-    unmet_needs = find_unmet_needs(facts)
+    unmet_needs, previous = find_unmet_needs(facts), _read_previous_findings(run)
     with ThreadPoolExecutor(_QUERIES_AT_ONCE) as pool:
         writing = pool.submit(metrics.write_metrics, run)
         drawing = pool.submit(write_figures, run, pool.map)
-        findings = finding_rows.detect(facts, unmet_needs, pool.map)
+        findings = finding_rows.detect(facts, unmet_needs, pool.map, previous)
         writing.result()
         drawing.result()
     find_resolved = partial(lifecycle.find_resolved, facts, unmet_needs)
-    findings = finding_rows.assign_statuses(findings, _read_previous_findings(run), find_resolved)
+    findings += list(lifecycle.find_lasting(facts, previous, findings))
+    findings = finding_rows.assign_statuses(findings, previous, find_resolved)
 
     begin_stage("writing findings")
     if config.cluster.bootstrap_server and not config.redact:

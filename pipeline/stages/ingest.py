@@ -6,7 +6,7 @@ Parquet itself, so they never pass through the JVM. One Delta commit then adds t
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from operator import attrgetter
 
@@ -19,9 +19,10 @@ from pipeline.ingest.equal_parts import EqualParts
 from pipeline.ingest.plan_rows import build_plan_batches, list_plan_items
 from pipeline.ingest.read_file import read_task
 from pipeline.ingest.redaction import redact_batches
+from pipeline.ingest.resume import Resume, make_resumer
 from pipeline.ingest.segment_cache import SegmentCache
 from pipeline.ingest.shares import divide_tasks, pack_shares, unpack_shares
-from pipeline.ingest.tasks import list_tasks
+from pipeline.ingest.tasks import Task, list_tasks
 from pipeline.inputs.inventory import Plan
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.storage import commits, parquet, stored
@@ -38,8 +39,12 @@ def ingest_logs(
     *,
     names: Pseudonyms | None = None,
     cache: SegmentCache | None = None,
+    resumes: Mapping[int, Resume] | None = None,
 ) -> Ingested:
-    """Replaces the run's rows of both tables. `bronze.segment` comes last, and shows that the ingest is complete."""
+    """Replaces the run's rows of both tables. `bronze.segment` comes last, and shows that the ingest is complete.
+
+    Of the replicas in `resumes`, only what earlier runs have not read is read and stored.
+    """
     decode_and_write = parquet.make_writer(
         bronze.ENTRY,
         stored.locate(bronze.ENTRY, output),
@@ -49,7 +54,8 @@ def ingest_logs(
 
     def write_entries(whole: Collection[int]) -> tuple[list[Row], list[Row]]:
         commits.call_hook("before", bronze.ENTRY)
-        shares = _divide_input(spark, plan, whole)
+        tasks = list_tasks(plan, whole=whole, adjust=make_resumer(plan, resumes or {}))
+        shares = _divide_input(spark, plan, tasks)
         written = shares.mapInArrow(decode_and_write, parquet.WRITTEN).collect()
         files = [parquet.File(**row.asDict()) for row in written]
         stored.commit_files(files, bronze.ENTRY, output, run_id)
@@ -61,11 +67,11 @@ def ingest_logs(
     return ingested
 
 
-def _divide_input(spark: SparkSession, plan: Plan, whole: Collection[int]) -> DataFrame:
-    """Returns one row for each task, with shares of equal cost. The segments in `whole` are not split."""
-    shares = divide_tasks(spark, list_tasks(plan, whole=whole))
+def _divide_input(spark: SparkSession, plan: Plan, tasks: list[Task]) -> DataFrame:
+    """Returns one row for each task, with shares of equal cost."""
+    shares = divide_tasks(spark, tasks)
     items = list_plan_items(plan)
-    work = [(items[number :: len(shares)], tasks) for number, tasks in enumerate(shares)]
+    work = [(items[number :: len(shares)], share) for number, share in enumerate(shares)]
     return pack_shares(spark, work)
 
 

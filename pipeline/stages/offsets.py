@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import pyarrow as pa
+
+from pipeline.silver.nightly.offsets import NightlyOffsetsReplay
+from pipeline.silver.nightly.saved import read_previous
 from pipeline.silver.offset_rows import SOURCES, CommittedOffsetReplay, describe_offsets_logs
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, read_logs
 from schemas import silver
+from schemas.nights import GROUP_STATE
 
 
 def replay_offsets(run: Run) -> None:
@@ -14,8 +19,17 @@ def replay_offsets(run: Run) -> None:
     replicas = {
         replica.replica_id: replica for replica in run.replicas if replica.replica_id in logs
     }
-    entries = read_logs(run, SOURCES, replicas)
+    night, patience_ms = run.night, run.coverage.tolerances.patience_ms
+
+    def start(replica_id: int, _: pa.Table) -> CommittedOffsetReplay:
+        if night is None:
+            return CommittedOffsetReplay(replicas[replica_id], logs[replica_id])
+        return NightlyOffsetsReplay(replicas[replica_id], logs[replica_id], night, patience_ms)
+
     replayed = map_groups_with_state(
-        entries, lambda replica_id, _: CommittedOffsetReplay(replicas[replica_id], logs[replica_id])
+        read_logs(run, SOURCES, replicas),
+        start,
+        initial_state=read_previous(run, GROUP_STATE),
+        state_table=GROUP_STATE if night else None,
     )
-    run.write_all(replayed, silver.COMMITTED_OFFSET)
+    run.write_all(replayed, silver.COMMITTED_OFFSET, *run.list_state_tables(GROUP_STATE))

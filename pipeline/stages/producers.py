@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from functools import partial
+from functools import partial, reduce
 
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.silver import content_repeats, expected_markers, sequence_events
+from pipeline.silver.nightly.earlier_rows import (
+    carry_sequence_events,
+    limit_to_kept_rows,
+    read_earlier_expected,
+    select_new_events,
+)
+from pipeline.silver.nightly.partitions import NightlyPartitionReplay
+from pipeline.silver.nightly.saved import read_previous
 from pipeline.silver.partitions import (
     PRODUCERS,
     REPLICAS,
@@ -19,9 +27,9 @@ from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import Run
 from pipeline.silver.stateful import map_groups_with_state, map_pieces, read_logs
 from pipeline.storage import stored
-from pipeline.storage.queries import format_replica_filter
-from pipeline.storage.tables import make_local_frame
+from pipeline.storage.tables import format_replica_filter, make_local_frame, read_history
 from schemas import bronze, silver
+from schemas.nights import PRODUCER_STATE
 
 _MAX_BROADCAST_ROWS = 500_000
 
@@ -38,9 +46,12 @@ def replay_partitions(run: Run) -> None:
     partitions = Partitions(run.to_facts())
     replicas = make_local_frame(run.spark, partitions.list_replicas(), REPLICAS)
     is_replayed = format_replica_filter(partitions.keys)
+    restored = make_local_frame(run.spark, partitions.list_restored_producers(), PRODUCERS)
+    if (state := read_previous(run, PRODUCER_STATE)) is not None:
+        restored = restored.union(state.selectExpr("replica_id", "explode(producer_ids)"))
     owners = find_owners(
         batch=run.read(bronze.BATCH, ("replica_id", "producer_id")).where(is_replayed),
-        restored=make_local_frame(run.spark, partitions.list_restored_producers(), PRODUCERS),
+        restored=restored,
         owner=run.read(silver.OWNER),
         replicas=replicas,
     )
@@ -52,10 +63,16 @@ def replay_partitions(run: Run) -> None:
         expected_markers.COMBINED,
     )
     expected = expected_markers.address_to_replicas(expected, replicas)
+    if (earlier := read_earlier_expected(run, partitions)) is not None:
+        expected = expected.unionByName(earlier)
     replayed = map_groups_with_state(
         read_logs(run, SOURCES, partitions.keys),
-        partial(PartitionReplay, partitions),
+        partial(NightlyPartitionReplay, partitions, run.night)
+        if run.night
+        else partial(PartitionReplay, partitions),
         attached=expected.unionByName(owners, allowMissingColumns=True),
+        initial_state=state,
+        state_table=PRODUCER_STATE if run.night else None,
     )
     run.write_all(
         replayed,
@@ -63,23 +80,28 @@ def replay_partitions(run: Run) -> None:
         silver.TRANSACTION_PARTITION,
         silver.LSO,
         silver.PRODUCER_EPOCH,
+        *run.list_state_tables(PRODUCER_STATE),
     )
 
 
 def _find_sequence_events(run: Run) -> None:
-    """Runs the window functions for sequences and epochs, on the producers that have an irregular step."""
-    if not (counts := sequence_events.count_irregular_txns(run.select)):
+    """Runs the window functions for sequences and epochs, on the producers that have a new irregular step."""
+    found = [] if (carried := carry_sequence_events(run)) is None else [carried]
+    if counts := sequence_events.count_irregular_txns(run.to_facts()):
+        overlaps = list(run.ingested.keep_from.items())
+        batch = read_history(run.spark, bronze.BATCH, run.open_history(), replica_ids=counts)
+        events = sequence_events.derive_sequence_event(
+            batch=batch.where(format_replica_filter(counts)),
+            partition_txn=run.read(silver.PARTITION_TXN),
+            replica=limit_to_kept_rows(run, run.read(silver.REPLICA)),
+            overlaps=make_local_frame(run.spark, overlaps, sequence_events.OVERLAPS),
+            join_hint="broadcast" if sum(counts.values()) <= _MAX_BROADCAST_ROWS else "merge",
+        )
+        found.append(select_new_events(run, events).select(*silver.SEQUENCE_EVENT.names))
+    if found:
+        run.write(reduce(lambda old, new: old.union(new), found), silver.SEQUENCE_EVENT)
+    else:
         stored.replace_rows([], silver.SEQUENCE_EVENT, run.output, run.run_id)
-        return
-    overlaps = list(run.ingested.keep_from.items())
-    events = sequence_events.derive_sequence_event(
-        batch=run.read(bronze.BATCH).where(format_replica_filter(counts)),
-        partition_txn=run.read(silver.PARTITION_TXN),
-        replica=run.read(silver.REPLICA),
-        overlaps=make_local_frame(run.spark, overlaps, sequence_events.OVERLAPS),
-        join_hint="broadcast" if sum(counts.values()) <= _MAX_BROADCAST_ROWS else "merge",
-    )
-    run.write(events, silver.SEQUENCE_EVENT)
 
 
 def _find_repeated_contents(run: Run) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from threading import Lock
@@ -14,19 +14,17 @@ import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import ArrayType, DataType, StructType
 
-from pipeline.model.query import Argument, Query, RowT, build_row, format_list
-from pipeline.model.replica_ids import is_further
+from pipeline.model.query import Argument, Query, RowT, build_row
 from pipeline.spark_compat import collect_arrow, make_nullable
 from pipeline.storage import store, stored, tables
 from pipeline.storage.arrow import parse_ddl
-from schemas import bronze, gold, silver
+from pipeline.storage.nights import History
+from schemas import applications, bronze, gold, silver
 from schemas.table import Table
 
 TABLES = {table.name: table for table in (*bronze.TABLES, *silver.TABLES, *gold.TABLES)}
 Arguments = Mapping[str, Any]
 
-_MAX_LISTED = 500
-"""With more replicas than this, hardly a row group can be skipped."""
 _PYTHON_ROWS = 10_000
 """How many rows are converted to Python objects at a time."""
 
@@ -47,13 +45,19 @@ class RunQueries:
     def select(self, query: Query[RowT], /, **arguments: Argument) -> Iterator[RowT]:
         """See `Select`."""
         frozen = freeze_arguments(query, arguments)
-        if lacks_rows(query, frozen, self._has_rows):
+        has_rows = self._get_history(query).has_rows if query.spans_nights else self._has_rows
+        if lacks_rows(query, frozen, has_rows):
             return iter(())
         key = query, *sorted(frozen.items())
         return iterate_rows(query, self._compute_once(key, partial(self._fetch, query, frozen)))
 
     def _has_rows(self, table: Table) -> bool:
         return bool(stored.list_files(table, self._output, self._run_id))
+
+    def _get_history(self, query: Query[Any]) -> History:
+        history: History = self._compute_once(History, partial(History, self._output, self._run_id))
+        is_about_ledger = any(TABLES[name] in applications.TABLES for name in query.table_names)
+        return history.limit_for_ledger() if is_about_ledger else history
 
     def _compute_once(self, key: object, compute: Callable[[], Any]) -> Any:
         with self._locks.setdefault(key, Lock()):
@@ -62,21 +66,40 @@ class RunQueries:
             return self._results[key]
 
     def _fetch(self, query: Query[Any], arguments: Arguments) -> pa.Table:
-        views = {name: self._open_view(TABLES[name], query) for name in query.table_names}
+        views = {
+            name: self._open_view(TABLES[name], query, arguments) for name in query.table_names
+        }
         return fetch_rows(self._spark, query, views, arguments)
 
-    def _open_view(self, table: Table, query: Query[Any]) -> str:
+    def _open_view(self, table: Table, query: Query[Any], arguments: Arguments) -> str:
         columns = table.names
         if store.is_remote(self._output):
             # Python tasks read an object store, and Spark cannot tell them which columns it needs.
             words = {*re.findall(r"\w+", query.sql), *query.columns}
             columns = tuple(name for name in columns if name in words) or columns[:1]
 
+        if query.spans_nights:
+            history, ids = self._get_history(query), _list_replica_ids(query, arguments)
+            if history.list_logs(table, ids):
+                rows = tables.read_history(self._spark, table, history, columns, ids)
+                return self._views.enter_context(register_view(rows))
+
         def register() -> str:
             rows = tables.read(self._spark, table, self._output, self._run_id, columns)
             return self._views.enter_context(register_view(rows))
 
         return str(self._compute_once((table.name, columns), register))
+
+
+def _list_replica_ids(query: Query[Any], arguments: Arguments) -> set[int] | None:
+    """Returns the replicas that the inputs of a query name, or None if they have no such column."""
+    positions = {
+        name: position
+        for name, ddl in query.inputs.items()
+        if (position := parse_ddl(ddl).get_field_index("replica_id")) >= 0
+    }
+    ids = {row[position] for name, position in positions.items() for row in arguments[name]}
+    return ids if positions else None
 
 
 def freeze_arguments(query: Query[Any], arguments: Mapping[str, Any]) -> Arguments:
@@ -140,19 +163,7 @@ def _format_argument(query: Query[Any], name: str, arguments: Arguments) -> str:
     if name not in query.inputs:
         return f"double('{value!r}')" if isinstance(value, float) else f"bigint({value:d})"
     position = parse_ddl(query.inputs[name]).get_field_index("replica_id")
-    return format_replica_filter({row[position] for row in value})
-
-
-def format_replica_filter(replica_ids: Collection[int]) -> str:
-    """Returns a condition by which Spark skips the row groups of other replicas. It may keep their rows."""
-    if 0 < len(replica_ids) <= _MAX_LISTED:
-        return f"replica_id IN {format_list(sorted(replica_ids))}"
-    further = list(filter(is_further, replica_ids))
-    if len(further) > _MAX_LISTED:
-        return "true"
-    return (
-        f"(replica_id >= 0 OR {format_replica_filter(further)})" if further else "replica_id >= 0"
-    )
+    return tables.format_replica_filter({row[position] for row in value})
 
 
 def _filter_batches(

@@ -8,20 +8,28 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as F
 
+from pipeline.model.query import format_list
+from pipeline.model.replica_ids import is_further
 from pipeline.spark_compat import collect_arrow, create_frame
 from pipeline.storage import commits, parquet, store, stored
 from pipeline.storage.arrow import build_arrow_schema, parse_ddl, to_arrow
+from pipeline.storage.nights import History, list_excluding_flags
 from pipeline.storage.parquet import KIND, File, Function, TableRows
 from pipeline.storage.parquet import RUN as RUN
 from pipeline.storage.search import Search
+from schemas.nights import LOG_COLUMNS, OF_NEWEST_RUN
 from schemas.table import Table
 
+_LOGS = "run_id string, topic string, partition int, replica_id bigint, new_id bigint"
+_MAX_LISTED = 500
+"""With more replicas than this, hardly a row group can be skipped."""
 _ROWS_PER_TASK = 500_000
 _FEW_ROWS = 20_000
 """A smaller table is read as one partition, which Spark aggregates and sorts without a shuffle."""
@@ -120,10 +128,75 @@ def read(
     Args:
         columns: Any of `run_id` and the columns of the physical table. By default they are the declared ones.
     """
+    return _read_files(spark, table, output, stored.list_files(table, output, run_id), columns)
+
+
+def read_history(
+    spark: SparkSession,
+    table: Table,
+    history: History,
+    columns: Sequence[str] = (),
+    replica_ids: Collection[int] | None = None,
+) -> DataFrame:
+    """Does what `read` does for one run, but adds the rows of its earlier nights, of all replicas or of some."""
+    columns, output = columns or table.names, history.output
+    if not (by_run := history.list_logs(table, replica_ids)):
+        return read(spark, table, output, history.run_id, columns)
+    column = LOG_COLUMNS[table][1]
+    keys = {"partition": ["topic", column], "copy": []}.get(column, [column])
+
+    def read_runs(run_ids: Iterable[str], *, is_earlier: bool) -> DataFrame:
+        flags = list_excluding_flags(table, is_earlier=is_earlier)
+        files = [file for run_id in run_ids for file in stored.list_files(table, output, run_id)]
+        names = list(dict.fromkeys([*columns, *keys, *flags, RUN]))
+        rows = _read_files(spark, table, output, files, names)
+        return rows.where(" AND ".join(["true", *(f"{flag} IS NOT TRUE" for flag in flags)]))
+
+    logs = [
+        (run_id, *log.progress[:2], log.progress.replica_id, log.replica_id)
+        for run_id, own in by_run.items()
+        for log in own
+    ]
+    valid = make_local_frame(spark, logs, _LOGS)
+    earlier = read_runs(by_run, is_earlier=True)
+    if column == "replica_id":
+        earlier = (
+            earlier.where(format_replica_filter({log[3] for log in logs}))
+            .join(valid.select(RUN, column, "new_id").hint("broadcast"), [RUN, column])
+            .withColumn(column, F.col("new_id"))
+        )
+    else:
+        valid = valid.withColumnRenamed("partition", column).select(RUN, *keys)
+        earlier = earlier.join(valid.hint("broadcast"), [RUN, *keys], "left_semi")
+    for name, value in OF_NEWEST_RUN.get(table, {}).items():
+        if name in columns:
+            earlier = earlier.withColumn(name, F.lit(value).cast(earlier.schema[name].dataType))
+    newest = read_runs([history.run_id], is_earlier=False)
+    return earlier.select(*columns).union(newest.select(*columns))
+
+
+def format_replica_filter(replica_ids: Collection[int]) -> str:
+    """Returns a condition by which Spark skips the row groups of other replicas. It may keep their rows."""
+    if 0 < len(replica_ids) <= _MAX_LISTED:
+        return f"replica_id IN {format_list(sorted(replica_ids))}"
+    further = list(filter(is_further, replica_ids))
+    if len(further) > _MAX_LISTED:
+        return "true"
+    return (
+        f"(replica_id >= 0 OR {format_replica_filter(further)})" if further else "replica_id >= 0"
+    )
+
+
+def _read_files(
+    spark: SparkSession,
+    table: Table,
+    output: str,
+    files: Sequence[commits.DataFile],
+    columns: Sequence[str],
+) -> DataFrame:
     physical = parquet.with_run(stored.get_physical_table(table))
     by_name = {column.name: column for column in physical.columns}
     declared = physical._replace(columns=tuple(by_name[name] for name in columns or table.names))
-    files = stored.list_files(table, output, run_id)
     if not files:
         return create_frame(spark, build_arrow_schema(declared).empty_table(), declared.ddl())
     for folder in stored.list_folders(table, output):

@@ -1,7 +1,5 @@
 """The replays give the same tables with any number of tasks, and when they continue from a stored state."""
 
-from functools import partial
-
 import pytest
 
 from pipeline.settings.config import Config
@@ -12,19 +10,11 @@ from pipeline.storage import stored
 from pipeline.storage.tables import make_local_frame
 from pipeline.storage.workers import balance
 from schemas import silver
-from schemas.table import Column, Table
 from tests import harness
 from tests.recordings import recording
 
 pytestmark = pytest.mark.spark
 
-STATE = Table(
-    "silver",
-    "state",
-    "",
-    (Column("replica_id", "long", ""), Column("state", "string", "")),
-    ("replica_id",),
-)
 STAGES = {
     coordinators: (
         coordinators.replay_coordinators,
@@ -70,60 +60,6 @@ def test_many_tasks_give_the_rows_of_one(run, in_memory, monkeypatch):
         for table in tables:
             assert list_texts(read(run, table)) == list_texts(in_memory[table.name]) != []
     assert len(stored.list_files(silver.PARTITION_TXN, run.output, run.run_id)) > 1
-
-
-def replay_in_two_nights(run, stage, monkeypatch):
-    """Returns the tables after the first half of each log, and after the second."""
-    middles = {replica.replica_id: replica.log_end_offset // 2 for replica in run.replicas}
-
-    holds_all = stage is producers
-
-    def start_half(start, is_first, replica_id, attached):
-        replay = start(replica_id, attached)
-        apply = replay.apply
-
-        def apply_half(rows):
-            rows = rows.filter((rows["base_offset"].to_numpy() < middles[replica_id]) == is_first)
-            return apply(rows) if len(rows) else ()
-
-        replay.apply = apply_half
-        if is_first and not holds_all:
-            replay.finish = tuple  # What is still open belongs to the second night.
-        return replay
-
-    def continue_with(is_first, **state):
-        def map_half(logs, start, **arguments):
-            half = partial(start_half, start, is_first)
-            return stateful.map_groups_with_state(logs, half, **state, **arguments)
-
-        monkeypatch.setattr(stage, "map_groups_with_state", map_half)
-        replay(run)
-        return [read(run, table) for table in tables]
-
-    replay, tables = STAGES[stage]
-    write_all = type(run).write_all
-    monkeypatch.setattr(type(run), "write_all", lambda *given: write_all(*given, STATE))
-    first = continue_with(True, state_table=STATE)
-    return zip(tables, first, continue_with(False, initial_state=run.read(STATE)))
-
-
-@pytest.mark.parametrize("stage", [coordinators, offsets], ids=["coordinators", "offsets"])
-def test_a_replay_continues_from_its_stored_state(run, in_memory, monkeypatch, stage):
-    for table, first, second in replay_in_two_nights(run, stage, monkeypatch):
-        assert list_texts(first, second) == list_texts(in_memory[table.name])
-        assert len(second)
-    monkeypatch.undo()
-    coordinators.replay_coordinators(run)
-
-
-def test_producers_continue_from_their_stored_state(run, in_memory, monkeypatch):
-    (_, first, second), _ = replay_in_two_nights(run, producers, monkeypatch)
-    names = silver.PARTITION_TXN.names
-    columns = names[: names.index("transactional_id")]  # The others need the whole log.
-    assert first["marker_offset"].null_count
-    ended = first.filter(first["marker_offset"].is_valid())
-    whole = list_texts(in_memory["partition_txn"], columns=columns)
-    assert list_texts(ended, second, columns=columns) == whole
 
 
 def test_each_record_is_hashed_once(spark, run, in_memory):

@@ -65,6 +65,7 @@ class LogPlace(NamedTuple):
         recovery_point: Everything below this offset was flushed; None if it is unknown.
         is_cleaned: The log cleaner works on the topic. It replaces segments together with their sidecars.
         is_distrusted: Its broker was copied badly, so its checkpoints and its clean stop are ignored.
+        indexed_offset: Earlier incremental audits have compared `.txnindex` with the markers below this offset.
     """
 
     copy: int
@@ -78,6 +79,7 @@ class LogPlace(NamedTuple):
     recovery_point: int | None
     is_cleaned: bool
     is_distrusted: bool = False
+    indexed_offset: int = 0
 
     @property
     def name(self) -> str:
@@ -134,6 +136,7 @@ def find_log_places(facts: Facts) -> dict[int, LogPlace]:
             is_cleaned=(replica.copy, replica.topic) in cleaned,
             # Without checkpoints, as in a dump text, no sidecar would have counted anyway.
             is_distrusted=log_dir.has_checkpoints and not is_reliable,
+            indexed_offset=facts.get_night_log(replica.replica_id).indexed_offset,
         )
     return places
 

@@ -12,6 +12,7 @@ from pipeline.model.advice import Advice
 from pipeline.model.finding import (
     Finding,
     FindingClass,
+    Place,
 )
 from pipeline.silver.facts import Facts
 from schemas.table import Table
@@ -94,6 +95,10 @@ class Detector(NamedTuple):
         list_exceptions: Names what this kind of copy does not let it judge. It still satisfies `gate.require`.
         list_doubts: Lists what it could not check. A run with a doubt cannot pass.
         compares_brokers: A finding can only be checked again if all brokers of its evidence are in the copy.
+        checks_files: Its findings are about files that can be repaired, so the next incremental audit reads their
+            partitions in full.
+        locate_lasting: For an earlier finding that an incremental audit does not report, the place that keeps it open
+            (`pipeline.detect.common.lasting`). None if the audit would have found it again.
     """
 
     code: str
@@ -122,3 +127,5 @@ class Detector(NamedTuple):
     list_exceptions: Callable[[Facts], Iterable[str]] = lambda facts: ()
     list_doubts: Callable[[Facts], Iterable[Doubt]] = lambda facts: ()
     compares_brokers: bool = False
+    checks_files: bool = False
+    locate_lasting: Callable[[Facts, Finding], Place | None] = lambda facts, finding: None

@@ -82,6 +82,7 @@ _LAST_COMMITS = Query(
     WHERE marker_type = {CONTROL_COMMIT:d} AND is_transactional GROUP BY ALL""",
     needs=("logs",),
     inputs={"logs": "replica_id bigint"},
+    spans_nights=True,
 )
 
 

@@ -27,6 +27,7 @@ _BATCHES_OF_RECORDS = Query(
     WHERE :records AND base_offset < `offset` AND `offset` <= last_offset""",
     needs=("records",),
     inputs={"records": "copy int, replica_id bigint, offset bigint"},
+    spans_nights=True,
 )
 
 

@@ -36,6 +36,7 @@ _SPANS = Query(
     WHERE first_offset IS NOT NULL GROUP BY replica_id, producer_id""",
     needs=("producers", "partition_txn"),
     inputs={"producers": "replica_id bigint, producer_id bigint"},
+    spans_nights=True,
 )
 
 

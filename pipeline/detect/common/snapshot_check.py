@@ -159,15 +159,20 @@ _WRONG_ENTRIES = Query(
 
 def find_wrong_entries(facts: Facts, places: Mapping[int, LogPlace]) -> Iterator[SnapshotCheck]:
     """Yields the entries of replayed replicas that the log contradicts."""
+    # An incremental audit has only the batches of this night.
+    starts = {
+        key: max(place.history_start_offset, facts.get_night_log(key).start_offset)
+        for key, place in places.items()
+    }
     ends = defaultdict(set)
     for file in facts.plan.files:
         place = places.get(file.replica_id) if file.kind == "snapshot" else None
-        is_inside = place and place.history_start_offset < file.base_offset <= place.log_end_offset
+        is_inside = place and starts[file.replica_id] < file.base_offset <= place.log_end_offset
         if is_inside and facts.replica_by_id[file.replica_id].is_replayed:
             ends[file.replica_id].add(file.base_offset)
     bounds = {replica_id: [NONE, *sorted(offsets)] for replica_id, offsets in ends.items()}
     snapshots = (
-        (replica_id, end, places[replica_id].history_start_offset)
+        (replica_id, end, starts[replica_id])
         for replica_id, offsets in bounds.items()
         for end in offsets[1:]
     )

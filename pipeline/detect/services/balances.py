@@ -92,6 +92,7 @@ _DELAYS = Query(
     FROM compared GROUP BY copy, group_id""",
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
+    spans_nights=True,
 )
 
 
@@ -128,6 +129,7 @@ _STARTS = Query(
     GROUP BY copy, group_id""",
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
+    spans_nights=True,
 )
 
 

@@ -128,6 +128,7 @@ _TALLIES = Query(
         "declared": "copy int, group_id string, number int, min_outputs bigint, max_outputs bigint",
         "outputs": "copy int, number int, topic string",
     },
+    spans_nights=True,
 )
 
 

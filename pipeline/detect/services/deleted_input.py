@@ -115,6 +115,7 @@ _JUMPS = Query(
     GROUP BY copy, group_id, topic""",
     needs=("groups", "transaction_ledger"),
     inputs={"groups": GROUPS["groups"] + ", outputs_per_input bigint"},
+    spans_nights=True,
 )
 
 
@@ -139,6 +140,7 @@ _TRANSACTIONS = Query(
     GROUP BY copy, topic""",
     needs=("topics",),
     inputs={"topics": "copy int, topic string"},
+    spans_nights=True,
 )
 
 

@@ -63,6 +63,7 @@ _PAIRS = Query(
             if(count(record_count) = count(*), sum(record_count), NULL) AS consumed
         FROM {{transaction_input}} LEFT SEMI JOIN {{groups}} AS chosen USING (copy, group_id)
         WHERE outcome = 'committed' AND append_ms IS NOT NULL AND NOT committed_offset <=> first_offset
+            AND is_carried IS NOT TRUE
         GROUP BY copy, group_id, owner_member_id, append_ms
     ), step AS (
         SELECT copy, group_id, is_whole_group, if(is_whole_group, '', member_id) AS member_id, at_ms, consumed
@@ -140,6 +141,7 @@ _PAIRS = Query(
         >= {_MATCHING_SHARE} * (count(consumed) - 1)""",
     needs=("groups", "transaction_output"),
     inputs=GROUPS,
+    spans_nights=True,
 )
 
 

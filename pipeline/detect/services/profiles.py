@@ -20,6 +20,7 @@ class Profile(NamedTuple):
 
     Attributes:
         topic: The first of its input topics in the alphabet.
+        first_counted_offset: Its first commit that the rules look at. An incremental audit may have had earlier ones.
         plain_step_count: Plain commits that moved over readable records.
         has_lost_plain_commits: The commit before one of its plain commits was compacted or not read.
         has_members: It had members at one of its commits.
@@ -42,6 +43,7 @@ class Profile(NamedTuple):
     topic: str
     offsets_partition: int
     last_record_offset: int
+    first_counted_offset: int | None
     first_ms: int | None
     last_ms: int | None
     transactional_count: int
@@ -98,30 +100,33 @@ PROFILES = Query(
     WITH member AS (
         SELECT copy, group_id, min(topic) AS topic, max(offsets_partition) AS offsets_partition,
             max(record_offset) AS last_record_offset, min(append_ms) AS first_ms, max(append_ms) AS last_ms,
+            min(if(is_carried, NULL, record_offset)) AS first_counted_offset,
             count_if(is_transactional) AS transactional_count,
             count_if(NOT is_transactional AND record_count > 0) AS plain_step_count,
-            bool_or(NOT is_transactional AND count_reason IN ('commits_compacted', 'commits_missing')) AS has_lost,
+            bool_or(NOT is_transactional AND count_reason IN ('commits_compacted', 'commits_missing')
+                AND is_carried IS NOT TRUE) AS has_lost,
             max(group_member_count) > 0 AS has_members,
             owner_member_id IS NOT NULL AND min(producer_id) <> max(producer_id) AS is_shared,
             max(owner_process_id) IS NOT NULL OR max(group_protocol) = 'streams'
                 -- Without assignments, the transactional id APPLICATION-PROCESS-THREAD shows it.
                 OR substring(max(transactional_id), length(group_id) + 1)
                     RLIKE '^-[0-9a-f-]{{36}}-[0-9]+$' AS is_streams,
-            count_if(is_transactional AND NOT ownership <=> 'owned' AND NOT ownership <=> 'unowned')
-                AS unknown_owner_count,
+            count_if(is_transactional AND NOT ownership <=> 'owned' AND NOT ownership <=> 'unowned'
+                AND is_carried IS NOT TRUE) AS unknown_owner_count,
             bool_or(is_latest AND committed_offset BETWEEN 0 AND log_start_offset - 1) AS is_overtaken,
             count(batch_size) AS located_count, count_if(batch_size > 0) AS batch_end_count,
             count_if(batch_size > 1) AS long_batch_end_count,
             min(if(batch_size > 1, batch_size, NULL)) AS min_batch_size, max(batch_size) AS max_batch_size,
             min(lag_count) AS min_lag, max(lag_count) AS max_lag
         FROM (
-            SELECT *, if(committed_offset <=> first_offset, NULL, ending_batch_size) AS batch_size
+            SELECT *, if(committed_offset <=> first_offset OR is_carried, NULL, ending_batch_size) AS batch_size
             FROM {transaction_input} WHERE outcome IN ('committed', 'superseded')
         )
         GROUP BY copy, group_id, owner_member_id
     ), commits AS (
         SELECT copy, group_id, min(topic) AS topic, max(offsets_partition) AS offsets_partition,
             max(last_record_offset) AS last_record_offset, min(first_ms) AS first_ms, max(last_ms) AS last_ms,
+            min(first_counted_offset) AS first_counted_offset,
             sum(transactional_count) AS transactional_count, sum(plain_step_count) AS plain_step_count,
             count_if(has_lost) > 0 AS has_lost_plain_commits,
             count_if(has_members) > 0 AS has_members, count_if(is_shared) > 0 AS has_shared_member,
@@ -150,6 +155,7 @@ PROFILES = Query(
         coalesce(jumps, 0) AS jump_count
     FROM commits LEFT JOIN transactions USING (copy, group_id)""",
     needs=("transaction_input",),
+    spans_nights=True,
 )
 Profiles = dict[tuple[int, str], Profile]
 

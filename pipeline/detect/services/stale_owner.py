@@ -103,6 +103,7 @@ _VISITS = Query(
     SELECT * FROM visit JOIN harm USING (copy, group_id, first_record_offset)""",
     needs=("groups", "transaction_ledger"),
     inputs=GROUPS,
+    spans_nights=True,
 )
 
 

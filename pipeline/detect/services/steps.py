@@ -10,7 +10,7 @@ STEPS = """
             NOT is_transactional AND NOT committed_offset <=> first_offset AS is_reset,
             outcome = 'committed' AND coalesce(record_count, rewound_count) IS NULL AS is_uncounted
         FROM {transaction_input} LEFT SEMI JOIN {groups} AS chosen USING (copy, group_id)
-        WHERE outcome IN ('committed', 'superseded')
+        WHERE outcome IN ('committed', 'superseded') AND is_carried IS NOT TRUE
     ), numbered AS (
         SELECT *, count_if(is_reset OR is_uncounted) OVER of_partition AS lap,
             count_if(is_reset) OVER (PARTITION BY copy, group_id ORDER BY record_offset) AS reset_count,

@@ -139,9 +139,13 @@ class IdReplay:
 
     def finish(self) -> tuple[list[Transaction], list[Owner]]:
         """Returns the remaining transactions and the id's producer ids at the end of the log."""
-        if self.open is not None:
-            self._keep(self.open)
-        return self.ended, [self._build_owner(producer_id) for producer_id in self.producer_ids]
+        remaining = self.ended
+        if (last := self.open) is not None:
+            remaining = [
+                txn for txn in remaining if txn.first_step_offset != last.first_step_offset
+            ]
+            remaining.append(last)
+        return remaining, [self._build_owner(producer_id) for producer_id in self.producer_ids]
 
     def _apply(self, record: TxnRecord) -> Step:
         last, frontier_offset = self.last, self.log.frontier_offset

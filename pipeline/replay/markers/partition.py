@@ -37,7 +37,7 @@ from schemas.codes import OFFSETS_TOPIC
 
 Key = tuple[int, str, int]
 """Copy, topic and partition."""
-_NEAR = 10
+NEAR = 10
 """So many markers before and after a batch show the clocks of its time."""
 _COPIED_FIELDS = [name for name in ExpectedMarker._fields if name in ExpectedMarkers._fields]
 
@@ -175,6 +175,11 @@ class Partition:
             return self._all_coverage.everything.get(self._copy, NO_COORDINATOR)
         return self._all_coverage.coordinators.get((self._copy, partition), NO_COORDINATOR)
 
+    def has_coordinator_log(self, partition: int) -> bool:
+        """Whether the copy holds a coordinator partition, or any one if the partition is `NONE`."""
+        copied = self._all_coverage.coordinators
+        return bool(copied) if partition == NONE else (self._copy, partition) in copied
+
     def get_expected_marker(self, row: int) -> ExpectedMarker:
         """Returns one transaction as plain values."""
         numbers = (to_optional(getattr(self.expected, name).item(row)) for name in _COPIED_FIELDS)
@@ -225,7 +230,7 @@ class Partition:
     def do_clocks_agree(self, offset: int) -> bool:
         """Whether no marker near an offset shows that its clock and its coordinator's differ by more than the skew."""
         position = int(self.markers.offset.searchsorted(offset))
-        return not self._is_off_clock[max(position - _NEAR, 0) : position + _NEAR].any()
+        return not self._is_off_clock[max(position - NEAR, 0) : position + NEAR].any()
 
     @cached_property
     def _is_off_clock(self) -> Mask:

@@ -9,9 +9,8 @@ Irregular steps are only counted and located here, so that `pipeline.silver.hist
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from operator import attrgetter
-from typing import Any, NamedTuple
+from collections.abc import Callable
+from typing import Any
 
 import numpy as np
 
@@ -75,19 +74,6 @@ _SEQUENCE_ZERO = 1 << (_SEQUENCE_BITS - 1)
 """An epoch and an unwrapped sequence share one number. A step back over the wrap can make the sequence negative."""
 
 
-class SavedProducer(NamedTuple):
-    """The state of one producer in one partition.
-
-    Attributes:
-        carried: Its epochs, sequences and counts, as `_SortedBatches` names them.
-        unfinished: The `AGGREGATES` of its partition transaction that no marker has ended, and `run_number`.
-    """
-
-    producer_id: int
-    carried: dict[str, int]
-    unfinished: dict[str, int] | None
-
-
 class _ProducerStates:
     """The values that are carried from one step to the next, in arrays with one row for each producer."""
 
@@ -102,10 +88,12 @@ class _ProducerStates:
             [row_of.setdefault(producer, len(row_of)) for producer in producer_ids.tolist()]
         )
 
-    def list_values(self) -> Iterator[tuple[int, dict[str, int]]]:
-        """Yields each producer with its values."""
-        for producer_id, row in self._row_of.items():
-            yield producer_id, {name: int(column[row]) for name, column in self._columns.items()}
+    def select(self, producer_ids: Longs) -> dict[str, Longs]:
+        """Returns the values of those of some producers that it has, and their ids."""
+        known = [producer for producer in producer_ids.tolist() if producer in self._row_of]
+        rows = np.array([self._row_of[producer] for producer in known], np.int64)
+        columns = {name: column[rows] for name, column in self._columns.items()}
+        return {"producer_id": np.array(known, np.int64), **columns}
 
     def get_column(self, name: str, default: int) -> Longs:
         """Returns an array to be changed in place. New producers have the default value."""
@@ -142,25 +130,20 @@ class PartitionTransactionBuilder:
         ids, numbers = facts["producer_id"], facts["run_number"]
         self.pieces.append(_reduce_rows(ids, numbers, facts.__getitem__))
 
-    def save(self) -> Iterator[SavedProducer]:
-        """Yields the state, from which `restore` continues."""
-        txns = self.finish()
-        self.pieces = [txns] if len(txns["producer_id"]) else []
-        unfinished = {
-            int(txns["producer_id"][row]): {name: int(column[row]) for name, column in txns.items()}
-            for row in np.flatnonzero(txns["has_marker"] == 0)
-        }
-        for producer_id, carried in self.states.list_values():
-            yield SavedProducer(producer_id, carried, unfinished.get(producer_id))
+    def save(self, producer_ids: Longs) -> dict[str, Longs]:
+        """Returns the epochs, sequences and counts of some producers, as `_SortedBatches` names them."""
+        return self.states.select(producer_ids)
 
-    def restore(self, state: Iterable[SavedProducer]) -> None:
-        """Takes what `save` has yielded, in any order, before the first batches."""
-        producers = sorted(state, key=attrgetter("producer_id"))
-        self.states.assign_rows(np.array([producer.producer_id for producer in producers]))
-        for name in producers[0].carried if producers else ():
-            self.states.get_column(name, 0)[:] = [producer.carried[name] for producer in producers]
-        if rows := [producer.unfinished for producer in producers if producer.unfinished]:
-            self.pieces = [{name: np.array([row[name] for row in rows]) for name in rows[0]}]
+    def restore(self, producers: dict[str, Longs], txns: dict[str, Longs]) -> None:
+        """Takes the result of `save` and some rows of `finish`, before the first batches.
+
+        The rows have to include the last one of each of these producers.
+        """
+        if producers:
+            self.states.assign_rows(producers["producer_id"])
+        for name in producers.keys() - {"producer_id"}:
+            self.states.get_column(name, 0)[:] = producers[name]
+        self.pieces = [txns]
 
     def finish(self) -> dict[str, Longs]:
         """Returns `AGGREGATES` and their keys, by producer and number; null is `LOW` or `HIGH`. It takes them away."""

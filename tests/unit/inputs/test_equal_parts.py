@@ -13,7 +13,7 @@ from pipeline.ingest.tasks import PART_BYTES, balance_tasks, list_tasks
 from pipeline.model.replica_ids import is_further
 from pipeline.stages import ingest
 from pipeline.storage import parquet
-from pipeline.storage.queries import format_replica_filter
+from pipeline.storage.tables import format_replica_filter
 from schemas import bronze
 from tests import builders
 from tests.log_layout import LogDir, offset_index

@@ -82,8 +82,9 @@ def _measure_work(kind, count):
     log = CoordinatorCoverage(read_until_ms, NEVER, {0: measure_activity(times)}, True, ALWAYS)
     coverage = Coverage({KEY: STOPPED["partition"]}, {(0, 0): log}, {0: log}, Tolerances())
     _Counted.numbers = 0
-    batches = alignment.judge_partition(KEY, txns, expected, coverage)
-    assert sum(len(rows) for _, rows in batches) == len(txns) + len(expected)
+    judged = alignment.judge(KEY, txns, expected, coverage)
+    assert len(judged.txn_columns["alignment"]) == len(txns)
+    assert len(judged.expected_columns["status"]) == len(expected)
     return _Counted.numbers
 
 

@@ -1,0 +1,26 @@
+"""Says what an incremental audit took over from the previous run, and why it read partitions in full."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pipeline.coverage.night import EXPLANATIONS, FullRead
+from pipeline.model.summary import NightFacts
+from pipeline.model.text import format_count
+from pipeline.report.words import join_some
+
+
+def describe_night(night: NightFacts) -> Iterator[str]:
+    """Yields one sentence for the continued partitions, and one for each reason to read others in full."""
+    if previous_id := night["continued_from"]:
+        yield (
+            f"The audit continued from run {previous_id} in "
+            f"{format_count(night['continued_partitions'], 'partition')}. It read "
+            f"{format_count(night['new_batches'], 'batch', 'batches')}."
+        )
+    for reason, reads in night["full_reads"].items():
+        is_everything = not previous_id and len(night["full_reads"]) == 1
+        names = (
+            "every partition" if is_everything else join_some(reads["named"], total=reads["count"])
+        )
+        yield f"The audit read {names} in full. Reason: {EXPLANATIONS[FullRead(reason)]}."

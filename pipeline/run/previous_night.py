@@ -1,0 +1,103 @@
+"""Finds the run from which an incremental audit continues, and what has to be read in full before any file is read."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from pipeline.coverage.doubts import DoubtKind, read_doubts
+from pipeline.coverage.night import FullRead
+from pipeline.detect import BY_CODE
+from pipeline.inputs.inventory import LOG, Plan
+from pipeline.inputs.store_folder import CHANGELOG_SUFFIX
+from pipeline.model.summary import NightFacts, parse_summary
+from pipeline.model.version import VERSION
+from pipeline.settings.config import Config
+from pipeline.settings.patterns import fits
+from pipeline.storage import store, stored
+from pipeline.storage.nights import History, TopicPartition, is_intact
+from schemas import bronze, gold, nights
+from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
+
+_STATE_FORMAT = 1
+"""Raise it when the encoding of a saved state changes. The next audit then reads everything in full."""
+_FREE_SETTINGS = {"gate", "suppressions", "selection", "as_of_ms", "copy_started_ms", "deep"}
+"""These settings may change from night to night, because no saved state and no carried finding depends on them."""
+_CHECKED_AGAIN = (DoubtKind.EXPIRED_ROWS, DoubtKind.MISSING_TXN_INDEX)
+
+
+class PreviousNight(NamedTuple):
+    """The previous run, if its state can be used.
+
+    Attributes:
+        history: The previous run with its own earlier nights.
+        full_reads: Those of its partitions that have to be read in full anyway.
+    """
+
+    history: History
+    facts: NightFacts
+    full_reads: dict[TopicPartition, FullRead]
+
+
+def hash_state_settings(config: Config) -> str:
+    """Returns a hash of everything that has to stay the same for an audit to continue from a state."""
+    defaults = {name: Config.model_fields[name].default for name in _FREE_SETTINGS}
+    return f"{VERSION}-{_STATE_FORMAT}-{config.model_copy(update=defaults).fingerprint()[:16]}"
+
+
+def find_previous_night(
+    config: Config, plan: Plan, run_id: str, earlier_runs: list[dict[str, Any]]
+) -> PreviousNight | FullRead:
+    """Returns the previous run, or why everything has to be read in full."""
+    if config.read_all:
+        return FullRead.REQUESTED
+    if not can_continue(plan):
+        return FullRead.KIND_OF_INPUT
+    summary = parse_summary(earlier_runs[-1]["summary"]) if earlier_runs else None
+    if summary is None or "night" not in summary:
+        return FullRead.NO_STATE
+    if summary["night"]["settings_hash"] != hash_state_settings(config):
+        return FullRead.SETTINGS_CHANGED
+    previous_id = earlier_runs[-1]["run_id"]
+    if not is_intact(config.output, earlier_runs[-1]) or _lacks_files(config.output, previous_id):
+        return FullRead.TABLES_LOST
+    history = History(config.output, previous_id, ignored=run_id)
+    doubted = (doubt for doubt in read_doubts(summary) if doubt.kind in _CHECKED_AGAIN)
+    again = {key for doubt in doubted for key in doubt.partitions}
+    again |= _list_partitions_with_flawed_files(config.output, previous_id)
+    full_reads = dict.fromkeys(again & history.progress.keys(), FullRead.CHECKED_AGAIN)
+    for key in history.progress:
+        if _needs_all_records(config, plan, key[0]):
+            full_reads[key] = FullRead.RECORDS_NEEDED
+    return PreviousNight(history, summary["night"], full_reads)
+
+
+def can_continue(plan: Plan) -> bool:
+    """Whether an input is one copy of the brokers' own files, so that each partition has one state."""
+    return all(replica.source == LOG and not replica.copy for replica in plan.replicas)
+
+
+def _lacks_files(output: str, run_id: str) -> bool:
+    """A file may be gone although the log of its Delta table lists it."""
+    tables = (*nights.STATE_TABLES, nights.PROGRESS, bronze.ENTRY)
+    files = (file for table in tables for file in stored.list_files(table, output, run_id))
+    return not all(store.exists(file.address) for file in files)
+
+
+def _list_partitions_with_flawed_files(output: str, run_id: str) -> set[TopicPartition]:
+    """A file can be repaired, and only a full read shows whether it was."""
+    columns = ("code", "severity", "topic", "partition")
+    statuses = {"status": [*gold.CURRENT, "suppressed"]}
+    return {
+        (row["topic"], row["partition"])
+        for row in stored.read_rows(gold.FINDING, output, run_id, columns, statuses).to_pylist()
+        if (detector := BY_CODE.get(row["code"])) and row["severity"] != "info"
+        # A flawed segment is read again in any case, and a coordinator's full read would make all others full too.
+        if detector.compares_brokers or (detector.checks_files and row["topic"] != TXN_TOPIC)
+    }
+
+
+def _needs_all_records(config: Config, plan: Plan, topic: str) -> bool:
+    if topic in INTERNAL_TOPICS:
+        return False
+    is_in_rule = any(fits(topic, pattern) for pattern in config.gate.records.topics)
+    return config.deep or is_in_rule or (bool(plan.stores) and topic.endswith(CHANGELOG_SUFFIX))
