@@ -49,6 +49,7 @@ nav:
           - streams-state.md
       - Automate:
           - Audit every night: nightly.md
+          - Read only what is new: incremental.md
           - steps.md
           - ci.md
           - examples/eos-test/README.md

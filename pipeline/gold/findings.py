@@ -147,7 +147,8 @@ def _name_election(finding: Finding, elections: Elections) -> str:
         for election in elections.get((finding.copy, topic, partition), ()):
             if election.may_explain(finding.last_timestamp_ms or finding.first_timestamp_ms):
                 return (
-                    f"Probable cause: {election.describe()}, so what it had not fetched is lost. "
+                    f"An unclean leader election may be the cause: {election.describe()}. "
+                    "The records that this broker had not fetched are lost. "
                 )
     return ""
 

@@ -17,7 +17,7 @@ take=("$here/take-copies.sh" "$copy")
 [[ -z "${COLLECT_INTO:-}" ]] || take=("$here/collect-copies.sh" "$copy" "$COLLECT_INTO")
 started="$(date -u +%FT%TZ)"
 if "${take[@]}" "${LOG_DIRS[@]}"; then
-    summary="$("${AUDIT_COMMAND:-$here/../../../spark-submit.sh}" --input "$copy" --output "$OUTPUT" \
+    summary="$("${AUDIT_COMMAND:-$here/../../../spark-submit.sh}" --input "$copy" --output "$OUTPUT" --incremental \
         --conf "$SETTINGS" --copy-started "$started" --wait 3600 --format json)"
     code=$?
     problem="The audit did not finish (exit code $code)."
