@@ -117,18 +117,21 @@ def find(facts: Facts) -> Iterator[Finding]:
 
 
 def _describe_write(event: SequenceEvent) -> str:
+    first, last = event.first_sequence, event.last_sequence
+    sequences = f"sequence {first}" if first == last else f"sequences {first}..{last}"
     return (
-        f"Producer {event.producer_id} epoch {event.producer_epoch} wrote sequences "
-        f"{event.first_sequence}..{event.last_sequence} at offsets {event.offset}..{event.last_offset}"
+        f"Producer {event.producer_id} (epoch {event.producer_epoch}) wrote {sequences} at "
+        f"{format_offsets([(event.offset, event.last_offset)])}"
     )
 
 
 def _describe_exact(event: SequenceEvent) -> Finding:
     return event.describe(
         label="exact",
-        title=f"A batch was written twice to {event.name} (sequences {event.first_sequence}..{event.last_sequence})",
-        explanation=f"{_describe_write(event)}. The batch at offset {event.other_offset} has the same sequences, so "
-        "consumers read these records twice.",
+        title=f"A batch was written twice to {event.name}: at offset {event.other_offset}, and again at "
+        f"offset {event.offset}",
+        explanation=f"{_describe_write(event)}. The batch at offset {event.other_offset} has the same sequence "
+        "numbers, so consumers read these records twice.",
         advice=Advice(
             "Consumers read these records twice.",
             Step(

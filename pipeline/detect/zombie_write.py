@@ -81,12 +81,16 @@ def _advise(epoch: int | None) -> Advice:
     return Advice(
         "The write may come from an old instance that was still running, or from a request that was delayed on its "
         "way to the broker.",
-        Step("If an old instance of the application is still running, stop it."),
+        Step(
+            "If an old instance of the application is still running, stop it. Instances that are meant to run at "
+            "the same time need different transactional ids."
+        ),
         Step(
             f"Treat the records of epoch {epoch} at these offsets as if the application had not written them."
         ),
         Step(
-            "To prevent this, give each instance its own transactional id, and use transaction.version 2 (Kafka 4.0)."
+            "To make the brokers refuse such writes, set transaction.partition.verification.enable=true (Kafka 3.6 "
+            "or later), and move to transaction.version 2 (Kafka 4.0)."
         ),
     )
 
