@@ -31,6 +31,7 @@ validation:
 nav:
   - Overview: index.md
   - Tutorial:
+      - tutorial.md
       - install.md
   - Guides:
       - Handle an incident:
@@ -48,7 +49,7 @@ nav:
           - records.md
           - streams-state.md
       - Automate:
-          - Audit every night: nightly.md
+          - nightly.md
           - Read only what is new: incremental.md
           - steps.md
           - ci.md

@@ -1,7 +1,7 @@
-"""Runs the commands of `docs/faq.md` and puts what they print below them: `python -m tools.answers`.
+"""Runs the commands that the manual quotes, and puts what they print below them: `python -m tools.answers`.
 
-A block that begins with `$ ` holds commands and their output. A comment `<!-- lines 1-12, 20 -->` above it says
-which lines of the output the page shows; left-out ones are `...`. Tests compare the page with what it would be.
+A `console` block holds a command and its output. A comment `<!-- lines 1-12, 20 -->` above it says which lines of the
+output the page shows; left-out ones are `...`. Tests compare each page with what it would be.
 """
 
 from __future__ import annotations
@@ -14,77 +14,58 @@ from contextlib import redirect_stdout
 from itertools import pairwise
 from pathlib import Path
 
-from pyspark.sql import SparkSession
-
-from jobs import show, sql
-from pipeline import audit, catalog
-from pipeline.settings.config import Config
+from jobs import cli
 from pipeline.spark import session
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGE = ROOT / "docs" / "faq.md"
+PAGES = tuple(ROOT / "docs" / name for name in ("tutorial.md", "faq.md", "applications.md"))
 BLOCK = re.compile(
     r"(?P<head>(?:<!-- lines (?P<lines>[\d, -]+) -->\n)?```console\n)"
     r"\$ (?P<command>[^\"\n]*(?:\"[^\"]*\")?[^\"\n]*)\n(?P<said>[\s\S]*?)```"
 )
+_PREPARED = re.compile(r"^for each in (.*); do$", re.MULTILINE)
+"""Numbers of the recordings that a page audits first."""
+_SETTINGS = re.compile(r"`([\w-]+\.yaml)`:\n\n```yaml\n(.*?)```", re.DOTALL)
+"""The name and the content of a file that the reader is told to write."""
 
-PREPARED = re.compile(r"^for each in (.*); do$", re.MULTILINE)
-"""Numbers of the recordings that the page audits first."""
 
+def refresh_page(text: str, folder: Path) -> str:
+    """Runs the commands of a page in their order, and returns the page with their output.
 
-class Answers:
-    """Runs commands of the page within one session; each audit once.
-
-    Args:
-        spark: The session.
-        root: Where outputs go in place of the page's `audits`.
+    The commands use the running Spark session, and write only into `folder`.
     """
+    for name, content in _SETTINGS.findall(text):
+        (folder / name).write_text(content, encoding="utf-8")
+    for number in " ".join(_PREPARED.findall(text)).split():
+        (logs,) = (ROOT / "tests" / "recordings").glob(f"{number}-*/logs")
+        run_command(f"./spark-submit.sh --input {logs} --output audits/{number}", folder)
 
-    def __init__(self, spark: SparkSession, root: Path) -> None:
-        self._spark, self._root = spark, root
-        self._opened = self._run_id = ""
+    def render_block(match: re.Match[str]) -> str:
+        lines = _select_lines(run_command(match["command"], folder), match["lines"])
+        shown = "".join(f"{line}\n" for line in lines)
+        return f"{match['head']}$ {match['command']}\n{shown}```"
 
-    def page(self, text: str) -> str:
-        """The page with the output of now."""
-        commands = {match["command"] for match in BLOCK.finditer(text)}
-        # Those of one output one after the other: its tables are opened once.
-        outputs = {command: self.run(command) for command in sorted(commands)}
+    return BLOCK.sub(render_block, text)
 
-        def render_block(match: re.Match[str]) -> str:
-            lines = _select_lines(outputs[match["command"]], match["lines"])
-            shown = "".join(f"{line}\n" for line in lines)
-            return f"{match['head']}$ {match['command']}\n{shown}```"
 
-        return BLOCK.sub(render_block, text)
+def run_command(command: str, folder: Path) -> list[str]:
+    """Returns what a command prints, as if `folder` were the clone.
 
-    def run(self, command: str) -> list[str]:
-        """What a command prints.
-
-        Raises:
-            ValueError: a command of a kind that the page does not use.
-        """
-        words = [
-            str(self._root / word.removeprefix("audits/")) if word.startswith("audits/") else word
-            for word in shlex.split(command)
-        ]
-        options = dict(pairwise(words))
-        if words[:2] == ["./spark-submit.sh", "--input"]:
-            audit.run(
-                self._spark, Config(inputs=(str(ROOT / words[2]),), output=options["--output"])
-            )
-            return []
-        if words[:2] == ["./spark-submit.sh", "show"]:
-            printed = io.StringIO()
-            with redirect_stdout(printed):
-                show.run(words[2], options["--output"])
-            return printed.getvalue().splitlines()
-        if words[:3] == ["./spark-submit.sh", "sql", "--output"]:
-            if words[3] != self._opened:
-                self._run_id = catalog.open_tables(self._spark, words[3]) or ""
-                self._opened = words[3]
-            query = sql.resolve_question(words[4])
-            return sql.format_table(sql.collect_cells(self._spark, query, run_id=self._run_id))
-        raise ValueError(f"the page may not use this command: {command}")
+    Raises:
+        ValueError: The command did not reach a verdict or an answer.
+    """
+    words = shlex.split(command)
+    if "--output" not in words:
+        words += ["--output", "audit-output"]
+    bases = {"--input": ROOT, "--output": folder, "--conf": folder}
+    arguments = [
+        str(bases[option] / word) if option in bases else word for option, word in pairwise(words)
+    ]
+    with redirect_stdout(io.StringIO()) as printed:
+        exit_code = cli.run(arguments)
+    if exit_code not in (0, 1):
+        raise ValueError(f"exit code {exit_code} from: {command}")
+    return printed.getvalue().replace(f"{folder}/", "").splitlines()
 
 
 def _select_lines(lines: list[str], wanted: str | None) -> list[str]:
@@ -103,18 +84,12 @@ def _select_lines(lines: list[str], wanted: str | None) -> list[str]:
 
 
 def main() -> None:
-    """Write the page."""
-    text = PAGE.read_text(encoding="utf-8")
-    named = PREPARED.search(text)
-    if named is None:
-        raise ValueError(f"{PAGE} does not say which recordings are audited first")
-    with tempfile.TemporaryDirectory() as folder:
-        answers = Answers(session.build(input_bytes=0), Path(folder))
-        for name in named[1].split():
-            (logs,) = (ROOT / "tests" / "recordings").glob(f"{name}-*/logs")
-            answers.run(f"./spark-submit.sh --input {logs} --output audits/{name}")
-        text = answers.page(text)
-    PAGE.write_text(text, encoding="utf-8")
+    """Writes the pages."""
+    session.build(input_bytes=0)
+    for page in PAGES:
+        with tempfile.TemporaryDirectory() as folder:
+            text = refresh_page(page.read_text(encoding="utf-8"), Path(folder))
+        page.write_text(text, encoding="utf-8")
 
 
 if __name__ == "__main__":

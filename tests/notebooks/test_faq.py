@@ -1,4 +1,4 @@
-"""The answers of docs/faq.md are what its commands print now."""
+"""The output that the manual quotes is what its commands print now."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from pyspark.sql import SparkSession
 
 from jobs import sql
 from pipeline.model.errors import UsageError
-from tests.recordings import recording
-from tools.answers import BLOCK, PAGE, PREPARED, Answers, _select_lines
+from tools.answers import BLOCK, PAGES, _select_lines, refresh_page
+
+each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 
 
 def test_only_the_lines_asked_for() -> None:
@@ -20,25 +21,21 @@ def test_only_the_lines_asked_for() -> None:
     assert _select_lines(lines, "2-6") == ["...", *lines[1:]]
 
 
-def test_every_block_of_the_page_is_a_command_with_an_answer() -> None:
-    text = PAGE.read_text(encoding="utf-8")
+@each_page
+def test_every_block_of_the_page_is_a_command_with_an_answer(page: Path) -> None:
+    text = page.read_text(encoding="utf-8")
     blocks = [match["said"] for match in BLOCK.finditer(text)]
-    assert len(blocks) == text.count("```console") == text.count("\n### ")
-    assert all(output.strip() for output in blocks)
+    assert len(blocks) == text.count("```console") > 0
+    assert all(output.strip(".\n") for output in blocks)
 
 
 @pytest.mark.spark
 @pytest.mark.slow
 @pytest.mark.full
-def test_the_answers_are_current(spark: SparkSession, tmp_path: Path) -> None:
-    text = PAGE.read_text(encoding="utf-8")
-    match = PREPARED.search(text)
-    assert match is not None
-    answers = Answers(spark, tmp_path)
-    for name in match[1].split():
-        logs = recording(name) / "logs"
-        answers.run(f"./spark-submit.sh --input {logs} --output audits/{name}")
-    assert answers.page(text) == text, "run: python -m tools.answers"
+@each_page
+def test_the_answers_are_current(spark: SparkSession, tmp_path: Path, page: Path) -> None:
+    text = page.read_text(encoding="utf-8")
+    assert refresh_page(text, tmp_path) == text, "run: python -m tools.answers"
 
 
 @pytest.mark.spark
