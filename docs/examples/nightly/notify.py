@@ -27,7 +27,7 @@ def describe_run(summary: dict[str, Any], pages: str) -> str:
     ]
     if classes := summary["counts"]["by_class"]:
         lines.append("Kinds: " + ", ".join(sorted(classes)))
-    for outcome, label in (("failed", "Failed"), ("unknown", "Could not be judged")):
+    for outcome, label in (("failed", "Failed"), ("unknown", "Could not be checked")):
         if names := [
             check["name"] for check in summary["expectations"] if check["outcome"] == outcome
         ]:
