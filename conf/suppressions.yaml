@@ -1,7 +1,10 @@
-# Findings that somebody has reviewed and accepts until a date. The first matching entry suppresses a finding: it is
-# still shown, but the gate does not count it. An expired entry suppresses nothing, and an unused one is reported.
-# All keys are required. The scope needs at least one of class, topic, partition, transactional_id, group_id,
-# producer_id and finding_id (at least 12 characters). topic, transactional_id and group_id are shell patterns.
+# Findings that you have reviewed, and accept until a date. If an entry matches a finding, the finding is suppressed.
+# Reports still show it, but it does not fail the run. The first entry that matches applies.
+# An entry that has expired suppresses nothing. An entry that matches no finding is reported.
+#
+# Each entry needs all five keys of the example. The scope needs at least one of class, topic, partition,
+# transactional_id, group_id, producer_id and finding_id. Give at least 12 characters of a finding_id.
+# The values of topic, transactional_id and group_id are patterns, which may use *, ? and [...].
 #
 #   - code: zombie_write
 #     scope: {class: after_fence, topic: "audit-*"}

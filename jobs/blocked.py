@@ -14,6 +14,7 @@ from pipeline.cluster.messages import Unreachable
 from pipeline.cluster.pending_commits import PendingCommits, read_pending_commits
 from pipeline.cluster.visit import visit_cluster
 from pipeline.coverage.log_coverage import Tolerances
+from pipeline.ingest.redaction import redact_visit
 from pipeline.model.errors import UsageError
 from pipeline.model.installation import get_launcher
 from pipeline.replay.markers.outcome import Records
@@ -99,9 +100,6 @@ def _may_concern(pending: PendingCommits | None, topics: str | None) -> bool:
 
 
 def _redact(answer: Blocked) -> Blocked:
-    # This imports deltalake, which a clone installs only when a command needs it.
-    from pipeline.ingest.redaction import redact_visit
-
     config = answer.config
     key = secret.read(config.redact_key_file) or secret.generate_key()
     names = Pseudonyms(key, config.health.application_pattern, [])

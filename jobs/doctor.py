@@ -144,7 +144,8 @@ def _check_copy(path: str) -> int:
     else:
         print(f"ok     copy {shown}: it has everything that its files refer to")
     for gap in certain_gaps:
-        print(sanitise(f"       {gap.folder}: {gap.what}. To fix this, {gap.fix}"))
+        fix = f". To fix this, {gap.fix}" if gap.fix else ""
+        print(sanitise(f"       {gap.folder}: {gap.what}{fix}"))
     for gap in normal[:SHOWN]:
         print(sanitise(f"       normal for a running broker: {gap.folder}: {gap.what}"))
     if len(normal) > SHOWN:

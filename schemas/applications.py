@@ -98,7 +98,7 @@ def _list_reasons(reasons: dict[InputReason, str] | dict[OutputReason, str]) -> 
     return " ".join(f"`{reason}`: {text}." for reason, text in reasons.items())
 
 
-_COPY = Column("copy", "int", "Copy of the cluster.")
+_COPY = Column("copy", "int", "The number of the copy of the cluster.")
 _GROUP = Column("group_id", "string", "Consumer group.")
 _TRANSACTION = (
     Column("producer_id", "long", "Producer id.", True),
@@ -113,15 +113,17 @@ _TRANSACTION = (
     Column(
         "transaction_key",
         "long",
-        "With `copy` and `producer_id`, it joins the rows of one transaction. It is `transaction_offset`, or "
-        "-1 - `producer_epoch` if `link` is epoch. It is null if `link` is unknown.",
+        "Together with `copy` and `producer_id`, it identifies the transaction in joins. It equals "
+        "`transaction_offset`. If `link` is epoch, it is -1 minus `producer_epoch`. If `link` is unknown, it is "
+        "null.",
         True,
     ),
     Column(
         "link",
         "string",
-        "What ties the row to its transaction. `coordinator`: `__transaction_state`. `epoch`: the marker raised the "
-        "epoch, as under transaction version 2, so the epoch names the transaction. `unknown`: nothing does.",
+        "How the audit knows which transaction the row belongs to. `coordinator`: from `__transaction_state`. "
+        "`epoch`: the marker raised the epoch, as under transaction version 2, so the epoch identifies the "
+        "transaction. `unknown`: it does not know.",
         True,
     ),
 )
@@ -136,20 +138,24 @@ _MARKER_EPOCH = Column(
 TRANSACTION_INPUT = Table(
     "silver",
     "transaction_input",
-    "One commit of an input partition, with the range of offsets that it moved the group over. "
-    "The columns of the transaction are null for a plain commit.",
+    "One row for each offset commit of an input partition, with the range of offsets by which it moved the "
+    "group forward. A record is *readable* if a `read_committed` consumer receives it. For a commit outside "
+    "a transaction, the columns about the transaction are null.",
     (
         _COPY,
         Column("offsets_partition", "int", "Partition of `__consumer_offsets`."),
         Column(
             "record_offset",
             "long",
-            "Offset of the commit's record there. The commits of one input partition take effect in this order.",
+            "The offset of the commit's record in `__consumer_offsets`. The commits of one input partition take "
+            "effect in this order.",
         ),
         _GROUP,
         Column("topic", "string", "Input topic."),
         Column("partition", "int", "Input partition."),
-        Column("is_transactional", "boolean", "Committed inside a transaction."),
+        Column(
+            "is_transactional", "boolean", "Whether the offset was committed inside a transaction."
+        ),
         *_TRANSACTION,
         Column(
             "outcome",
@@ -164,12 +170,17 @@ TRANSACTION_INPUT = Table(
         Column(
             "first_offset",
             "long",
-            "The previous commit that took effect, where the range begins. Null if there is none, if it is not "
-            "known for certain, or unless this commit took effect or is undecided.",
+            "The start of the range, which is the previous committed offset that took effect. Null if there is none, "
+            "or if it is not known for certain. Also null unless this commit took effect or is undecided.",
             True,
         ),
-        Column("committed_offset", "long", "Committed offset: the exclusive end of the range."),
-        Column("record_count", "long", "Readable records in the range; exact, or null.", True),
+        Column("committed_offset", "long", "The committed offset. The range ends just before it."),
+        Column(
+            "record_count",
+            "long",
+            "The exact number of readable records in the range. Null if it is not known.",
+            True,
+        ),
         Column(
             "count_reason",
             "string",
@@ -179,27 +190,29 @@ TRANSACTION_INPUT = Table(
         Column(
             "retained_count",
             "long",
-            "Readable records of the range from the log start on. For a first commit, the range begins at the log "
-            "start. Null if they cannot be counted.",
+            "The number of readable records in the part of the range that the log still has. For a first commit, the "
+            "range begins at the log start offset. Null if they cannot be counted.",
             True,
         ),
         Column(
             "deleted_offset_count",
             "long",
-            "Offsets of the range that lie below the log start. They may have been read before they were deleted.",
+            "The number of offsets of the range that are below the log start offset. The group may have read them "
+            "before they were deleted.",
             True,
         ),
         Column(
             "rewound_count",
             "long",
-            "For a rewind: the readable records that will be read again, if they can be counted.",
+            "If the commit moved the group back: the number of readable records that it will read again. Null if "
+            "they cannot be counted.",
             True,
         ),
         Column(
             "ending_batch_size",
             "int",
-            "If the committed offset names the last record of a readable batch, the records in that batch; else 0. "
-            "Null if that part of the log was not read.",
+            "If the committed offset is that of the last record of a readable batch, the number of records in that "
+            "batch. Otherwise 0. Null if that part of the log was not read.",
             True,
         ),
         Column(
@@ -208,18 +221,29 @@ TRANSACTION_INPUT = Table(
             "The input partition is known to have no record below this offset; null if it was not copied.",
             True,
         ),
-        Column("is_latest", "boolean", "The commit is in force at the end of the log."),
+        Column(
+            "is_latest",
+            "boolean",
+            "Whether this is still the group's committed offset at the end of the log.",
+        ),
         Column(
             "lag_count",
             "long",
-            "For the latest commit: the readable records from it to the end of the log, if they can be counted.",
+            "For the latest commit: the number of readable records from the committed offset to the end of the log. "
+            "Null if they cannot be counted.",
             True,
         ),
-        Column("previous_append_ms", "long", "`append_ms` of the commit `first_offset`.", True),
+        Column(
+            "previous_append_ms",
+            "long",
+            "The `append_ms` of the previous commit, which committed `first_offset`.",
+            True,
+        ),
         Column(
             "is_new_owner",
             "boolean",
-            "`owner_member_id` differs from that of the commit `first_offset`; null if one of them has none.",
+            "Whether `owner_member_id` differs from that of the previous commit. Null if one of the two commits has "
+            "none.",
             True,
         ),
         Column("ownership", "string", "As in `silver.committed_offset`.", True),
@@ -236,8 +260,9 @@ TRANSACTION_INPUT = Table(
 TRANSACTION_OUTPUT = Table(
     "silver",
     "transaction_output",
-    "What one transaction wrote to one partition, whether or not it committed offsets. A partition in which it may "
-    "have written records that were not read has a row too. `__consumer_offsets` has only such rows, without a count.",
+    "One row for what one transaction wrote to one partition, whether or not it committed offsets. A "
+    "partition also gets a row if the transaction may have written records there that were not read. "
+    "`__consumer_offsets` has only rows of this second kind, and they have no count.",
     (
         _COPY,
         Column("topic", "string", "Output topic."),
@@ -251,11 +276,25 @@ TRANSACTION_OUTPUT = Table(
             "Offset of its last record. Records of other producers may lie between the two.",
             True,
         ),
-        Column("record_count", "long", "Its records that were read; null if none were.", True),
-        Column("marker_offset", "long", "Offset of the marker that ended it here.", True),
+        Column(
+            "record_count",
+            "long",
+            "The number of its records that were read. Null if none were read.",
+            True,
+        ),
+        Column(
+            "marker_offset",
+            "long",
+            "The offset of the marker that ended the transaction in this partition.",
+            True,
+        ),
         _MARKER_MS,
         _MARKER_EPOCH,
-        Column("is_exact", "boolean", "`record_count` is all that it wrote to this partition."),
+        Column(
+            "is_exact",
+            "boolean",
+            "Whether `record_count` covers everything that the transaction wrote to this partition.",
+        ),
         Column(
             "count_reason",
             "string",
@@ -276,8 +315,13 @@ TRANSACTION_LEDGER = Table(
     (
         _COPY,
         *_TRANSACTION,
-        Column("group_id", "string", "Group whose offsets it holds; null if none were read.", True),
-        Column("group_count", "int", "Groups whose offsets it holds."),
+        Column(
+            "group_id",
+            "string",
+            "The group whose offsets the transaction commits. Null if no such commit was read.",
+            True,
+        ),
+        Column("group_count", "int", "The number of groups whose offsets the transaction commits."),
         Column("outcome", "string", "committed, aborted or undecided."),
         Column(
             "record_offset",
@@ -288,10 +332,27 @@ TRANSACTION_LEDGER = Table(
         Column("append_ms", "long", "Time of that commit.", True),
         Column("marker_ms", "long", "Time of its last marker.", True),
         _MARKER_EPOCH,
-        Column("range_count", "long", "Input partitions that it committed."),
-        Column("first_commit_count", "long", "Those that the group had not committed before."),
-        Column("new_owner_count", "long", "Those with `is_new_owner`."),
-        Column("input_records", "long", "Readable records that it consumed; exact, or null.", True),
+        Column(
+            "range_count",
+            "long",
+            "The number of input partitions for which it committed an offset.",
+        ),
+        Column(
+            "first_commit_count",
+            "long",
+            "How many of these partitions had no earlier commit of the group.",
+        ),
+        Column(
+            "new_owner_count",
+            "long",
+            "How many of these commits have `is_new_owner` in `silver.transaction_input`.",
+        ),
+        Column(
+            "input_records",
+            "long",
+            "The exact number of readable records that it consumed. Null if it is not known.",
+            True,
+        ),
         Column(
             "input_reason",
             "string",
@@ -301,19 +362,32 @@ TRANSACTION_LEDGER = Table(
         Column(
             "retained_input_records",
             "long",
-            "Sum of `retained_count`; null if one is not known.",
+            "The sum of `retained_count` over its commits. Null if one of them is not known.",
             True,
         ),
-        Column("deleted_offset_count", "long", "Sum of `deleted_offset_count`."),
-        Column("output_records", "long", "Records that it wrote; exact, or null.", True),
+        Column(
+            "deleted_offset_count", "long", "The sum of `deleted_offset_count` over its commits."
+        ),
+        Column(
+            "output_records",
+            "long",
+            "The exact number of records that it wrote. Null if it is not known.",
+            True,
+        ),
         Column(
             "output_reason",
             "string",
             f"Why `output_records` is null. {_list_reasons(OUTPUT_REASONS)}",
             True,
         ),
-        Column("found_output_records", "long", "Records of its output that were read."),
-        Column("is_exact", "boolean", "Both `input_records` and `output_records` are known."),
+        Column(
+            "found_output_records",
+            "long",
+            "The number of its output records that the audit has read.",
+        ),
+        Column(
+            "is_exact", "boolean", "Whether both `input_records` and `output_records` are known."
+        ),
         IS_PROVISIONAL,
     ),
     ("copy", "producer_id", "transaction_key", "group_id", "record_offset"),
@@ -322,48 +396,60 @@ TRANSACTION_LEDGER = Table(
 GROUP_TOPIC = Table(
     "silver",
     "group_topic",
-    "One input or output topic of a group. Only what was committed counts. The output of a group is everything "
-    "that the producers wrote which commit its offsets.",
+    "One row for each input or output topic of a group. Only committed records and offsets count. The output "
+    "of a group is everything that was written by the producers that commit its offsets.",
     (
         _COPY,
         _GROUP,
         Column("role", "string", "input or output."),
         Column("topic", "string", "Topic."),
-        Column("partition_count", "long", "Partitions that were committed, or written to."),
+        Column(
+            "partition_count",
+            "long",
+            "The number of partitions for which the group committed offsets, or to which it wrote.",
+        ),
         Column(
             "record_count",
             "long",
-            "Records written, or readable records consumed after the first commit of each partition. Unless "
-            "`is_exact`, this is only what could be counted; null if nothing could.",
+            "For an output, the number of records written. For an input, the number of readable records consumed "
+            "after the first commit of each partition. If `is_exact` is false, this is only the part that could be "
+            "counted. Null if nothing could be counted.",
             True,
         ),
         Column(
             "initial_count",
             "long",
-            "Input only: readable records below the first commits. The group consumed them if it began at the log "
-            "start. Null if they cannot be counted.",
+            "Only for an input: the number of readable records below the first commits. The group consumed them if "
+            "it began at the start of the log. Null if they cannot be counted.",
             True,
         ),
         Column(
             "transaction_count",
             "long",
-            "Transactions, counted once for each partition that they committed or wrote to.",
+            "The number of transactions. Each counts once for every partition for which it committed an offset, or "
+            "to which it wrote.",
         ),
-        Column("plain_commit_count", "long", "Commits outside a transaction; 0 for an output."),
+        Column(
+            "plain_commit_count",
+            "long",
+            "The number of commits outside a transaction. It is 0 for an output.",
+        ),
         Column("first_ms", "long", "Time of the first commit, or of the first marker.", True),
         Column("last_ms", "long", "Time of the last commit, or of the last marker.", True),
-        Column("is_exact", "boolean", "`record_count` is exact."),
+        Column("is_exact", "boolean", "Whether `record_count` is exact."),
         Column(
             "count_reason",
             "string",
-            "Why it is not: a `count_reason` of `silver.transaction_input` or `silver.transaction_output`, or "
-            "`shared_producer` if a producer also commits offsets of another group.",
+            "Why `record_count` is not exact. This is a `count_reason` of `silver.transaction_input` or "
+            "`silver.transaction_output`. It is `shared_producer` if a producer also commits offsets of another "
+            "group.",
             True,
         ),
         Column(
             "lag_count",
             "long",
-            "Input only: readable records after the latest commits; null if they cannot be counted in some partition.",
+            "Only for an input: the number of readable records after the latest commits. Null if they cannot be "
+            "counted in some partition.",
             True,
         ),
     ),

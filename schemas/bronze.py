@@ -6,9 +6,15 @@ from schemas.table import Column, Table
 
 PLACE = (
     Column(
-        "segment_id", "long", "Hash of the segment's identity and version; joins `bronze.segment`."
+        "segment_id",
+        "long",
+        "Identifies the segment file and its version. Use it to join `bronze.segment`.",
     ),
-    Column("replica_id", "long", "Identifies the replica within its run; joins `silver.replica`."),
+    Column(
+        "replica_id",
+        "long",
+        "Identifies the replica within the run. Use it to join `silver.replica`.",
+    ),
     Column("position", "long", "Byte position of the batch in its file."),
 )
 """Where a row of bronze was read."""
@@ -16,94 +22,177 @@ PLACE = (
 ENTRY = Table(
     "bronze",
     "entry",
-    "Everything that one pass over the files yields. The rows of one `kind` are the bronze table of that name.",
+    "Everything that the audit decodes from the files. The rows of one `kind` form the bronze table of that "
+    "name.",
     (
         Column(
             "kind",
             "string",
-            "batch, txn_state, offset_commit, group_metadata, sidecar, unreadable, or scan, which only the audit "
-            "reads.",
+            "batch, txn_state, offset_commit, group_metadata, sidecar, unreadable or scan. The rows of the kind scan "
+            "are only for the audit's own use.",
         ),
         *PLACE,
         Column(
             "base_offset",
             "long",
-            "First offset of the batch; the record's own offset for records.",
+            "The first offset of the batch. If the row is a record, the offset of that record.",
             True,
         ),
-        Column("last_offset", "long", "Last offset of the batch (survives compaction).", True),
+        Column(
+            "last_offset",
+            "long",
+            "The last offset of the batch. Compaction does not change it.",
+            True,
+        ),
         Column("partition_leader_epoch", "int", "Leader epoch written by the broker.", True),
-        Column("magic", "int", "Message format: 0, 1 or 2.", True),
-        Column("crc", "long", "CRC-32C as stored, unsigned; 0 in `__cluster_metadata`.", True),
+        Column("magic", "int", "The version of the message format: 0, 1 or 2.", True),
+        Column(
+            "crc",
+            "long",
+            "The CRC-32C that is stored in the batch, as an unsigned number. It is 0 in `__cluster_metadata`.",
+            True,
+        ),
         Column("size_bytes", "long", "Size of the batch, or of the bytes skipped.", True),
-        Column("codec", "int", "0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.", True),
-        Column("timestamp_type", "int", "0 CreateTime, 1 LogAppendTime.", True),
-        Column("is_transactional", "boolean", "Attribute bit 4.", True),
-        Column("is_control", "boolean", "Attribute bit 5.", True),
+        Column(
+            "codec",
+            "int",
+            "The compression: 0 for none, 1 for gzip, 2 for snappy, 3 for lz4, 4 for zstd.",
+            True,
+        ),
+        Column("timestamp_type", "int", "0 for CreateTime, 1 for LogAppendTime.", True),
+        Column(
+            "is_transactional",
+            "boolean",
+            "Whether the batch is transactional (bit 4 of its attributes).",
+            True,
+        ),
+        Column(
+            "is_control",
+            "boolean",
+            "Whether it is a control batch, such as a marker (bit 5 of its attributes).",
+            True,
+        ),
         Column(
             "delete_horizon_ms",
             "long",
-            "Cleaner's delete horizon, where attribute bit 6 is set.",
+            "The time after which the log cleaner may remove the tombstones or the marker of this batch. Null unless "
+            "bit 6 of the attributes is set.",
             True,
         ),
-        Column("base_timestamp_ms", "long", "Timestamp of the first record; null for -1.", True),
-        Column("max_timestamp_ms", "long", "Largest timestamp of the batch; null for -1.", True),
-        Column("producer_id", "long", "Producer id; -1 none.", True),
-        Column("producer_epoch", "int", "Producer epoch; -1 none.", True),
-        Column("base_sequence", "int", "Sequence of the first record; -1 none.", True),
+        Column(
+            "base_timestamp_ms",
+            "long",
+            "The timestamp of the first record. Null if Kafka stored -1.",
+            True,
+        ),
+        Column(
+            "max_timestamp_ms",
+            "long",
+            "The largest timestamp of the batch. Null if Kafka stored -1.",
+            True,
+        ),
+        Column("producer_id", "long", "The producer id, or -1 if there is none.", True),
+        Column("producer_epoch", "int", "The producer epoch, or -1 if there is none.", True),
+        Column(
+            "base_sequence",
+            "int",
+            "The sequence number of the first record, or -1 if there is none.",
+            True,
+        ),
         Column(
             "records_count",
             "int",
-            "Records left in the batch; 0 after the cleaner removed all.",
+            "The number of records that the batch still has. It is 0 if the log cleaner has removed all of them.",
             True,
         ),
         Column(
             "control_type",
             "int",
-            "0 ABORT, 1 COMMIT, others as read; null when unreadable or no marker.",
+            "0 for ABORT, 1 for COMMIT. Other control types keep their number. Null if the batch is not a marker, or "
+            "if the type cannot be read.",
             True,
         ),
         Column("coordinator_epoch", "int", "Coordinator epoch in the marker.", True),
-        Column("transactional_id", "string", "Key of a `__transaction_state` record.", True),
+        Column(
+            "transactional_id",
+            "string",
+            "The transactional id, which is the key of the record.",
+            True,
+        ),
         Column(
             "value_version", "int", "Version of the record's value; null for a tombstone.", True
         ),
         Column("txn_timeout_ms", "int", "Transaction timeout.", True),
-        Column("state", "int", "Transaction state (`schemas.codes.TransactionState`).", True),
+        Column(
+            "state",
+            "int",
+            "The state of the transaction. `schemas.codes.TransactionState` defines the numbers.",
+            True,
+        ),
         Column(
             "partitions",
             "string",
-            "Listed partitions, `topic\\x00partition` joined by `\\x01`, sorted.",
+            "The partitions that the record lists, sorted. Each is written as `topic\\x00partition`, and `\\x01` "
+            "separates them.",
             True,
         ),
         Column(
-            "last_update_ms", "long", "`txnLastUpdateTimestamp`: when the step was prepared.", True
+            "last_update_ms",
+            "long",
+            "When the coordinator prepared this change of state (`txnLastUpdateTimestamp`).",
+            True,
         ),
-        Column("start_ms", "long", "`txnStartTimestamp`; null for -1.", True),
-        Column("previous_producer_id", "long", "Tag 0 of value version 1 (KIP-890).", True),
-        Column("next_producer_id", "long", "Tag 1 of value version 1 (KIP-890).", True),
+        Column(
+            "start_ms",
+            "long",
+            "When the transaction began (`txnStartTimestamp`). Null if Kafka stored -1.",
+            True,
+        ),
+        Column(
+            "previous_producer_id",
+            "long",
+            "The previous producer id of the transactional id (tag 0 of value version 1, KIP-890).",
+            True,
+        ),
+        Column(
+            "next_producer_id",
+            "long",
+            "The producer id that the transactional id gets next (tag 1 of value version 1, KIP-890).",
+            True,
+        ),
         Column(
             "client_transaction_version",
             "int",
-            "Tag 2 of value version 1 (KIP-890); null when absent.",
+            "The transaction version that the client used (tag 2 of value version 1, KIP-890). Null if the tag is "
+            "absent.",
             True,
         ),
-        Column("next_producer_epoch", "int", "Tag 3 of value version 1 (KIP-939).", True),
+        Column(
+            "next_producer_epoch",
+            "int",
+            "The producer epoch that the transactional id gets next (tag 3 of value version 1, KIP-939).",
+            True,
+        ),
         Column("group_id", "string", "Consumer group of a `__consumer_offsets` record.", True),
         Column("topic", "string", "Topic whose offset is committed.", True),
         Column("partition", "int", "Partition whose offset is committed.", True),
         Column("committed_offset", "long", "Committed offset.", True),
-        Column("committed_leader_epoch", "int", "Leader epoch in the committed offset.", True),
+        Column(
+            "committed_leader_epoch",
+            "int",
+            "The leader epoch that was committed together with the offset.",
+            True,
+        ),
         Column(
             "commit_timestamp_ms",
             "long",
-            "`commitTimestamp`: group coordinator's clock at the request.",
+            "When the group coordinator received the request, by its own clock (`commitTimestamp`).",
             True,
         ),
         Column(
             "detail",
             "string",
-            "JSON of the small kinds (sidecar, unreadable, group_metadata, scan).",
+            "For the kinds sidecar, unreadable, group_metadata and scan: the fields of the row as JSON.",
             True,
         ),
     ),
@@ -120,7 +209,8 @@ def _pick_entry_columns(*names: str) -> tuple[Column, ...]:
 BATCH = Table(
     "bronze",
     "batch",
-    "One record batch header (Kafka: `DefaultRecordBatch`), or one legacy message set.",
+    "One row for the header of each record batch (in Kafka: `DefaultRecordBatch`), or for each message set "
+    "of an older format.",
     PLACE
     + _pick_entry_columns(
         "base_offset",
@@ -175,8 +265,8 @@ TXN_STATE = Table(
 OFFSET_COMMIT = Table(
     "bronze",
     "offset_commit",
-    "One offset commit of `__consumer_offsets`, plain or transactional, or its tombstone "
-    "(Kafka: `OffsetCommitKey`, `OffsetCommitValue`).",
+    "One row for each offset commit in `__consumer_offsets`, inside or outside a transaction, and for each "
+    "tombstone of one (in Kafka: `OffsetCommitKey`, `OffsetCommitValue`).",
     PLACE
     + _pick_entry_columns(
         "base_offset",
@@ -199,27 +289,34 @@ OFFSET_COMMIT = Table(
 GROUP_METADATA = Table(
     "bronze",
     "group_metadata",
-    "One record of `__consumer_offsets` that is no offset commit: classic, consumer, share and streams groups "
-    "as far as group, epoch and members need; unknown types are kept by number.",
+    "One row for each record of `__consumer_offsets` that is not an offset commit. For classic, consumer, "
+    "share and streams groups, the audit decodes the group, its epoch and its members. For an unknown type "
+    "of record, it keeps the number of the type.",
     (
         *PLACE,
         Column("base_offset", "long", "Offset of the record."),
         Column("partition_leader_epoch", "int", "Leader epoch written by the broker.", True),
         Column("max_timestamp_ms", "long", "Timestamp of its batch.", True),
-        Column("record_type", "int", "Type in the record's key."),
+        Column("record_type", "int", "The type of the record, from its key."),
         Column("group_id", "string", "Group; null for an unknown type.", True),
-        Column("member_id", "string", "Member, where the key names one.", True),
+        Column("member_id", "string", "The member id, if the key has one.", True),
         Column("value_version", "int", "Version of the value; null for a tombstone.", True),
-        Column("generation_or_epoch", "int", "Generation (classic) or group epoch.", True),
-        Column("member_count", "int", "Members of a classic group.", True),
+        Column(
+            "generation_or_epoch",
+            "int",
+            "The generation of a classic group, or the epoch of another group.",
+            True,
+        ),
+        Column("member_count", "int", "The number of members of a classic group.", True),
         Column("protocol_type", "string", "Protocol type of a classic group.", True),
         Column(
             "members",
             "array<struct<member_id:string,process_id:string,assignment:array<struct<"
             "partitions:array<int>,topic:string,topic_id:string,subtopology_id:string>>>>",
-            "All members of a classic consumer group (record type 2), or one member with its assignment (8, 22) or "
-            "its Kafka Streams process id (19). An assignment names a topic (2), a topic id (8) or a subtopology "
-            "(22), and includes what the member still has to give up. Null means unknown.",
+            "For record type 2, all members of a classic consumer group. For types 8 and 22, one member with its "
+            "assignment. For type 19, one member with its Kafka Streams process id. An assignment names a topic "
+            "(type 2), a topic id (type 8) or a subtopology (type 22). It includes the partitions that the member "
+            "still has to give up. Null means unknown.",
             True,
         ),
         Column(
@@ -237,24 +334,37 @@ GROUP_METADATA = Table(
 SIDECAR = Table(
     "bronze",
     "sidecar",
-    "One entry of a sidecar file: producer snapshot, aborted transaction, or checkpoint line.",
+    "One row for each entry of the files that Kafka keeps next to the segments. An entry is a producer in a "
+    "snapshot, an aborted transaction in a `.txnindex`, or a line of a checkpoint file.",
     (
-        Column("segment_id", "long", "Hash of the sidecar file."),
-        Column("replica_id", "long", "Replica; 0 for files of the whole log directory."),
-        Column("file", "string", "Path of the file below its input root."),
+        Column("segment_id", "long", "A hash that identifies the file."),
+        Column(
+            "replica_id",
+            "long",
+            "Identifies the replica. It is 0 for a file that belongs to the whole log directory.",
+        ),
+        Column("file", "string", "The path of the file, relative to the input."),
         Column(
             "entry_kind",
             "string",
-            "producer_snapshot, aborted_txn, leader_epoch or checkpoint name.",
+            "producer_snapshot, aborted_txn, leader_epoch, or the name of a checkpoint.",
         ),
         Column(
-            "end_offset", "long", "Offset in the file's name (exclusive end of the snapshot).", True
+            "end_offset",
+            "long",
+            "The offset in the name of the file. A snapshot covers the offsets below it.",
+            True,
         ),
         Column("topic", "string", "Topic of a checkpoint line.", True),
         Column("partition", "int", "Partition of a checkpoint line.", True),
         Column("producer_id", "long", "Producer id.", True),
         Column("producer_epoch", "int", "Producer epoch.", True),
-        Column("last_sequence", "int", "Last sequence in the snapshot; -1 none.", True),
+        Column(
+            "last_sequence",
+            "int",
+            "The producer's last sequence number in the snapshot, or -1 if there is none.",
+            True,
+        ),
         Column(
             "first_offset",
             "long",
@@ -264,12 +374,21 @@ SIDECAR = Table(
         Column(
             "last_offset",
             "long",
-            "Last offset: of the producer's last batch, or the ABORT marker.",
+            "The last offset of the producer's last batch. For an aborted transaction, the offset of its ABORT "
+            "marker.",
             True,
         ),
-        Column("last_stable_offset", "long", "As in `.txnindex`.", True),
         Column(
-            "offset_delta", "int", "Last minus first sequence of the producer's last batch.", True
+            "last_stable_offset",
+            "long",
+            "The last stable offset that `.txnindex` stores with the aborted transaction.",
+            True,
+        ),
+        Column(
+            "offset_delta",
+            "int",
+            "The last sequence number of the producer's last batch, minus its first one.",
+            True,
         ),
         Column("timestamp_ms", "long", "Producer's last timestamp.", True),
         Column(
@@ -278,11 +397,14 @@ SIDECAR = Table(
         Column(
             "current_txn_first_offset",
             "long",
-            "First offset of the open transaction; null none.",
+            "The first offset of the producer's open transaction. Null if it has none.",
             True,
         ),
         Column(
-            "offset", "long", "Offset of a checkpoint line; the epoch of a leader-epoch line.", True
+            "offset",
+            "long",
+            "The offset in a line of a checkpoint. For the kind leader_epoch, the epoch.",
+            True,
         ),
     ),
     ("segment_id", "entry_kind", "producer_id", "first_offset", "topic", "partition"),
@@ -291,20 +413,22 @@ SIDECAR = Table(
 UNREADABLE = Table(
     "bronze",
     "unreadable",
-    "Bytes that could not be used, with place and reason. Nothing in the input is dropped without a row here.",
+    "One row for each range of bytes that could not be used, with its place and the reason. The audit skips "
+    "nothing in the input without writing a row here.",
     (
         *PLACE,
-        Column("file", "string", "Path of the file below its input root."),
-        Column("size_bytes", "long", "Bytes skipped."),
+        Column("file", "string", "The path of the file, relative to the input."),
+        Column("size_bytes", "long", "The number of bytes that were skipped."),
         Column(
             "reason",
             "string",
-            "crc, torn_tail, zero_tail, bad_length, bad_magic, bad_record, altered, io and others.",
+            "Why the bytes could not be used, such as crc, torn_tail, zero_tail, bad_length, bad_magic, bad_record, "
+            "altered or io.",
         ),
-        Column("explanation", "string", "Short text without user data."),
-        Column("after_offset", "long", "Last offset that was readable before it.", True),
-        Column("next_offset", "long", "First offset that was readable behind it.", True),
-        Column("is_tail", "boolean", "Nothing readable follows in this file."),
+        Column("explanation", "string", "The reason in words. It contains no data of users."),
+        Column("after_offset", "long", "The last readable offset before these bytes.", True),
+        Column("next_offset", "long", "The first readable offset after these bytes.", True),
+        Column("is_tail", "boolean", "Whether nothing readable follows in this file."),
         Column(
             "batch_offset",
             "long",
@@ -318,42 +442,51 @@ UNREADABLE = Table(
 SEGMENT = Table(
     "bronze",
     "segment",
-    "One segment file of one replica: identity, version, extent. Written last: the commit record of an ingest.",
+    "One row for each segment file of a replica, with its size and its offsets. The step `ingest` writes "
+    "this table last, so its rows show that the step has finished.",
     (
-        Column("segment_id", "long", "Hash of identity and version."),
-        Column("replica_id", "long", "Joins `silver.replica`."),
-        Column("file", "string", "Path below its input root."),
+        Column("segment_id", "long", "A hash that identifies the file and its version."),
+        Column("replica_id", "long", "Identifies the replica. Use it to join `silver.replica`."),
+        Column("file", "string", "The path of the file, relative to the input."),
         Column("base_offset", "long", "Offset in the file's name."),
         Column("size_bytes", "long", "Size of the file."),
-        Column("readable_bytes", "long", "Bytes in whole batches with a right CRC."),
-        Column("first_offset", "long", "First offset present.", True),
-        Column("last_offset", "long", "Last offset present.", True),
-        Column("batch_count", "long", "Whole batches."),
-        Column("record_count", "long", "Records in them."),
+        Column(
+            "readable_bytes", "long", "The size of the complete batches that have a correct CRC."
+        ),
+        Column("first_offset", "long", "The first offset that the file holds.", True),
+        Column("last_offset", "long", "The last offset that the file holds.", True),
+        Column("batch_count", "long", "The number of complete batches."),
+        Column("record_count", "long", "The number of records in these batches."),
         Column("first_crc", "long", "CRC of the first batch.", True),
         Column("last_crc", "long", "CRC of the last whole batch.", True),
         Column("max_leader_epoch", "int", "Highest partition leader epoch in the file.", True),
-        Column("hole_end_offset", "long", "First offset behind the last hole in offsets.", True),
+        Column(
+            "hole_end_offset", "long", "The first offset after the last gap in the offsets.", True
+        ),
         Column(
             "shortened_end_offset",
             "long",
-            "Last offset of the last batch that a cleaner changed: fewer records than offsets, or a delete horizon.",
+            "The last offset of the last batch that the log cleaner has changed. Such a batch has fewer records than "
+            "offsets, or it has a delete horizon.",
             True,
         ),
         Column(
-            "first_broker_ms", "long", "First time stamped by a broker's clock in the file.", True
+            "first_broker_ms",
+            "long",
+            "The first time in the file that comes from a broker's clock, and not from a client's.",
+            True,
         ),
         Column(
             "last_broker_ms",
             "long",
-            "Last time stamped by a broker's clock in the file, by offset.",
+            "The last such time in the file, in the order of the offsets.",
             True,
         ),
-        Column("marker_count", "long", "Transaction markers."),
+        Column("marker_count", "long", "The number of transaction markers."),
         Column(
             "is_superseded",
             "boolean",
-            "All of its offsets lie in a segment before it (`segment_overlap`).",
+            "Whether an earlier segment covers all offsets of this one (see `segment_overlap`).",
         ),
         *(
             Column(

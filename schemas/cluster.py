@@ -8,21 +8,30 @@ from __future__ import annotations
 from schemas.table import Column, Table
 
 _RECORD = (
-    Column("copy", "int", "Which copy of the cluster, 0 unless one tree holds several."),
+    Column(
+        "copy",
+        "int",
+        "The number of the copy of the cluster. It is 0, unless the input holds several copies.",
+    ),
     Column(
         "offset",
         "long",
-        "Offset of the record in `__cluster_metadata`; -1 in a fetched copy, whose rows show the time of the fetch.",
+        "The offset of the record in `__cluster_metadata`. It is -1 in a fetched copy, whose rows show the state "
+        "at the time of the fetch.",
     ),
-    Column("timestamp_ms", "long", "When the controller appended it."),
+    Column("timestamp_ms", "long", "When the controller appended the record."),
     Column(
         "is_snapshot",
         "boolean",
-        "From a snapshot: it held at that offset and time, and began earlier.",
+        "Whether the row comes from a snapshot. If so, it was true at this offset and time, but the change "
+        "happened earlier.",
     ),
 )
 _TOPIC = (Column("topic", "string", "Topic."), Column("topic_id", "string", "Topic id."))
-_AT_END = "at the end of the log: the topic's, else the cluster's dynamic default; null where the log has neither."
+_AT_END = (
+    "at the end of the log. This is the topic's own value, or else the dynamic default of the "
+    "cluster. Null if the log has neither."
+)
 
 TOPIC = Table(
     "silver",
@@ -33,10 +42,16 @@ TOPIC = Table(
         *_TOPIC,
         Column("partition_count", "int", "Number of partitions."),
         Column(
-            "deleted_ms", "long", "When it was deleted, or the first snapshot without it.", True
+            "deleted_ms",
+            "long",
+            "When the topic was deleted, or the time of the first snapshot that does not have it.",
+            True,
         ),
         Column(
-            "replication_factor", "int", "Fewest replicas of any partition; null if deleted.", True
+            "replication_factor",
+            "int",
+            "The lowest number of replicas among its partitions. Null if the topic was deleted.",
+            True,
         ),
         Column("min_insync_replicas", "int", f"`min.insync.replicas` {_AT_END}", True),
         Column(
@@ -45,7 +60,11 @@ TOPIC = Table(
             f"`unclean.leader.election.enable` {_AT_END}",
             True,
         ),
-        Column("read_until_ms", "long", "End of the log that was read. Later changes are unknown."),
+        Column(
+            "read_until_ms",
+            "long",
+            "The time up to which the metadata log was read. Later changes are not known.",
+        ),
     ),
     ("copy", "topic_id"),
 )
@@ -58,21 +77,28 @@ PARTITION = Table(
         *_RECORD,
         *_TOPIC,
         Column("partition", "int", "Partition."),
-        Column("leader", "int", "Leading broker; null while the partition is offline.", True),
-        Column("leader_epoch", "int", "As `partition_leader_epoch` of the batches."),
-        Column("replicas", "array<int>", "Assigned brokers."),
+        Column(
+            "leader",
+            "int",
+            "The broker that leads the partition. Null while the partition is offline.",
+            True,
+        ),
+        Column(
+            "leader_epoch", "int", "The leader epoch. Batches have it as `partition_leader_epoch`."
+        ),
+        Column("replicas", "array<int>", "The brokers to which the partition is assigned."),
         Column("isr", "array<int>", "In-sync replicas."),
         Column("elr", "array<int>", "Eligible leader replicas (KIP-966)."),
         Column(
             "is_recovering",
             "boolean",
-            "The leader has not confirmed an unclean election yet (KIP-704).",
+            "Whether the leader was elected uncleanly, and has not yet confirmed that it has recovered (KIP-704).",
         ),
         Column(
             "election",
             "string",
-            "The new leader came from the ISR (clean), from `elr` (eligible), had led last (last_leader), or none of "
-            "these (unclean); null without a new leader.",
+            "How the new leader was chosen. clean: it was in the ISR. eligible: it was in `elr`. last_leader: it was "
+            "the last leader. unclean: none of these. Null if there is no new leader.",
             True,
         ),
         Column("previous_leader", "int", "The last broker that led before this record.", True),
@@ -87,9 +113,16 @@ BROKER = Table(
     (
         *_RECORD,
         Column("broker_id", "int", "Broker."),
-        Column("broker_epoch", "long", "Changes with each start of the broker."),
+        Column(
+            "broker_epoch", "long", "The broker epoch, which changes each time the broker starts."
+        ),
         Column("change", "string", "registered, unfenced, shutting_down, fenced or unregistered."),
-        Column("is_fenced", "boolean", "From here on it may neither lead nor join an ISR."),
+        Column(
+            "is_fenced",
+            "boolean",
+            "Whether the broker is fenced after this change. A fenced broker may neither lead a partition nor join "
+            "an ISR.",
+        ),
     ),
     ("copy", "broker_id", "offset"),
 )
@@ -103,11 +136,12 @@ PRODUCER_ID_BLOCK = Table(
         Column(
             "broker_id",
             "int",
-            "Null for all ids before a snapshot or a migration from ZooKeeper.",
+            "The broker that got the ids. Null for the row that covers all ids before a snapshot, or before a "
+            "migration from ZooKeeper.",
             True,
         ),
-        Column("first_producer_id", "long", "First id."),
-        Column("last_producer_id", "long", "Last id."),
+        Column("first_producer_id", "long", "The first producer id of the block."),
+        Column("last_producer_id", "long", "The last producer id of the block."),
     ),
     ("copy", "offset"),
 )

@@ -15,16 +15,17 @@ EVIDENCE_TYPE = "array<struct<broker:int,file:string,position:long,offset:long,w
 FINDING = Table(
     "gold",
     "finding",
-    "One finding: one offending batch, marker or record, or one transaction and partition.",
+    "One row for each finding. A finding is about one batch, marker or record, or about one transaction in "
+    "one partition.",
     (
-        Column("run_id", "string", "Run that reports it."),
+        Column("run_id", "string", "The run that reports the finding."),
         Column(
             "finding_id",
             "string",
-            "SHA-256 of the fault's identity: the same every night, from every replica.",
+            "A SHA-256 hash that identifies the fault. It is the same in every run, whichever replica was read.",
         ),
-        Column("code", "string", "Detector."),
-        Column("class", "string", "Class within the detector."),
+        Column("code", "string", "The detector that made the finding."),
+        Column("class", "string", "The kind of finding, among those of this detector."),
         Column("severity", "string", "critical, major, minor or info."),
         Column("certainty", "string", "proven, proven_if_complete, consistent_with or suspicion."),
         Column("status", "string", "new, open, resolved, not_seen or suppressed."),
@@ -34,31 +35,35 @@ FINDING = Table(
         Column("producer_epoch", "int", "Producer epoch.", True),
         Column("transactional_id", "string", "Transactional id.", True),
         Column("group_id", "string", "Consumer group.", True),
-        Column("first_offset", "long", "First offset concerned.", True),
-        Column("last_offset", "long", "Last offset concerned, inclusive.", True),
+        Column("first_offset", "long", "The first affected offset.", True),
+        Column("last_offset", "long", "The last affected offset (inclusive).", True),
         Column(
             "first_timestamp_ms",
             "long",
-            "First time concerned, a broker's clock where there is one.",
+            "When the problem began. The time comes from a broker's clock if the logs have one.",
             True,
         ),
-        Column("last_timestamp_ms", "long", "Last time concerned.", True),
+        Column("last_timestamp_ms", "long", "The last time that belongs to the problem.", True),
         Column("title", "string", "What is wrong, in one line."),
-        Column("explanation", "string", "What happened, in plain words with figures."),
-        Column("advice", "string", "What to do, with the command where there is a safe one."),
+        Column("explanation", "string", "What happened, with the numbers that show it."),
+        Column(
+            "advice", "string", "What to do. If there is a safe command, the advice includes it."
+        ),
         Column("refuted_by", "string", "What evidence would prove this finding wrong."),
-        Column("evidence", EVIDENCE_TYPE, "Where it stands in the files."),
+        Column("evidence", EVIDENCE_TYPE, "The places in the files that show the problem."),
         Column(
             "advice_steps",
             "array<struct<instruction:string,command:string>>",
-            "`advice` in its order: words, and the command after them if there is one. The words say when it is safe.",
+            "`advice` as a list of parts. Each part has an instruction, and may have a command. The instruction says "
+            "when it is safe to run the command.",
             True,
         ),
         Column(
             "record_outcome",
             "string",
-            "Whether the records of a `hanging_transaction` were committed: not_committed or committed, both proven, "
-            "or unknown. Null while a coordinator may still end the transaction, or if none was asked or read.",
+            "Whether the records of a `hanging_transaction` were committed: not_committed, committed or unknown. The "
+            "first two are proven. Null if a coordinator may still end the transaction, or if the audit has neither "
+            "asked a coordinator nor read its log.",
             True,
         ),
         Column(
@@ -75,16 +80,26 @@ FINDING = Table(
 RUN = Table(
     "gold",
     "run",
-    "One audit run: verdict, coverage, and what was run on what, the same as `summary.json`.",
+    "One row for each run, with its verdict, its input and what it could check. `summary.json` holds the "
+    "same facts.",
     (
-        Column("run_id", "string", "Given, or as-of with a hash of input and configuration."),
-        Column("sequence", "int", "Order of the runs of this output root."),
-        Column("cluster_id", "string", "Cluster, or `unknown`."),
+        Column(
+            "run_id",
+            "string",
+            "The name of the run. Unless you give one, it is made of `as_of_ms` and a hash of the input and the "
+            "settings.",
+        ),
+        Column("sequence", "int", "The position of the run among the runs of this output."),
+        Column("cluster_id", "string", "The id of the cluster, or `unknown`."),
         Column("verdict", "string", "passed, failed or unknown."),
-        Column("exit_code", "int", "As in the command's contract."),
-        Column("as_of_ms", "long", "Newest broker-stamped time in any log.", True),
-        Column("is_completed", "boolean", "The run ended and its files were written."),
-        Column("summary", "string", "JSON: counts, coverage, detectors, inputs, versions."),
+        Column("exit_code", "int", "The exit code that belongs to the verdict."),
+        Column("as_of_ms", "long", "The newest time that a broker wrote in any log.", True),
+        Column("is_completed", "boolean", "Whether the run has ended and has written its files."),
+        Column(
+            "summary",
+            "string",
+            "The summary as JSON. It has the counts, the coverage, the detectors, the inputs and the versions.",
+        ),
     ),
     ("run_id",),
 )
@@ -92,27 +107,32 @@ RUN = Table(
 METRIC = Table(
     "gold",
     "metric",
-    "A figure of transactions for one application and hour. `transactions_begun` counts by the first Ongoing. "
-    "`transactions_ongoing` is the most that were between Ongoing and Complete* at once. All others count by the time "
-    "of Prepare*: `transactions_prepared` (still without Complete*), `transactions_committed`, and "
-    "`transactions_aborted`, which includes `transactions_timed_out` and `transactions_fenced`. `commit_latency` runs "
-    "from Prepare* to Complete*, or to the end of the log. `marker_latency` runs from Prepare* to each marker, and "
-    "compares the clocks of two brokers. `epochs_burnt` counts the producer epochs that transactions used up in a day. "
-    "For `group_rebalances` and `group_lag`, `application` is the consumer group. Lag is summed over its partitions at "
-    "the end of the copy, and is absent unless all of them were copied.",
+    "One row for each metric, application and hour or day. `transactions_begun` counts transactions at their "
+    "first Ongoing record. `transactions_ongoing` is the highest number that had begun and were not complete "
+    "at the same time. The other counts use the time of the coordinator's decision, which is PrepareCommit "
+    "or PrepareAbort. They are `transactions_prepared` (decided, but not complete), `transactions_committed` "
+    "and `transactions_aborted`. The last one includes `transactions_timed_out` and `transactions_fenced`. "
+    "`commit_latency` is the time from the decision to the completion, or to the end of the log. "
+    "`marker_latency` is the time from the decision to each marker, so it compares the clocks of two "
+    "brokers. `epochs_burnt` counts the producer epochs that transactions used up in a day. For "
+    "`group_rebalances` and `group_lag`, `application` is the consumer group. The lag is the sum over the "
+    "group's partitions at the end of the copy. It is missing unless all of these partitions were copied.",
     (
-        Column("run_id", "string", "Run that counted."),
-        Column("copy", "int", "Copy of the cluster."),
+        Column("run_id", "string", "The run that computed the value."),
+        Column("copy", "int", "The number of the copy of the cluster."),
         Column("name", "string", "What was counted or measured."),
         Column(
             "application",
             "string",
-            "Application, as its transactional ids tell; `(other)` beyond 200.",
+            "The application, as derived from its transactional ids. If there are more than 200, the rest are "
+            "combined as `(other)`.",
         ),
-        Column("quantile", "int", "50, 95 or 99 of a latency; null for counts.", True),
+        Column(
+            "quantile", "int", "For a latency, the percentile: 50, 95 or 99. Null for counts.", True
+        ),
         Column("bucket_start_ms", "long", "Beginning of the hour or day, in UTC."),
-        Column("bucket_ms", "long", "Its length: 3600000 or 86400000."),
-        Column("value", "double", "The figure."),
+        Column("bucket_ms", "long", "The length of the hour or day: 3600000 or 86400000."),
+        Column("value", "double", "The value of the metric."),
         Column("unit", "string", "transactions, epochs, ms, rebalances or offsets."),
     ),
     ("run_id", "copy", "name", "application", "quantile", "bucket_start_ms"),
@@ -121,12 +141,17 @@ METRIC = Table(
 FIGURE = Table(
     "gold",
     "figure",
-    "The numbers behind the pictures and the health checklist of `report.html`, so that `report` and `gate` need no "
-    "Spark. The content of `detail` may change with the page: build your own charts on `gold.metric`.",
+    "The numbers for the charts and the health checklist of `report.html`. They are stored so that `report` "
+    "and `gate` need no Spark. The content of `detail` may change between releases, so build your own charts "
+    "on `gold.metric`.",
     (
-        Column("run_id", "string", "Run that counted."),
+        Column("run_id", "string", "The run that computed the numbers."),
         Column("name", "string", "transactions, ids, epochs, lag, writes or records."),
-        Column("detail", "string", "JSON: totals, the highest values, and the points of lines."),
+        Column(
+            "detail",
+            "string",
+            "The totals, the highest values and the points of the charts, as JSON.",
+        ),
     ),
     ("run_id", "name"),
 )

@@ -14,7 +14,7 @@ PROGRESS = Table(
         Column("topic", "string", "Topic."),
         Column("partition", "int", "Partition."),
         Column("topic_id", "string", "Topic id.", True),
-        Column("replica_id", "long", "Replica that was replayed."),
+        Column("replica_id", "long", "The replica that was replayed."),
         Column(
             "previous_run_id",
             "string",
@@ -25,8 +25,16 @@ PROGRESS = Table(
         Column("start_offset", "long", "Offset at which this run began; 0 after a full read."),
         Column("end_offset", "long", "Offset at which the next run begins."),
         Column("leader_epoch", "int", "Leader epoch of the last batch.", True),
-        Column("unbroken_offset", "long", "The runs together have read every batch from here on."),
-        Column("flushed_offset", "long", "`.txnindex` was compared with the markers below it."),
+        Column(
+            "unbroken_offset",
+            "long",
+            "From this offset on, this run and the earlier runs together have read every batch.",
+        ),
+        Column(
+            "flushed_offset",
+            "long",
+            "Below this offset, `.txnindex` has been compared with the markers.",
+        ),
         Column(
             "coordinator",
             "string",
@@ -44,7 +52,7 @@ def _declare_state(name: str, content: str) -> Table:
         name,
         f"The state from which the next incremental audit continues: {content}. Its encoding may change.",
         (
-            Column("replica_id", "long", "Replica that was replayed."),
+            Column("replica_id", "long", "The replica that was replayed."),
             Column("name", "string", "What the rows in `packed` are.", True),
             Column("state", "string", "One item of the state, as JSON.", True),
             Column("packed", "binary", "Several items, as an Arrow stream.", True),

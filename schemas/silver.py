@@ -7,7 +7,11 @@ from schemas.bronze import BATCH
 from schemas.table import IS_CARRIED, IS_PROVISIONAL, Column, Table, union
 
 PARTITION = (
-    Column("copy", "int", "Which copy of the cluster, 0 unless one tree holds several."),
+    Column(
+        "copy",
+        "int",
+        "The number of the copy of the cluster. It is 0, unless the input holds several copies.",
+    ),
     Column("topic", "string", "Topic."),
     Column("partition", "int", "Partition."),
 )
@@ -15,62 +19,102 @@ PARTITION = (
 REPLICA = Table(
     "silver",
     "replica",
-    "One replica of one partition: what was copied of it, where its complete history begins and how far it was read.",
+    "One row for each replica of a partition. It says what the input holds of the replica, where its "
+    "complete history begins, and how far it was read.",
     (
         Column(
-            "replica_id", "long", "Hash of copy, cluster, broker, topic, topic id and partition."
+            "replica_id",
+            "long",
+            "Identifies the replica. It is a hash of the copy, cluster, broker, topic, topic id and partition.",
         ),
         *PARTITION,
-        Column("topic_id", "string", "Topic id of `partition.metadata`.", True),
-        Column("broker_id", "int", "Broker, from `meta.properties`.", True),
-        Column("log_dir", "string", "Log directory below its input root."),
+        Column("topic_id", "string", "The topic id, from the file `partition.metadata`.", True),
+        Column("broker_id", "int", "The id of the broker, from the file `meta.properties`.", True),
+        Column("log_dir", "string", "The path of the log directory, relative to the input."),
         Column(
             "is_replayed",
             "boolean",
-            "This replica stands for the partition: highest leader epoch, then end.",
+            "Whether the audit replays this replica for the partition. It chooses the replica with the highest "
+            "leader epoch, and among those the one with the highest end offset.",
         ),
         Column(
             "is_one_instant",
             "boolean",
-            "Stopped cleanly, with the others, before the copy: absences are proof.",
+            "Whether the broker was shut down cleanly, together with the other brokers, before the copy was made. If "
+            "so, the absence of a record counts as proof.",
         ),
         Column(
             "history_start_offset",
             "long",
-            "Below it history was cut; what lies there is context only.",
+            "The offset at which the complete history begins. Records below it may have been removed, so the audit "
+            "uses that part only as context.",
         ),
-        Column("log_start_offset", "long", "`log-start-offset-checkpoint`; null not listed.", True),
+        Column(
+            "log_start_offset",
+            "long",
+            "The log start offset, from `log-start-offset-checkpoint`. Null if that file does not list the partition.",
+            True,
+        ),
         Column(
             "local_log_start_offset",
             "long",
-            "Below it history is in remote storage only (KIP-405) and was not read; null elsewhere.",
+            "Records below this offset are only in tiered storage (KIP-405), and were not read. Null if there are no "
+            "such records.",
             True,
         ),
-        Column("cleaner_offset", "long", "`cleaner-offset-checkpoint`; null not listed.", True),
-        Column("high_watermark", "long", "`replication-offset-checkpoint`; null not listed.", True),
-        Column("log_end_offset", "long", "Offset behind the last readable batch (exclusive)."),
-        Column("max_leader_epoch", "int", "Highest leader epoch in its batches.", True),
-        Column("first_broker_ms", "long", "First time stamped by a broker's clock.", True),
+        Column(
+            "cleaner_offset",
+            "long",
+            "How far the log cleaner has compacted the log, from `cleaner-offset-checkpoint`. Null if that file does "
+            "not list the partition.",
+            True,
+        ),
+        Column(
+            "high_watermark",
+            "long",
+            "The high watermark, from `replication-offset-checkpoint`. Null if that file does not list the partition.",
+            True,
+        ),
+        Column("log_end_offset", "long", "The offset that follows the last readable batch."),
+        Column(
+            "max_leader_epoch",
+            "int",
+            "The highest leader epoch in the batches of the replica.",
+            True,
+        ),
+        Column(
+            "first_broker_ms",
+            "long",
+            "The first time in the log that comes from a broker's clock, and not from a client's.",
+            True,
+        ),
         Column(
             "read_until_ms",
             "long",
-            "Latest broker-stamped time in the file; null when it holds none.",
+            "The latest time in the log that comes from a broker's clock. Null if the log has no such time.",
             True,
         ),
         Column(
             "frontier_ms",
             "long",
-            "`__transaction_state` only: broker time from which its history is complete.",
+            "Only for `__transaction_state`: the broker's time from which the history of this partition is complete.",
             True,
         ),
-        Column("is_complete", "boolean", "Complete from offset 0 to the end without a hole."),
         Column(
-            "is_damaged", "boolean", "Bytes other than a torn or zeroed tail could not be read."
+            "is_complete",
+            "boolean",
+            "Whether the log is complete from offset 0 to its end, without a gap.",
+        ),
+        Column(
+            "is_damaged",
+            "boolean",
+            "Whether some bytes could not be read. A half-written batch or zeros at the end of a file do not count.",
         ),
         Column(
             "is_current",
             "boolean",
-            "A copied replica of the partition is shown to have been in sync; null unless replayed.",
+            "Whether the input shows that one of the copied replicas of this partition was in sync. Null if this "
+            "replica is not replayed.",
             True,
         ),
     ),
@@ -80,41 +124,56 @@ REPLICA = Table(
 COORDINATOR_STEP = Table(
     "silver",
     "coordinator_step",
-    "One record of `__transaction_state` as a step of its transactional id's state machine "
-    "(Kafka: `TransactionMetadata`, `TransactionStateManager`).",
+    "One row for each record of `__transaction_state`. The record is one step in the state machine of its "
+    "transactional id (in Kafka: `TransactionMetadata`, `TransactionStateManager`).",
     (
-        Column("copy", "int", "Copy of the cluster."),
+        Column("copy", "int", "The number of the copy of the cluster."),
         Column("coordinator_partition", "int", "Partition of `__transaction_state`."),
         Column("offset", "long", "Offset of the record."),
         Column("transactional_id", "string", "Transactional id."),
         Column(
             "append_ms",
             "long",
-            "CreateTime of the record: the coordinator's clock at append.",
+            "The CreateTime of the record. The coordinator takes it from its own clock when it appends the record.",
             True,
         ),
-        Column("leader_epoch", "int", "Leader epoch of the partition = coordinator epoch.", True),
-        Column("state", "int", "New state; null for a tombstone.", True),
+        Column(
+            "leader_epoch",
+            "int",
+            "The leader epoch of the partition, which is also the coordinator epoch.",
+            True,
+        ),
+        Column("state", "int", "The state after this step. Null for a tombstone.", True),
         Column("producer_id", "long", "Producer id.", True),
         Column("producer_epoch", "int", "Producer epoch.", True),
         Column("txn_timeout_ms", "int", "Transaction timeout.", True),
-        Column("previous_state", "int", "State before; null for the first retained record.", True),
-        Column("previous_producer_epoch", "int", "Epoch before.", True),
+        Column(
+            "previous_state",
+            "int",
+            "The state before this step. Null for the first record of this id that the log still has.",
+            True,
+        ),
+        Column("previous_producer_epoch", "int", "The producer epoch before this step.", True),
         Column(
             "cause",
             "string",
-            "What made the coordinator write it (`pipeline.replay.coordinator.state_machine.CAUSES`).",
+            "Why the coordinator wrote the record. `pipeline.replay.coordinator.state_machine.CAUSES` lists the "
+            "values.",
         ),
         Column(
-            "transaction_version", "int", "0, 1 or 2: the feature level of this step (KIP-890)."
+            "transaction_version",
+            "int",
+            "The transaction version (KIP-890) under which the step was made: 0, 1 or 2.",
         ),
         Column(
             "violation",
             "string",
-            "Class of `coordinator_state` that it offends; null for a legal step.",
+            "If the step breaks a rule, the class of the finding `coordinator_state`. Null for a legal step.",
             True,
         ),
-        Column("explanation", "string", "What was expected, for an offending step.", True),
+        Column(
+            "explanation", "string", "If the step breaks a rule, what was expected instead.", True
+        ),
         IS_CARRIED,
     ),
     ("copy", "coordinator_partition", "offset"),
@@ -123,51 +182,95 @@ COORDINATOR_STEP = Table(
 TRANSACTION = Table(
     "silver",
     "transaction",
-    "One transaction of the coordinator, from its first Ongoing (or first retained record) to Complete*.",
+    "One row for each transaction, as its coordinator recorded it. It begins with its first record in the "
+    "state Ongoing, or with its first record that the log still has. `Prepare*` stands for PrepareCommit or "
+    "PrepareAbort, the coordinator's decision. `Complete*` stands for CompleteCommit or CompleteAbort, which "
+    "ends the transaction.",
     (
-        Column("copy", "int", "Copy of the cluster."),
+        Column("copy", "int", "The number of the copy of the cluster."),
         Column("coordinator_partition", "int", "Partition of `__transaction_state`."),
         Column("transactional_id", "string", "Transactional id."),
         Column(
             "first_step_offset",
             "long",
-            "Offset of its first retained record: the transaction's identity.",
+            "The offset of the transaction's first record that `__transaction_state` still has. It identifies the "
+            "transaction.",
         ),
         Column("producer_id", "long", "Producer id."),
-        Column("producer_epoch", "int", "Epoch while Ongoing: the epoch of its data."),
-        Column("prepare_epoch", "int", "Epoch in Prepare*: the epoch of its markers.", True),
-        Column("state", "int", "Last regular state."),
-        Column("outcome", "int", "0 ABORT or 1 COMMIT once prepared; null while Ongoing.", True),
+        Column(
+            "producer_epoch",
+            "int",
+            "The producer epoch in the state Ongoing. The data batches of the transaction have this epoch.",
+        ),
+        Column(
+            "prepare_epoch",
+            "int",
+            "The producer epoch in the `Prepare*` record. The markers of the transaction have this epoch.",
+            True,
+        ),
+        Column("state", "int", "The last regular state of the transaction."),
+        Column(
+            "outcome",
+            "int",
+            "The coordinator's decision: 0 for ABORT, 1 for COMMIT. Null while the transaction is Ongoing.",
+            True,
+        ),
         Column(
             "cause",
             "string",
-            "What ended it: client_commit, client_abort, timeout, fence, unknown_abort; null.",
+            "What ended the transaction: client_commit, client_abort, timeout, fence or unknown_abort. Null if "
+            "nothing has.",
             True,
         ),
-        Column("transaction_version", "int", "0, 1 or 2."),
+        Column("transaction_version", "int", "The transaction version (KIP-890): 0, 1 or 2."),
         Column("txn_timeout_ms", "int", "Transaction timeout."),
-        Column("start_ms", "long", "Start as the coordinator recorded it.", True),
-        Column("ongoing_ms", "long", "Append time of the first Ongoing; null when cut.", True),
+        Column("start_ms", "long", "The start time that the coordinator recorded.", True),
         Column(
-            "ongoing_leader_epoch", "int", "Coordinator epoch of its first retained record.", True
+            "ongoing_ms",
+            "long",
+            "When the first Ongoing record was appended. Null if the log no longer has that record.",
+            True,
         ),
-        Column("prepare_offset", "long", "Offset of the last Prepare*.", True),
-        Column("prepare_ms", "long", "Append time of the first Prepare* of this outcome.", True),
-        Column("prepare_leader_epoch", "int", "Coordinator epoch that prepared it.", True),
-        Column("complete_offset", "long", "Offset of Complete*.", True),
-        Column("complete_ms", "long", "Append time of Complete*.", True),
-        Column("complete_leader_epoch", "int", "Coordinator epoch that completed it.", True),
-        Column("has_start", "boolean", "Its first Ongoing is retained."),
+        Column(
+            "ongoing_leader_epoch",
+            "int",
+            "The coordinator epoch of the record at `first_step_offset`.",
+            True,
+        ),
+        Column("prepare_offset", "long", "The offset of the last `Prepare*` record.", True),
+        Column(
+            "prepare_ms",
+            "long",
+            "When the first `Prepare*` record with this outcome was appended.",
+            True,
+        ),
+        Column(
+            "prepare_leader_epoch",
+            "int",
+            "The epoch of the coordinator that decided the transaction.",
+            True,
+        ),
+        Column("complete_offset", "long", "The offset of the `Complete*` record.", True),
+        Column("complete_ms", "long", "When the `Complete*` record was appended.", True),
+        Column(
+            "complete_leader_epoch",
+            "int",
+            "The epoch of the coordinator that completed the transaction.",
+            True,
+        ),
+        Column("has_start", "boolean", "Whether the log still has the first Ongoing record."),
         Column(
             "is_ended",
             "boolean",
-            "Complete* was written, or what its id did next proves it. Prepare* is a decision, not an end.",
+            "Whether the transaction has ended. Either `Complete*` was written, or later records of the same id "
+            "prove it. `Prepare*` alone does not end a transaction.",
         ),
-        Column("partition_count", "int", "Partitions listed."),
+        Column("partition_count", "int", "The number of partitions that the transaction lists."),
         Column(
             "partitions",
             "array<struct<topic:string,partition:int,added_ms:long>>",
-            "Listed partitions with the append time of the record that first listed each.",
+            "The partitions that the transaction lists. `added_ms` is the append time of the first record that "
+            "listed the partition.",
         ),
         IS_PROVISIONAL,
     ),
@@ -177,29 +280,45 @@ TRANSACTION = Table(
 OWNER = Table(
     "silver",
     "owner",
-    "Who holds a producer id: the last regular step of a transactional id, for each producer id it ever had.",
+    "Says which transactional id a producer id belongs to. There is one row for each producer id that a "
+    "transactional id ever had, with the last regular step of that transactional id.",
     (
-        Column("copy", "int", "Copy of the cluster."),
+        Column("copy", "int", "The number of the copy of the cluster."),
         Column("producer_id", "long", "Producer id."),
         Column("transactional_id", "string", "Transactional id."),
         Column("coordinator_partition", "int", "Partition of `__transaction_state`."),
-        Column("is_current", "boolean", "The id still holds this producer id."),
-        Column("state", "int", "Last regular state; null after expiry.", True),
-        Column("producer_epoch", "int", "Epoch in it.", True),
-        Column("transaction_version", "int", "Feature level of the last transaction."),
-        Column("txn_timeout_ms", "int", "Timeout.", True),
-        Column("append_ms", "long", "Append time of the last step.", True),
-        Column("start_ms", "long", "Start of the transaction that is Ongoing or Prepare*.", True),
-        Column("leader_epoch", "int", "Coordinator epoch of the last step.", True),
+        Column("is_current", "boolean", "Whether the transactional id still has this producer id."),
+        Column(
+            "state",
+            "int",
+            "The last regular state. Null if the transactional id has expired.",
+            True,
+        ),
+        Column("producer_epoch", "int", "The producer epoch in that state.", True),
+        Column(
+            "transaction_version",
+            "int",
+            "The transaction version (KIP-890) of the last transaction.",
+        ),
+        Column("txn_timeout_ms", "int", "The transaction timeout.", True),
+        Column("append_ms", "long", "When the last step was appended.", True),
+        Column(
+            "start_ms",
+            "long",
+            "When the current transaction began, if it is in the state Ongoing, PrepareCommit or PrepareAbort.",
+            True,
+        ),
+        Column("leader_epoch", "int", "The coordinator epoch of the last step.", True),
         Column(
             "listed_partitions",
             "array<string>",
-            "Partitions that the last state lists, `topic-partition`.",
+            "The partitions that the last state lists, each as `topic-partition`.",
         ),
         Column(
             "earlier_transaction_count",
             "long",
-            "In an incremental audit: the transactions of this transactional id that only earlier runs hold.",
+            "In an incremental audit: the number of transactions of this transactional id that are stored only in "
+            "earlier runs.",
             True,
         ),
     ),
@@ -217,120 +336,164 @@ COORDINATOR = union(
 _IS_COUNTED_AGAIN = Column(
     "is_counted_again",
     "boolean",
-    "The ledger of the next incremental audit counts its transaction again. Null in other audits.",
+    "Whether the next incremental audit counts this transaction again in its ledger. Null in other audits.",
     True,
 )
 
 PARTITION_TXN = Table(
     "silver",
     "partition_txn",
-    "What one producer wrote to one partition between two of its markers, with the marker that closed it; open "
-    "when none did. A marker without data is a row of its own (Kafka: `ProducerStateManager`).",
+    "One row for what one producer wrote to one partition between two of its markers, together with the "
+    "marker that ended it. If no marker follows, the transaction is open. A marker without data also gets a "
+    "row (in Kafka: `ProducerStateManager`).",
     (
         *PARTITION,
-        Column("replica_id", "long", "Replica that was replayed."),
+        Column("replica_id", "long", "The replica that was replayed."),
         Column("producer_id", "long", "Producer id."),
-        Column("run_number", "long", "Markers of this producer before it, in retained history."),
-        Column("is_transactional", "boolean", "At least one of its batches is transactional."),
-        Column("is_open", "boolean", "Transactional data and no marker behind them."),
+        Column(
+            "run_number",
+            "long",
+            "Numbers the rows of one producer in this partition. It is the number of its earlier markers that the "
+            "log still has.",
+        ),
+        Column(
+            "is_transactional", "boolean", "Whether at least one of the batches is transactional."
+        ),
+        Column("is_open", "boolean", "Whether there is transactional data that no marker follows."),
         Column(
             "first_offset",
             "long",
-            "First offset of its transactional data, else of its data.",
+            "The first offset of the transactional data. If there is none, the first offset of the other data.",
             True,
         ),
-        Column("last_offset", "long", "Last offset of its data.", True),
-        Column("batch_count", "long", "Batches with records."),
-        Column("record_count", "long", "Records retained."),
-        Column("size_bytes", "long", "Bytes of its data batches."),
-        Column("min_epoch", "int", "Lowest epoch of its data.", True),
-        Column("max_epoch", "int", "Highest epoch of its data.", True),
+        Column("last_offset", "long", "The last offset of the data.", True),
+        Column("batch_count", "long", "The number of batches that hold records."),
+        Column("record_count", "long", "The number of records that the log still has."),
+        Column("size_bytes", "long", "The size of the data batches."),
+        Column("min_epoch", "int", "The lowest producer epoch in the data batches.", True),
+        Column("max_epoch", "int", "The highest producer epoch in the data batches.", True),
         Column(
             "max_epoch_before",
             "int",
-            "Highest epoch of this producer earlier in the partition.",
+            "The highest epoch that this producer had earlier in the partition.",
             True,
         ),
-        Column("first_sequence", "int", "Sequence of its first data batch.", True),
+        Column("first_sequence", "int", "The sequence number of the first data batch.", True),
         Column(
             "first_append_ms",
             "long",
-            "Earliest time that a broker gave its data: LogAppendTime, or of an offset commit; null under CreateTime.",
+            "The earliest time that a broker gave the data: its LogAppendTime, or the time of an offset commit. Null "
+            "if the topic uses CreateTime.",
             True,
         ),
         Column(
             "irregular_count",
             "long",
-            "Steps that are not the plain next one: see `sequence_event`.",
+            "The number of batches whose epoch or sequence number is not the expected next one. `sequence_event` has "
+            "a row for each.",
         ),
-        Column("last_irregular_offset", "long", "First offset of the last such step.", True),
-        Column("marker_offset", "long", "Offset of the closing marker.", True),
+        Column("last_irregular_offset", "long", "The first offset of the last such batch.", True),
         Column(
-            "marker_type", "int", "0 ABORT, 1 COMMIT; null open, or removed by the cleaner.", True
+            "marker_offset", "long", "The offset of the marker that ended the transaction.", True
+        ),
+        Column(
+            "marker_type",
+            "int",
+            "0 for ABORT, 1 for COMMIT. Null if the transaction is open, or if the log cleaner has removed the "
+            "marker.",
+            True,
         ),
         Column("marker_epoch", "int", "Producer epoch in the marker.", True),
         Column("marker_coordinator_epoch", "int", "Coordinator epoch in the marker.", True),
         Column(
-            "marker_leader_epoch", "int", "Leader epoch of the data partition at the marker.", True
+            "marker_leader_epoch",
+            "int",
+            "The leader epoch of the data partition when the marker was written.",
+            True,
         ),
-        Column("marker_ms", "long", "Time of the marker: its partition leader's clock.", True),
+        Column(
+            "marker_ms",
+            "long",
+            "The time of the marker, from the clock of the partition's leader.",
+            True,
+        ),
         Column(
             "coordinator_epoch_before",
             "int",
-            "Highest coordinator epoch in this producer's earlier markers.",
+            "The highest coordinator epoch in the earlier markers of this producer.",
             True,
         ),
-        Column("transactional_id", "string", "Owner, where known.", True),
-        Column("coordinator_partition", "int", "Owner's partition of `__transaction_state`.", True),
+        Column(
+            "transactional_id",
+            "string",
+            "The transactional id that the producer id belongs to, if it is known.",
+            True,
+        ),
+        Column(
+            "coordinator_partition",
+            "int",
+            "The partition of `__transaction_state` that holds this transactional id.",
+            True,
+        ),
         Column(
             "transaction_offset",
             "long",
-            "`first_step_offset` of the transaction it belongs to.",
+            "The `first_step_offset` of the matching row in `silver.transaction`.",
             True,
         ),
         Column(
             "transaction_epoch",
             "int",
-            "Epoch of that transaction's data, as the coordinator has it.",
+            "The `producer_epoch` that the coordinator recorded for that transaction.",
             True,
         ),
         Column(
             "alignment",
             "string",
-            "How marker and coordinator go together (`pipeline.replay.markers.alignment`).",
+            "How the marker matches what the coordinator recorded. `pipeline.replay.markers.alignment` defines the "
+            "values.",
         ),
         Column(
             "judgement",
             "string",
-            "Class of an open or unowned partition transaction (`pipeline.replay.markers.txn_judgement`).",
+            "How the audit classifies a transaction that is open, or that belongs to no known transactional id. "
+            "`pipeline.replay.markers.txn_judgement` defines the values.",
             True,
         ),
         Column(
             "outside",
             "string",
-            "partition_not_added, after_completion or swallowed; null inside one.",
+            "How the data was written outside a transaction: partition_not_added, after_completion or swallowed. "
+            "Null if it was written inside one.",
             True,
         ),
         Column(
             "zombie",
             "string",
-            "after_fence: written by a fenced epoch, proven by order; else null.",
+            "after_fence if the order of the records proves that a fenced epoch wrote the data. Otherwise null.",
             True,
         ),
         Column(
             "before_ms",
             "long",
-            "Earliest possible start: the time of the partition's last marker before it, or its broker time if open.",
+            "The earliest time at which the transaction can have begun. This is the time of the last marker before "
+            "it in the partition. For an open transaction, it can be the time that the broker gave its data.",
             True,
         ),
         Column(
             "after_ms",
             "long",
-            "Latest possible start: the time of the first marker after its first offset, its broker time if open, or "
-            "the end of an earlier copy that holds it.",
+            "The latest time at which the transaction can have begun. This is the time of the first marker after its "
+            "first offset. It can also be the time that the broker gave the data of an open transaction, or the end "
+            "of an earlier copy that already holds the data.",
             True,
         ),
-        Column("reason", "string", "Why it was judged so, or why it could not be judged.", True),
+        Column(
+            "reason",
+            "string",
+            "Why the audit classified the transaction in this way, or why it could not classify it.",
+            True,
+        ),
         Column(
             "reason_code",
             "string",
@@ -342,16 +505,17 @@ PARTITION_TXN = Table(
         Column(
             "outcome_basis",
             "string",
-            "Whether its records were committed, if it hangs or was aborted by hand. Proven not committed: "
-            "no_transaction, no_commit. Proven committed: lost_commit. Not known: partly_lost_commit, "
-            "signs_of_lost_commit, markers_unknown, history_cut, history_not_read.",
+            "For a transaction that hangs or was aborted by hand: what is known about whether its records were "
+            "committed. no_transaction and no_commit prove that they were not committed. lost_commit proves that "
+            "they were. With partly_lost_commit, signs_of_lost_commit, markers_unknown, history_cut and "
+            "history_not_read, it is not known.",
             True,
         ),
         Column(
             "can_commit",
             "boolean",
-            "With `outcome_basis`: a transactional id still holds the producer id, so its next commit in this "
-            "partition would end the records.",
+            "Set together with `outcome_basis`. Whether a transactional id still has the producer id. If so, its "
+            "next commit in this partition would also commit these records.",
             True,
         ),
         IS_PROVISIONAL,
@@ -364,36 +528,69 @@ PARTITION_TXN = Table(
 TRANSACTION_PARTITION = Table(
     "silver",
     "transaction_partition",
-    "The marker that a transaction is expected to leave in one partition, and what the partition holds.",
+    "One row for each partition that a transaction lists. It shows the marker that the transaction should "
+    "have left there, and the marker that was found.",
     (
         *PARTITION,
         Column("coordinator_partition", "int", "Partition of `__transaction_state`."),
         Column("transactional_id", "string", "Transactional id."),
-        Column("transaction_offset", "long", "`first_step_offset` of the transaction."),
-        Column("producer_id", "long", "Producer id."),
-        Column("producer_epoch", "int", "Epoch while Ongoing."),
-        Column("prepare_epoch", "int", "Epoch of its markers.", True),
-        Column("state", "int", "Last regular state of the transaction."),
-        Column("outcome", "int", "0 ABORT, 1 COMMIT; null while Ongoing.", True),
-        Column("transaction_version", "int", "0, 1 or 2."),
-        Column("prepare_offset", "long", "Offset of Prepare*.", True),
-        Column("prepare_ms", "long", "Append time of Prepare*.", True),
-        Column("complete_ms", "long", "Append time of Complete*.", True),
-        Column("prepare_leader_epoch", "int", "Coordinator epoch that prepared it.", True),
         Column(
-            "added_ms", "long", "Append time of the record that first listed the partition.", True
+            "transaction_offset",
+            "long",
+            "The `first_step_offset` of the matching row in `silver.transaction`.",
         ),
-        Column("marker_offset", "long", "Offset of its first marker here; null none found.", True),
-        Column("marker_type", "int", "Type of that marker.", True),
-        Column("marker_epoch", "int", "Producer epoch in it.", True),
-        Column("marker_ms", "long", "Time of it.", True),
-        Column("marker_count", "int", "Markers of this transaction here (resends included)."),
+        Column("producer_id", "long", "Producer id."),
+        Column("producer_epoch", "int", "The producer epoch in the state Ongoing."),
+        Column("prepare_epoch", "int", "The producer epoch that the markers should have.", True),
+        Column("state", "int", "Last regular state of the transaction."),
+        Column(
+            "outcome",
+            "int",
+            "The coordinator's decision: 0 for ABORT, 1 for COMMIT. Null while the transaction is Ongoing.",
+            True,
+        ),
+        Column("transaction_version", "int", "The transaction version (KIP-890): 0, 1 or 2."),
+        Column(
+            "prepare_offset",
+            "long",
+            "The offset of the PrepareCommit or PrepareAbort record.",
+            True,
+        ),
+        Column("prepare_ms", "long", "When PrepareCommit or PrepareAbort was appended.", True),
+        Column("complete_ms", "long", "When CompleteCommit or CompleteAbort was appended.", True),
+        Column(
+            "prepare_leader_epoch",
+            "int",
+            "The epoch of the coordinator that decided the transaction.",
+            True,
+        ),
+        Column(
+            "added_ms",
+            "long",
+            "When the first record that lists this partition was appended.",
+            True,
+        ),
+        Column(
+            "marker_offset",
+            "long",
+            "The offset of the transaction's first marker in this partition. Null if none was found.",
+            True,
+        ),
+        Column("marker_type", "int", "The type of that marker: 0 for ABORT, 1 for COMMIT.", True),
+        Column("marker_epoch", "int", "The producer epoch in that marker.", True),
+        Column("marker_ms", "long", "The time of that marker.", True),
+        Column(
+            "marker_count",
+            "int",
+            "The number of markers of this transaction in the partition, including those that were sent again.",
+        ),
         Column(
             "status",
             "string",
-            "present, missing, in_flight, ongoing, prepare_stuck, ambiguous, context or not_copied.",
+            "What the audit found out about the marker: present, missing, in_flight, ongoing, prepare_stuck, "
+            "ambiguous, context or not_copied.",
         ),
-        Column("reason", "string", "The reason for a status that needs one.", True),
+        Column("reason", "string", "Explains the status, if it needs an explanation.", True),
         IS_PROVISIONAL,
         IS_CARRIED,
         _IS_COUNTED_AGAIN,
@@ -411,46 +608,74 @@ TRANSACTION_PARTITION = Table(
 SEQUENCE_EVENT = Table(
     "silver",
     "sequence_event",
-    "A batch whose epoch or sequence is not the plain next one of its producer in the partition "
-    "(Kafka: `ProducerAppendInfo`).",
+    "One row for each batch whose epoch or sequence number is not the expected next one of its producer in "
+    "the partition (in Kafka: `ProducerAppendInfo`).",
     (
         *PARTITION,
-        Column("replica_id", "long", "Replica that was replayed."),
+        Column("replica_id", "long", "The replica that was replayed."),
         Column("producer_id", "long", "Producer id."),
         Column("offset", "long", "First offset of the batch."),
         Column("last_offset", "long", "Last offset of the batch."),
         Column(
-            "kind", "string", "exact, overlap, gap, reset, epoch_regressed, first or bump_not_zero."
+            "kind",
+            "string",
+            "How the batch differs from the expected one: exact, overlap, gap, reset, epoch_regressed, first or "
+            "bump_not_zero.",
         ),
         Column("producer_epoch", "int", "Epoch of the batch."),
-        Column("first_sequence", "long", "First sequence, unwrapped to 64 bits."),
-        Column("last_sequence", "long", "Last sequence, unwrapped to 64 bits."),
-        Column("previous_epoch", "int", "Highest epoch before it.", True),
-        Column("previous_sequence", "long", "Last sequence before it, unwrapped.", True),
+        Column(
+            "first_sequence",
+            "long",
+            "The first sequence number of the batch. Kafka's sequence numbers wrap around to 0, but this column "
+            "keeps counting.",
+        ),
+        Column(
+            "last_sequence",
+            "long",
+            "The last sequence number of the batch, counted in the same way.",
+        ),
+        Column(
+            "previous_epoch", "int", "The highest epoch of the producer before this batch.", True
+        ),
+        Column(
+            "previous_sequence",
+            "long",
+            "The producer's last sequence number before this batch, counted in the same way.",
+            True,
+        ),
         Column("previous_offset", "long", "Last offset of the producer's previous batch.", True),
         Column(
             "other_offset",
             "long",
-            "First offset of the earlier batch that it repeats or overlaps.",
+            "The first offset of the earlier batch that this batch repeats or overlaps.",
             True,
         ),
         Column(
             "repeated",
             "array<struct<first_offset:long,last_offset:long,other_offset:long>>",
-            "Which of its offsets hold sequences of which earlier batch, named by its first offset; "
-            "empty where none do.",
+            "The offset ranges of this batch whose sequence numbers were already used. `other_offset` is the first "
+            "offset of the batch that used them. Empty if none were.",
         ),
         Column(
             "unknown_below",
             "long",
-            "Below this offset history is incomplete, and more of its sequences may have stood there; "
-            "null where the log holds the epoch from its first batch on.",
+            "The history below this offset is incomplete, so more sequence numbers of this batch may have been used "
+            "there. Null if the log has all batches of this epoch.",
             True,
         ),
         Column("previous_leader_epoch", "int", "Leader epoch of the previous batch.", True),
         Column("leader_epoch", "int", "Leader epoch of this batch.", True),
-        Column("is_transactional", "boolean", "Attribute bit 4."),
-        Column("timestamp_ms", "long", "Largest timestamp of the batch; the client's clock.", True),
+        Column(
+            "is_transactional",
+            "boolean",
+            "Whether the batch is transactional (bit 4 of its attributes).",
+        ),
+        Column(
+            "timestamp_ms",
+            "long",
+            "The largest timestamp of the batch, from the client's clock.",
+            True,
+        ),
     ),
     ("replica_id", "producer_id", "offset"),
 )
@@ -465,21 +690,31 @@ PARTITION_HISTORY = union(
 LSO = Table(
     "silver",
     "lso",
-    "Who held the last stable offset of a partition, from which offset to which.",
+    "Says which transaction held back the last stable offset (LSO) of a partition, and for which range of "
+    "offsets.",
     (
         *PARTITION,
-        Column("replica_id", "long", "Replica that was replayed."),
-        Column("producer_id", "long", "Producer whose transaction was the oldest open one."),
-        Column("run_number", "long", "Number of that partition transaction."),
+        Column("replica_id", "long", "The replica that was replayed."),
+        Column("producer_id", "long", "The producer whose transaction was the oldest open one."),
+        Column(
+            "run_number", "long", "The `run_number` of that transaction in `silver.partition_txn`."
+        ),
         Column(
             "last_stable_offset",
             "long",
-            "First offset of the transaction: where the LSO stood, unless the log starts behind it.",
+            "The first offset of the transaction. The LSO stayed at this offset, unless the log starts after it.",
         ),
         Column(
-            "pinned_from_offset", "long", "Log end at which it became the oldest open transaction."
+            "pinned_from_offset",
+            "long",
+            "The end offset of the log when this transaction became the oldest open one.",
         ),
-        Column("pinned_to_offset", "long", "Its marker; null while it still pins.", True),
+        Column(
+            "pinned_to_offset",
+            "long",
+            "The offset of the marker that ended the transaction. Null if the transaction still holds back the LSO.",
+            True,
+        ),
     ),
     ("replica_id", "pinned_from_offset"),
 )
@@ -487,17 +722,22 @@ LSO = Table(
 PRODUCER_EPOCH = Table(
     "silver",
     "producer_epoch",
-    "One producer epoch in one replica.",
+    "One row for each epoch of a producer in one replica.",
     (
         *PARTITION,
-        Column("replica_id", "long", "Replica that was replayed."),
+        Column("replica_id", "long", "The replica that was replayed."),
         Column("producer_id", "long", "Producer id."),
-        Column("producer_epoch", "int", "Epoch."),
-        Column("first_offset", "long", "First offset of its data.", True),
-        Column("last_offset", "long", "Last offset of its data.", True),
-        Column("record_count", "long", "Records retained."),
-        Column("run_count", "long", "Partition transactions."),
-        Column("last_marker_offset", "long", "Last marker.", True),
+        Column("producer_epoch", "int", "Producer epoch."),
+        Column(
+            "first_offset",
+            "long",
+            "The first offset of the data that was written with this epoch.",
+            True,
+        ),
+        Column("last_offset", "long", "The last offset of that data.", True),
+        Column("record_count", "long", "The number of its records that the log still has."),
+        Column("run_count", "long", "The number of its rows in `silver.partition_txn`."),
+        Column("last_marker_offset", "long", "The offset of its last marker.", True),
     ),
     ("replica_id", "producer_id", "producer_epoch"),
 )
@@ -508,41 +748,62 @@ COMMITTED_OFFSET = Table(
     "The history of committed offsets according to the log, with one row for each record of `__consumer_offsets` "
     "(Kafka: `OffsetMetadataManager`).",
     (
-        Column("copy", "int", "Copy of the cluster."),
+        Column("copy", "int", "The number of the copy of the cluster."),
         Column("offsets_partition", "int", "Partition of `__consumer_offsets`."),
-        Column("record_offset", "long", "Offset of the record there."),
+        Column("record_offset", "long", "The offset of the record in `__consumer_offsets`."),
         Column("group_id", "string", "Consumer group."),
-        Column("topic", "string", "Committed topic."),
-        Column("partition", "int", "Committed partition."),
+        Column("topic", "string", "The topic for which the offset was committed."),
+        Column("partition", "int", "The partition for which the offset was committed."),
         Column("committed_offset", "long", "Committed offset; null for a tombstone.", True),
-        Column("commit_timestamp_ms", "long", "Group coordinator's clock at the request.", True),
-        Column("append_ms", "long", "Time of the batch.", True),
+        Column(
+            "commit_timestamp_ms",
+            "long",
+            "When the group coordinator received the request, by its own clock.",
+            True,
+        ),
+        Column("append_ms", "long", "The timestamp of the record's batch.", True),
         Column("leader_epoch", "int", "Leader epoch of the batch.", True),
-        Column("is_transactional", "boolean", "Committed inside a transaction."),
+        Column(
+            "is_transactional", "boolean", "Whether the offset was committed inside a transaction."
+        ),
         Column("producer_id", "long", "Producer id of a transactional commit.", True),
-        Column("producer_epoch", "int", "Producer epoch of it.", True),
+        Column("producer_epoch", "int", "Producer epoch of a transactional commit.", True),
         Column(
             "outcome",
             "string",
-            "materialised, pending, aborted, superseded, deleted, undecided (marker unreadable) or no_group "
-            "(committed, but its group was deleted before the marker and did not come back).",
+            "What became of the commit: materialised (it took effect), pending, aborted, superseded, deleted, "
+            "undecided or no_group. With undecided, the marker cannot be read. With no_group, the transaction "
+            "committed, but the group was deleted before the marker and was not created again.",
         ),
-        Column("marker_offset", "long", "Offset of the marker that decided it.", True),
-        Column("previous_committed_offset", "long", "Committed offset that it replaced.", True),
+        Column(
+            "marker_offset", "long", "The offset of the marker that committed or aborted it.", True
+        ),
+        Column(
+            "previous_committed_offset",
+            "long",
+            "The committed offset that this commit replaced.",
+            True,
+        ),
         Column(
             "previous_is_transactional",
             "boolean",
-            "Whether the replaced one was transactional.",
+            "Whether the replaced commit was transactional.",
             True,
         ),
-        Column("previous_record_offset", "long", "Offset of the record that it replaced.", True),
+        Column(
+            "previous_record_offset", "long", "The `record_offset` of the replaced commit.", True
+        ),
         Column(
             "race_ms",
             "long",
-            "Milliseconds since the producer's previous marker, same leader epoch.",
+            "The time since the previous marker of the same producer, if both have the same leader epoch.",
             True,
         ),
-        Column("is_before_marker", "boolean", "Commit timestamp earlier than that marker."),
+        Column(
+            "is_before_marker",
+            "boolean",
+            "Whether `commit_timestamp_ms` is earlier than the time of that previous marker.",
+        ),
         Column(
             "ownership",
             "string",
@@ -584,16 +845,18 @@ _COMPARED = (
 REPLICA_COMPARISON = Table(
     "silver",
     "replica_comparison",
-    "A batch of one replica, compared with the replica that is replayed: all batches that differ where both have "
-    "complete history, and a sample of those that are the same. A replica that is equal, or only lags, has no rows. "
-    "In the internal topics a row is a record.",
+    "One row for a batch of a replica that was compared with the replayed replica. The table has all batches "
+    "that differ in the range where both replicas have their complete history, and a sample of the equal "
+    "ones. A replica that is equal, or only lags behind, has no rows. For the internal topics, a row is a "
+    "record.",
     (
         Column("replica_id", "long", "Replica that holds the batch."),
         Column("replayed_id", "long", "Replica that it was compared with."),
         Column(
             "result",
             "string",
-            "same, different (CRC or leader epoch), or beyond_end of the replayed replica.",
+            "same, different or beyond_end. With different, the CRC or the leader epoch differs. With beyond_end, "
+            "the batch lies after the end of the replayed replica.",
         ),
         *(column._replace(nullable=True) for column in BATCH.columns if column.name in _COMPARED),
     ),
@@ -612,20 +875,27 @@ _RECORD = {
 CONTENT_REPEAT = Table(
     "silver",
     "content_repeat",
-    "With `deep: true`: two records of one partition with equal key, value and headers. No content or hash is stored.",
+    "One row for two records of a partition that have the same key, value and headers. The table is filled "
+    "only with `deep: true`. It stores neither the contents nor a hash of them.",
     (
-        Column("replica_id", "long", "Replica that was replayed."),
+        Column("replica_id", "long", "The replica that was replayed."),
         Column(
             "label",
             "string",
-            "resent (equal CreateTime), repeated, or in_step (no pair: producers write at the same times here).",
+            "resent if both records have the same CreateTime, and otherwise repeated. A row with in_step is not a "
+            "pair of duplicates. It says that several producers write to this partition at the same times.",
         ),
         Column(
             "counts",
             "long",
-            "When the pair is reported: 0 only beside others, 1 unless producers write in step, 2 always.",
+            "When the pair is reported. 0: only together with other pairs. 1: unless the partition has a row with "
+            "in_step. 2: always.",
         ),
-        Column("content", "long", "Offset of the first record with this content."),
+        Column(
+            "content",
+            "long",
+            "Identifies the content by the offset of the first record that has it.",
+        ),
         *(
             Column(f"{which}_{name}", "long", f"The {which} record: {doc}.", name == "create_ms")
             for which in ("earlier", "later")

@@ -113,25 +113,34 @@ CHANGELOG = Table(
     "One partition of a topic whose name ends in `-changelog`, and whether it can still rebuild its "
     "[Kafka Streams store](streams-state.md).",
     (
-        Column("copy", "int", "Copy of the cluster."),
+        Column("copy", "int", "The number of the copy of the cluster."),
         Column("group_id", "string", "The `application.id`; null if it is not known.", True),
-        Column("store", "string", "The store, if the name of the topic tells it.", True),
+        Column(
+            "store", "string", "The name of the store, if the name of the topic shows it.", True
+        ),
         Column("topic", "string", "Changelog topic."),
-        Column("partition", "int", "Partition, which is also that of the task."),
+        Column(
+            "partition",
+            "int",
+            "The partition of the changelog. The task has the same partition number.",
+        ),
         Column(
             "store_kind",
             "string",
             "key_value, probably_key_value, segmented (a window or session store) or unknown.",
         ),
         Column("log_start_offset", "long", "First offset that a restore can read."),
-        Column("log_end_offset", "long", "Offset behind the last batch (exclusive)."),
+        Column("log_end_offset", "long", "The offset that follows the last batch."),
         Column(
             "restore_bytes",
             "long",
-            "Bytes of the batches that a restore into an empty store reads; null if the copy lacks some.",
+            "The number of bytes that Kafka Streams must read to restore an empty store. Null if some batches are "
+            "not in the copy.",
             True,
         ),
-        Column("cleanup_policy", "string", "`cleanup.policy`, where the input tells it.", True),
+        Column(
+            "cleanup_policy", "string", "The topic's `cleanup.policy`, if the input shows it.", True
+        ),
         Column(
             "unsafe_settings",
             "array<string>",
@@ -140,9 +149,9 @@ CHANGELOG = Table(
         Column(
             "status",
             "string",
-            "whole, expiring (old windows were deleted, as intended), trimmed or recreated. Not checked: start_moved "
-            "(its start was deleted, and the store may be a window store), incomplete (the copy lacks a part) or "
-            "unknown_application.",
+            "whole, expiring (old windows were deleted, as intended), trimmed or recreated. Three more values mean "
+            "that the changelog was not checked: start_moved (its first records were deleted, and the store may be a "
+            "window store), incomplete (a part is not in the copy) and unknown_application.",
         ),
         Column(
             "recreated_ms", "long", "When an earlier topic of this name was last deleted.", True
@@ -150,7 +159,7 @@ CHANGELOG = Table(
         Column(
             "has_unread_aborts",
             "boolean",
-            "An aborted transaction was followed by a committed one, and their records were not compared.",
+            "Whether a committed transaction followed an aborted one, and their records were not compared.",
         ),
         Column(
             "abort_offset",
@@ -160,12 +169,17 @@ CHANGELOG = Table(
             True,
         ),
         Column("abort_ms", "long", "The time of that transaction's marker.", True),
-        Column("rewritten_key_count", "long", "Its keys that the process wrote again.", True),
-        Column("changed_key_count", "long", "Those of them that got another value.", True),
+        Column(
+            "rewritten_key_count",
+            "long",
+            "How many keys of that transaction the process wrote again.",
+            True,
+        ),
+        Column("changed_key_count", "long", "How many of these keys got another value.", True),
         Column(
             "is_end_repeated",
             "boolean",
-            "The last of these keys got the same value again, after the same number of records.",
+            "Whether the last of these keys got the same value again, after the same number of records.",
             True,
         ),
     ),
@@ -195,7 +209,9 @@ STATE_STORE = Table(
         Column("group_id", "string", "The `application.id`."),
         Column("instance", "string", "The folder that holds the application's state directory."),
         Column(
-            "folder", "string", "That state directory. Unless it was renamed, this is `group_id`."
+            "folder",
+            "string",
+            "The name of that state directory. It equals `group_id`, unless the directory was renamed.",
         ),
         Column("process_id", "string", "The process id of the instance.", True),
         Column("task", "string", "The task's folder, such as `0_1` or `global`."),
@@ -206,14 +222,15 @@ STATE_STORE = Table(
         Column(
             "stored_offset",
             "long",
-            "The last changelog offset that it has applied, by `.checkpoint` or by RocksDB; null if it names none.",
+            "The last offset of the changelog that the store has applied, according to `.checkpoint` or to RocksDB. "
+            "Null if neither has an offset.",
             True,
         ),
         Column("written_ms", "long", "When RocksDB wrote its newest file, to the second.", True),
         Column(
             "restore_bytes",
             "long",
-            "Bytes of the changelog that a start on this directory would read.",
+            "The number of bytes of the changelog that Kafka Streams would read if it started with this directory.",
             True,
         ),
         Column(
@@ -233,7 +250,7 @@ STATE_STORE = Table(
         Column(
             "can_rebuild",
             "boolean",
-            "The comparison proves that the changelog has every committed entry of the store.",
+            "Whether the comparison proves that the changelog has every committed entry of the store.",
         ),
     ),
     ("instance", "folder", "task", "store"),

@@ -19,9 +19,11 @@ from pipeline.coverage.missing_pieces import MissingPiece, find_missing_pieces
 from pipeline.coverage.segment_ends import read_segments
 from pipeline.inputs import remote
 from pipeline.inputs.input_check import describe_missing_logs
-from pipeline.inputs.inventory import EXPORT, LOG, LogDir, Plan
+from pipeline.inputs.inventory import EXPORT, LOG, LogDir, Plan, Skipped
 from pipeline.inputs.metadata import HIGH_WATERMARKS, META_PROPERTIES
 from pipeline.inputs.plan import build_plan
+from pipeline.wire.altered import is_altered
+from pipeline.wire.batch import is_not_judged
 from schemas.codes import TXN_TOPIC
 
 
@@ -29,11 +31,12 @@ class CopyGap(NamedTuple):
     """What a log directory lacks, and what to copy.
 
     A gap is not certain if a running broker may have made it during the copy. That is no reason to copy again.
+    `fix` is None if `what` already says what to do, or if a new copy may not help.
     """
 
     folder: str
     what: str
-    fix: str
+    fix: str | None
     is_certain: bool = True
 
 
@@ -89,15 +92,22 @@ def _list_gaps(path: str, plan: Plan) -> Iterator[CopyGap]:
     for failure in list_failures(list_notes(plan)):
         yield CopyGap(path, failure.message, "fetch again, and if the error returns, fix its cause")
     for file in plan.unread:
-        yield CopyGap(
-            _format_path(path, file.name), f"it cannot be read ({file.detail})", "copy it again"
-        )
+        yield _describe_unread(_format_path(path, file.name), file)
     if not any(
         replica.topic == TXN_TOPIC and replica.has_log and not replica.suffix
         for replica in plan.replicas
     ):
         what = f"the copy has no partition of {TXN_TOPIC}, so the transactional ids of open transactions are unknown"
         yield CopyGap(path, what, f"copy every {TXN_TOPIC}-* directory of every broker")
+
+
+def _describe_unread(path: str, file: Skipped) -> CopyGap:
+    """Advises a new copy only for damaged content. The detail of any other file says what is needed."""
+    if is_altered(file.reason):
+        return CopyGap(path, f"it is {file.detail}", None)
+    is_explained = file.reason in ("io", "too_deep", "bad_length") or is_not_judged(file.reason)
+    fix = None if is_explained or file.text_kind else "copy it again"
+    return CopyGap(path, f"it cannot be read: {file.detail}", fix)
 
 
 def _format_path(path: str, name: str) -> str:

@@ -153,7 +153,11 @@ def select_input_doubts(doubts: Iterable[Doubt]) -> list[Doubt]:
 
 
 def list_messages(doubts: Sequence[Doubt]) -> list[str]:
-    """Returns the sentences of the first doubts of each kind, and for the others a line that counts them."""
+    """Returns the sentences of the first doubts of each kind, and for the others a line that counts them.
+
+    Replicas of one partition can cause the same doubt, which is listed only once.
+    """
+    doubts = list({(doubt.kind, doubt.message): doubt for doubt in doubts}.values())
     totals, seen = Counter(doubt.kind for doubt in doubts), Counter[DoubtKind]()
     lines = []
     for doubt in doubts:

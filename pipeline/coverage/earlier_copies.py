@@ -7,14 +7,12 @@ record follows. And the later copy began after that, which stands in for `--copy
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 from pipeline.coverage.log_coverage import EarlierEnd
 from pipeline.coverage.replica_facts import ReplicaFacts
-from pipeline.storage import stored
-from schemas import silver
 
 _get_partition = attrgetter("topic", "topic_id", "partition")
 _RUN_COUNT = 3
@@ -80,17 +78,20 @@ class CopyEnds(NamedTuple):
 
 
 def read_stored_ends(
-    output: str, runs: Sequence[dict[str, Any]], facts: Iterable[ReplicaFacts]
+    read_replicas: Callable[[str], list[dict[str, Any]]],
+    runs: Sequence[dict[str, Any]],
+    facts: Iterable[ReplicaFacts],
 ) -> list[CopyEnds]:
     """Reads the copies of earlier runs, newest first. `runs` are rows of `gold.run`, oldest first.
 
+    `read_replicas` returns the rows of `silver.replica` for the id of a run.
     A run whose logs end as late as `facts` do is left out, because it read the same copy or a later one.
     """
     newest_ms = max((replica.read_until_ms or 0 for replica in facts), default=0)
     older = [run for run in runs if run["as_of_ms"] is not None and run["as_of_ms"] < newest_ms]
     copies: list[CopyEnds] = []
     for run in reversed(older[-_RUN_COUNT:]):
-        rows = stored.read_rows(silver.REPLICA, output, run["run_id"]).to_pylist()
+        rows = read_replicas(run["run_id"])
         copies += _group_by_copy(ReplicaFacts(**row) for row in rows).values()
     return copies
 

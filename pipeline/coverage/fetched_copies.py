@@ -17,9 +17,9 @@ from schemas.codes import INTERNAL_TOPICS
 _NAMED = 5
 _REMOVED = "the folder of its broker is not in the copy"
 _CHANGES = {
-    "truncated": "truncated since the last fetch, so records that consumers could read before are gone",
-    "re-created": "deleted and re-created since the last fetch",
-    "compacted": "compacted beyond the end of the last fetch",
+    "truncated": "the log was truncated since the last fetch, so records that consumers could read before are gone",
+    "re-created": "the topic was deleted and created again since the last fetch",
+    "compacted": "compaction has changed the log beyond the offset at which the last fetch ended",
 }
 
 

@@ -38,10 +38,10 @@ EXPLANATIONS = {
     FullRead.COORDINATOR_RESTARTED: "a partition of __transaction_state had to be read in full, and every partition "
     "depends on it",
     FullRead.NEW: "the previous run did not have the partition",
-    FullRead.RECREATED: "the topic has another topic id, so it was deleted and created again",
+    FullRead.RECREATED: "the topic id has changed, so the topic was deleted and created again",
     FullRead.SHORTER: "the log ends before the offset that the previous run reached, so it was truncated or the copy "
     "is older",
-    FullRead.CHANGED: "the log holds other batches than the previous run read",
+    FullRead.CHANGED: "the log does not hold the same batches as the previous run read",
     FullRead.RETENTION_GAP: "the log begins after the offset that the previous run reached",
     FullRead.HOLE: "compaction or damage has removed batches that no run had read",
     FullRead.REPLICAS_DIFFER: "the replicas hold different batches",

@@ -108,7 +108,7 @@ CLASSES = (
         "The group's offset goes back repeatedly while the group has members.",
     ),
 )
-FIXED_IN = "no defect of Kafka"
+FIXED_IN = "This is not a defect of Kafka."
 _RULES = (
     find_stale_owners,
     find_offsets_outside,

@@ -71,7 +71,10 @@ CLASSES = (
         "session began with them.",
     ),
 )
-FIXED_IN = "depends on the client: librdkafka #4953 is open; the Java client raises its epoch too (KIP-360)"
+FIXED_IN = (
+    "This depends on the client. The issue #4953 of librdkafka is still open. The Java client also "
+    "raises its epoch (KIP-360)."
+)
 _ADVICE = {
     "resent": Advice(
         "Consumers read these records twice. Idempotence prevents duplicates only within one producer id and epoch.",

@@ -111,7 +111,7 @@ FIXED_IN = {
     "producer_id_shared": "KAFKA-15552 in 3.5.2, 3.6.1, 3.7.0",
     "prepare_with_all_markers": "KAFKA-9777 in 2.6.0; KAFKA-16352 in 3.8.0; KAFKA-17877 in 4.0.0 (the new "
     "group coordinator)",
-    "*": "no defect known",
+    "*": "No defect of Kafka is known to cause this.",
 }
 
 _MEANINGS = {entry.name: entry.meaning.removesuffix(".") for entry in CLASSES}

@@ -128,7 +128,7 @@ CLASSES = (
         "An entry of `.timeindex` does not match its batch. This is info if the broker was running or had crashed.",
     ),
 )
-FIXED_IN = "no single cause: disk, copy, or a crash"
+FIXED_IN = "No release fixes this. The cause can be a disk, the copy, or a crash."
 TAILS = ("torn_tail", "zero_tail")
 _TITLES = {
     "crc": "A batch has a wrong checksum",

@@ -65,7 +65,7 @@ CLASSES = (
         "counted", (INFO,), PROVEN, "The counted transactions wrote as many records as declared."
     ),
 )
-FIXED_IN = "no defect of Kafka"
+FIXED_IN = "This is not a defect of Kafka."
 _LASTING = {InputReason.NOT_COPIED, OutputReason.MARKER_DISPUTED, SEVERAL_GROUPS}
 """These reasons come neither from the age of a transaction nor from the moment of the copy."""
 _FIND_RECORDS = Step("To find the affected records, use the rule `same_keys` of `gate.records`.")

@@ -64,7 +64,10 @@ CLASSES = (
         "the id.",
     ),
 )
-FIXED_IN = "no defect: ids shared by instances, or instances that crash in a loop"
+FIXED_IN = (
+    "This is not a defect of Kafka. It happens if instances share an id, or if they crash again and "
+    "again."
+)
 _ADVICE = {
     "storm": Advice(
         Step("Check whether the application restarts in a loop."),

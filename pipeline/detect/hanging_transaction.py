@@ -123,13 +123,16 @@ CLASSES = (
     ),
 )
 FIXED_IN = {
-    "orphan_producer": "KIP-890: verification in 3.6, of offsets in 3.7; transaction.version 2 in 4.0",
-    "not_in_transaction": "KIP-890: verification in 3.6, of offsets in 3.7; transaction.version 2 in 4.0; by a "
-    "coordinator that skips partitions without a leader: KAFKA-20734, from 4.3.0 on, open in 4.4.0",
-    "epoch_mismatch": "KIP-890: verification in 3.6, of offsets in 3.7; transaction.version 2 in 4.0",
+    "orphan_producer": "KIP-890 added the verification of writes in 3.6, and of offset commits in 3.7. It added "
+    "transaction.version 2 in 4.0.",
+    "not_in_transaction": "KIP-890 added the verification of writes in 3.6, and of offset commits in 3.7. It added "
+    "transaction.version 2 in 4.0. If the coordinator skipped a partition without a leader, the "
+    "cause is KAFKA-20734. It affects 4.3.0 and later, and is still open in 4.4.0.",
+    "epoch_mismatch": "KIP-890 added the verification of writes in 3.6, and of offset commits in 3.7. It added "
+    "transaction.version 2 in 4.0.",
     "prepare_stuck": "KAFKA-6052 in 1.0.2, 1.1.1, 2.0.0 (brokers on Windows); KAFKA-9749 in 2.5.0 (a failed disk); "
     "KAFKA-9777 in 2.6.0; KAFKA-16352 in 3.8.0; KAFKA-17877 in 4.0.0 (the new group coordinator)",
-    "*": "no single defect",
+    "*": "No single defect of Kafka causes this.",
 }
 _WHY = {
     "orphan_producer": "no transactional id holds its producer id",

@@ -126,14 +126,16 @@ CLASSES = (
     ),
 )
 FIXED_IN = {
-    "torn": "by a marker that was sent again: KAFKA-19446 (KIP-1228) in 4.2.0, under transaction.version 2; by a "
-    "coordinator that skips partitions without a leader: KAFKA-20734, from 4.3.0 on, open in 4.4.0",
-    "missing": "by the cleaner: KAFKA-8351 in 2.2.2, 2.3.0; KAFKA-13727 in 2.8.2, 3.0.2, 3.1.1, 3.2.0; "
-    "KAFKA-14055 in 3.0.2, 3.1.2, 3.2.1, 3.3.0; by a coordinator that skips partitions without a leader: "
-    "KAFKA-20734, from 4.3.0 on, open in 4.4.0",
+    "torn": "If a marker was sent again, the fix is KAFKA-19446 (KIP-1228) in 4.2.0, which needs "
+    "transaction.version 2. If the coordinator skipped a partition without a leader, the cause is "
+    "KAFKA-20734. It affects 4.3.0 and later, and is still open in 4.4.0.",
+    "missing": "If the log cleaner removed the marker, the fixes are KAFKA-8351 in 2.2.2, 2.3.0; KAFKA-13727 in "
+    "2.8.2, 3.0.2, 3.1.1, 3.2.0; and KAFKA-14055 in 3.0.2, 3.1.2, 3.2.1, 3.3.0. If the coordinator "
+    "skipped a partition without a leader, the cause is KAFKA-20734. It affects 4.3.0 and later, and "
+    "is still open in 4.4.0.",
     "wrong_epoch": "KAFKA-19446 (KIP-1228) in 4.2.0",
     "early_completion": "KAFKA-17877 in 4.0.0 (the new group coordinator)",
-    "*": "no defect known",
+    "*": "No defect of Kafka is known to cause this.",
 }
 _TITLES = {
     "torn": "A transaction was partly committed and partly aborted",

@@ -90,9 +90,11 @@ CLASSES = (
     ),
 )
 FIXED_IN = {
-    "same_offset_other_bytes": "unclean.leader.election.enable=false; KAFKA-18723 in 3.9.1, 4.0.1, 4.1.0",
-    "lost_tail": "unclean.leader.election.enable=false; KAFKA-17076 in 4.0.0",
-    "*": "unclean.leader.election.enable=false",
+    "same_offset_other_bytes": "If an unclean leader election caused it, set unclean.leader.election.enable=false. "
+    "The fix for another cause is KAFKA-18723 in 3.9.1, 4.0.1, 4.1.0.",
+    "lost_tail": "If an unclean leader election caused it, set unclean.leader.election.enable=false. The fix for "
+    "another cause is KAFKA-17076 in 4.0.0.",
+    "*": "If an unclean leader election caused it, set unclean.leader.election.enable=false.",
 }
 WRITERS_NAMED = 3
 """A finding names at most this many writers of lost records."""

@@ -54,8 +54,9 @@ CLASSES = (
     FindingClass("reset", (INFO,), PROVEN, "The sequence numbers restart at an unexpected number."),
 )
 FIXED_IN = (
-    "depends on the cause: producer expiry (KIP-854, 3.4), unclean election (configuration), a batch in the wrong "
-    "topic (KAFKA-19012 in the Java clients 4.0.2, 4.1.2, 4.2.0)"
+    "This depends on the cause. Settings control the expiry of producers (KIP-854, since 3.4) and "
+    "unclean leader elections. If a batch was written to the wrong topic, the fix is KAFKA-19012 in "
+    "the Java clients 4.0.2, 4.1.2, 4.2.0."
 )
 _ADVICE: dict[str, str | Advice] = {
     "lost": Advice(

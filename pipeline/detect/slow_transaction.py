@@ -78,8 +78,10 @@ CLASSES = (
     ),
 )
 FIXED_IN = {
-    "long_running": "no defect, unless the coordinator never ends one: KAFKA-8803 in 2.5.0",
-    "*": "no defect: client and broker settings, load, or a broker that was down",
+    "long_running": "This is not a defect of Kafka, unless the coordinator never ends the transaction. The fix for "
+    "that is KAFKA-8803 in 2.5.0.",
+    "*": "This is not a defect of Kafka. The cause can be the settings of clients and brokers, load, or a "
+    "broker that was down.",
 }
 _ADVICE = {
     "timed_out": Advice(

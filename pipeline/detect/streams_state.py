@@ -109,7 +109,8 @@ CLASSES = (
 _AFTER_CRASH = ("checkpoint_outlived_crash", "aborted_writes", "changed_after_abort")
 FIXED_IN = {
     **dict.fromkeys(_AFTER_CRASH, f"KAFKA-20685, {store_findings.AFFECTED_RELEASES}"),
-    "*": "no defect known: settings, or a topic that was deleted",
+    "*": "No defect of Kafka is known to cause this. The cause can be a setting, or a topic that was "
+    "deleted.",
 }
 _NAMED = 3
 

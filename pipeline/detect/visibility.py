@@ -85,9 +85,10 @@ CLASSES = (
     ),
 )
 FIXED_IN = {
-    "aborted_exposed": "by the cleaner: KAFKA-13727 in 2.8.2, 3.0.2, 3.1.1, 3.2.0; where the index could not be "
-    "written: KAFKA-7866 in 2.2.1, 2.3.0",
-    "*": "no single cause: a lost or restored .txnindex, a segment copied without it",
+    "aborted_exposed": "If the log cleaner caused it, the fix is KAFKA-13727 in 2.8.2, 3.0.2, 3.1.1, 3.2.0. If the "
+    "broker could not write the index, the fix is KAFKA-7866 in 2.2.1, 2.3.0.",
+    "*": "No release fixes this. A .txnindex may have been lost or restored, or a segment may have been "
+    "copied without it.",
 }
 _ADVICE = {
     "aborted_exposed": Advice(

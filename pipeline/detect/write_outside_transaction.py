@@ -67,9 +67,11 @@ CLASSES = (
 )
 _MEANINGS = {entry.name: entry.meaning for entry in CLASSES}
 FIXED_IN = {
-    "partition_not_added": "KIP-890: verification in 3.6, of offsets in 3.7; transaction.version 2 in 4.0",
-    "after_completion": "KIP-890: verification in 3.6, of offsets in 3.7; transaction.version 2 in 4.0",
-    "swallowed": "transaction.version 2 in 4.0",
+    "partition_not_added": "KIP-890 added the verification of writes in 3.6, and of offset commits in 3.7. It added "
+    "transaction.version 2 in 4.0.",
+    "after_completion": "KIP-890 added the verification of writes in 3.6, and of offset commits in 3.7. It added "
+    "transaction.version 2 in 4.0.",
+    "swallowed": "4.0, if the cluster uses transaction.version 2.",
 }
 
 

@@ -70,8 +70,9 @@ CLASSES = (
     ),
 )
 FIXED_IN = {
-    "epoch_regressed": "KAFKA-9144 in 2.4.1, 2.5.0; transaction.version 2 in 4.0",
-    "after_fence": "KAFKA-9144 in 2.4.1, 2.5.0; KIP-890: verification in 3.6, transaction.version 2 in 4.0",
+    "epoch_regressed": "KAFKA-9144 in 2.4.1, 2.5.0. KIP-890 also added transaction.version 2 in 4.0.",
+    "after_fence": "KAFKA-9144 in 2.4.1, 2.5.0. KIP-890 also added the verification of writes in 3.6, and "
+    "transaction.version 2 in 4.0.",
     "stale_coordinator": "KAFKA-9144 in 2.4.1, 2.5.0",
 }
 

@@ -55,9 +55,12 @@ class Redaction(NamedTuple):
     def summarise(self) -> dict[str, Any]:
         """Returns the entry for the summary of the run."""
         text = (
-            "ids are pseudonyms, the same in every run with this key"
+            "ids are replaced with pseudonyms, which are the same in every run with this key"
             if self.is_given
-            else "ids are pseudonyms of this run alone: they do not compare over nights"
+            else (
+                "ids are replaced with pseudonyms. No key was given, so they cannot be compared with those of "
+                "other runs"
+            )
         )
         return {"text": text, KEY_NAME: self.names.key_name(), COUNTS: list(self.names.counts)}
 
@@ -183,8 +186,8 @@ def redact_later_policy(config: Config, stored_redaction: Mapping[str, Any]) -> 
     redacted = redact_policy(config, names)
     if redacted != config and names.key_name() != stored_redaction[KEY_NAME]:
         raise ConfigError(
-            f"the run's ids are pseudonyms under another key: give {secret.VARIABLE} or redact_key_file as in that "
-            "run, or pseudonyms in place of ids"
+            "the ids of this run are pseudonyms that were made with another key. Give the same "
+            f"{secret.VARIABLE} or redact_key_file as in that run, or give the pseudonyms instead of the ids"
         )
     return redacted
 
@@ -204,7 +207,10 @@ def claim(output: str, is_redacted: bool) -> None:
         store.write_bytes(note, wanted.encode())
     noted = store.read_text(note)
     if noted != wanted:
-        raise UsageError(f"the output root holds runs with names {noted}: use another --output")
+        raise UsageError(
+            f"the runs in this output store names {noted}, and an output cannot mix redacted runs with "
+            "others. Use another --output"
+        )
 
 
 def find_comparable_runs(history: Sequence[Row], redaction: Mapping[str, Any] | None) -> list[Row]:
@@ -293,7 +299,9 @@ def redact_visit(visit: Visit, names: Pseudonyms) -> Visit:
 
     def redact_doubt(text: str) -> str:
         code = _ERROR_CODE.search(text)
-        return "the cluster gave no full answer " + (code[0] if code else "(the cause is redacted)")
+        return "the cluster did not answer a request completely " + (
+            code[0] if code else "(the cause is redacted)"
+        )
 
     def redact_transaction(txn: OpenTransaction) -> OpenTransaction:
         if owner := txn.owner:
@@ -337,7 +345,10 @@ def redact_batches(
         for batch in batches:
             yield redact_batch(batch, names)
     except Exception as error:
-        raise AuditError(f"{type(error).__name__} while a file was read") from None
+        raise AuditError(
+            f"the error {type(error).__name__} occurred while a file was read. Its message is hidden, because "
+            "the run is redacted"
+        ) from None
 
 
 def redact_batch(batch: pa.RecordBatch, names: Pseudonyms) -> pa.RecordBatch:

@@ -56,7 +56,10 @@ class Manifest(_Versioned):
         for name, size in self.files.items():
             if name.rpartition("/")[0] in folders and sizes.get(name) != size:
                 found = f"now has {sizes[name]:,} bytes" if name in sizes else "is now missing"
-                yield sanitise(name), f"{self.method} wrote {size:,} bytes, but the file {found}"
+                yield (
+                    sanitise(name),
+                    f"{self.method} wrote {size:,} bytes, but the file {found}. Copy it again",
+                )
 
 
 def read_manifest(data: bytes) -> Manifest:

@@ -49,7 +49,7 @@ def finish_run(run: Run, result: AuditResult, step: Step) -> AuditResult:
 
 def stop_early(run: Run, record: StepRecord, step: Step) -> StepResult:
     """Ends a step that stops before the detectors. Its summary says that it judged nothing."""
-    reason = f"only {run.config.stage} was asked for: no detector ran"
+    reason = f"no detector ran, because the run was told to stop after {run.config.stage}"
     unmet_needs: dict[str, str | None] = {detector.code: reason for detector in DETECTORS}
     described = describe_run(run._replace(earlier_runs=()), record.origin, unmet_needs)
     summary: Summary = {

@@ -202,7 +202,8 @@ def _describe_format() -> dict[str, Any]:
 def _read_newest(output: str) -> str:
     if not has_steps(output):
         raise UsageError(
-            f"{output} holds no ingest to continue from. Give the --output of ingest, or run ingest first."
+            f"{output} has no run that ingest has started. Give the same --output as you gave to ingest, or "
+            "run ingest first."
         )
     return store.read_bytes(store.join(output, FOLDER, _NEWEST)).decode(errors="replace").strip()
 
@@ -242,12 +243,12 @@ def _explain_absence(step: str, output: str, run_id: str) -> str:
         return f"the ingest of run {run_id} did not finish. Repeat ingest."
     if store.exists(store.join(output, "runs", run_id, "summary.json")):
         return (
-            f"run {run_id} has nothing in {store.join(output, FOLDER)}, as with a run of an earlier version. "
-            "Repeat ingest, or give --input."
+            f"run {run_id} cannot be continued, because it has no files in {store.join(output, FOLDER)}. An "
+            "earlier version of the audit may have made it. Repeat ingest, or give --input."
         )
     return (
-        f"{output} holds no ingest of run {run_id}{suggest_nearest(run_id, runs)}. "
-        "If the id is right, the run has expired (--keep-runs) or never began. Run ingest first, or give --input."
+        f"{output} holds no ingest of run {run_id}{suggest_nearest(run_id, runs)}. If the id is correct, "
+        "the run has expired (--keep-runs) or was never started. Run ingest first, or give --input."
     )
 
 

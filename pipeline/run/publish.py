@@ -242,7 +242,9 @@ def add_overview(
         is_same_selection = config.selection.model_dump(exclude_none=True) == stored_selection
         if not is_same_selection or "overview" not in summary:
             reason = f"the output has lost its table {error.folder}"
-            summary["overview"] = {"waiting": f"It is unknown whether consumers wait: {reason}."}
+            summary["overview"] = {
+                "waiting": f"It is not known whether consumers are blocked, because {reason}."
+            }
 
 
 def write_files(result: AuditResult, config: Config, earlier_runs: Sequence[Row] = ()) -> None:

@@ -22,8 +22,9 @@ from pipeline.wire.header import HEADER
 from schemas.codes import INTERNAL_TOPICS
 
 _NO_PATHS = (
-    "A later step cannot read the records of a redacted run, of a running cluster without --payloads, or of an "
-    "address with credentials in it. Run audit, which is one step."
+    "A later step cannot read the records again if the run is redacted, if it fetched from a cluster "
+    "without --payloads, or if the address of the input contains credentials. Use the command audit, "
+    "which does everything in one step."
 )
 
 
@@ -34,7 +35,9 @@ def describe_needs(run: Run) -> list[str]:
     if not all(
         file.path for file in hide_private_parts(run.plan, is_redacted=run.config.redact).files
     ):
-        return [f"This run cannot pass, because it has deep or gate.records. {_NO_PATHS}"]
+        return [
+            f"This run cannot pass, because deep and gate.records need the contents of records. {_NO_PATHS}"
+        ]
     last_step = "detect" if run.config.gate.records.rules else "replay"
     return [
         f"Keep the input unchanged until {last_step} has finished, because that step reads the records."

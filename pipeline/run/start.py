@@ -141,6 +141,6 @@ def check_same_cluster(history: list[dict[str, Any]], cluster_id: str) -> None:
     cluster_ids = {row["cluster_id"] for row in history} - {UNKNOWN_CLUSTER}
     if cluster_ids and cluster_id not in cluster_ids:
         raise UsageError(
-            f"the output root belongs to cluster {sorted(cluster_ids)[0]}, the input to {cluster_id}: "
-            "use another --output"
+            f"the output holds runs of cluster {sorted(cluster_ids)[0]}, but the input is from cluster "
+            f"{cluster_id}. Use another --output, because each cluster needs its own"
         )

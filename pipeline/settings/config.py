@@ -36,7 +36,7 @@ RunId = Annotated[
     str,
     require_format(
         r"[A-Za-z0-9][A-Za-z0-9_.-]{0,79}",
-        "letters, digits, '_', '.' and '-', 80 at most, beginning with a letter or digit",
+        "at most 80 letters, digits, '_', '.' and '-', beginning with a letter or digit",
     ),
 ]
 _NOT_IN_FINGERPRINT = {
@@ -60,41 +60,51 @@ class Config(Strict):
 
     Attributes:
         inputs: the folders, files or addresses to read.
-        state_dirs: folders with state directories of Kafka Streams, whose stores are checked against their changelogs.
+        state_dirs: folders that hold state directories of Kafka Streams. The audit checks their stores against the
+            changelogs.
         output: the folder or address for tables and reports.
-        stage: the last stage to run; `audit` runs all of them.
-        run_id: the name of the run, which replaces a run of that name. None: the newest time in the logs and a hash.
-        cluster_id: the id of the cluster, if the input has no `meta.properties`.
-        as_of_ms: the moment that the verdict is about. A time after the end of the logs does not make anything older.
-            None: the newest time that a broker wrote in any log.
-        copy_started_ms: when the copy of running brokers began. Anything older by more than `marker_grace_ms` plus
-            `clock_skew_ms` was on disk by then.
-        kafka_version: the version of the brokers, such as 3.9.1. Defects that it has fixed are not looked for.
-        now_ms: the time to use instead of the clock.
-        marker_grace_ms: how long the coordinator may take to write a marker before it counts as missing.
-        clock_skew_ms: how far the clocks of two brokers may differ.
-        race_window_ms: a transactional offset commit this soon after the previous transaction's marker is exposed to
-            the race of KAFKA-17507.
-        transaction_max_timeout_ms: `transaction.max.timeout.ms` of the brokers. No transaction may be open for longer.
-        late_buffer_ms: an open transaction whose owner is not in the copy counts as hanging once it exceeds
-            `transaction_max_timeout_ms` by this much.
-        abort_scan_ms: `transaction.abort.timed.out.transaction.cleanup.interval.ms` of the brokers, which is how late
-            they notice a timeout. None: Kafka's default, 10 seconds if the copy or `kafka_version` proves 2.5 or
-            later, else the 60 seconds of older brokers.
-        transaction_state_partitions: the number of partitions of `__transaction_state`. None: as the checkpoints show.
-        applications: [applications](declared-applications.md) whose output is counted against their input.
-        suppressions: a file of findings that are accepted until a date. A relative path starts at the folder of the
-            settings. The default `suppressions.yaml` may be missing; any other file must exist. None: no suppressions.
+        stage: the last step to run. With `audit`, all steps run.
+        run_id: the name of the run. If the output has a run of this name, that run is replaced. By default, the name
+            is made of the newest time in the logs and a hash.
+        cluster_id: the id of the cluster. Set it if the input has no `meta.properties`.
+        as_of_ms: the time that the verdict is about. By default, this is the newest time that a broker wrote in any
+            log. A time after the end of the logs does not make a transaction count as older.
+        copy_started_ms: the time at which you began to copy the logs of running brokers. The audit then assumes that
+            the copy has everything that is older than this time by more than `marker_grace_ms` plus `clock_skew_ms`.
+        kafka_version: the version of the brokers, such as 3.9.1. The audit does not look for defects that this
+            version has fixed.
+        now_ms: the time that the audit uses as the current time. By default, it reads the clock.
+        marker_grace_ms: how long the coordinator may take to write a marker. After this time, the marker counts as
+            missing.
+        clock_skew_ms: how much the clocks of two brokers may differ.
+        race_window_ms: if a transactional offset commit follows the marker of the previous transaction within this
+            time, it counts as exposed to the race of KAFKA-17507.
+        transaction_max_timeout_ms: the brokers' setting `transaction.max.timeout.ms`. No transaction may be open for
+            longer.
+        late_buffer_ms: applies to an open transaction whose transactional id is not in the copy. It counts as hanging
+            when it has been open for `transaction_max_timeout_ms` plus this time.
+        abort_scan_ms: the brokers' setting `transaction.abort.timed.out.transaction.cleanup.interval.ms`, which says
+            how often they look for transactions that have timed out. By default, the audit assumes Kafka's default.
+            That is 10 seconds if the copy or `kafka_version` proves Kafka 2.5 or later, and otherwise 60 seconds.
+        transaction_state_partitions: the number of partitions of `__transaction_state`. By default, the audit takes
+            it from the checkpoint files of the copy.
+        applications: the [applications](declared-applications.md) whose output records the audit counts and compares
+            with their input.
+        suppressions: a file that lists findings which you accept until a date. A relative path starts at the folder
+            of the settings file. A file named `suppressions.yaml` may be missing, but any other file must exist.
+            Without this setting, nothing is suppressed.
         keep_runs: how many runs stay in the output. Older ones are removed.
-        max_examples: how many findings of one code and class the reports show. Tables and `findings.jsonl` hold all.
+        max_examples: how many findings of one code and class the reports show. The tables and `findings.jsonl` always
+            hold all findings.
         incremental: [continue where the previous run ended](incremental.md), and read, replay and store only what
             is new.
         read_all: read every byte again, even of segments that have not changed since an earlier run.
-        deep: compare the contents of records, and of the stores in `state_dirs`, by keyed hash. This reads the log
-            files a second time.
+        deep: also compare the contents of records, and of the stores in `state_dirs`. The audit compares keyed
+            hashes, and reads the log files a second time for this.
         redact: replace ids, hosts and folders with pseudonyms. The same name always gets the same pseudonym.
-        redact_key_file: a file with the key for pseudonyms, at least 16 characters. The environment variable
-            AUDIT_REDACT_KEY takes precedence. Without either, each run makes its own key.
+        redact_key_file: a file that holds the key from which pseudonyms are made. The key needs at least 16
+            characters. If the environment variable AUDIT_REDACT_KEY is set, it is used instead. Without either, each
+            run makes its own key.
     """
 
     inputs: Inputs = ()
@@ -202,13 +212,13 @@ def _find_suppressions(name: Any, settings: yaml_file.YamlFile | None = None) ->
         return None
     place = settings.locate("suppressions") if settings else "--"
     if not isinstance(name, str) or not name.strip():
-        raise ConfigError(f"{place}suppressions: a file is expected")
+        raise ConfigError(f"{place}suppressions: the value must be the path of a file")
     file = Path(settings.path if settings else "").parent / Path(name).expanduser()
     if not file.exists():
         # Every copy of conf/audit.yaml names the default file, even if nobody has created it.
         if settings and name == DEFAULT_SUPPRESSIONS:
             return None
-        raise ConfigError(f"{place}suppressions: {sanitise(str(file))}: No such file")
+        raise ConfigError(f"{place}suppressions: the file {sanitise(str(file))} does not exist")
     if file.is_dir():
         raise ConfigError(f"{place}suppressions: {sanitise(str(file))} is a folder, not a file")
     return str(file)

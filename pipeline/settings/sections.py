@@ -36,18 +36,21 @@ Certainty = Literal["proven", "proven_if_complete", "consistent_with", "suspicio
 
 
 class Cluster(Strict):
-    """A running cluster to audit in place of `inputs`.
+    """A running cluster to audit instead of `inputs`.
 
     Attributes:
-        bootstrap_server: brokers as HOST:PORT, separated by commas.
-        command_config: the client.properties that Kafka's own tools take.
-        map_address: pairs of ADVERTISED=REACHABLE, for brokers that are reached at another address.
-        max_bytes_per_second: the limit for all connections together, such as 50M. None: only the brokers' quotas.
-        payloads: store the keys, values and headers of records too.
-        tiered_storage: also fetch what is only in tiered storage.
+        bootstrap_server: the brokers to connect to, as HOST:PORT. Separate several with commas.
+        command_config: a file with client properties, such as the one that you give to Kafka's own tools.
+        map_address: pairs of the form ADVERTISED=REACHABLE. Use them if you reach a broker at another address than it
+            advertises.
+        max_bytes_per_second: the highest download rate of all connections together, such as 50M. By default, only the
+            brokers' quotas limit it.
+        payloads: also store the keys, values and headers of records.
+        tiered_storage: also fetch the records that are only in tiered storage.
         all_replicas: also fetch the followers that are in sync, to compare them with their leaders.
-        read_markers: let `blocked` read the batch headers around a hanging transaction of a user topic.
-        copy_folder: where an audit keeps what it fetched. None: `fetched` in the output; with `redact`, nowhere.
+        read_markers: let `blocked` read the batch headers around a hanging transaction in a user topic.
+        copy_folder: the folder in which an audit keeps the logs that it fetched. By default, this is `fetched` in the
+            output. With `redact`, they are not kept by default.
     """
 
     bootstrap_server: Text | None = None
@@ -65,10 +68,12 @@ class Rule(WithoutBlanks):
     """Sets other thresholds for some findings. The first rule whose patterns all match applies.
 
     Attributes:
-        code: the detectors that it applies to.
-        topic: the topics that it applies to. None also matches findings without a topic.
-        severity: the lowest severity that fails; with `none`, nothing fails. None keeps the general threshold.
-        certainty: the lowest certainty that fails. None keeps the general threshold.
+        code: the detectors that the rule applies to.
+        topic: the topics that the rule applies to. If you leave it out, the rule also applies to findings without a
+            topic.
+        severity: the lowest severity that fails a run. With `none`, these findings never fail it. By default,
+            `gate.severity` applies.
+        certainty: the lowest certainty that fails a run. By default, `gate.certainty` applies.
     """
 
     code: DetectorPatterns = "*"
@@ -80,7 +85,7 @@ class Rule(WithoutBlanks):
 def _check_table(written: str) -> str:
     name = written if "." in written else written.replace("_", ".", 1)
     if name not in TABLES:
-        raise ValueError(f"no table {written!r}{suggest_nearest(name, list(TABLES))}")
+        raise ValueError(f"there is no table {written!r}{suggest_nearest(name, list(TABLES))}")
     return name
 
 
@@ -100,11 +105,13 @@ class Gate(Strict):
     """A run fails if a new or open finding reaches both thresholds and is not suppressed.
 
     Attributes:
-        severity: the lowest severity that fails.
-        certainty: the lowest certainty that fails.
-        require: the detectors that must be able to judge. None: those whose inputs are present.
-        rules: exceptions by detector and topic.
-        max_copy_age_ms: how old the newest time that a broker wrote may be. None: any age.
+        severity: the lowest severity that fails a run.
+        certainty: the lowest certainty that fails a run.
+        require: the detectors that must be able to check the input. If one cannot, the run does not pass. By default,
+            these are the detectors for which the input has the necessary logs.
+        rules: other thresholds for some detectors or topics.
+        max_copy_age_ms: the run fails if the newest time that a broker wrote in the logs is older than this. By
+            default, the copy may have any age.
         suites: your own suites of Great Expectations. They do not change the name of a run.
         data_docs: write the Data Docs of Great Expectations into the run's folder.
     """
@@ -125,12 +132,16 @@ class Report(Strict):
     """Settings of the HTML report. Its charts draw the alert thresholds of your monitoring as lines.
 
     Attributes:
-        html_assets: whether style and script are inside the page, or in files beside it (`dir`).
-        docs_url: where the folder `docs` is published. Findings then link to the page of their detector.
-        timed_out_per_s: the threshold for transactions that time out per second.
-        ongoing: the threshold for transactions that are open at once.
-        commit_latency_ms: the threshold for the time from Prepare* to Complete*.
-        coordinator_backlog: the threshold for records of `__transaction_state` beyond the high watermark.
+        html_assets: with `inline`, the style and the script are inside the page. With `dir`, they are files next to
+            it.
+        docs_url: the address at which you have published the folder `docs`. Findings then link to the page of their
+            detector.
+        timed_out_per_s: your alert threshold for the number of transactions that time out per second.
+        ongoing: your alert threshold for the number of transactions that are open at the same time.
+        commit_latency_ms: your alert threshold for the time from the coordinator's decision (PrepareCommit or
+            PrepareAbort) to the end of a transaction.
+        coordinator_backlog: your alert threshold for the number of records of `__transaction_state` above the high
+            watermark.
     """
 
     html_assets: Annotated[Literal["inline", "dir"], ANY_CASE] = "inline"
@@ -145,26 +156,34 @@ def _check_pattern(text: str) -> str:
     try:
         groups = re.compile(text).groupindex
     except re.error as error:
-        raise ValueError(f"not a regular expression: {error}") from None
+        raise ValueError(f"this is not a regular expression: {error}") from None
     if "application" not in groups:
-        raise ValueError("write (?P<application>...) around the application's name")
+        raise ValueError(
+            "the pattern must have (?P<application>...) around the name of the application"
+        )
     return text
 
 
 class Health(Strict):
-    """Thresholds above which the use of transactions is reported as a weakness.
+    """Thresholds for findings about how applications use transactions, such as slow commits or frequent fencing.
 
     Attributes:
-        commit_latency_ms: the time from Prepare* to Complete*.
-        long_running_ms: the time from the first write of a transaction to its end.
-        near_timeout_share: the share of `transaction.timeout.ms` that a transaction used.
-        storm_fences: the number of transactions of one id that InitProducerId aborted within `storm_window_ms`.
-        storm_window_ms: the window for `storm_fences`.
-        reuse_fences: the number of transactions of one id that another instance aborted within `reuse_window_ms`.
-        reuse_window_ms: the window for `reuse_fences`.
-        forecast_days: producer epochs are reported if they will be used up within this many days.
-        unbounded_ids: the number of ids of one application, if most of them are used only once.
-        application_pattern: a regular expression whose group `application` finds that name in a transactional id.
+        commit_latency_ms: the longest normal time from the coordinator's decision (PrepareCommit or PrepareAbort) to
+            the end of a transaction.
+        long_running_ms: the longest normal time from the first write of a transaction to its end.
+        near_timeout_share: a transaction counts as close to its timeout if it used this share of its
+            `transaction.timeout.ms`.
+        storm_fences: a transactional id is reported if InitProducerId aborted this many of its transactions within
+            `storm_window_ms`.
+        storm_window_ms: the length of time in which `storm_fences` are counted.
+        reuse_fences: a transactional id is reported if another instance aborted this many of its transactions within
+            `reuse_window_ms`.
+        reuse_window_ms: the length of time in which `reuse_fences` are counted.
+        forecast_days: a producer is reported if it will run out of epochs within this many days.
+        unbounded_ids: an application is reported if it has this many transactional ids, and used most of them only
+            once.
+        application_pattern: a regular expression that finds the name of the application in a transactional id. The
+            name is what its group `application` matches.
     """
 
     commit_latency_ms: Milliseconds = Field(default=5_000, ge=1)
@@ -180,15 +199,15 @@ class Health(Strict):
 
 
 class Selection(Strict):
-    """Limits what is shown and gated, but not what is replayed. A selection that matches nothing is refused.
+    """Selects the findings that are shown and count for the verdict. A selection that matches nothing is an error.
 
     Attributes:
-        topics: only these topics. Partitions of other user topics are not read.
-        transactional_id: only these transactional ids.
-        group: only these consumer groups.
-        producer_id: only this producer id.
-        since_ms: only findings that end at or after this time.
-        until_ms: only findings that begin before this time.
+        topics: select only these topics. The partitions of other user topics are not read.
+        transactional_id: select only these transactional ids.
+        group: select only these consumer groups.
+        producer_id: select only this producer id.
+        since_ms: select only findings that end at or after this time.
+        until_ms: select only findings that begin before this time.
     """
 
     topics: Patterns | None = None
@@ -202,5 +221,5 @@ class Selection(Strict):
     def _check_time_order(self) -> Selection:
         since_ms, until_ms = self.since_ms, self.until_ms
         if since_ms is not None and until_ms is not None and since_ms > until_ms:
-            raise ValueError("since is later than until, so nothing lies between them")
+            raise ValueError("since is later than until, so the selection would be empty")
         return self

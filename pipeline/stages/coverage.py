@@ -78,7 +78,11 @@ def measure_coverage(
         max(longest_ms, past.longest_timeout_ms),
     )
     replicas = set_frontiers(replicas, first)
-    before = read_stored_ends(config.output, earlier_runs, replicas)
+    before = read_stored_ends(
+        lambda run_id: stored.read_rows(silver.REPLICA, config.output, run_id).to_pylist(),
+        earlier_runs,
+        replicas,
+    )
     coverage = read_ranges.compute_coverage(
         plan, replicas, newest, counts, config, longest_ms, before
     )

@@ -69,12 +69,21 @@ def list_members(path: str) -> Iterator[Member]:
         for count, member in enumerate(members, 1):
             total += member.size
             if count > MAX_MEMBERS:
-                raise WireError(f"more than {MAX_MEMBERS} members", "too_large")
+                raise WireError(
+                    f"the archive has more than {MAX_MEMBERS} members, which is the limit of the audit",
+                    "too_large",
+                )
             if total > MAX_BYTES or (total > RATIO_FROM_BYTES and total > packed * MAX_RATIO):
-                raise WireError(f"unpacks to more than {total} bytes", "too_large")
+                raise WireError(
+                    f"the archive unpacks to {total:,} bytes or more, which is more than the audit allows for an "
+                    "archive of its size",
+                    "too_large",
+                )
             yield member
     except (*UNPACK_ERRORS, tarfile.TarError, OverflowError, UnicodeError):
-        raise WireError("the archive is cut or damaged: copy it again", "bad_length") from None
+        raise WireError(
+            "the archive is incomplete or damaged. Copy it again", "bad_length"
+        ) from None
 
 
 class _Info(tarfile.TarInfo):
@@ -103,7 +112,7 @@ class _Info(tarfile.TarInfo):
             tarfile.GNUTYPE_LONGLINK,
         )
         if is_extension and info.size > _HEADER_BYTES:
-            raise WireError("a header of more than 1 MiB", "too_large")
+            raise WireError("the archive has a header of more than 1 MiB", "too_large")
         return info
 
 
@@ -158,7 +167,7 @@ def _list_zip(path: str) -> Iterator[Member]:
             if why is None and info.flag_bits & _ENCRYPTED:
                 why = "encrypted"
             if why is None and info.compress_type not in _ZIP_METHODS:
-                why = "an unusual compression"
+                why = "compressed with a method that the audit cannot read"
             place = encode_place(ZIP, number, info.file_size, f"{info.CRC:08x}", path)
             yield Member(name, "" if why else place, info.file_size, why)
 
@@ -166,7 +175,7 @@ def _list_zip(path: str) -> Iterator[Member]:
 def _check_name(name: str) -> tuple[str, str | None]:
     """Returns the name without `./`, and the reason if it must not be used."""
     if name.startswith("/") or "\\" in name or ":" in name.split("/", 1)[0]:
-        return name, "an absolute or foreign name"
+        return name, "its name is an absolute path or a Windows path"
     if "\0" in name or ".." in name.split("/"):
-        return name, "a name that leaves the archive"
+        return name, "its name points outside the archive"
     return posixpath.normpath(name), None

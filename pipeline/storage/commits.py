@@ -169,10 +169,14 @@ def _check_layout(delta: DeltaTable, folder: str) -> None:
     """Refuses a table whose files would be misread: columns are found by name, and runs by partition."""
     metadata = delta.metadata()
     if metadata.configuration.get("delta.columnMapping.mode", "none") != "none":
-        raise OutputConflict(f"{folder} uses column mapping: turn it off, or use another --output")
+        raise OutputConflict(
+            f"the table {folder} uses column mapping, which the audit cannot write. Turn it off, or use "
+            "another --output"
+        )
     if metadata.partition_columns not in ([RUN], [RUN, KIND]):
         raise OutputConflict(
-            f"{folder} is not partitioned as an audit writes it (by {RUN}): use another --output"
+            f"the table {folder} is not partitioned by {RUN}, so the audit cannot write to it. Use another "
+            "--output"
         )
 
 
@@ -273,7 +277,8 @@ def _grow_schema(stored: Schema, declared: Schema, folder: str) -> Schema:
     for field in declared.fields:
         if types.get(field.name, field.type).to_json() != field.type.to_json():
             raise OutputConflict(
-                f"{folder}: column {field.name} has another type than this version writes: use another --output"
+                f"the column {field.name} of the table {folder} has another type than this version of the audit "
+                "writes. Use another --output"
             )
     commented = {field.name: field for field in declared.fields}
     kept = [

@@ -51,7 +51,9 @@ def find_holder(output: str) -> str | None:
     left_s = lease.expires_s - time.time()
     if left_s <= 0:
         return None
-    return f"{sanitise(lease.holder)} (if it was killed, the lock expires in {left_s:.0f} s)"
+    return (
+        f"{sanitise(lease.holder)} (if that process was killed, the lock expires in {left_s:.0f} s)"
+    )
 
 
 @contextmanager
@@ -74,7 +76,9 @@ def hold(output: str, holder: str, wait_s: float) -> Iterator[None]:
     while not keeper.extend(DURATION_S, may_take_over=True):
         if time.monotonic() >= deadline:
             other = find_holder(output) or "another run"
-            raise OutputLocked(f"{output} is in use by {other}; --wait SECONDS waits for it")
+            raise OutputLocked(
+                f"{output} is in use by {other}. To wait until it is free, add --wait SECONDS"
+            )
         time.sleep(POLL_EVERY_S)
     has_ended = threading.Event()
     renewing = threading.Thread(target=keeper.renew_until, args=(has_ended,), daemon=True)
@@ -124,7 +128,7 @@ class _Keeper:
     def check(self) -> None:
         if self._is_low() and (not self.extend(DURATION_S) or self._is_low()):
             raise OutputLocked(
-                f"{self.output}: this run lost its lock and stopped writing; run it again"
+                f"this run lost its lock on {self.output}, so it stopped writing. Run it again"
             )
 
     def _is_low(self) -> bool:

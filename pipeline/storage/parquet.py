@@ -64,7 +64,10 @@ class File(NamedTuple):
 def with_run(table: Table) -> Table:
     """Returns a table as readers see it, with the run as its last column."""
     columns = [column for column in table.columns if column.name != RUN]
-    doc = "The run that wrote the row. Filter and join on it too: keys repeat between runs."
+    doc = (
+        "The run that wrote the row. Use it in every filter and join, because different runs have the "
+        "same keys."
+    )
     return table._replace(columns=(*columns, Column(RUN, "string", doc)))
 
 
@@ -82,7 +85,9 @@ def open_file(address: str, footer: pq.FileMetaData | None = None) -> Iterator[p
     except (pa.ArrowInvalid, OSError) as error:
         cause = "it is missing" if isinstance(error, FileNotFoundError) else str(error)[:200]
         raise StorageError(
-            sanitise(f"{address} cannot be read ({cause}): restore it, or audit again")
+            sanitise(
+                f"{address} cannot be read ({cause}). Restore the file, or run the audit again"
+            )
         ) from error
 
 

@@ -37,18 +37,25 @@ class FailureCause(Enum):
     """A known error of a storage library. The value says what to check."""
 
     UNTRUSTED = (
-        "the storage's certificate was refused: check its host name and dates; for a private authority set "
-        "SSL_CERT_FILE (AWS_CA_BUNDLE is not read)"
+        "the certificate of the storage is not trusted. Check its host name and its dates. If a private "
+        "certificate authority signed it, set SSL_CERT_FILE. The audit does not read AWS_CA_BUNDLE"
     )
-    NO_BUCKET = "there is no such bucket: create it, or check its name"
-    DENIED = "access was refused: check the credentials (AWS_ACCESS_KEY_ID, AWS_PROFILE) and their rights"
-    THROTTLED = "the storage is throttling requests or unavailable (503 SlowDown): try again later"
-    SERVER_ERROR = "the storage answers with a server error: try again later"
+    NO_BUCKET = "the bucket does not exist. Check its name, or create it"
+    DENIED = (
+        "the storage denied access. Check the credentials (AWS_ACCESS_KEY_ID, AWS_PROFILE) and their "
+        "permissions"
+    )
+    THROTTLED = (
+        "the storage is throttling requests, or is unavailable (503 SlowDown). Try again later"
+    )
+    SERVER_ERROR = "the storage answered with a server error. Try again later"
     TIMED_OUT = (
-        "the storage does not answer before the timeout: check AWS_ENDPOINT_URL and the network"
+        "the storage did not answer before the timeout. Check AWS_ENDPOINT_URL and the network"
     )
-    UNREACHABLE = "the storage does not answer: check AWS_ENDPOINT_URL, AWS_REGION and the network"
-    DAMAGED_LOG = "a file in _delta_log is damaged: restore it, or use another --output"
+    UNREACHABLE = (
+        "the storage cannot be reached. Check AWS_ENDPOINT_URL, AWS_REGION and the network"
+    )
+    DAMAGED_LOG = "a file in _delta_log is damaged. Restore it, or use another --output"
 
 
 _SIGNS = {
@@ -107,17 +114,20 @@ def check_address(address: str) -> None:
     scheme, _, rest = normalise(address).partition("://")
     if scheme not in SCHEMES:
         choices = ", ".join(f"{name}://" for name in SCHEMES)
-        raise UsageError(f"--output: {scheme}:// cannot be written; use a folder or {choices}")
+        raise UsageError(
+            f"--output: the audit cannot write to {scheme}://. Use a folder, or an address that begins with "
+            f"one of {choices}"
+        )
     # In Azure's addresses, the name before the @ is the container.
     if "?" in rest or re.search(r":.*@" if scheme.startswith("abfs") else "@", rest):
         raise UsageError(
-            "--output: the address is printed in reports, so it takes no credentials or options; set "
+            "--output: the address must not contain credentials or options, because reports print it. Set "
             "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL instead"
         )
     if not re.fullmatch(r"[\w.:@-]+(/(?!\.\.?(/|\Z))[\w.=-]+)*/?", rest, re.ASCII):
         raise UsageError(
-            f"--output {sanitise(address)}: write {scheme}://BUCKET/FOLDER with names made of letters, digits, "
-            "'_', '.', '=' and '-'"
+            f"--output {sanitise(address)}: the address must have the form {scheme}://BUCKET/FOLDER. The "
+            "names may contain only letters, digits, '_', '.', '=' and '-'"
         )
 
 

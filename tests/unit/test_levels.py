@@ -34,7 +34,7 @@ set_up.extend_and_restart = lambda level: None
 _USES = {
     Level.HELP: "assert run(['audit', '--help']) == run(['--version']) == 0; import pipeline.collect",
     Level.CLUSTER: """
-import jobs.blocked, jobs.fetch, jks, requests
+import jobs.blocked, jobs.fetch, pipeline.ingest.redaction, jks, requests
 assert run(['explain', 'zombie_write']) == 0
 assert run(['doctor', '--input', {logs!r}, '--output', {output!r}]) == 0
 """,

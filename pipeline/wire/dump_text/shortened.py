@@ -29,7 +29,8 @@ def describe_transactions(lines: Iterable[str]) -> list[str]:
         if producer_id is not None and (marker or fields.get("iscontrol") == "true"):
             if (first := first_offsets.pop((log, producer_id), None)) is not None:
                 ended.append(
-                    f"producer {producer_id} from offset {first}, ended by a marker at offset {offset}"
+                    f"producer {producer_id} began a transaction at offset {first}, and a marker ended it at offset "
+                    f"{offset}"
                 )
                 marker_offset = offset
         elif producer_id is not None and (
@@ -40,6 +41,9 @@ def describe_transactions(lines: Iterable[str]) -> list[str]:
         if marker and offset == marker_offset:
             ended[-1] += f" ({marker[1]})"
     return [
-        f"producer {producer_id} from offset {offset}, open where its lines end (no marker)"
+        (
+            f"producer {producer_id} began a transaction at offset {offset}, and these lines have no marker "
+            "for it"
+        )
         for (_, producer_id), offset in first_offsets.items()
     ] + ended
