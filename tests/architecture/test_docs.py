@@ -69,7 +69,7 @@ def test_fixed_versions_are_given_for_every_class() -> None:
         assert "*" in module.FIXED_IN or named == class_names, module.CODE
     page = explain.PAGES["marker_audit"]
     assert "* `wrong_epoch`: KAFKA-19446" in page
-    assert "* every other class: no defect known" in page
+    assert f"* every other class: {detect.marker_audit.FIXED_IN['*']}" in page
 
 
 @pytest.mark.parametrize("file", TEXTS, ids=_name)

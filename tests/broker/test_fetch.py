@@ -14,6 +14,7 @@ import kafka_transaction_audit as kta
 from jobs import cli
 from kafka_transaction_audit.testing import KafkaAudit
 from pipeline.cluster import fetch
+from pipeline.coverage import fetched_copies
 from pipeline.coverage.report import summarise_coverage
 from pipeline.detect.extents import describe_detectors, find_unmet_needs
 from pipeline.run import selection
@@ -113,7 +114,8 @@ def test_deleted_and_recreated_topics_are_noticed(lab, tmp_path):
     for topic in ("gone", "again"):
         lab.ask.delete(topic)
     write_batches(lab, lab.create_topic("again", 1), 3)
-    assert "again-0: deleted and re-created" in run_fetch(tmp_path, *_log_in(lab))["notes"][1]
+    note = run_fetch(tmp_path, *_log_in(lab))["notes"][1]
+    assert note.startswith(f"again-0: {fetched_copies._CHANGES['re-created']}")
     assert [folder.name for folder in tmp_path.glob("*/[ag]*-?")] == ["again-0"]
 
 

@@ -16,6 +16,7 @@ from pyarrow import fs
 from pipeline.model.installation import CONF, ROOT, SAMPLE
 from pipeline.report.expectation import find_mismatches
 from pipeline.storage import store
+from pipeline.storage.store import FailureCause
 from tests.e2e.processes import QUICK_JVM, run_command, run_standalone_cluster, write_script
 from tests.reliability.test_leaks import find_leaks
 from tests.storage import servers
@@ -124,7 +125,11 @@ def test_input_and_output_on_s3(audit: Audit, folder: Path, aws_variables: dict[
     [
         ("../logs", "hidden", "does not see the driver's files in --output"),
         (str(SAMPLE / "logs"), "../refused", "logs: it is missing or unreadable there"),
-        ("../logs", "s3://audits/refused", "--output s3://audits/refused: access was refused"),
+        (
+            "../logs",
+            "s3://audits/refused",
+            f"--output s3://audits/refused: {FailureCause.DENIED.value}",
+        ),
         ("s3://audits/logs", "../refused", "--input s3://audits/logs: the storage refuses"),
     ],
     ids=["local output", "local input", "S3 output", "S3 input"],

@@ -54,7 +54,14 @@ def test_what_cannot_be_read_is_named_once(copy: Path) -> None:
         checkpoint.write_bytes(b"\xff\xff")
     (only,) = list_gaps(copy)
     assert only.folder.endswith(HIGH_WATERMARKS)
-    assert only.what.startswith("it cannot be read (")
+    assert only.fix
+
+
+def test_a_compressed_segment_is_not_to_be_copied_again(copy: Path) -> None:
+    (next(copy.rglob("h-topic-1")) / f"{999:020d}.log.gz").write_bytes(b"\x1f\x8b")
+    (only,) = list_gaps(copy)
+    assert "gunzip" in only.what
+    assert only.fix is None
 
 
 def test_a_copy_without_any_coordinator(copy: Path) -> None:

@@ -117,9 +117,12 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
         (GROUPS + "billing a 0 - 12 - - - -", "incomplete"),
         (GROUPS + "billing a 0 14 12 -2 - - -", "open:set_from_outside"),
         (DESCRIBE, "no_rows"),
-        (DATA, "producer 7 from offset 20, open"),
-        (DATA + MARKER + "| offset: 21 endTxnMarker: ABORT", "marker at offset 21 (ABORT)"),
-        (DATA + "Dumping b-0/0.log\n" + MARKER, "producer 7 from offset 20, open"),
+        (DATA, "producer 7 began a transaction at offset 20, and these lines have no marker"),
+        (DATA + MARKER + "| offset: 21 endTxnMarker: ABORT", "offset 21 (ABORT)"),
+        (
+            DATA + "Dumping b-0/0.log\n" + MARKER,
+            "producer 7 began a transaction at offset 20, and these lines have no marker",
+        ),
     ],
 )
 def test_a_table_or_dump_is_read_without_an_audit(tmp_path, capsys, text, part):

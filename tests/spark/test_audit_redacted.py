@@ -12,6 +12,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from pipeline.audit import AuditResult
+from pipeline.ingest.redaction import AS_THEY_ARE
 from pipeline.model.errors import ConfigError, UsageError
 from pipeline.run import rejudge
 from pipeline.settings import secret
@@ -81,11 +82,11 @@ def test_no_name_leaves(
     text = read_everything(tmp_path / "hidden") + read_screen(hidden)
     assert [transactional_id for transactional_id in sorted(ids) if transactional_id in text] == []
     assert KEY not in text
-    assert "the same in every run with this key" in read_screen(hidden)
+    assert hidden.summary["redaction"]["text"] in read_screen(hidden)
     assert hidden.summary["command_line"] == ["spark-submit.sh", "--input", "***", "--group=***"]
     assert count_findings(plain) == count_findings(hidden)
     assert (plain.verdict, plain.exit_code) == (hidden.verdict, hidden.exit_code)
-    with pytest.raises(UsageError, match="names as they are: use another --output"):
+    with pytest.raises(UsageError, match=f"{AS_THEY_ARE}.*--output"):
         run_audit(spark, tree, tmp_path / "plain", redact=True)
     pseudonym = next(
         row["transactional_id"] for row in list_findings(hidden) if row["transactional_id"]
@@ -95,7 +96,7 @@ def test_no_name_leaves(
     )
     assert {row["transactional_id"] for row in rejudge.report(selecting).examples} == {pseudonym}
     monkeypatch.delenv(secret.VARIABLE)
-    with pytest.raises(ConfigError, match="another key"):
+    with pytest.raises(ConfigError, match=secret.VARIABLE):
         rejudge.report(selecting.model_copy(update={"selection": Selection(group="orders")}))
 
 
@@ -107,6 +108,6 @@ def test_without_a_key_runs_do_not_compare(
     source, output = recording("08a") / "logs", tmp_path / "out"
     first = run_audit(spark, source, output, redact=True, run_id="first")
     second = run_audit(spark, source, output, redact=True, run_id="second")
-    assert "do not compare over nights" in read_screen(second)
+    assert second.summary["redaction"]["text"] in read_screen(second)
     assert first.summary["redaction"]["key_name"] != second.summary["redaction"]["key_name"]
     assert {finding["status"] for finding in list_findings(second)} == {"new"}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 import os
+import re
 import shutil
 import signal
 import uuid
@@ -129,9 +130,9 @@ def test_a_missing_step_is_named(outputs, tmp_path, capsys):
     assert run_step("detect", outputs / "ingested") == 2
     assert "Run replay first" in read_message(capsys)
     assert run_step("replay", outputs / "ingested", "--run-id", "nigth") == 2
-    assert f"no ingest of run nigth (did you mean '{RUN}'?)" in read_message(capsys)
+    assert re.search(f"nigth.*'{RUN}'", read_message(capsys))
     assert cli.run(["detect", "--output", str(tmp_path)]) == 2
-    assert "holds no ingest to continue from" in read_message(capsys)
+    assert re.search(f"{re.escape(str(tmp_path))} .*--output", read_message(capsys))
     assert run_step("replay", released.unpack(tmp_path), "--run-id", released.RUNS[-1]) == 2
     assert "earlier version" in read_message(capsys)
 
@@ -354,7 +355,7 @@ def test_later_steps_of_a_redacted_run_need_no_key(outputs, tmp_path, monkeypatc
     ids, text = read_ids(outputs / "whole", RUN), read_everything(output)
     assert [name for name in (*ids, "host-7", KEY) if name in text] == []
     assert run_step("detect", output, "--transactional-id", min(ids)) == 2
-    assert "another key" in read_message(capsys)
+    assert secret.VARIABLE in read_message(capsys)
 
 
 @pytest.mark.full

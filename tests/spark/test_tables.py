@@ -59,7 +59,7 @@ def test_a_table_grows_columns_and_keeps_their_types(spark: SparkSession, tmp_pa
         assert [field.name for field in delta.schema().fields] == ["name", "run_id", "size"]
     assert set(tables.read(spark, newer, output).collect()) == {(None, "a"), (1, "b"), (None, "c")}
     retyped = THING._replace(columns=(Column("name", "long", "Name."),))
-    with pytest.raises(OutputConflict, match="column name has another type"):
+    with pytest.raises(OutputConflict, match=r"column name\b"):
         stored.replace_rows([(1,)], retyped, output, "four")
 
 

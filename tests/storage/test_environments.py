@@ -1,6 +1,7 @@
 """Outputs among unrelated variables, behind a private certificate, and on a file system without hard links."""
 
 import os
+import re
 import shutil
 import ssl
 import subprocess
@@ -51,10 +52,11 @@ def test_a_refused_certificate_is_named(tmp_path, monkeypatch):
         use_server(endpoint, monkeypatch)
         monkeypatch.setenv("AWS_ENDPOINT_URL", f"https://{endpoint}")
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        untrusted = re.escape(store.FailureCause.UNTRUSTED.value)
         try:
-            with pytest.raises(AuditError, match=r"certificate was refused.*SSL_CERT_FILE"):
+            with pytest.raises(AuditError, match=untrusted):
                 store.check_writable("s3://audits/out")
-            with pytest.raises(AuditError, match="certificate was refused"):
+            with pytest.raises(AuditError, match=untrusted):
                 build_plan([f"s3://copies/night?endpoint_override={endpoint}&region=us-east-1"])
         finally:
             server.shutdown()

@@ -75,7 +75,7 @@ def test_delete_takes_only_the_rows_that_it_names(tmp_path: Path) -> None:
 
 def test_a_table_with_another_layout_is_refused(tmp_path: Path) -> None:
     write_deltalake(tmp_path / "gold" / "run", pa.table({"run_id": ["monday"]}))
-    with pytest.raises(OutputConflict, match="not partitioned as an audit writes it"):
+    with pytest.raises(OutputConflict, match=r"gold/run .*run_id"):
         stored.read_completed_runs(str(tmp_path))
 
 

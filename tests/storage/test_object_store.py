@@ -21,6 +21,7 @@ from pipeline.ingest import segment_cache
 from pipeline.model.errors import OutputLocked, StorageError
 from pipeline.run import rejudge
 from pipeline.storage import lease, store, stored
+from pipeline.storage.store import FailureCause
 from schemas import bronze
 from schemas.table import Column, Table
 from tests import s3_server
@@ -96,7 +97,7 @@ def test_commands_work_on_a_stored_output(
 @pytest.mark.parametrize("job", ["audit", "gate", "report", "show", "doctor"])
 def test_commands_name_a_missing_bucket(output: str, job: str, capsys: Capture) -> None:
     assert cli.run([job, "--output", "s3://absent/prod"]) == (2 if job == "doctor" else 4)
-    assert "there is no such bucket" in "".join(capsys.readouterr())
+    assert FailureCause.NO_BUCKET.value in "".join(capsys.readouterr())
 
 
 @on_seaweedfs
@@ -108,7 +109,7 @@ def test_commands_name_refused_credentials(
     monkeypatch.setenv(variable, "mistyped")
     assert cli.run([job, "--output", output]) == 4
     (line,) = capsys.readouterr().err.splitlines()
-    assert "access was refused" in line
+    assert FailureCause.DENIED.value in line
     assert "mistyped" not in line
 
 
@@ -176,9 +177,9 @@ def test_a_holder_whose_lease_was_taken_writes_nothing(
     with lock.hold(output):
         advance_clock(monkeypatch, lease.DURATION_S)
         assert lease._Keeper(output, "the next run").extend(lease.DURATION_S, may_take_over=True)
-        with pytest.raises(OutputLocked, match="lost its lock"):
+        with pytest.raises(OutputLocked, match=re.escape(output)):
             stored.replace_rows([("a",)], THING, output, "monday")
-        with pytest.raises(OutputLocked, match="lost its lock"):
+        with pytest.raises(OutputLocked, match=re.escape(output)):
             store.write_files(output, {"summary.json": ["{}"]})
     assert not stored.exists(THING, output)
     assert lock.describe_holder(output).startswith("the next run")
@@ -213,15 +214,18 @@ def test_a_store_that_goes_away_is_an_error_and_no_empty_table(
 ) -> None:
     stored.replace_rows([("old",)], THING, output, "monday")
     monkeypatch.setattr(store, "ATTEMPTS", 1)
+    no_answer = "|".join(
+        re.escape(cause.value) for cause in (FailureCause.UNREACHABLE, FailureCause.TIMED_OUT)
+    )
     for part in (b".parquet", b".json", b"HTTP"):
         with (
             start_proxy(endpoint, lambda data, part=part: part in data) as url,
             monkeypatch.context() as patch,
         ):
             patch.setenv("AWS_ENDPOINT_URL", url)
-            with pytest.raises(StorageError, match="does not answer"):
+            with pytest.raises(StorageError, match=no_answer):
                 stored.replace_rows([("new",)], THING, output, "monday")
-            with pytest.raises(StorageError, match="does not answer"):
+            with pytest.raises(StorageError, match=no_answer):
                 stored.read_rows(THING, output, "monday")
     assert stored.read_rows(THING, output, "monday").to_pylist() == [{"name": "old"}]
 

@@ -193,8 +193,9 @@ def test_members_and_unpacked_bytes_are_limited(tmp_path, monkeypatch):
         info.size = 50 << 20
         archive.addfile(info, io.BytesIO(bytes(info.size)))
     monkeypatch.setattr(archives, "RATIO_FROM_BYTES", 1 << 20)
-    with pytest.raises(WireError, match="unpacks to more"):
+    with pytest.raises(WireError, match=f"{info.size:,}") as raised:
         list(list_members(str(bomb)))
+    assert raised.value.reason == "too_large"
 
 
 def test_the_size_of_a_header_is_limited(tmp_path):
@@ -202,7 +203,7 @@ def test_the_size_of_a_header_is_limited(tmp_path):
     info.type, info.size = tarfile.GNUTYPE_LONGNAME, 1 << 40
     path = tmp_path / "a.tar"
     path.write_bytes(info.tobuf(tarfile.GNU_FORMAT) + bytes(1024))
-    with pytest.raises(WireError, match="a header of more"):
+    with pytest.raises(WireError, match="1 MiB"):
         list(list_members(str(path)))
 
 

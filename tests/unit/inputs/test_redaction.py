@@ -82,7 +82,8 @@ def test_a_failure_shows_only_its_type():
 
     with pytest.raises(AuditError) as raised:
         list(redaction.redact_batches(fail(), NAMES))
-    assert str(raised.value) == "KeyError while a file was read"
+    assert "KeyError" in str(raised.value)
+    assert "payments" not in str(raised.value)
     assert raised.value.__cause__ is None
     assert raised.value.__suppress_context__
 
