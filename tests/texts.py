@@ -10,6 +10,11 @@ def find_numbers(text: str) -> list[str]:
     return _NUMBER.findall(text)
 
 
+def has_parts(text: str, parts: str) -> bool:
+    """Whether a text has some names and numbers in this order. In `parts`, ` ... ` stands for any words."""
+    return re.search(".*".join(map(re.escape, parts.split(" ... "))), text, re.S) is not None
+
+
 class NamesNumbers:
     """Equals every text that names exactly these numbers."""
 

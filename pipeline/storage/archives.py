@@ -21,6 +21,7 @@ from pipeline.wire.errors import WireError
 from pipeline.wire.limits import MIB
 
 SUFFIXES = (".tar", ".tar.gz", ".tgz", ".zip")
+NOT_REGULAR = "not a regular file"
 MAX_MEMBERS = 1_000_000
 MAX_BYTES = 4 << 40
 MAX_RATIO, RATIO_FROM_BYTES = 200, 16 << 30
@@ -127,7 +128,7 @@ def _list_tar(path: str, is_packed: bool) -> Iterator[Member]:
                     continue
                 name, why = _check_name(info.name)
                 if why is None and (not info.isreg() or info.issparse()):
-                    why = "not a regular file"
+                    why = NOT_REGULAR
                 if why is not None:
                     yield Member(name, "", info.size, why)
                     continue
@@ -163,7 +164,7 @@ def _list_zip(path: str) -> Iterator[Member]:
             name, why = _check_name(info.filename)
             mode = info.external_attr >> 16
             if why is None and stat.S_IFMT(mode) and not stat.S_ISREG(mode):
-                why = "not a regular file"
+                why = NOT_REGULAR
             if why is None and info.flag_bits & _ENCRYPTED:
                 why = "encrypted"
             if why is None and info.compress_type not in _ZIP_METHODS:

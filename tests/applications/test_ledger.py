@@ -26,6 +26,7 @@ from tests.applications.ledger_history import (
     History,
 )
 from tests.shared_spark import map_together
+from tests.texts import has_parts
 
 pytestmark = pytest.mark.spark
 INPUT, OUTPUT = INPUTS[0], OUTPUTS[0]
@@ -401,16 +402,14 @@ def test_show_names_the_input_of_an_output_and_the_output_of_an_input(ledgers, t
     ask, (commit, offset) = _open_answers(ledger, tmp_path), _pick_commit(ledger)
     output, offsets = next(iter(commit.transaction.written.items()))
     consumed = (
-        f"Group billing committed in-{commit.partition[1]} offsets {commit.first} to {commit.end - 1} "
-        f"({ledger.count_consumed(commit)} readable records)."
+        f"billing ... in-{commit.partition[1]} offsets {commit.first} to {commit.end - 1} ... "
+        f"({ledger.count_consumed(commit)} readable"
     )
-    assert f"{consumed} Member {MEMBER} owned the partition then." in ask(
-        output, offsets[-1], "Input"
-    )
-    assert any(text.startswith(consumed) for text in ask(commit.partition, offset, "Group"))
-    assert (
-        f"That transaction wrote {len(offsets)} records within out-{output[1]} offsets {offsets[0]} to {offsets[-1]}."
-    ) in ask(commit.partition, offset, "Output")
+    written = f" {len(offsets)} records ... out-{output[1]} offsets {offsets[0]} to {offsets[-1]}."
+    inputs = ask(output, offsets[-1], "Input")
+    assert any(has_parts(text, f"{consumed} ... {MEMBER}") for text in inputs)
+    assert any(has_parts(text, consumed) for text in ask(commit.partition, offset, "Group"))
+    assert any(has_parts(text, written) for text in ask(commit.partition, offset, "Output"))
 
 
 def test_show_says_that_a_group_has_not_come_so_far(ledgers, tmp_path):

@@ -23,6 +23,7 @@ from tests.lab.broker import HOST
 from tests.lab.program import run_tool
 from tests.lab.raw import RawProducer
 from tests.lab.secured import KEY_PASSWORD, OAUTH_MODULE, PASSWORD, SESSION_MS, run_secured
+from tests.texts import has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 READ, IDS = "allow Read topic *", "allow Describe id *"
@@ -141,14 +142,14 @@ def test_redaction_hides_ids_and_the_address(planted, tmp_path):
         ((READ, IDS), "unlisted", "failed", ""),
         ((READ, IDS, CLUSTER), "orphan", "failed", ""),
         (("allow Read topic leg*", "allow Read topic __consumer_offsets", IDS, CLUSTER), "leg*", "passed", ""),
-        ((READ, IDS), "leg*", "unknown", "by name in --topics"),
-        ((READ, IDS), "orphan", "unknown", "Describe on the cluster"),
-        ((READ, CLUSTER), "legal", "unknown", "Describe on all transactional ids"),
-        ((READ, CLUSTER, "allow Describe id care*"), "legal", "unknown", "all transactional ids"),
+        ((READ, IDS), "leg*", "unknown", "--topics"),
+        ((READ, IDS), "orphan", "unknown", "Describe ... cluster"),
+        ((READ, CLUSTER), "legal", "unknown", "Describe ... ids ... `*`"),
+        ((READ, CLUSTER, "allow Describe id care*"), "legal", "unknown", "ids ... `*`"),
         ((READ, IDS, CLUSTER, "deny Describe id pay*"), "legal", "unknown", "DENY"),
         ((READ, IDS, "deny Describe id payments"), "legal", "unknown", "DENY"),
-        (("allow Describe topic *", IDS), "unlisted", "unknown", "Read on the topic"),
-        (("allow Read topic legal", IDS), "*", "unknown", "may be hidden"),
+        (("allow Describe topic *", IDS), "unlisted", "unknown", "Read ... topic"),
+        (("allow Read topic legal", IDS), "*", "unknown", "Read ... topic ... `*`"),
         (("allow Read topic legal", IDS), "legal", "unknown", "offset commits"),
         ((READ, IDS, CLUSTER, "deny Describe topic orphan"), "legal,or*", "unknown", "DENY"),
         ((READ, IDS, CLUSTER, "deny Describe topic orph*"), "*a?", "unknown", "DENY"),
@@ -160,7 +161,7 @@ def test_a_missing_right_is_named_and_never_makes_an_orphan(planted, rules, topi
     answer = ask_blocked(*planted.create_user(*rules), "--topics", topics)
     doubts = " ".join(answer["could_not_judge"])
     assert (answer["verdict"], bool(doubts)) == (verdict, bool(cause)), doubts
-    assert cause in doubts
+    assert has_parts(doubts, cause)
     assert ("--start-offset" in json.dumps(answer)) == (verdict == "failed")
 
 

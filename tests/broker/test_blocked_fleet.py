@@ -135,7 +135,7 @@ def test_no_alarm_under_load_leader_changes_and_a_dying_coordinator(lab):
     lab.cluster.brokers[2].kill()
     assert visit("--topics", "patient")["verdict"] == "unknown"
     wait_until(lambda: _read_partitions(lab)[coordinator].leader is None)
-    assert "no live coordinator" in visit("--topics", "patient")["could_not_judge"][0]
+    assert "__transaction_state" in visit("--topics", "patient")["could_not_judge"][0]
     lab.start()
     wait_until(lambda: visit("--topics", "patient")["verdict"] == "passed")
     lab.cluster.brokers[2].pause()

@@ -15,6 +15,7 @@ from tests.lab.blocked import ask_blocked, select_hangs
 from tests.lab.fetching import run_fetch
 from tests.lab.lab import wait_until
 from tests.lab.raw import RawProducer
+from tests.texts import has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 PREFERRED = 0
@@ -76,7 +77,7 @@ def test_the_hang_is_named_and_a_rebuilt_replica_loses_no_record(lab, tmp_path):
     answer = ask_blocked(*options)
     (doubt,) = answer["could_not_judge"]
     assert answer["verdict"] == "unknown"
-    assert f"orders-0@0 on broker 1 (producer {late.producer_id}, transactional id late)" in doubt
+    assert has_parts(doubt, f"orders-0@0 ... broker 1 ... producer {late.producer_id} ... late")
     assert "kafka-reassign-partitions.sh" in doubt
     assert "--start-offset" not in json.dumps(answer)
     assert doubt in run_fetch(tmp_path / "copy", *options, exit_code=3)["missing"]

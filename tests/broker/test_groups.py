@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator
 
@@ -243,8 +244,8 @@ def test_what_hangs_is_found_where_nothing_follows(lab: Lab) -> None:
         }
         expected_faults.append(critical.keys() & {OFFSETS_TOPIC, QUIET})
     assert expected_faults == [{OFFSETS_TOPIC, QUIET}] * 2
-    assert "group stuck " in critical[OFFSETS_TOPIC]["advice"]
-    assert f"{TOPIC}-0 from 1 instead of 2" in critical[OFFSETS_TOPIC]["advice"]
+    assert "group stuck" in critical[OFFSETS_TOPIC]["advice"]
+    assert re.search(rf"{TOPIC}-0\D+1\D+2\b", critical[OFFSETS_TOPIC]["advice"])
     with pytest.raises(Refused, match="UnstableOffsetCommit"):
         _fetch_stable_offset(lab, "stuck")
 

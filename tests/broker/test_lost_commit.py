@@ -263,7 +263,7 @@ def test_after_the_id_has_expired(lab):
     hangs = index_hangs(findings)
     save_abort_and_send_again(lab, hangs[0])
     assert '"offset":2' in save(lab, hangs[OFFSETS_TOPIC])
-    assert "(receipts-0 of billing to 2)" in index_hangs(before)[OFFSETS_TOPIC]["advice"]
+    assert re.search(r"receipts-0\D+billing\D+2\b", index_hangs(before)[OFFSETS_TOPIC]["advice"])
     lab.ask.run_line(list_commands(hangs[OFFSETS_TOPIC])[-1])
     lab.ask.run_line(
         "kafka-consumer-groups.sh --bootstrap-server <host:port> --group billing --topic receipts:0 "

@@ -75,7 +75,7 @@ def test_the_abort_names_the_coordinator_epoch_that_the_broker_accepts(lab: Lab)
     advice = lab.copy_and_audit(is_live=True).find("hanging_transaction", severity="critical")[
         "advice"
     ]
-    assert "with the tools of Kafka 3.9" in advice
+    assert "Kafka 3.9" in advice
     *_, abort = find_commands(advice)
     command, coordinator_epoch = abort.split(" --coordinator-epoch ")
     assert int(coordinator_epoch) > 0

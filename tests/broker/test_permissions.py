@@ -17,6 +17,7 @@ from tests.lab.lab import wait_until
 from tests.lab.program import run_tool
 from tests.lab.raw import RawProducer, check, retry
 from tests.lab.secured import run_secured
+from tests.texts import has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full]
 VERSIONS = os.environ.get("BROKER_VERSIONS", "4.3.1 3.9.1 3.7.2").split()
@@ -76,7 +77,7 @@ def test_the_listed_permissions_for_named_topics_pass(lab, tmp_path):
 
 def test_the_resource_is_named_and_the_deny_rule_of_another_user_is_not(lab):
     (doubt,) = ask_blocked(*lab.create_user(*BY_NAME, IDS, CLUSTER))["could_not_judge"]
-    assert "the topic resource `*`" in doubt
+    assert has_parts(doubt, "topic ... `*`")
     assert "pay" not in doubt
 
 
@@ -87,7 +88,7 @@ def test_a_deny_rule_of_this_user_is_named_or_admitted_to_be_invisible(lab):
     options = lab.create_user(*rules)
     (doubt,) = ask_blocked(*options)["could_not_judge"]
     assert "DENY rule" in doubt
-    assert "Describe on the cluster" in doubt
+    assert has_parts(doubt, "Describe ... cluster")
     assert ask_blocked(*options, "--topics", "payments")["verdict"] == "unknown"
 
 

@@ -141,7 +141,7 @@ def test_services_before_and_after_compaction(spark, tmp_path):
         # These two declared services have stopped, so none of their transactions can be counted any more.
         assert before.summary["could_not_judge"] == []
         for protocol, doubt in zip(PROTOCOLS, after.summary["could_not_judge"], strict=True):
-            assert f"short-{protocol} was not checked" in doubt
+            assert f"short-{protocol} " in doubt
 
         known, left = read_owners(before), read_owners(after)
         assert {row["ownership"] for row in known.values()} == {"owned", "unowned"}

@@ -139,10 +139,7 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
         label for *_, label in GROUPS.values()
     ], answers
     for group, (topic, partition, offset, end, lag) in rows.items():
-        assert (
-            f"{topic}-{partition}: committed offset {offset}, log end {end}, lag {lag}"
-            in answers[group]
-        )
+        assert re.search(rf"{topic}-{partition}:\D+{offset}\D+{end}\D+{lag}\b", answers[group])
         if group != "pending":
             left = sum(map(int, re.findall(r"(\d+) readable", answers[group])))
             assert left == _count_received(lab, group, topic, int(partition), OFFSET_STORED), group
@@ -151,10 +148,10 @@ def test_show_agrees_with_consumers_and_tools(lab, spark, tmp_path, capsys, monk
         pytest.raises(KafkaException, match=r"UNSTABLE|TIMED_OUT"),
     ):
         consumer.committed([TopicPartition(TOPIC, 0)], timeout=1)
-    assert "11 is a COMMIT marker" in answers["on-marker"]
+    assert re.search(r"\b11\D+COMMIT", answers["on-marker"])
     assert "Committed offset 13 " in answers["deleted"]
     assert "4 rebalances" in answers["classic"]  # Two members came and went.
-    assert "Group passed had a lag of 14 in cut-0" in show(table)
+    assert re.search(r"passed\D+14\D+cut-0", show(table))
 
     metrics = stored.read_rows(gold.METRIC, str(output), result.summary["run_id"]).to_pylist()
     lags = {row["application"]: row["value"] for row in metrics if row["name"] == "group_lag"}

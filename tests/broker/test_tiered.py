@@ -21,6 +21,7 @@ from tests.lab import artifacts, workload
 from tests.lab.clients import consume_offsets, start_producer
 from tests.lab.fetching import run_fetch
 from tests.lab.lab import AuditedCopy, Lab, predict_hang, wait_until
+from tests.texts import has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(600)]
 
@@ -157,7 +158,7 @@ def test_a_slow_remote_read_does_not_end_the_log(
     delay.write_text("800")
     if not version.startswith(("3.6.", "3.7.")):
         (missing,) = run_fetch(copy, *options, exit_code=3)["missing"]
-        assert missing.startswith(f"2 partitions of {topic} could not be fetched")
+        assert has_parts(missing, f"2 partitions ... {topic}")
         threading.Timer(3, delay.write_text, ["0"]).start()
     run_fetch(copy, *options)
     audit = harness.read(copy)

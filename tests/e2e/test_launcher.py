@@ -20,6 +20,7 @@ from tests.e2e.processes import (
     run_command,
     write_script,
 )
+from tests.texts import has_parts
 
 
 def _path_without_java(folder: Path) -> str:
@@ -41,7 +42,7 @@ def test_an_unfit_python_is_2_unless_another_fits(tmp_path: Path, minor: int) ->
     write_script(tmp_path / "bin" / "python3", program)
     done = run_command(launcher, PATH=path)
     assert done.returncode == 2
-    assert done.stderr.startswith("error: Python 3.11 to 3.14 is needed")
+    assert has_parts(done.stderr, "error: ... Python ... 3.11 ... 3.14")
     assert done.stderr.count("\n") == 1
     write_script(tmp_path / "bin" / "python3.12", 'echo "3.12 $*"')
     assert run_command(launcher, PATH=path).stdout == "3.12 -P -m jobs.set_up\n"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import signal
 import subprocess
@@ -79,7 +80,7 @@ def test_never_two_at_once(tmp_path: Path) -> None:
 def test_an_output_that_cannot_be_made_is_one_line(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with (
-        pytest.raises(OutputLocked, match="cannot be written"),
+        pytest.raises(OutputLocked, match=os.strerror(errno.ENOTDIR)),
         lock.hold(str(tmp_path / "file" / "out")),
     ):
         pass

@@ -18,6 +18,7 @@ import pytest
 from pipeline.model.installation import ROOT
 from tests.e2e.processes import run_command
 from tests.recordings import recording
+from tests.texts import has_parts
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 
@@ -134,7 +135,7 @@ def test_a_running_session_gives_the_same_results(
             assert results["runs"][name][part] == value, f"{part} of recording {name}"
     assert results["batches"] == expected["batches"]
     if platform.release == "3.5":
-        assert "kafka_segments needs Spark 4.0 or newer" in results["source_batches"]
+        assert has_parts(results["source_batches"], "kafka_segments ... Spark 4.0")
     else:
         assert results["source_batches"] == expected["source_batches"]
 

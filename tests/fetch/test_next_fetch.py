@@ -8,6 +8,7 @@ import pytest
 
 from pipeline.cluster import fetch_log
 from pipeline.cluster.fetch_batches import NO_LEADER, LogChanged, explain_error
+from pipeline.coverage import fetched_copies
 from pipeline.coverage.completeness import find_gaps
 from pipeline.coverage.fetched_copies import describe_fetch
 from pipeline.coverage.report import summarise_coverage
@@ -138,7 +139,7 @@ def test_a_partition_without_leader_is_kept_but_not_judged(served, tmp_path):
     served[ORDERS].leader = 1
     assert served.fetch_into(tmp_path).fetched_bytes == 0
     shutil.rmtree(tmp_path / "broker-2")
-    assert "the folder of its broker is not in the copy" in list_doubts(harness.read(tmp_path))[0]
+    assert fetched_copies._REMOVED in list_doubts(harness.read(tmp_path))[0]
 
 
 def test_a_missing_last_coordinator_makes_no_orphan(served, tmp_path):

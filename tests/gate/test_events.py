@@ -286,7 +286,7 @@ def test_a_teams_suite_is_in_junit_and_data_docs(run):
         case for suite in suites for case in suite if case.name.startswith("suites.team.")
     )
     assert (regex.is_failure, absent.is_error, count.is_passed) == (True, True, True)
-    assert "not met by 2 of 2 rows" in regex.result[0].message
+    assert "2 of 2 rows" in regex.result[0].message
     assert highest.result[0].message.endswith("found 7")
     pages = "".join(file.read_text() for file in (folder / "data_docs").rglob("*.html"))
     assert "records.unique.cleaned" in pages

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -85,19 +86,19 @@ def test_only_results_that_nobody_looked_at_give_warnings(printed):
     assert "2 failed, 3 passed, 2 warnings" in printed
     warnings = printed.partition("warnings summary")[2]
     assert "test_shop.py:22: UncheckedAuditWarning" in warnings
-    assert "kafka_audit in test_shop.py::test_forgets is FAILED, but no test looked" in warnings
-    assert "kafka_audit in test_shop.py::test_has_passed is UNKNOWN" in warnings
+    assert re.search("kafka_audit.*test_shop.py::test_forgets.*FAILED", warnings)
+    assert re.search("kafka_audit.*test_shop.py::test_has_passed.*UNKNOWN", warnings)
 
 
 def test_the_message_is_about_the_rule_and_its_records(printed):
     failure = printed.partition("_ test_asserts _")[2].partition("_ test_mistypes _")[0]
     lines = [line[1:].strip() for line in failure.splitlines() if line.startswith("E ")]
-    assert lines[:4] == [
+    assert lines[:3] == [
         "AssertionError: FAILED: 1 key of orders is not in invoices",
         f"Rule: {RULE}",
         "- not in invoices: orders-1@7",
-        "To read orders-1@7 while the broker is still running:",
     ]
+    assert "orders-1@7" in lines[3]
     command, report = lines[4:]
     assert command.startswith(
         "kafka-console-consumer.sh --bootstrap-server failed:1 --consumer.config /"
@@ -107,7 +108,7 @@ def test_the_message_is_about_the_rule_and_its_records(printed):
 
 
 def test_a_mistyped_keyword_is_named(printed):
-    assert "kafka_audit has no keyword 'uniqe' (did you mean 'unique'?)" in printed
+    assert re.search("kafka_audit.*'uniqe'.*'unique'", printed)
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """`gate.records` on logs with one case in each topic; all cases of a copy share one audit."""
 
+import html
 import json
 import shutil
 from collections import Counter
@@ -18,6 +19,7 @@ from tests import builders
 from tests.builders import ABORT, COMMIT, Rec, batch, marker
 from tests.log_layout import LogDir, partition_metadata
 from tests.recordings import recording
+from tests.texts import has_parts
 
 pytestmark = pytest.mark.spark
 SECRET = b"private-payload-"
@@ -64,7 +66,7 @@ def assert_answer(summary, name, outcome, expected):
     (check,) = [check for check in summary["expectations"] if check["name"] == f"records.{name}"]
     assert check["outcome"] == outcome, check
     if isinstance(expected, str):
-        assert expected in check["evidence"][0]
+        assert has_parts(check["evidence"][0], expected)
         return
     offences = summary["records"]["comparisons"][check["name"]]
     assert {kind: offence["keys"] for kind, offence in offences.items()} == expected
@@ -82,9 +84,7 @@ def build_rules(cases):
     return rules
 
 
-RESTARTED = (
-    f"restarted: 2 keys occur twice; the second ones were written after {APPLICATION} restarted"
-)
+RESTARTED = f"restarted: 2 keys ... {APPLICATION}"
 STOPPED = [
     ("unique.restarted", "failed", RESTARTED),
     ("unique.orders", "passed", " 3 "),
@@ -188,23 +188,29 @@ def test_stopped_brokers(stopped, name, outcome, expected):
 def test_every_output_begins_with_the_failure(stopped, capsys):
     terminal.show(stopped, "text")
     first_lines = " ".join(" ".join(capsys.readouterr().out.splitlines()[:10]).split())
-    assert RESTARTED in first_lines
-    assert (
-        f"restarted-0@3 (producer 7 epoch 1, transaction of {APPLICATION} committed at offset 6)"
-        in first_lines
+    checks = {check["name"]: check for check in stopped.summary["expectations"]}
+    failure = checks["records.unique.restarted"]["evidence"][0]
+    assert failure in first_lines
+    assert has_parts(
+        first_lines, f"restarted-0@3 ... producer 7 epoch 1 ... {APPLICATION} ... offset 6"
     )
     folder = Path(stopped.output_dir)
-    assert f"`{RESTARTED}`" in "".join((folder / "summary.md").read_text().splitlines()[:10])
+    assert f"`{failure}`" in "".join((folder / "summary.md").read_text().splitlines()[:10])
     page = (folder / "report.html").read_text()
-    assert "2 keys occur twice" in page.partition("</section>")[0]
+    assert html.escape(failure) in page.partition("</section>")[0]
     assert APPLICATION not in page
     cases = {
         case.name: case
         for suite in junitparser.JUnitXml.fromfile(str(folder / "junit.xml"))
         for case in suite
     }
-    assert cases["records.unique.restarted"].result[0].message == RESTARTED
+    assert cases["records.unique.restarted"].result[0].message == failure
     assert cases["records.unique.empty"].is_error
+
+
+def test_a_doubt_about_both_replicas_is_listed_once(stopped):
+    messages = stopped.summary["could_not_judge"]
+    assert len(set(messages)) == len(messages) > 0
 
 
 def test_no_key_or_value_is_stored(stopped):

@@ -34,5 +34,5 @@ def test_a_document_with_only_comments_is_empty(write):
 
 
 def test_an_entry_outside_the_list_of_suppressions_gets_a_hint(write):
-    with pytest.raises(ConfigError, match="did you mean 'suppressions'"):
+    with pytest.raises(ConfigError, match="'suppressions'"):
         suppressions.load(write("code: lso_pinned"))

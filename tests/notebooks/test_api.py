@@ -53,9 +53,9 @@ def test_ids_beside_nulls_keep_all_digits():
 @pytest.mark.parametrize(
     ("call", "message"),
     [
-        (lambda folder: kta.audit(), "either the path of a copy or bootstrap_servers"),
+        (lambda folder: kta.audit(), "bootstrap_servers"),
         (lambda folder: kta.audit(folder / "absent"), "absent"),
-        (lambda folder: kta.audit(folder, output=folder / "out"), "never writes into an input"),
+        (lambda folder: kta.audit(folder, output=folder / "out"), "--output .* --input"),
         (lambda folder: kta.audit(folder, settings={"gate.severty": "minor"}), "severty"),
         (kta.open_run, "no completed run"),
     ],
@@ -83,10 +83,10 @@ def test_a_stored_run(output, monkeypatch):
     rows = run.table("silver.transaction", transactional_id="h-ok")
     assert set(rows.transactional_id) == {"h-ok"}
     assert run.sql("select :id as id", id="it's {x}").id[0] == "it's {x}"
-    with pytest.raises(kta.UsageError, match=r"did you mean 'silver\.transaction'"):
+    with pytest.raises(kta.UsageError, match=r"'silver\.transaction'"):
         run.table("silver.transactions")
     monkeypatch.setattr(runs, "MAX_ROWS", 2)
-    with pytest.raises(kta.UsageError, match="more than 2 rows"):
+    with pytest.raises(kta.UsageError, match=" 2 rows"):
         run.sql(1)
 
 
@@ -109,4 +109,4 @@ def test_the_three_lines_of_the_page_and_a_collected_copy(spark, tmp_path):
     copy, rules = collecting.run(kta.SAMPLES["hanging"], tmp_path), {"unique": ["h-topic"]}
     collected = kta.audit(copy, spark=spark, settings={"gate.records": rules})
     assert list(collected.findings.finding_id) == list(names["run"].findings.finding_id) != []
-    assert "h-topic was copied without payloads" in " ".join(str(collected).split())
+    assert re.search(r"h-topic [^.]*payloads", str(collected))

@@ -66,7 +66,7 @@ def run_round(output: Path, point: str, table_count: int, delay_s: float) -> boo
         loser, winner = both if both[0].poll() is not None else both[::-1]
         stderr = loser.communicate()[1]
         assert loser.returncode == 4, (loser.returncode, stderr)
-        assert "is in use by process" in stderr
+        assert "--wait" in stderr
         if not point:
             while winner.poll() is None and len(list_committed(before, output)) < table_count:
                 time.sleep(0.02)

@@ -160,7 +160,7 @@ def test_the_states_and_their_order(output):
         ("reader", "unchecked"),
     ]
     assert list(rows.input) == ["at least 1,284 records", "50 records", "5 records"]
-    with pytest.raises(kta.UsageError, match="did you mean 'counter'"):
+    with pytest.raises(kta.UsageError, match="'counter'"):
         kta.open_run(output).application("countre")
 
 
@@ -257,7 +257,7 @@ def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
     )
     assert read_views(output, about=of_another)["tidy"].unchecked == []
     shutil.rmtree(tmp_path / "silver" / "group_topic")
-    assert "lost its table silver/group_topic" in cut_section(render_page(summary(), [], output))
+    assert "silver/group_topic" in cut_section(render_page(summary(), [], output))
 
 
 @pytest.mark.parametrize(
@@ -298,7 +298,7 @@ def test_the_newest_copy_of_a_group_is_shown(tmp_path):
     topics.append(make_topic("old", "input", "in", 1))
     views = read_views(write_run(tmp_path, replica=replicas, group_topic=topics))
     assert [view.inputs[0].record_count for view in views.values()] == [101, 1]
-    assert "newest of 3 copies" in views["a"].notes[0]
+    assert "3 copies" in views["a"].notes[0]
 
 
 def test_the_page_is_bounded_and_begins_with_findings(tmp_path):

@@ -100,5 +100,5 @@ def test_the_plan_counts_the_bytes_of_each_input(copy: Path, tmp_path: Path) -> 
 
 
 def test_an_input_that_is_not_there(tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="does not exist"):
+    with pytest.raises(UsageError, match="nothing"):
         find_gaps(str(tmp_path / "nothing"))

@@ -22,7 +22,8 @@ def test_contents_are_compared_on_demand(spark: SparkSession, tmp_path: Path) ->
     logs = CopiedLogs(recording("08a") / "logs", tmp_path / "in")
     planted = in_contents.resent(logs)
     off = run_audit(spark, logs.path, tmp_path / "off")
-    assert off.summary["detectors"][CODE] == "not attempted: needs deep: true"
+    assert off.summary["detector_extents"][CODE] == "not_attempted"
+    assert "deep: true" in off.summary["detectors"][CODE]
     assert [finding for finding in list_findings(off) if finding["code"] == CODE] == []
     deep = run_audit(spark, logs.path, tmp_path / "deep", deep=True)
     assert deep.summary["detectors"][CODE] == "judged"

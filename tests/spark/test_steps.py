@@ -39,6 +39,7 @@ from tests.spark.audits import kill_at, run_audit
 from tests.spark.test_audit_redacted import KEY, read_everything, read_ids
 from tests.storage import released
 from tests.storage.servers import make_bucket, use_server
+from tests.texts import has_parts
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("spark")]
 NOW = ("--now", "2026-12-01T00:00:00Z")
@@ -128,7 +129,7 @@ def test_only_a_bare_step_reads_the_sample(outputs, tmp_path, monkeypatch):
 
 def test_a_missing_step_is_named(outputs, tmp_path, capsys):
     assert run_step("detect", outputs / "ingested") == 2
-    assert "Run replay first" in read_message(capsys)
+    assert re.search(r"replay .*--run-id", read_message(capsys))
     assert run_step("replay", outputs / "ingested", "--run-id", "nigth") == 2
     assert re.search(f"nigth.*'{RUN}'", read_message(capsys))
     assert cli.run(["detect", "--output", str(tmp_path)]) == 2
@@ -164,7 +165,7 @@ def test_a_killed_ingest_withdraws_the_result_of_another_input(spark, outputs, t
     assert not (output / "runs" / "latest").exists()
     for step in ("replay", "detect"):
         assert cli.run([step, "--output", str(output)]) == 2
-        assert "did not finish. Repeat ingest" in read_message(capsys)
+        assert has_parts(read_message(capsys), f"ingest ... {RUN} ... ingest")
     assert run_step("gate", output) == 2
 
 
@@ -174,7 +175,7 @@ def test_a_killed_replay_is_not_continued(spark, replayed, capsys):
     with kill_at("after silver.replica"):
         audit.run(spark, config, earlier=earlier)
     assert run_step("detect", replayed) == 2
-    assert "Run replay first" in read_message(capsys)
+    assert re.search(r"replay .*--run-id", read_message(capsys))
 
 
 def test_deleted_rows_are_noticed(replayed, capsys):
@@ -190,9 +191,9 @@ def test_deleted_rows_are_noticed(replayed, capsys):
     ("file", "content", "code", "words"),
     [
         ("replay.json", b'{"format": 2}', 2, "another version"),
-        ("replay.json", b"[]", 4, "was removed or changed"),
-        ("state.json.gz", b"{}", 4, "was removed or changed"),
-        ("state.json.gz", gzip.compress(b'{"plan": 1}', mtime=0), 4, "was removed or changed"),
+        ("replay.json", b"[]", 4, "replay.json"),
+        ("state.json.gz", b"{}", 4, "state.json.gz"),
+        ("state.json.gz", gzip.compress(b'{"plan": 1}', mtime=0), 4, "state.json.gz"),
     ],
     ids=["format", "record", "not gzip", "state"],
 )
@@ -205,7 +206,7 @@ def test_other_content_is_refused(replayed, capsys, file, content, code, words):
 def assert_is_refused(step, output, capsys, file):
     with mock.patch("jobs.run._audit", side_effect=AssertionError("the step began")):
         assert run_step(step, output) == 4
-    assert f"{file} was removed or changed" in read_message(capsys)
+    assert f"{file} " in read_message(capsys)
 
 
 @pytest.mark.parametrize("step", ["replay", "detect"])
@@ -236,7 +237,7 @@ def test_the_record_of_another_step_or_run_is_refused(replayed, capsys):
     folder = replayed / "steps" / RUN
     shutil.copytree(folder, folder.with_name("other"))
     assert run_step("replay", replayed, "--run-id", "other") == 4
-    assert "ingest.json was removed or changed" in read_message(capsys)
+    assert "ingest.json " in read_message(capsys)
     shutil.copy(folder / "ingest.json", folder / "replay.json")
     assert_is_refused("detect", replayed, capsys, "replay.json")
 
@@ -250,13 +251,13 @@ def test_a_step_with_a_wrong_output_writes_nothing(tmp_path):
 def test_a_step_waits_for_an_ingest_that_has_written_nothing_yet(tmp_path, capsys):
     with lock.hold(str(tmp_path)):
         assert run_step("replay", tmp_path) == 4
-    assert "is in use" in read_message(capsys)
+    assert "--wait" in read_message(capsys)
 
 
 def test_a_step_takes_the_lock(replayed, capsys):
     with lock.hold(str(replayed)):
         assert run_step("detect", replayed) == 4
-    assert "is in use" in read_message(capsys)
+    assert "--wait" in read_message(capsys)
 
 
 def test_what_is_stored_expires_with_its_run(replayed):

@@ -78,7 +78,7 @@ def test_a_run_over_some_topics_does_not_tell_what_brokers_had(
     assert _judge(spark, tmp_path / "in", out) == (Verdict.UNKNOWN, [lost])
     part = run_audit(spark, tmp_path / "in", out, **some)
     assert _list_doubts(part.summary) == [(DoubtKind.MISSING_BROKER, ["2", whole.run_id, "a-1"])]
-    with pytest.raises(UsageError, match="--transactional-id x fits no transactional id: none was"):
+    with pytest.raises(UsageError, match=r"--transactional-id x .*__transaction_state"):
         run_audit(spark, tmp_path / "in", out, selection=Selection(transactional_id="x"))
 
 

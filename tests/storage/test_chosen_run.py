@@ -10,6 +10,7 @@ import kafka_transaction_audit as kta
 from jobs import cli, sql
 from pipeline import catalog
 from tests.storage.released import read_statuses, unpack
+from tests.texts import has_parts
 
 _ALL_RUNS = re.compile(r"\b(?:bronze|gold)_\w+")
 _OPEN = "select count(*) as total from silver_partition_txn where is_open"
@@ -40,7 +41,7 @@ def test_show_answers_about_the_named_run(tmp_path, capsys):
         assert cli.run(["show", finding_id, "--output", output, "--run-id", run_id]) == 0
         assert f"status: {status}" in capsys.readouterr().out
     assert cli.run(["show", "--output", output, "--run-id", "sunday"]) == 2
-    assert "no completed run sunday; its newest ones: wednesday, " in capsys.readouterr().err
+    assert has_parts(capsys.readouterr().err, "sunday ... wednesday, ")
 
 
 @pytest.mark.spark
@@ -64,5 +65,5 @@ def test_a_run_that_was_removed_meanwhile_is_not_empty(ask, tmp_path):
     output = unpack(tmp_path)
     monday = kta.open_run(output, "monday")
     shutil.rmtree(Path(output, "runs", "monday"))
-    with pytest.raises(kta.UsageError, match="no longer holds run monday"):
+    with pytest.raises(kta.UsageError, match=r"monday.*keep_runs"):
         ask(monday)

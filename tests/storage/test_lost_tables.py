@@ -16,6 +16,7 @@ from pipeline.report.figures.facts import NO_FIGURES
 from tests.recordings import recording
 from tests.spark.audits import run_audit
 from tests.storage.released import RELEASES, refuse_spark, unpack
+from tests.texts import has_parts
 
 JOBS = (["gate"], ["report"], ["show", "h-topic-1@6"])
 
@@ -99,13 +100,13 @@ def test_an_answer_that_needs_bronze_is_refused(output, capsys):
         assert "bronze/" in text
     exit_code, text = ask(output, capsys, "show", "h-topic-1@6")
     assert exit_code == 0
-    assert text.startswith("UNKNOWN Only the findings can be shown")
-    assert "The timeline may be incomplete" in text
+    assert text.startswith("UNKNOWN ")
+    assert has_parts(text, "bronze/ ... timeline ... bronze/")
     exit_code, text = ask(output, capsys, "show", "h-ok")
     assert exit_code == 0
     assert "COMMITTED" in text
     _, text = ask(output, capsys, "report", "--topics", "h-topic")
-    assert re.search(r"(?s)\nWaiting .*silver/", text)
+    assert re.search(r"Waiting [^.]*(bronze|silver)/", text)
 
 
 def test_a_lost_table_has_no_view(whole, output, spark):

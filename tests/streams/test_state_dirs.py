@@ -192,7 +192,7 @@ def test_a_wrong_path_is_refused_before_spark_starts(recordings, name):
 
 def test_the_output_cannot_lie_in_a_state_directory(recordings):
     state = recordings / "81a/state"
-    with pytest.raises(UsageError, match="lies inside --state-dir"):
+    with pytest.raises(UsageError, match=r"--output .* --state-dir "):
         kta.audit(recordings / "81a/logs", state_dirs=[state], output=state / "output")
 
 

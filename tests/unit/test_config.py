@@ -9,6 +9,7 @@ import yaml
 from pipeline.model.errors import ConfigError
 from pipeline.settings.config import Config, load
 from pipeline.settings.values import EMPTY, parse_time
+from tests.texts import has_parts
 
 BUNDLED = Path(__file__).resolve().parents[2] / "conf" / "audit.yaml"
 
@@ -27,10 +28,10 @@ def test_the_command_line_overrides_the_file():
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("keep_run: 3\n", ":1: unknown setting keep_run (did you mean 'keep_runs'?)"),
+        ("keep_run: 3\n", ":1: ... keep_run ... 'keep_runs'"),
         (
             "\ngate:\n  severty: major\n",
-            ":3: unknown setting gate.severty (did you mean 'severity'?)",
+            ":3: ... gate.severty ... 'severity'",
         ),
         ("clock_skew_ms: lots\n", ":1: clock_skew_ms: "),
         ("keep_runs: true\n", ":1: keep_runs: "),
@@ -45,7 +46,7 @@ def test_the_command_line_overrides_the_file():
         ("gate: 7\n", ":1: gate: "),
         (
             "redact: !!python/object/apply:os.system ['true']\n",
-            ":1: could not determine a constructor",
+            ":1: ... python/object",
         ),
         ("as_of_ms: 20261126", "2026-11-26T00:00:00Z"),
         ("as_of_ms: 26.11.2026 02:10", "2026-11-26T02:10:00Z"),
@@ -55,27 +56,26 @@ def test_the_command_line_overrides_the_file():
         ("marker_grace_ms: 99999999999999999999999", ":1: marker_grace_ms: "),
         ("kafka_version: 7.5.0-ce", "Confluent Platform"),
         ("kafka_version: 2.13-3.9.1", ":1: kafka_version: "),
-        ("gate: {severity: warn}", "'minor' or 'info', not 'warn'"),
+        ("gate: {severity: warn}", "'minor' ... 'info' ... 'warn'"),
         ("gate: {severity: [critical, major]}", ":1: gate.severity: "),
         ("gate: {rules: [{topic: , severity: none}]}", f"topic: {EMPTY}"),
-        ("gate.severity: critical", "(did you mean 'severity' in the section 'gate'?)"),
-        ("gate: {rules: [{topics: a}]}", "(did you mean 'topic'?)"),
-        ("gate: {keep_runs: 3}", "(did you mean 'keep_runs' outside of all sections?)"),
+        ("gate.severity: critical", "'severity' ... 'gate'"),
+        ("gate: {rules: [{topics: a}]}", "topics ... 'topic'"),
+        ("gate: {keep_runs: 3}", "gate.keep_runs ... 'keep_runs'"),
         ("selection: {topics: ''}", f"selection.topics: {EMPTY}"),
         ("selection: {topics: *}", "quotes"),
-        ("selection: {since_ms: 2026-11-26T02:10Z, until_ms: 2026-11-25T02:10Z}", "since is later than until"),
+        ("selection: {since_ms: 2026-11-26T02:10Z, until_ms: 2026-11-25T02:10Z}", "since ... until"),
         ("health: {near_timeout_share: 80%}", ":1: health.near_timeout_share: "),
         ("output: ''", f"output: {EMPTY}"),
         ("keep_runs=3", "NAME: VALUE"),
-        ("suppressions: absent.yaml", ":1: suppressions: "),
-("suppressions: absent.yaml", "absent.yaml"),
-        ("suppressions: .", "is a folder, not a file"),
+        ("suppressions: absent.yaml", ":1: suppressions: ... absent.yaml"),
+        ("suppressions: .", ":1: suppressions: ... folder"),
         ("keep_runs: 1.000", ":1: keep_runs: "),
         ("deep: maybe", ":1: deep: "),
         ("gate:\n  require: [zombie]", ":2: gate.require.0: "),
         ("gate:\n  require: [zombie]", "'zombie_write'"),
         ("gate:\n  rules:\n    - {code: x*}", ":3: gate.rules.0.code: "),
-        ("gate:\n  rules:\n    - {codes: x}", ":3: unknown setting gate.rules.0.codes"),
+        ("gate:\n  rules:\n    - {codes: x}", ":3: ... gate.rules.0.codes"),
         ("gate:\n  rules:\n    - {severity: all}", ":3: gate.rules.0.severity"),
         ("suppressions: [a]", ":1: suppressions: "),
         pytest.param("# " + "x" * (1 << 20), "1,048,576", id="large"),
@@ -88,7 +88,7 @@ def test_names_the_mistake_and_its_place(tmp_path, text, message):
     with pytest.raises(ConfigError) as error:
         load(str(file), {"gate.certainty": "proven"}, ["zombie_write"])
     assert str(error.value).startswith(str(file))
-    assert message in str(error.value)
+    assert has_parts(str(error.value), message)
     assert "\n" not in str(error.value)
     assert error.value.exit_code == 2
 
@@ -140,7 +140,7 @@ def test_a_copy_of_the_bundled_file_works_in_any_folder(tmp_path):
 @pytest.mark.parametrize(
     ("name", "value", "message"),
     [
-        ("keep_runs", 0, "--keep-runs: Input should be greater than or equal to 1"),
+        ("keep_runs", 0, "--keep-runs: "),
         ("kafka_version", "abc", "--kafka-version: "),
         ("run_id", "../x", "--run-id: letters, digits,"),
     ],

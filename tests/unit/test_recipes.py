@@ -32,7 +32,7 @@ CI_BLOCKS = re.findall(r"(?ms)^```yaml\n(.*?)^```", (ROOT / "docs" / "ci.md").re
         ("gate:\n  severity:\xa0minor", ":2: column 12 .*00A0"),
         ("gate:\n\xa0\xa0severity: minor", ":2: column 1 .*00A0"),
         ("gate: {severity:\u202fminor}", "202F"),
-        ("output: my\xa0audits  # note:\xa0x\ndep: true", ":2: unknown setting dep"),
+        ("output: my\xa0audits  # note:\xa0x\ndep: true", r":2: .*\bdep\b"),
     ],
 )
 def test_a_wrong_space_is_named(text, message, tmp_path):
@@ -51,7 +51,7 @@ def test_the_sample_suppressions_name_a_class_that_exists(tmp_path, capsys):
         assert capsys.readouterr().err == ""
     file.write_text(documented.replace("after_fence", "late"))
     load_config({"suppressions": str(file)}, None)
-    assert re.match("warning: .* zombie_write has no class 'late'", capsys.readouterr().err)
+    assert re.match("warning: .* zombie_write .*'late'", capsys.readouterr().err)
 
 
 def test_doctor_checks_what_the_settings_name(tmp_path, capsys, monkeypatch):

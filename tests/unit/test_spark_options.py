@@ -115,7 +115,7 @@ def test_refuses_a_spark_home_without_spark(spark_home: Path) -> None:
 
 def test_refuses_an_old_spark(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyspark.__version__", "3.4.4")
-    with pytest.raises(UsageError, match=r"3\.5 or newer is needed, and this is Spark 3\.4\.4"):
+    with pytest.raises(UsageError, match=r"3\.5\b.*3\.4\.4"):
         spark_compat.check_pyspark()
 
 

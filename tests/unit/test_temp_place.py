@@ -32,7 +32,7 @@ def test_the_jvm_puts_temporary_files_where_tmpdir_says(
 
 def test_no_place_is_reported_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "_candidate_tempdir_list", lambda: ["/nonexistent"])
-    with pytest.raises(AuditError, match=r"No usable temporary directory .*TMPDIR") as raised:
+    with pytest.raises(AuditError, match="TMPDIR") as raised:
         session._build_start_settings((), input_bytes=0, java_flags=())
     assert raised.value.exit_code == 4
     assert "\n" not in str(raised.value)

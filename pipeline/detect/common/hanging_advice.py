@@ -29,6 +29,8 @@ from pipeline.replay.markers.txn_judgement import UNLISTED
 from schemas.codes import OFFSETS_TOPIC
 
 _TOOL = "kafka-transactions.sh"
+DO_NOT_ABORT = "Stop, and do not abort."
+STOP_PRODUCER = "stop the producer"
 _COMMITS_NAMED = 3
 """The advice names at most this many pending commits."""
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]+")
@@ -467,18 +469,20 @@ class Hang:
                 self._describe(),
                 (
                     "If it is still Ongoing with ProducerEpoch 32767, go to the next step.",
-                    'If it has another state or epoch, or you get any error (also "could not be found"), stop. Do '
-                    "not abort.",
+                    'If it has another state or epoch, or you get any error (also "could not be found"), an abort '
+                    f"may not be safe. {DO_NOT_ABORT}",
                 ),
             )
         opening = "Check whether the transaction is still active:"
         producer = "the hanging producer's id" if self.is_one_of_many else txn.producer_id
         command = make_command(_TOOL, "list").command
-        is_listed = f"If the output lists {self._partition}, the transaction is active. Stop, and do not abort."
+        is_listed = (
+            f"If the output lists {self._partition}, the transaction is active. {DO_NOT_ABORT}"
+        )
         if not (name and txn.can_commit):
             opening = "Check whether a transactional id still uses the producer id:"
             cases = [
-                f"If a row has {producer} as its ProducerId, the transaction may be active. Stop, and do not abort.",
+                f"If a row has {producer} as its ProducerId, the transaction may be active. {DO_NOT_ABORT}",
                 "If you get an error, or a partition of __transaction_state is offline, fix that and repeat this step.",
                 "Otherwise, go to the next step.",
             ]
@@ -506,7 +510,7 @@ class Hang:
             )
         if not self.has_new_brokers:
             wait = (
-                f"stop the producer of {self._owner} and wait for its transaction timeout"
+                f"{STOP_PRODUCER} of {self._owner} and wait for its transaction timeout"
                 if name and txn.can_commit
                 else "wait for transaction.max.timeout.ms"
             )

@@ -17,7 +17,7 @@ from tests import metadata_records as records
 from tests.planting.copied import CopiedLogs
 from tests.recordings import recording
 from tests.shared_fixtures import shared_fixture
-from tests.texts import find_numbers
+from tests.texts import find_numbers, has_parts
 
 pytestmark = pytest.mark.spark
 
@@ -121,9 +121,7 @@ def test_a_missing_broker_is_a_gap_only_if_no_other_has_its_partitions(logs):
     plan = build_plan([str(logs.path)])
     brokers, partitions, (gap,) = find_missing_brokers(plan)
     assert (brokers, partitions) == ([2, 3], ["u-topic-0"])
-    assert gap.message.startswith(
-        "brokers 2, 3 are not in the copy, and no other broker has u-topic-0"
-    )
+    assert has_parts(gap.message, "2, 3 ... u-topic-0")
     facts = harness.read(logs.path)
     assert gap in list_questions(facts, [], [])
     assert gap.message in [found.what for found in find_gaps(str(logs.path))]

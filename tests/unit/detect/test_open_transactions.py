@@ -9,7 +9,7 @@ import pytest
 from pipeline.coverage.segments import Segment
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common import open_transactions
-from pipeline.detect.common.hanging_advice import FIND_COORDINATOR_EPOCH, Hang
+from pipeline.detect.common.hanging_advice import DO_NOT_ABORT, FIND_COORDINATOR_EPOCH, Hang
 from pipeline.detect.common.open_transactions import RESTORE, list_outlooks
 from pipeline.detect.common.rows import PartitionTxn
 from pipeline.gold.findings import run_detector
@@ -336,7 +336,7 @@ def test_every_abort_follows_a_check_and_the_meaning_of_its_answers(
     assert (first, last) == (check, ABORT)
     assert len(saves) == (finding["record_outcome"] != "not_committed")
     cases = " ".join(list_cases(finding, check))
-    assert "do not abort" in cases.lower()
+    assert DO_NOT_ABORT in cases
     assert ("could not be found" in cases) == (check == DESCRIBE)
 
 

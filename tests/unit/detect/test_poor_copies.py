@@ -123,7 +123,7 @@ def missing_before_log_start(root, high_watermark):
 @pytest.mark.parametrize(("high_watermark", "is_certain"), [(24, True), (30, False)])
 def test_a_log_cannot_start_after_its_end_unless_it_went_on(missing_before_log_start, is_certain):
     (piece,) = missing_before_log_start
-    assert piece.is_certain == is_certain == ("below its log start offset 28" in piece.what)
+    assert piece.is_certain == is_certain == ("start offset 28" in piece.what)
 
 
 @shared_fixture

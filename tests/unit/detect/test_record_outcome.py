@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pipeline.detect.common.hanging_advice import OUTCOME_UNKNOWN
+from pipeline.detect.common.hanging_advice import OUTCOME_UNKNOWN, STOP_PRODUCER
 from pipeline.detect.extents import find_unmet_needs
 from pipeline.gold import lifecycle
 from pipeline.gold.findings import assign_statuses
@@ -419,7 +419,7 @@ def findings_of_kafka_2_8(root):
 
 def test_kafka_2_8_gets_a_check_that_it_can_answer(findings_of_kafka_2_8):
     hangs = select_hangs(findings_of_kafka_2_8)
-    assert ["stop the producer" in hang["advice"] for hang in hangs] == [True, True]
+    assert [STOP_PRODUCER in hang["advice"] for hang in hangs] == [True, True]
 
 
 @shared_fixture

@@ -11,7 +11,7 @@ from pipeline.ingest.shares import pickle_share
 from pipeline.ingest.tasks import balance_tasks, list_tasks
 from pipeline.inputs.plan import build_plan
 from pipeline.stages import ingest
-from pipeline.storage import archives
+from pipeline.storage import archives, files
 from pipeline.storage.archives import list_members
 from pipeline.storage.files import open_input, read_bounded
 from pipeline.wire.errors import WireError
@@ -143,7 +143,7 @@ def test_a_segment_stored_as_a_sparse_member_is_unread(tmp_path, form):
     with tarfile.open(packed, "w", format=form) as archive:
         archive.addfile(info, io.BytesIO(data))
     (file,) = plan_inputs(packed).unread
-    assert (file.reason, file.detail) == ("io", "not a regular file")
+    assert (file.reason, file.detail) == ("io", archives.NOT_REGULAR)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -225,7 +225,7 @@ def test_a_damaged_local_header_is_reported(tmp_path):
     data[:4] = b"\0\0\0\0"
     packed.write_bytes(data)
     (row,) = read_input(packed)["unreadable"]
-    assert (row["reason"], row["explanation"]) == ("io", "the archive is damaged here")
+    assert (row["reason"], row["explanation"]) == ("io", files._DAMAGED)
 
 
 def test_ingest_reads_a_compressed_archive_in_its_order(tmp_path, monkeypatch):

@@ -7,11 +7,13 @@ from unittest import mock
 
 import pytest
 
+from pipeline.ingest.read_file import CHANGED
 from pipeline.storage import files
 from tests import harness
 from tests.doubts import list_doubts
 from tests.recordings import recording
 from tests.shared_spark import map_together
+from tests.texts import has_parts
 
 pytestmark = pytest.mark.spark
 
@@ -54,8 +56,9 @@ def test_one_file_of_each_kind_and_topic_is_refused(name):
             decoded = harness.decode(logs)
         audit = harness.prepare(*decoded)
         assert list_alarms(audit) <= expected, path
-        assert f"{path.relative_to(logs)} could not be read: Permission denied" in list_doubts(
-            audit
+        assert any(
+            has_parts(doubt, f"{path.relative_to(logs)} ... {os.strerror(errno.EACCES)}")
+            for doubt in list_doubts(audit)
         )
 
     map_together(check, largest.values())
@@ -82,4 +85,5 @@ def test_a_file_that_changes_during_the_audit_is_not_damaged(tmp_path, monkeypat
     monkeypatch.setattr(harness, "build_plan", lambda *_, **__: plan)
     audit = harness.read(tmp_path)
     assert "damaged_log" not in {row["code"] for row in audit.findings}
-    assert f"{file.name} could not be read: changed during read" in list_doubts(audit)
+    assert [row.reason for row in audit.unreadable] == [CHANGED]
+    assert any(doubt.startswith(f"{file.name} ") for doubt in list_doubts(audit))

@@ -1,5 +1,7 @@
 """Log directories in S3, against a local server; what cannot be used ends with one clear line."""
 
+import errno
+import os
 import re
 import socket
 import time
@@ -172,4 +174,4 @@ def test_the_explanation_for_a_removed_object_does_not_hold_its_path(bucket):
     """`redact: true` hides paths, and it does not look into explanations."""
     task, *_ = list_tasks(build_plan([bucket]), ["log"])
     (row,) = read_tasks(task._replace(path=f"{task.path}-removed"))["unreadable"]
-    assert row["explanation"] == "No such file or directory"
+    assert row["explanation"] == os.strerror(errno.ENOENT)
