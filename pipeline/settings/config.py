@@ -36,7 +36,7 @@ RunId = Annotated[
     str,
     require_format(
         r"[A-Za-z0-9][A-Za-z0-9_.-]{0,79}",
-        "at most 80 letters, digits, '_', '.' and '-', beginning with a letter or digit",
+        "the name may have at most 80 letters, digits, '_', '.' and '-', and must begin with a letter or digit",
     ),
 ]
 _NOT_IN_FINGERPRINT = {

@@ -142,7 +142,7 @@ def test_a_copy_of_the_bundled_file_works_in_any_folder(tmp_path):
     [
         ("keep_runs", 0, "--keep-runs: "),
         ("kafka_version", "abc", "--kafka-version: "),
-        ("run_id", "../x", "--run-id: letters, digits,"),
+        ("run_id", "../x", "--run-id: "),
     ],
 )
 def test_a_wrong_option_is_named_without_a_line(name, value, message):
