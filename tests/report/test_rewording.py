@@ -28,6 +28,7 @@ from pipeline.wire.dump_text.shortened import DUMP_COMMAND
 from tests import stored_output
 from tests.report.answered import ask
 from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen
+from tests.texts import NamesNumbers
 
 MISLEADING = (
     f"may hang: orders-0 and orders-7 need {DUMP_COMMAND} or the output of kafka-transactions.sh"
@@ -95,15 +96,23 @@ def test_advice_follows_the_code_of_a_reason(code, judgement):
 
 
 def test_only_the_list_for_people_is_shortened():
-    doubts = [make_doubt(DoubtKind.DAMAGE, "cut", "t", number) for number in range(MAX_LISTED + 5)]
+    doubts = [
+        make_doubt(DoubtKind.DAMAGE, f"cut {number}", "t", number)
+        for number in range(MAX_LISTED + 5)
+    ]
     doubts.append(Doubt(DoubtKind.NO_LOG, "last"))
     summary = parse_summary(json.dumps(store_doubts(doubts)))
     assert read_doubts(summary) == doubts
     assert summary["could_not_judge"][MAX_LISTED - 1 :] == [
-        "cut",
-        "5 more cases of damage are not listed",
+        f"cut {MAX_LISTED - 1}",
+        NamesNumbers("5"),
         "last",
     ]
+
+
+def test_the_same_doubt_about_two_replicas_is_listed_once():
+    doubt = make_doubt(DoubtKind.MISSING_PIECE, "cut", "t", 0)
+    assert store_doubts([doubt, doubt])["could_not_judge"] == ["cut"]
 
 
 @pytest.mark.parametrize(
