@@ -28,6 +28,7 @@ from pipeline.model.text import sanitise
 from pipeline.settings.config import Config, load
 from pipeline.spark import java, options, tuning
 from pipeline.storage import store, unfinished
+from pipeline.storage.latest_run import read_latest_summary
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -377,7 +378,7 @@ def _with_spark(
         input_bytes = tuning.PLANNED_ONCE_BYTES
     is_shared = session.has_context()
     # The Python API keeps the session for later audits, so only `tune_session` fits it to a small input.
-    session_bytes = max(input_bytes, tuning.PLANNED_ONCE_BYTES)
+    session_bytes = max(_estimate_new_bytes(config, input_bytes), tuning.PLANNED_ONCE_BYTES)
     with ThreadPoolExecutor(1) as pool:
         imported = pool.submit(import_module, "pipeline.audit")
         pool.submit(import_module, "pipeline.gate.checkpoint")
@@ -421,6 +422,16 @@ def _note_interrupt(interrupted: threading.Event) -> Iterator[None]:
         yield
     finally:
         signal.signal(signal.SIGINT, cancel)
+
+
+def _estimate_new_bytes(config: Config, input_bytes: int) -> int:
+    """An incremental audit will probably read as much as the previous one, or little after a full read."""
+    summary = (
+        read_latest_summary(config.output) if config.incremental and not config.read_all else None
+    )
+    if summary is None or (night := summary.get("night")) is None:
+        return input_bytes
+    return min(input_bytes, night["new_bytes"] if night["continued_from"] else 0)
 
 
 def _measure_inputs(inputs: Sequence[str], enough: int) -> int:

@@ -17,6 +17,7 @@ from pipeline.run.start import start_run
 from pipeline.run.step import Progress, Step, ignore_progress, open_step
 from pipeline.settings.config import Config
 from pipeline.silver.run import Run
+from pipeline.spark.tuning import tune_session
 from pipeline.stages.applications import write_ledger
 from pipeline.stages.cluster import write_cluster_tables
 from pipeline.stages.coordinators import replay_coordinators
@@ -70,6 +71,7 @@ def _ingest(step: Step) -> tuple[Run, StepRecord]:
     if reader is None:
         run = measure(spark, plan, ingested, config)
     else:
+        step.cleanup.enter_context(tune_session(spark, ingested.count_read_bytes()))
         run = measure(spark, plan, ingested, config, past=reader.describe_past())
         run = run._replace(night=reader.describe_night(run.config.copy_started_ms))
     return run, write_ingest(origin, config, extract_state(run))

@@ -30,7 +30,7 @@ class FullRead(StrEnum):
 
 
 EXPLANATIONS = {
-    FullRead.NO_STATE: "this output has no earlier run, or its previous run was not incremental",
+    FullRead.NO_STATE: "this output has no earlier run with another run id, or that run was not incremental",
     FullRead.REQUESTED: "--read-all was given",
     FullRead.SETTINGS_CHANGED: "the version of the audit or a setting that affects the findings has changed",
     FullRead.TABLES_LOST: "the tables of the previous run have lost rows",

@@ -31,6 +31,10 @@ class Ingested(NamedTuple):
     keep_from: dict[int, int]
     whole: tuple[int, ...] = ()
 
+    def count_read_bytes(self) -> int:
+        """Returns the bytes of the segments, without those that earlier runs have read."""
+        return sum(segment.size_bytes - segment.kept_bytes for segment in self.segments)
+
 
 def read_segments(
     plan: Plan, decode: Callable[[Collection[int]], tuple[list[Row], list[Row]]]

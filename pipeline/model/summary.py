@@ -172,7 +172,7 @@ class NightFacts(TypedDict):
         continued_from: The run from whose state it continued; None if it read everything in full.
         continued_partitions: How many partitions it continued.
         full_reads: For each value of `FullRead`, how many partitions it read in full, and the names of the first.
-        new_batches: How many batches no earlier run had stored.
+        new_batches: How many batches no earlier run had stored. `new_bytes` is how much of the logs it read.
         lacks_coordinator: A partition of `__transaction_state` is missing from the copy.
         rows: The number of rows in each table that later runs rely on.
     """
@@ -181,6 +181,7 @@ class NightFacts(TypedDict):
     continued_partitions: int
     full_reads: dict[str, FullReads]
     new_batches: int
+    new_bytes: int
     settings_hash: str
     as_of_ms: int
     horizon_ms: int

@@ -75,6 +75,7 @@ def _describe_night(run: Run, night: Night) -> NightFacts:
         "new_batches": sum(
             segment.batch_count - segment.earlier_batch_count for segment in segments
         ),
+        "new_bytes": run.ingested.count_read_bytes(),
         "settings_hash": night.settings_hash,
         "as_of_ms": night.as_of_ms,
         "horizon_ms": night.horizon_ms,

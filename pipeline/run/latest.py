@@ -11,8 +11,8 @@ from urllib.parse import quote
 
 from pipeline.run import open_metrics
 from pipeline.storage import store, stored
+from pipeline.storage.latest_run import FOLDER, read_latest
 
-_FOLDER = "latest"
 _FORWARD = """\
 <!doctype html>
 <html lang="en">
@@ -24,24 +24,18 @@ _FORWARD = """\
 """
 
 
-def read_latest(output: str) -> str | None:
-    """Returns the run that `runs/latest` points at."""
-    address = store.join(output, "runs", _FOLDER, "run_id")
-    return store.read_text(address).strip() if store.exists(address) else None
-
-
 def update_latest(output: str, run_id: str) -> None:
     """Points `runs/latest` at a completed run, unless there is a newer one."""
     if stored.read_completed_runs(output)[-1]["run_id"] != run_id:
         return
-    folder = store.join(output, "runs", _FOLDER)
+    folder = store.join(output, "runs", FOLDER)
     forward = _FORWARD.format(page=f"../{quote(run_id)}/report.html", run_id=escape(run_id))
     metrics = store.read_text(store.join(output, "runs", run_id, open_metrics.FILE_NAME))
     store.write_files(
         folder,
         {"index.html": [forward], open_metrics.FILE_NAME: [metrics], "run_id": [f"{run_id}\n"]},
     )
-    if run_id != _FOLDER and not store.is_remote(output):
+    if run_id != FOLDER and not store.is_remote(output):
         # Scripts take the folder that changed last for the newest run (`ls -t`). A much older time would invite
         # jobs that delete by age.
         times_ns = {
@@ -53,4 +47,4 @@ def update_latest(output: str, run_id: str) -> None:
 def withdraw_latest(output: str, run_id: str) -> None:
     """Removes `runs/latest` if it points at a run whose result no longer holds."""
     if read_latest(output) == run_id:
-        store.remove_folder(store.join(output, "runs", _FOLDER))
+        store.remove_folder(store.join(output, "runs", FOLDER))

@@ -32,13 +32,14 @@ from pipeline.model.verdict import Verdict
 from pipeline.report.causes import find_consequences
 from pipeline.report.words import Row
 from pipeline.run import publish
-from pipeline.run.latest import read_latest, update_latest
+from pipeline.run.latest import update_latest
 from pipeline.run.publish import AuditResult
 from pipeline.run.selection import check, check_read_topics, check_topics
 from pipeline.settings.config import Config
 from pipeline.settings.record_rules import RecordRules
 from pipeline.settings.sections import Gate, Selection
 from pipeline.storage import commits, store, stored, unfinished
+from pipeline.storage.latest_run import read_latest
 from pipeline.storage.lost_tables import find_lost_tables
 from schemas import gold
 from schemas.table import Table
