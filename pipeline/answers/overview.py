@@ -19,6 +19,10 @@ from pipeline.report.words import Row, name_partition
 from schemas.codes import INTERNAL_TOPICS
 
 _OF_APPLICATIONS = (DoubtKind.UNCOUNTED_APPLICATION, DoubtKind.STORE_NOT_CHECKED)
+NONE_OPEN_IN_READ_PART = (
+    "No transaction is open in the logs that were read. "
+    "Consumers may wait in the parts that were not read."
+)
 
 
 def build_overview(
@@ -57,7 +61,7 @@ def _describe_waiting(copy: CopyTables, summary: Summary, is_selected: IsSelecte
         return "It is unknown whether consumers wait: no data partition was read."
     are_logs_in_doubt = any(doubt.kind not in _OF_APPLICATIONS for doubt in read_doubts(summary))
     if are_logs_in_doubt or any(is_partly_read(copy, row) for row in replicas):
-        return "No transaction is open in the logs that were read. Consumers may wait in the parts that were not read."
+        return NONE_OPEN_IN_READ_PART
     if summary["input"].get("only_some_topics"):
         return "No read_committed consumer of the selected topics waits at the end of this copy."
     return "No read_committed consumer waits at the end of this copy."

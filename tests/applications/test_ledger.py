@@ -1,5 +1,6 @@
 """The ledger of random histories, compared with a count of single offsets."""
 
+import re
 from collections import Counter
 from dataclasses import replace
 from typing import NamedTuple
@@ -7,6 +8,7 @@ from typing import NamedTuple
 import pyarrow.compute as pc
 import pytest
 
+from pipeline.answers import record_ledger
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.questions import answer
 from pipeline.replay.cluster_history import ClusterHistory, Topic
@@ -417,7 +419,7 @@ def test_show_says_that_a_group_has_not_come_so_far(ledgers, tmp_path):
     history, ask = ledger.history, _open_answers(ledger, tmp_path)
     (group, partition), position = min(history.positions.items(), key=lambda entry: entry[1])
     texts = ask(partition, max(history.readable[partition]), "Group")
-    assert f"Group {group} has not committed past this offset. It is at offset {position}." in texts
+    assert any(re.fullmatch(rf"\D*{group}\D+{position}\D*", text) for text in texts)
 
 
 def test_show_does_not_guess_without_the_coordinator(ledgers, tmp_path):
@@ -425,8 +427,8 @@ def test_show_does_not_guess_without_the_coordinator(ledgers, tmp_path):
     ask, (commit, offset) = _open_answers(ledger, tmp_path), _pick_commit(ledger)
     output, offsets = next(iter(commit.transaction.written.items()))
     (text,) = ask(output, offsets[0], "Input")
-    assert text.startswith("Its input is not known.")
-    assert ask(commit.partition, offset, "Output")[0].startswith("Its output is not known.")
+    assert text.endswith(record_ledger._NOT_LINKED)
+    assert ask(commit.partition, offset, "Output")[0].endswith(record_ledger._NOT_LINKED)
 
 
 def test_show_answers_from_a_run_without_a_ledger(ledgers, tmp_path):

@@ -109,4 +109,4 @@ def test_the_three_lines_of_the_page_and_a_collected_copy(spark, tmp_path):
     copy, rules = collecting.run(kta.SAMPLES["hanging"], tmp_path), {"unique": ["h-topic"]}
     collected = kta.audit(copy, spark=spark, settings={"gate.records": rules})
     assert list(collected.findings.finding_id) == list(names["run"].findings.finding_id) != []
-    assert re.search(r"h-topic [^.]*payloads", str(collected))
+    assert re.search(r"h-topic\s[^.]*payloads", str(collected))

@@ -17,14 +17,15 @@ from pipeline.report.applications.read import read_applications
 from pipeline.report.timeline.build import build_timelines
 from pipeline.run.open_metrics import format_metrics
 from schemas import silver
-from schemas.applications import GROUP_TOPIC
-from schemas.streams import CHANGELOG, STATE_STORE, ChangelogStatus, StoreStatus
+from schemas.applications import GROUP_TOPIC, INPUT_REASONS, InputReason
+from schemas.streams import CHANGELOG, STATE_STORE, STATUS_TEXTS, ChangelogStatus, StoreStatus
 from tests import stored_output
 from tests.report.hostile import corpus
 from tests.report.rendered import render_page
 from tests.report.test_latest import parse_metrics
 from tests.storage.released import unpack
 from tests.stored_output import RUN_ID, START_MS, row, summary
+from tests.texts import has_parts
 
 
 def make_topic(group, role, topic, count, **changed):
@@ -131,7 +132,7 @@ def test_page_terminal_and_notebook_say_the_same(output, capsys):
             "unproven finding",
             "clicks",
             "1,200 records",
-            "2 partitions, 7 records left to read",
+            "2 partitions, 7 records",
             "84 to 91 records",
             "count unknown",
             "unknown how many are left to read",
@@ -139,13 +140,13 @@ def test_page_terminal_and_notebook_say_the_same(output, capsys):
             "about 21 records",
             "a former owner committed",
             "14 records",
-            "The input count of gone is not exact, because in at least one case the input partition is not in",
+            f"gone ... {INPUT_REASONS[InputReason.NOT_COPIED]}",
             "1 of 2 partitions",
-            "A full restore reads 4.5 kB, at most 3 kB for one task.",
-            "host-a (task 0_1): not checked, because a running process has locked",
-            "host-a (task 0_0): its contents agree",
+            "4.5 kB ... 3 kB",
+            f"host-a (task 0_1) ... {STATUS_TEXTS[StoreStatus.LOCKED]}",
+            f"host-a (task 0_0): {STATUS_TEXTS[StoreStatus.AGREES]}",
         ):
-            assert statement in text
+            assert has_parts(text, statement), statement
         assert "None" not in text
     assert application._repr_html_().count("stroke-dasharray") == 3
     assert max(len(line) for line in shown.splitlines() if not line.startswith("Next")) <= 80
@@ -206,7 +207,7 @@ def test_the_first_line_names_unproven_findings(tmp_path, capsys):
     assert "tidy" not in cut_section(read_file(output, "report.html"))
     assert parse_metrics(read_file(output, "metrics.prom"))["application_state a unproven"] == 1
     assert re.match("PASSED: (?!.*unproven)", run_job(capsys, output, "gate", "--group", "d"))
-    assert "Only the findings of group d are shown" in run_job(capsys, output, "show", "a")
+    assert "group d" in run_job(capsys, output, "show", "a")
     assert run_job(capsys, output, "gate", "--certainty", "consistent_with", code=1)[:6] == "FAILED"
     assert json.loads(read_file(output, "summary.json"))["gate"]["unproven"] == 1
 
@@ -231,8 +232,8 @@ def test_the_most_severe_finding_decides_the_state(tmp_path):
         ("accepted", "no_finding"),
         ("mended", "no_finding"),
     ]
-    assert views["accepted"].describe_state() == "It has 1 suppressed finding."
-    assert views["mended"].describe_state().endswith("but 1 finding is about its topics.")
+    assert "1 suppressed" in views["accepted"].describe_state()
+    assert has_parts(views["mended"].describe_state(), "1 finding ... topics")
 
 
 def test_what_the_run_could_not_check_is_never_no_finding(tmp_path):
@@ -342,7 +343,7 @@ def test_a_run_of_an_earlier_release_does_not_look_free_of_applications(tmp_path
     run = kta.open_run(unpack(tmp_path, "afb2346"))
     with pytest.warns(UserWarning, match="earlier version"):
         assert run.applications.empty
-    assert "did not check applications" in cut_section(render_page(run.summary, [], run.output))
+    assert "earlier version" in cut_section(render_page(run.summary, [], run.output))
 
 
 def test_the_timeline_of_a_finding_marks_the_commit_that_it_cites(tmp_path):

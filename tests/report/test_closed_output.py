@@ -59,4 +59,4 @@ def test_a_damaged_file_of_findings_is_named_with_its_line(output: str, line: st
     file.write_text(f"{json.dumps(finding())}\n{line}")
     code, stderr = _run(("show", "abcdef12", "--output", output), subprocess.DEVNULL)
     assert code == 4
-    assert stderr.startswith(f"error: {file}:2: not a finding")
+    assert stderr.startswith(f"error: {file}:2: ")

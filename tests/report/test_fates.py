@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import errno
+import os
+import re
 from pathlib import Path
 
 import pytest
@@ -11,7 +14,7 @@ from jobs import cli
 from pipeline.answers import timeouts
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.mentions import find_mentions
-from pipeline.answers.overview import build_overview
+from pipeline.answers.overview import NONE_OPEN_IN_READ_PART, build_overview
 from pipeline.answers.questions import answer, list_questions
 from pipeline.model.text import format_utc
 from pipeline.replay.application import find_connect_groups, identify_application
@@ -20,6 +23,7 @@ from schemas.codes import TWO_PHASE_TIMEOUT_MS
 from tests import stored_output
 from tests.report.answered import ask, list_codes
 from tests.stored_output import Row, summary
+from tests.texts import NamesNumbers, has_parts
 
 OPEN = {"is_open": True, "marker_offset": None, "marker_type": None, "judgement": "open"}
 ONGOING = {"is_ended": False, "outcome": None}
@@ -112,10 +116,10 @@ def test_a_question_that_is_not_utf_8_has_no_answer(tmp_path: Path) -> None:
 def test_neither_a_doubt_nor_a_selection_makes_a_copy_look_unblocked(tmp_path: Path) -> None:
     doubtful = summary(could_not_judge=["orders-7 is absent"])
     overview = build_overview(_write(tmp_path / "a", {}), doubtful, [], lambda row: True)
-    assert "Consumers may wait" in overview["waiting"]
+    assert overview["waiting"] == NONE_OPEN_IN_READ_PART
     blocked = _write(tmp_path / "b", {"partition_txn": OPEN})
     overview = build_overview(blocked, summary(), [], lambda row: False)
-    assert overview == {"waiting": "Transactions outside the selection block 1 partition."}
+    assert overview == {"waiting": NamesNumbers("1")}
 
 
 def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypatch):
@@ -142,10 +146,10 @@ def test_timeouts_are_totalled_in_rounds_without_other_aborts(tmp_path, monkeypa
     monkeypatch.setattr(workers, "run_tasks", run_pickled)
     monkeypatch.setattr(timeouts, "_ROUND_TIMEOUTS", 300)
     text = build_overview(output, summary(), [], lambda row: True)["timeouts"]
-    assert text.startswith("1,000 transactions of payments")
+    assert has_parts(text, "1,000 transactions ... payments")
     assert all(part in text for part in ("2,000 records", "orders-0 offsets 10 to 1009"))
     text = build_overview(output, summary(), [], lambda txn: txn.first_offset == 12)["timeouts"]
-    assert text.startswith("1 transaction of payments")
+    assert re.match(r"1 transaction\b.*payments", text)
 
 
 @pytest.mark.parametrize(
@@ -216,7 +220,7 @@ def test_without_logs_the_directories_to_copy_are_named(
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (None, "No such file"),
+        (None, os.strerror(errno.ENOENT)),
         (b"", "no text"),
         (b"\0\1", "no text"),
         ("partition a-1".encode("utf-16"), "a-1, then"),

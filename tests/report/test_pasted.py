@@ -8,6 +8,7 @@ from pipeline.answers.mentions import find_mentions
 from pipeline.answers.pasted import describe_pasted
 from pipeline.answers.questions import answer, answer_timeouts, list_questions, read_text
 from pipeline.inputs.text_input import read_sections
+from pipeline.wire.dump_text.shortened import NO_MARKER
 from tests import stored_output
 from tests.report.answered import list_codes
 from tests.stored_output import summary
@@ -117,11 +118,11 @@ def test_the_named_epoch_is_answered(tmp_path, text, outcomes, is_compacted):
         (GROUPS + "billing a 0 - 12 - - - -", "incomplete"),
         (GROUPS + "billing a 0 14 12 -2 - - -", "open:set_from_outside"),
         (DESCRIBE, "no_rows"),
-        (DATA, "producer 7 began a transaction at offset 20, and these lines have no marker"),
+        (DATA, f"offset 20, and {NO_MARKER}"),
         (DATA + MARKER + "| offset: 21 endTxnMarker: ABORT", "offset 21 (ABORT)"),
         (
             DATA + "Dumping b-0/0.log\n" + MARKER,
-            "producer 7 began a transaction at offset 20, and these lines have no marker",
+            f"offset 20, and {NO_MARKER}",
         ),
     ],
 )

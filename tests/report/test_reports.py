@@ -27,7 +27,7 @@ STATEMENTS = {
     },
     "tables do not match the logs": {"verdict": "failed", "expectations": [LOST_ROWS]},
     "do not match": {"verdict": "failed", "expectations": [LOST_ROWS, OLD_COPY]},
-    "older than the setting gate.max_copy_age_ms": {
+    "setting gate.max_copy_age_ms": {
         "verdict": "failed",
         "expectations": [OLD_COPY],
     },

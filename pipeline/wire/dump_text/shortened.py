@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from pipeline.wire.dump_text.lines import parse_fields, parse_number
 
 DUMP_COMMAND = "kafka-dump-log.sh --deep-iteration --files <segment.log>"
+NO_MARKER = "these lines have no marker for it"
 _MARKER = re.compile(r"\bendTxnMarker: (COMMIT|ABORT)\b")
 
 
@@ -41,9 +42,6 @@ def describe_transactions(lines: Iterable[str]) -> list[str]:
         if marker and offset == marker_offset:
             ended[-1] += f" ({marker[1]})"
     return [
-        (
-            f"producer {producer_id} began a transaction at offset {offset}, and these lines have no marker "
-            "for it"
-        )
+        f"producer {producer_id} began a transaction at offset {offset}, and {NO_MARKER}"
         for (_, producer_id), offset in first_offsets.items()
     ] + ended
