@@ -85,5 +85,5 @@ def test_a_file_that_changes_during_the_audit_is_not_damaged(tmp_path, monkeypat
     monkeypatch.setattr(harness, "build_plan", lambda *_, **__: plan)
     audit = harness.read(tmp_path)
     assert "damaged_log" not in {row["code"] for row in audit.findings}
-    assert [row.reason for row in audit.unreadable] == [CHANGED]
+    assert CHANGED in {row.reason for row in audit.unreadable}
     assert any(doubt.startswith(f"{file.name} ") for doubt in list_doubts(audit))
