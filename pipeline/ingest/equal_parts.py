@@ -85,11 +85,15 @@ class EqualParts:
 
 
 def _may_be_equal(task: Task, other: Task) -> bool:
-    """Only local files are compared, because the earlier file has to be read a second time."""
+    """Only local files are compared, because the earlier file has to be read a second time.
+
+    A `.headers` file can only be compared as a whole, which would read the bytes that an incremental audit skips.
+    """
     return (
         _get_shape(task) == _get_shape(other)
         and task.topic != METADATA_TOPIC
         and task.cost <= 2 * PART_BYTES
+        and not (task.is_stripped and task.start)
         and all(files.get_kind(path) in (None, files.TAR) for path in (task.path, other.path))
     )
 
@@ -102,7 +106,6 @@ def _get_shape(task: Task) -> tuple[object, ...]:
 def _has_same_bytes(kept: _Kept, file: files.Opened) -> bool:
     """Compares the part and the next header, by which the order of its last batch is judged."""
     task = kept.task
-    start = 0 if task.is_stripped else task.start  # Its positions are those of the broker's file.
     end = task.size if task.end is None else task.end + HEADER.size
     try:
         with files.open_input(task.path) as earlier:
@@ -110,7 +113,7 @@ def _has_same_bytes(kept: _Kept, file: files.Opened) -> bool:
                 file.size == earlier.size == task.size
                 and all(
                     earlier.read_at(position, length) == file.read_at(position, length)
-                    for position in range(start, end, _COMPARED_BYTES)
+                    for position in range(task.start, end, _COMPARED_BYTES)
                     for length in [min(_COMPARED_BYTES, end - position)]
                 )
                 and earlier.version == kept.version

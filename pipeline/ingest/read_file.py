@@ -75,7 +75,12 @@ def scan_part(task: Task, file: files.Opened) -> Iterator[Chunk | Damage]:
 def _read_log(task: Task, headers_only: bool, equal: EqualParts) -> Iterator[pa.RecordBatch]:
     unreadable: list[Row] = []
     task, earlier_scan = confirm_start(task)
-    stats = SegmentStats(task.topic, task.start, _read_indexes(task, unreadable))
+    stats = SegmentStats(
+        task.topic,
+        task.start,
+        _read_indexes(task, unreadable),
+        offset_before=earlier_scan["last_offset"] if earlier_scan else None,
+    )
     if task.snapshot is not None:
         stats.feature_levels += _read_snapshot_levels(*task.snapshot)
 

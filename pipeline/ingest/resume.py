@@ -58,6 +58,8 @@ def make_resumer(plan: Plan, resumes: Mapping[int, Resume]) -> Callable[[Task], 
             is_needed = task.base_offset >= needed_from[task.replica_id, task.kind]
             return task._replace(stored_offset=resume.indexed_offset) if is_needed else None
         scan = resume.scans.get(task.base_offset) if task.snapshot is None else None
+        if scan and scan["last_offset"] >= resume.offset:
+            scan = None  # This replica was ahead of the replayed one, so its last batches are still to be checked.
         return task._replace(
             stored_offset=resume.offset,
             start=scan["stop"] if scan else 0,
@@ -100,8 +102,21 @@ def confirm_start(task: Task) -> tuple[Task, Row | None]:
     # If the file cannot be read, the attempt to read all of it reports why.
     with suppress(OSError), files.open_input(task.path) as file:
         if _holds_last_batch(file, scan, is_stripped=task.is_stripped):
-            return task, scan
+            next_offset = _read_next_offset(file, scan["stop"], is_stripped=task.is_stripped)
+            # If the offsets go back, only both sides together show which batch is damaged.
+            if next_offset is None or next_offset > scan["last_offset"]:
+                return task, scan
     return task._replace(start=0, earlier_scan=None), None
+
+
+def _read_next_offset(file: files.Opened, position: int, *, is_stripped: bool) -> int | None:
+    """Returns the base offset of the batch at a position, or None if no batch begins there."""
+    if is_stripped:
+        chunk = next(scan_stripped(file, start=position), None)
+        return int(chunk.arrays.base_offset[0]) if isinstance(chunk, Chunk) else None
+    head = file.read_at(position, HEADER.size)
+    header = read_header(head) if len(head) == HEADER.size else None
+    return header.base_offset if header and header.magic == 2 else None
 
 
 def _holds_last_batch(file: files.Opened, scan: Row, *, is_stripped: bool) -> bool:

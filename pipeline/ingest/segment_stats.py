@@ -71,15 +71,24 @@ def _sum_hashes(headers: BatchArrays) -> int:
 
 
 class SegmentStats:
-    """The running figures of the part of a segment that begins at byte `start`. They become a row of kind scan."""
+    """The running figures of the part of a segment that begins at byte `start`. They become a row of kind scan.
 
-    def __init__(self, topic: str, start: int, indexes: Iterable[IndexEntries] = ()) -> None:
+    `offset_before` is the last offset before `start`, if an earlier run has read it.
+    """
+
+    def __init__(
+        self,
+        topic: str,
+        start: int,
+        indexes: Iterable[IndexEntries] = (),
+        offset_before: int | None = None,
+    ) -> None:
         self._topic = topic
         self._start = self.stop = start
         self._figures: Row = dict.fromkeys(_CHOICES) | dict.fromkeys(_SUMS, 0)
         self._positions: Array = np.empty(0, np.int64)
         self._last_offsets: Array = self._positions
-        self._before_chunk: int | None = None
+        self._before_chunk = offset_before
         self._index_checks = [IndexCheck(index) for index in indexes]
         self._epochs: list[tuple[int, int]] = []
         self.size = 0
@@ -89,7 +98,8 @@ class SegmentStats:
     def add(self, headers: BatchArrays) -> None:
         """Adds the headers of the next chunk."""
         firsts, lasts, is_v2 = headers.base_offset, headers.last_offset, headers.magic == 2
-        self._before_chunk = self._figures["last_offset"]
+        if len(self._last_offsets):
+            self._before_chunk = int(self._last_offsets[-1])
         self._positions, self._last_offsets = headers.position, lasts
         before = int(firsts[0]) - 1 if self._before_chunk is None else self._before_chunk
         follows_hole = firsts != np.concatenate(([before], lasts[:-1])) + 1
