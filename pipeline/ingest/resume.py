@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from itertools import groupby
 from operator import itemgetter
 from typing import NamedTuple
 
+from pipeline.coverage.segments import Segment
 from pipeline.ingest.bronze import read_details
 from pipeline.ingest.entry import Row
 from pipeline.ingest.segment_stats import NOTHING, merge_scans
@@ -92,6 +93,23 @@ def read_scans(output: str, run_id: str) -> dict[int, dict[int, Row]]:
                 "formats": list(reversed(formats.values())),
             }
     return scans
+
+
+def find_changed_segments(
+    segments: Iterable[Segment], scans: Mapping[int, Mapping[int, Row]], *, is_fetched: bool
+) -> set[int]:
+    """Returns the ids of the segments that no longer have the last batch which the previous run read in them.
+
+    `fetch` ends a file at any offset. So if a log was fetched anew, a file that ends earlier shows no change.
+    """
+    return {
+        segment.segment_id
+        for segment in segments
+        if (scan := scans.get(drop_sign(segment.replica_id), {}).get(segment.base_offset))
+        # The first segment of `__cluster_metadata` is always read together with the snapshot before it.
+        if not segment.kept_bytes and not segment.feature_levels
+        if not (is_fetched and (segment.last_offset or 0) < scan["last_offset"])
+    }
 
 
 def confirm_start(task: Task) -> tuple[Task, Row | None]:

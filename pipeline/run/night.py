@@ -12,7 +12,7 @@ from pipeline.coverage.night import FullRead, Night, NightLog
 from pipeline.coverage.replica_facts import ReplicaFacts, describe_replicas
 from pipeline.coverage.segments import Segment
 from pipeline.ingest.bronze import Ingested
-from pipeline.ingest.resume import Resume, read_scans
+from pipeline.ingest.resume import Resume, find_changed_segments, read_scans
 from pipeline.inputs.inventory import Plan
 from pipeline.model.replica_ids import drop_sign
 from pipeline.model.summary import parse_summary
@@ -57,13 +57,10 @@ class NightReader:
             ingested = ingest(self._list_resumes())
             self._replicas = describe_replicas(self._plan, ingested.segments, ingested.unreadable)
             self._logs = group_into_logs(ingested.segments)
-            changed_ids = {
-                segment.segment_id
-                for segment in ingested.segments
-                if segment.base_offset in self._scans.get(drop_sign(segment.replica_id), ())
-                and not segment.kept_bytes
-                and not segment.feature_levels
-            }
+            is_fetched = any(log_dir.fetch for log_dir in self._plan.log_dirs)
+            changed_ids = find_changed_segments(
+                ingested.segments, self._scans, is_fetched=is_fetched
+            )
             continued = self._list_continued()
             misfits = dict(find_misfits(self._replicas, self._logs, continued, changed_ids))
             self._reasons |= misfits

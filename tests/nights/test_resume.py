@@ -87,7 +87,7 @@ class Nights:
     def __init__(self, folder):
         self.logs, self._details = folder / "logs", {"scan": [], "unreadable": []}
         self.pack, self.part_bytes = lambda logs: logs, PART_BYTES
-        self.count = 0
+        self.count, self.scans = 0, {}
 
     def write(self, *segments, topic=TOPIC, node_id=1):
         """Writes segments over those of the same names. Every third batch has an entry in the index."""
@@ -106,7 +106,7 @@ class Nights:
         """Goes on at an offset, and checks the result against a whole read."""
         plan = plan_inputs(self.pack(self.logs))
         with mock.patch.object(resume, "read_details", lambda _, __, kind: self._details[kind]):
-            scans = resume.read_scans("output", "previous")
+            self.scans = scans = resume.read_scans("output", "previous")
         indexed_offset = offset if indexed_offset is None else indexed_offset
         resumes = {
             log.replica_id: Resume(offset, indexed_offset, scans.get(drop_sign(log.replica_id), {}))
@@ -254,6 +254,24 @@ def test_a_rewritten_segment_is_read_from_its_beginning(nights, rewritten):
     nights.write(rewritten)
     assert nights.read(40).kept_bytes == 0
     assert nights.read(70).kept_bytes == count_bytes(rewritten)
+
+
+@pytest.mark.parametrize(
+    ("segments", "is_fetched", "is_changed"),
+    [
+        ([make_batches(0, 50)], False, False),
+        ([make_batches(0, 25), make_batches(25, 50)], False, True),
+        ([make_batches(0, 25), make_batches(25, 50)], True, False),
+        ([make_batches(0, 50, producer_id=8)], True, True),
+    ],
+)
+def test_a_new_fetch_may_divide_a_log_in_another_way(nights, segments, is_fetched, is_changed):
+    nights.write(make_batches(0, 40))
+    nights.read()
+    nights.write(*segments)
+    found = nights.read(40).ingested.segments
+    changed = resume.find_changed_segments(found, nights.scans, is_fetched=is_fetched)
+    assert changed == ({found[0].segment_id} if is_changed else set())
 
 
 def test_a_hole_between_two_nights_is_noticed(nights):
