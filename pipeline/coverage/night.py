@@ -13,6 +13,7 @@ class FullRead(StrEnum):
     """Why a partition is read in full. These are the values of `silver.progress.full_read_reason`."""
 
     NO_STATE = "no_state"
+    OTHER_KEY = "other_key"
     REQUESTED = "requested"
     SETTINGS_CHANGED = "settings_changed"
     TABLES_LOST = "tables_lost"
@@ -31,6 +32,8 @@ class FullRead(StrEnum):
 
 EXPLANATIONS = {
     FullRead.NO_STATE: "this output has no earlier run with another run id, or that run was not incremental",
+    FullRead.OTHER_KEY: "the earlier runs made their pseudonyms with another key. To continue from night to night, "
+    "give every run the same AUDIT_REDACT_KEY or redact_key_file",
     FullRead.REQUESTED: "--read-all was given",
     FullRead.SETTINGS_CHANGED: "the version of the audit or a setting that affects the findings has changed",
     FullRead.TABLES_LOST: "the tables of the previous run have lost rows",

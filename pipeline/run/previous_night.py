@@ -52,6 +52,8 @@ def find_previous_night(
         return FullRead.REQUESTED
     if not can_continue(plan):
         return FullRead.KIND_OF_INPUT
+    if config.redact and not earlier_runs and stored.list_runs(gold.RUN, config.output) - {run_id}:
+        return FullRead.OTHER_KEY  # `earlier_runs` leaves out the runs with other pseudonyms.
     summary = parse_summary(earlier_runs[-1]["summary"]) if earlier_runs else None
     if summary is None or "night" not in summary:
         return FullRead.NO_STATE
