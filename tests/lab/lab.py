@@ -153,6 +153,8 @@ class Lab:
         """Creates a topic. Checks compare its partitions with the broker's answers."""
         self.ask.create(name, partitions, **settings)
         self._topics[name] = partitions
+        for producer in self._traffic:  # A deleted topic may have had the same name.
+            producer.sequences = {key: n for key, n in producer.sequences.items() if key[0] != name}
         return name
 
     def create_placed_topic(self, name: str, nodes: Sequence[int]) -> str:
