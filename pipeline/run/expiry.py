@@ -11,15 +11,32 @@ from collections.abc import Collection
 from pipeline.model.errors import OutputConflict
 from pipeline.run import handover
 from pipeline.run.latest import withdraw_latest
+from pipeline.settings.config import Config
 from pipeline.storage import commits, store, stored
 from pipeline.storage.parquet import RUN
 from schemas import gold
+
+
+def count_kept_runs(config: Config) -> int:
+    """An incremental audit always keeps the previous night, whose state it needs again if it is repeated."""
+    return max(config.keep_runs, 2 if config.incremental else 1)
 
 
 def list_retained_runs(output: str, run_id: str, keep_runs: int) -> list[str]:
     """Returns the completed runs that stay once `run_id` is complete, oldest first."""
     completed = [row["run_id"] for row in stored.read_completed_runs(output)]
     return [*(other for other in completed if other != run_id), run_id][-keep_runs:]
+
+
+def withdraw_expiring_runs(output: str, run_id: str, keep_runs: int) -> set[str]:
+    """Removes from `gold.run` the runs that will expire when `run_id` is complete, and returns them.
+
+    A night must not use their rows. Otherwise it would give other tables when it is repeated after their expiry.
+    """
+    completed = {row["run_id"] for row in stored.read_completed_runs(output)}
+    if expiring := completed - set(list_retained_runs(output, run_id, keep_runs)):
+        commits.remove_runs(stored.locate(gold.RUN, output), expiring)
+    return expiring
 
 
 def expire_runs(output: str, keep_runs: int) -> set[str]:

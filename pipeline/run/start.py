@@ -63,6 +63,10 @@ def start_run(step: Step) -> StartedRun:
     step.begin_stage(f"reading {len(plan.files)} files, {size >> 20} MiB", size)
     handover.forget_ingest(config.output, origin.run_id)
     withdraw_result(step, origin)
+    if config.incremental and config.stage == "audit":  # A later step may still change `keep_runs`.
+        keep_runs = expiry.count_kept_runs(config)
+        expiring = expiry.withdraw_expiring_runs(config.output, origin.run_id, keep_runs)
+        step.history = [row for row in step.history if row["run_id"] not in expiring]
     cache = open_segment_cache(config, step.history)
     return StartedRun(origin, config, plan, redacting and redacting.names, cache)
 

@@ -125,9 +125,7 @@ def repeat_night(inputs: list[Path], outputs: Path, point: str, folder: Path) ->
 
 
 @with_hangs
-def test_no_kill_touches_the_files_of_the_previous_night(outputs: Path) -> None:
-    """A night reads nothing else of the output, so it begins alike after every kill."""
-
+def test_a_killed_night_leaves_the_files_of_the_previous_one(outputs: Path) -> None:
     def list_files(output: Path) -> set[str]:
         files = (file for table in TABLES for file in stored.list_files(table, str(output), run_id))
         return {

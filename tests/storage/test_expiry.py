@@ -10,7 +10,7 @@ import pyarrow as pa
 import pytest
 from deltalake import DeltaTable, write_deltalake
 
-from pipeline.run.expiry import expire_runs
+from pipeline.run.expiry import expire_runs, withdraw_expiring_runs
 from pipeline.storage import commits, store, stored
 from schemas import gold
 from schemas.table import Column, Table
@@ -33,6 +33,17 @@ def list_runs(output: Path) -> set[str]:
     runs = stored.list_runs(THING, str(output))
     assert runs == set(os.listdir(output / "runs"))
     return runs
+
+
+def test_a_night_has_the_same_earlier_runs_when_it_is_repeated(tmp_path: Path) -> None:
+    for night in (1, 2, 3):
+        write_run(tmp_path, night)
+    for expiring in ({"n1"}, set()):
+        assert withdraw_expiring_runs(str(tmp_path), "n4", 3) == expiring
+        assert stored.list_runs(gold.RUN, str(tmp_path)) - {"n4"} == {"n2", "n3"}
+        write_run(tmp_path, 4)
+        assert expire_runs(str(tmp_path), 3) == expiring
+        assert list_runs(tmp_path) == {"n2", "n3", "n4"}
 
 
 def test_a_killed_run_expires_at_once_and_an_ingest_in_its_turn(tmp_path: Path) -> None:
