@@ -326,7 +326,12 @@ def _explain_no_match(
         message += suggest(question, names | questions.list_names(copies))
     if is_name and (symptom := find_symptom(question)):
         message += f". If that is a symptom, run {get_launcher()} explain {symptom.name}"
-    if (
+    if copies and copies[0].expired_partitions:
+        message += (
+            ". Earlier runs of this incremental audit have expired, and they may have known it. To read everything "
+            "that the logs still hold, audit again with --read-all"
+        )
+    elif (
         re.fullmatch(r"[\w.-]+", question)
         and copies
         and not copies[0].is_redacted

@@ -22,6 +22,8 @@ from pipeline.spark.tuning import override_settings
 from pipeline.spark_compat import PARAMETER_SETTINGS, silence_query_log
 from pipeline.storage import stored, unfinished
 from pipeline.storage.lost_tables import find_lost_tables
+from pipeline.storage.nights import History
+from schemas import nights, silver
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -46,6 +48,8 @@ def run(
     if chosen.warning:
         print(f"warning: {chosen.warning}", file=sys.stderr)
     check_views(query, chosen.root, chosen.run_id)
+    if warning := describe_expired(query, chosen.root, chosen.run_id):
+        print(f"warning: {warning}", file=sys.stderr)
     from pipeline import catalog
 
     spark = start_spark(spark_options, with_delta="delta" in query.lower())
@@ -67,6 +71,24 @@ def check_views(query: str, output: str, run_id: str) -> None:
     for table, folder in find_lost_tables(output, run_id).items():
         if table.view_name in words:
             raise LostTable(folder)
+
+
+def describe_expired(query: str, output: str, run_id: str) -> str:
+    """Returns a warning if a query names a view whose oldest rows have expired with earlier nights."""
+    words, history = set(re.findall(r"\w+", query.lower())), History(output, run_id)
+    sources = {table: table for table in nights.LOG_COLUMNS}
+    sources |= dict.fromkeys((silver.LSO, silver.PRODUCER_EPOCH), silver.PARTITION_TXN)
+    names = [
+        table.view_name
+        for table, source in sources.items()
+        if table.view_name in words and history.has_expired(source)
+    ]
+    if not names:
+        return ""
+    return (
+        f"earlier runs of this incremental audit have expired, so the oldest rows of {', '.join(names)} are missing. "
+        "To read everything that the logs still hold, audit again with --read-all"
+    )
 
 
 def read_queries() -> dict[int, str]:

@@ -40,7 +40,8 @@ from pipeline.spark_compat import collect_arrow
 from pipeline.storage import store, stored
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.lost_tables import find_lost_tables
-from schemas import bronze, gold, silver
+from pipeline.storage.nights import History
+from schemas import bronze, gold, nights, silver
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -49,7 +50,8 @@ Place = str | os.PathLike[str]
 RunT = TypeVar("RunT", bound="Run")
 MAX_ROWS = 1_000_000
 _TABLES = {
-    f"{table.layer}.{table.name}": table for table in (*gold.TABLES, *silver.TABLES, *bronze.TABLES)
+    f"{table.layer}.{table.name}": table
+    for table in (*gold.TABLES, *silver.TABLES, nights.PROGRESS, *bronze.TABLES)
 }
 
 
@@ -127,7 +129,10 @@ class Run:
         return spark
 
     def table(self, name: str, /, **equal_to: object) -> Rows:
-        """Returns this run's rows of a table such as `silver.transaction`, optionally those with certain values."""
+        """Returns this run's rows of a table such as `silver.transaction`, optionally those with certain values.
+
+        The rows of an incremental audit include those of its earlier nights. `stored_by=run.run_id` leaves these out.
+        """
         from pipeline.silver import views
 
         if name not in _TABLES:
@@ -138,9 +143,10 @@ class Run:
         self._check_is_stored()
         if folder := find_lost_tables(self.output, self.run_id).get(_TABLES[name]):
             raise LostTable(folder)
+        self._warn_of_expired(_TABLES[name].view_name)
         with sql_job.explain_errors():
             spark = self._spark or sql_job.start_spark()
-            rows = views.view(spark, _TABLES[name], self.output, self.run_id)
+            rows = views.view_history(spark, _TABLES[name], History(self.output, self.run_id))
             for column, value in equal_to.items():
                 rows = rows.filter(rows[column].eqNullSafe(_to_plain(value)))
             return _collect(rows)
@@ -154,6 +160,7 @@ class Run:
         text = sql_job.resolve_question(str(query))
         self._check_is_stored()
         sql_job.check_views(text, self.output, self.run_id)
+        self._warn_of_expired(text)
         arguments = {name: _to_plain(value) for name, value in values.items()}
         with sql_job.open_query(self.spark, text, {"run_id": self.run_id, **arguments}) as rows:
             return _collect(rows)
@@ -177,6 +184,10 @@ class Run:
         if lines := describe_rules(self.summary, self.output, self._cluster):
             raise AssertionError("\n".join([*lines, f"Report: {sanitise(self.report)}"]))
         raise AssertionError(repr(self).strip())
+
+    def _warn_of_expired(self, query: str) -> None:
+        if warning := sql_job.describe_expired(query, self.output, self.run_id):
+            warnings.warn(warning, stacklevel=3)
 
     def _check_is_stored(self) -> None:
         """Later audits remove old runs (`keep_runs`). Their tables would then read as empty."""

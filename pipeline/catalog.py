@@ -22,8 +22,10 @@ from pipeline.replay.application import application_name
 from pipeline.silver import views
 from pipeline.storage import commits, stored, tables
 from pipeline.storage.lost_tables import find_lost_tables
+from pipeline.storage.nights import History
 from schemas import bronze, gold
 from schemas.bronze import SEGMENT
+from schemas.nights import PROGRESS
 from schemas.silver import TABLES as SILVER
 from schemas.table import Table as Declaration
 
@@ -37,6 +39,7 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
 
     The bronze and gold views contain all runs, which the column `run_id` tells apart. The silver views contain one
     run. The views show the tables as they are now, so call this function again to see a later run.
+    If that run is incremental, its rows include those of its earlier nights, and `stored_by` tells the nights apart.
     `application(transactional_id)` returns the application and framework that the id suggests, according to the
     settings of that run. It returns null if the id suggests none.
     A table that the run has lost gets no view, and a warning names it.
@@ -81,16 +84,22 @@ def register_views(spark: SparkSession, output: str, run_id: str | None) -> str 
         completed_runs(output, run_id)
     chosen = run_id or newest_run(output)
     lost, _last_opened = find_lost_tables(output, chosen), None
+    history = History(output, chosen) if chosen else None
 
     def register_view(table: Declaration) -> None:
         if table in lost or (table.layer == "silver" and chosen is None):
             spark.catalog.dropTempView(table.view_name)  # It may show another run.
             return
-        rows = views.view(spark, table, output, chosen if table.layer == "silver" else None)
+        if history is None or table.layer == "gold":
+            rows = views.view(spark, table, output)
+        elif table.layer == "silver":
+            rows = views.view_history(spark, table, history)
+        else:
+            rows = views.view_all_runs(spark, table, history)
         rows.createOrReplaceTempView(table.view_name)
 
     with ThreadPoolExecutor(4) as pool:  # Most of the time is spent waiting for the JVM.
-        list(pool.map(register_view, (*bronze.TABLES, *gold.TABLES, *SILVER)))
+        list(pool.map(register_view, (*bronze.TABLES, *gold.TABLES, *SILVER, PROGRESS)))
     pattern = _read_application_pattern(output, chosen)
     spark.udf.register(
         "application",
@@ -119,14 +128,14 @@ def register_tables(spark: SparkSession, output: str, schema: str) -> list[str]:
         UsageError: The output lacks a table, or the schema has one of these names for other data.
     """
     prefix = ".".join(f"`{part.replace('`', '``')}`" for part in schema.split("."))
-    documented = (*bronze.TABLES, *SILVER, *gold.TABLES)
+    documented = (*bronze.TABLES, *SILVER, PROGRESS, *gold.TABLES)
     folders = {
         stored.get_physical_table(table): stored.locate(table, output) for table in documented
     }
     for table, folder in list(folders.items()):
         if commits.is_table(folder):
             continue
-        if table not in LATER_TABLES:
+        if table not in LATER_TABLES and table is not PROGRESS:
             raise UsageError(
                 sanitise(
                     f"the table {folder} does not exist yet. Run an audit with --output {output} first."

@@ -51,7 +51,8 @@ The command `sql` runs a query. This example uses the output of the bundled samp
 
 Each table has a view, with an underscore instead of the dot. So the view of `silver.partition_txn` is
 `silver_partition_txn`. Silver views hold only the chosen run. Gold and bronze views hold all runs, and their column
-`run_id` tells the runs apart. Bronze views have that column in addition to those that are listed below.
+`run_id` tells the runs apart. Bronze views have that column in addition to those that are listed below. The views of an
+incremental audit also have [the rows of its earlier nights](incremental.md#reading-the-history).
 
 [Ask questions in SQL](sql.md) has ready-made queries, and the [Python API](python.md) returns pandas DataFrames. You
 can also read the tables with [other engines](storage.md#other-engines), without this package. There, every table has

@@ -6,8 +6,9 @@ from collections.abc import Iterator
 
 from pipeline.answers.answer import Cause, Fact, Part, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.expired_rows import EXPIRED, describe_expired
 from pipeline.answers.partitions import is_partly_read
-from schemas import bronze
+from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 _ELSEWHERE: Cause[bool] = Cause(
@@ -62,10 +63,15 @@ def answer_absent(copy: CopyTables, name: str, *, is_group: bool) -> Iterator[Pa
         if is_group
         else (TXN_TOPIC, "transactional id", _ID_CAUSES)
     )
-    if is_whole(copy, topic):
+    if is_group and copy.has_expired(topic):
+        text = f"The kept runs hold nothing about group {name}. A group without committed offsets may still exist."
+        yield Fact("UNKNOWN", text, EXPIRED)
+        yield from describe_expired(copy, (key for key in copy.partitions if key[0] == topic))
+    elif is_whole(copy, topic):
         text = f"The audit read {topic}, and it holds no {noun} {name}. You do not need to copy that topic again."
         yield Fact("ABSENT", text)
-        is_complete = all(
-            row["is_complete"] for key, row in copy.partitions.items() if key[0] == topic
-        )
+        is_complete = all(copy.has_all_rows(key) for key in copy.partitions if key[0] == topic)
+        # An incremental audit keeps the steps of an id that it has forgotten.
+        if not is_group and any(copy.scan(silver.COORDINATOR_STEP, transactional_id=[name])):
+            is_complete = False
         yield weigh(f"Kafka does not know {name}", causes, is_complete)

@@ -18,6 +18,7 @@ from pipeline.answers.endings import (
     name_outcome,
     summarise_end,
 )
+from pipeline.answers.expired_rows import EXPIRED, describe_expired_of_writers
 from pipeline.answers.id_history import describe_id_history
 from pipeline.answers.mentions import Writer
 from pipeline.answers.timeouts import total_timeouts
@@ -46,6 +47,11 @@ _NO_TRANSACTION_CAUSES: tuple[Cause[CopyTables], ...] = (
             and all(row["is_complete"] for row in copy.partitions.values())
         ),
     ),
+    Cause(
+        EXPIRED,
+        "The transaction was stored by a run that has expired.",
+        condition=lambda copy: decide(refuted=not copy.expired_partitions),
+    ),
 )
 
 
@@ -55,6 +61,7 @@ def answer_application(copy: CopyTables, name: str) -> Iterator[Part]:
         yield from _describe_writer(copy, name, "transactional_id", {name})
         yield from total_timeouts(copy, [Writer(name)])
         yield from describe_id_history(copy, Writer(name))
+        yield from describe_expired_of_writers(copy, "transactional_id", {name})
     elif ids := {id_ for id_ in copy.transactional_ids if _belongs_to(copy, id_, name)}:
         yield from total_timeouts(copy, [Writer(id_) for id_ in ids])
         yield from _describe_writer(copy, name, "transactional_id", ids)
@@ -62,6 +69,7 @@ def answer_application(copy: CopyTables, name: str) -> Iterator[Part]:
             "Ids",
             f"This answer is about the transactional ids that are named after {name}: {join_some(sorted(ids))}.",
         )
+        yield from describe_expired_of_writers(copy, "transactional_id", ids)
 
 
 def _belongs_to(copy: CopyTables, transactional_id: str, name: str) -> bool:
@@ -75,6 +83,12 @@ def _belongs_to(copy: CopyTables, transactional_id: str, name: str) -> bool:
 
 def answer_producer(copy: CopyTables, producer_id: int) -> Iterator[Part]:
     """Answers for a producer id, even if no copied coordinator knows it."""
+    if parts := list(_describe_producer(copy, producer_id)):
+        yield from parts
+        yield from describe_expired_of_writers(copy, "producer_id", {producer_id})
+
+
+def _describe_producer(copy: CopyTables, producer_id: int) -> Iterator[Part]:
     name, only = f"producer {producer_id}", {"producer_id": [producer_id]}
     if owner := next(copy.read(silver.OWNER, **only), None):
         yield from _describe_writer(copy, name, "producer_id", {producer_id})
@@ -152,6 +166,8 @@ def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Part]:
             f"answer is not about. To see the most recent one, ask for {named[column][0]} without an epoch.",
         )
     yield from describe_id_history(copy, writer)
+    if outcomes or open_rows or any(copy.scan(silver.OWNER, None, **owner)):
+        yield from describe_expired_of_writers(copy, column, named[column])
 
 
 def _describe_without_coordinator(
@@ -190,7 +206,8 @@ def _describe_without_coordinator(
     if len(rows) == MAX_NAMED:
         yield Fact("", "These are the most recent. All are in silver.partition_txn.")
     if is_known and not rows:
-        yield Fact("UNKNOWN", f"The logs hold no transaction of {writer}.")
+        holder = "kept runs" if copy.expired_partitions else "logs"
+        yield Fact("UNKNOWN", f"The {holder} hold no transaction of {writer}.")
         yield weigh("there is none", _NO_TRANSACTION_CAUSES, copy)
 
 
@@ -224,7 +241,10 @@ def _describe_writer(
     yield from open_lines
     last = copy.read_last(silver.TRANSACTION, order, 1, is_ended=[True], **only)
     if not last:
-        if not open_lines:
+        if not open_lines and _is_history_cut(copy, only):
+            text = f"No transaction of {name} is open, and none has ended during the nights that are still kept."
+            yield Fact("IDLE", text, EXPIRED)
+        elif not open_lines:
             yield Fact(
                 "IDLE", f"The coordinator knows {name}, but its log holds no transaction of it."
             )
@@ -242,6 +262,11 @@ def _describe_writer(
     ):
         if row != last[0]:
             yield Fact("Aborted", f"A transaction of {_summarise_ended(copy, row)}")
+
+
+def _is_history_cut(copy: CopyTables, only: dict[str, Collection[Any]]) -> bool:
+    owners = copy.read(silver.OWNER, None, **only)
+    return any(copy.get_kept_offset((TXN_TOPIC, row["coordinator_partition"])) for row in owners)
 
 
 def _answer_ended(copy: CopyTables, transaction: Row, label: str, lead: str) -> Iterator[Part]:

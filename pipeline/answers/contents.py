@@ -27,6 +27,7 @@ class Content(Enum):
     UNDECIDED = ("record of unknown outcome", "records of unknown outcome")
     MARKER = ("marker", "markers")
     UNCOUNTED = ("batch whose records cannot be counted", "batches whose records cannot be counted")
+    EXPIRED = ("offset whose rows have expired", "offsets whose rows have expired")
 
 
 _KINDS = list(Content)
@@ -51,7 +52,8 @@ class Contents:
 
 def describe_contents(counts: Counter[Content]) -> str:
     """Lists the readable records and whatever else there is."""
-    kinds = (kind for kind in Content if counts[kind] or kind is Content.READABLE)
+    is_known = not counts[Content.EXPIRED]
+    kinds = (kind for kind in Content if counts[kind] or (kind is Content.READABLE and is_known))
     return ", ".join(format_count(counts[kind], *kind.value) for kind in kinds)
 
 
@@ -75,6 +77,11 @@ def count_contents(copy: CopyTables, stable: Mapping[int, range]) -> dict[int, C
         for replica_id, of_replica in _split(ordered, "replica_id"):
             hidden[replica_id] = dict(_split(of_replica, "producer_id"))
     counts = {replica_id: Contents() for replica_id in stable}
+    for key in copy.expired_partitions:
+        replica_id = copy.partitions[key]["replica_id"]
+        if replica_id in stable and (start := stable[replica_id].start) < copy.get_kept_offset(key):
+            expired = Counter({Content.EXPIRED: copy.get_kept_offset(key) - start})
+            counts[replica_id] = Contents(expired, (start, Content.EXPIRED))
     for piece in copy.scan(bronze.BATCH, replica_id=list(stable)):
         for replica_id, batches in _split(piece, "replica_id"):
             counts[replica_id].merge(

@@ -24,6 +24,8 @@ from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.report.row_counts import count_rows
 from pipeline.report.words import Row
 from pipeline.storage import stored
+from pipeline.storage.history_rows import HistoryRows
+from pipeline.storage.nights import TopicPartition
 from pipeline.storage.workers import Result
 from schemas import bronze, silver
 from schemas.codes import OFFSETS_TOPIC, ControlType
@@ -60,7 +62,10 @@ _COLUMNS = {
 
 
 class CopyTables:
-    """The rows of one copy. A query takes a condition, and the wanted values of columns as keywords."""
+    """The rows of one copy. A query takes a condition, and the wanted values of columns as keywords.
+
+    The queries of an incremental audit include its earlier nights.
+    """
 
     def __init__(
         self,
@@ -84,6 +89,40 @@ class CopyTables:
         self.end_ms: int = max(row["read_until_ms"] or 0 for row in replicas)
         self.log_dir: str = min(row["log_dir"] for row in replicas)
 
+    @cached_property
+    def _rows(self) -> HistoryRows:
+        return HistoryRows(*self._run)
+
+    @cached_property
+    def expired_partitions(self) -> list[TopicPartition]:
+        """The partitions whose oldest rows have expired with earlier runs of an incremental audit."""
+        return self._rows.history.list_expired()
+
+    def get_kept_offset(self, key: TopicPartition) -> int:
+        """Returns the offset below which the rows of a partition have expired, or 0."""
+        history = self._rows.history
+        return history.get_kept_offset(key) if key in history.progress else 0
+
+    def has_expired(self, topic: str) -> bool:
+        """Whether rows of any partition of a topic have expired."""
+        return any(name == topic for name, _ in self.expired_partitions)
+
+    def has_all_rows(self, key: TopicPartition) -> bool:
+        """Whether the tables hold everything that was ever written to a partition, so that an absence is proof."""
+        replica = self.partitions.get(key)
+        return bool(replica and replica["is_complete"] and not self.get_kept_offset(key))
+
+    def is_from_earlier_night(self, key: TopicPartition, offset: int) -> bool:
+        """Whether an earlier run read an offset, and this one did not."""
+        progress = self._rows.history.progress.get(key)
+        return progress is not None and offset < progress.start_offset
+
+    def may_be_cleaned(self, key: TopicPartition, offset: int) -> bool:
+        """Whether compaction may have removed a record after an earlier run had stored its batch."""
+        replica = self.partitions[key]
+        cleaned_offset = max(replica["cleaner_offset"] or 0, replica["history_start_offset"])
+        return self.is_from_earlier_night(key, offset) and offset < cleaned_offset
+
     def scan(
         self, table: Table, where: pc.Expression | None = None, **only: Collection[Any]
     ) -> Iterator[pa.Table]:
@@ -92,10 +131,10 @@ class CopyTables:
             return
         if "copy" in table.names:
             only["copy"] = [self._copy]
-        if table is bronze.BATCH and self._superseded_segments:
-            is_current = ~pc.field("segment_id").isin(self._superseded_segments)
-            where = is_current if where is None else where & is_current
-        yield from stored.read_pieces(table, *self._run, _COLUMNS[table], only, where)
+        if table is bronze.BATCH:
+            yield from self._rows.read_current_batches(_COLUMNS[table], only, where)
+        else:
+            yield from self._rows.read_pieces(table, _COLUMNS[table], only, where)
 
     def read(
         self, table: Table, where: pc.Expression | None = None, **only: Collection[Any]
@@ -130,16 +169,16 @@ class CopyTables:
         **only: Collection[Any],
     ) -> Iterator[Result]:
         """Works like `stored.aggregate`, for this copy's rows of a silver table."""
-        return stored.aggregate(function, table, *self._run, columns, only | {"copy": [self._copy]})
+        return self._rows.aggregate(function, table, columns, only | {"copy": [self._copy]})
 
     def count_values(self, table: Table, /, *columns: str, **only: Collection[Any]) -> Counter[Any]:
         """Counts the matching rows of a silver table by their value in a column, or by a tuple for several."""
-        return count_rows(table, *self._run, columns, only=only | {"copy": [self._copy]})
+        return count_rows(self._rows, table, columns, only=only | {"copy": [self._copy]})
 
     def count_records(self, producer_id: int) -> Counter[tuple[str, int]]:
         """Counts the records of a producer by topic and partition."""
         keys, only = ("topic", "partition"), {"producer_id": [producer_id], "copy": [self._copy]}
-        return count_rows(silver.PARTITION_TXN, *self._run, keys, only=only, amount="record_count")
+        return count_rows(self._rows, silver.PARTITION_TXN, keys, only=only, amount="record_count")
 
     def read_group_records(self, columns: Sequence[str], group_id: str) -> Iterator[Row]:
         """Yields a group's rows of `bronze.group_metadata`."""
@@ -148,8 +187,8 @@ class CopyTables:
         ]
         # Parsing is slow, so rows without the name are dropped before it.
         has_name = pc.match_substring(pc.field("detail"), json.dumps(group_id))
-        for piece in stored.read_pieces(
-            bronze.GROUP_METADATA, *self._run, ["detail"], {"replica_id": logs}, has_name
+        for piece in self._rows.read_pieces(
+            bronze.GROUP_METADATA, ["detail"], {"replica_id": logs}, has_name
         ):
             for row in map(json.loads, piece["detail"].to_pylist()):
                 if row.get("group_id") == group_id:
@@ -168,10 +207,16 @@ class CopyTables:
         bases = (row["base_offset"] for row in self.segments[replica["replica_id"]])
         return int(max(replica["log_start_offset"] or 0, min(bases, default=0)))
 
+    def _read_unsettled(self, table: Table, **only: Collection[Any]) -> list[Row]:
+        """Each night repeats what is still open, so the earlier nights need not be read."""
+        only["copy"] = [self._copy]
+        pieces = stored.read_pieces(table, *self._run, _COLUMNS[table], only)
+        return [row for piece in pieces for row in piece.to_pylist()]
+
     @cached_property
     def pending_commits(self) -> list[Row]:
         """The offset commits that wait for a marker."""
-        return list(self.read(silver.COMMITTED_OFFSET, outcome=["pending"]))
+        return self._read_unsettled(silver.COMMITTED_OFFSET, outcome=["pending"])
 
     @cached_property
     def left_behind(self) -> dict[str, LeftBehind]:
@@ -214,10 +259,6 @@ class CopyTables:
         return [LastCommit(**row) for rows in last for row in rows.to_pylist()]
 
     @cached_property
-    def _superseded_segments(self) -> list[int]:
-        return [row["segment_id"] for row in self.read(bronze.SEGMENT, is_superseded=[True])]
-
-    @cached_property
     def first_offsets(self) -> dict[int, int]:
         """The offset at which each copied log begins, by replica id."""
         offsets = {row["replica_id"]: row["log_end_offset"] for row in self.replicas}
@@ -230,7 +271,7 @@ class CopyTables:
     @cached_property
     def open_transactions(self) -> list[Row]:
         """Partition transactions without a marker, by partition and offset."""
-        rows = self.read(silver.PARTITION_TXN, is_open=[True])
+        rows = self._read_unsettled(silver.PARTITION_TXN, is_open=[True])
         return sorted(rows, key=lambda row: (row["topic"], row["partition"], row["first_offset"]))
 
     @cached_property
@@ -247,7 +288,8 @@ class CopyTables:
     @cached_property
     def unfinished_transactions(self) -> dict[int, Row]:
         """The transactions that their coordinators have not completed, by producer id."""
-        return {row["producer_id"]: row for row in self.read(silver.TRANSACTION, is_ended=[False])}
+        rows = self._read_unsettled(silver.TRANSACTION, is_ended=[False])
+        return {row["producer_id"]: row for row in rows}
 
     @cached_property
     def transactional_ids(self) -> set[str]:

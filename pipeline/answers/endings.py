@@ -118,7 +118,8 @@ def explain_marker(copy: CopyTables, partition_txn: Row) -> list[Explanation]:
     if transaction is not None and transaction["outcome"] == ControlType.ABORT:
         return explain_decision(transaction)
     fitting: set[str] = set()
-    if alignment == "ambiguous":  # The marker belongs to one of this producer's aborts.
+    # An ambiguous marker belongs to one of this producer's aborts. So all of them must be known.
+    if alignment == "ambiguous" and not copy.has_expired(TXN_TOPIC):
         for row in copy.read(
             silver.TRANSACTION,
             producer_id=[partition_txn["producer_id"]],

@@ -14,7 +14,7 @@ from pipeline.answers.transactions import format_at
 from pipeline.model.text import format_count, format_span
 from pipeline.report.words import MAX_NAMED, Row, join_some, name_partition
 from schemas import silver
-from schemas.codes import GROUP_RECORDS
+from schemas.codes import GROUP_RECORDS, OFFSETS_TOPIC
 
 Key = tuple[str, int]
 """A topic and a partition."""
@@ -96,7 +96,11 @@ def _describe_rewind(copy: CopyTables, row: Row, count: int, generations: Sequen
         partition=[row["partition"]],
         outcome=["materialised"],
     )
-    is_rebalanced = any(
+    # Below the kept rows, the next commit may have expired.
+    is_kept = row["record_offset"] >= copy.get_kept_offset(
+        (OFFSETS_TOPIC, row["offsets_partition"])
+    )
+    is_rebalanced = is_kept and any(
         row["record_offset"] < generation["base_offset"]
         and (following is None or generation["base_offset"] < following["record_offset"])
         for generation in generations

@@ -10,6 +10,7 @@ import pyarrow.compute as pc
 from pipeline.answers.answer import Cause, Fact, NextStep, Part, weigh
 from pipeline.answers.contents import Content, Contents, count_contents, describe_contents
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.expired_rows import describe_counted_logs, describe_expired
 from pipeline.answers.group_history import (
     AUTO_RESET,
     REWIND_CLASSES,
@@ -125,7 +126,9 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
     if keys[MAX_PARTITIONS:]:
         yield Fact("", f"... and {len(keys) - MAX_PARTITIONS:,} more in silver.committed_offset.")
     yield from (part for part in parts if part not in objections)
-    yield Fact("Members", describe_rebalances(generations))
+    cut_logs = _list_cut_logs(copy, group)
+    if generations or not cut_logs:
+        yield Fact("Members", describe_rebalances(generations))
     kinds = {fact.kind for fact in objections}
     # Who committed matters little beside another problem, but it may explain an offset below the log's start.
     yield from _describe_without_members(commits, needs_cause=not kinds or "below_start" in kinds)
@@ -134,9 +137,18 @@ def answer_group(copy: CopyTables, group: str) -> Iterator[Part]:
             f"Aborted transactions discarded {format_count(outcomes['aborted'], 'offset commit')}."
         )
         yield Fact("Aborted", text)
+    yield from describe_expired(copy, cut_logs)
+    yield from describe_counted_logs(copy, {key: at.offset for key, at in positions.items()})
     free = [at for key, at in positions.items() if key not in troubles and key not in copy.blockers]
     if not any(fact.label in ("BLOCKED", "UNKNOWN") for fact in objections):
         yield from _explain_lag(group, free)
+
+
+def _list_cut_logs(copy: CopyTables, group: str) -> list[Key]:
+    """Returns the partitions of `__consumer_offsets` that may hold the group, and whose oldest rows have expired."""
+    keys = [key for key in copy.expired_partitions if key[0] == OFFSETS_TOPIC]
+    own = keys and copy.count_values(silver.COMMITTED_OFFSET, "offsets_partition", group_id=[group])
+    return [key for key in keys if not own or key[1] in own]
 
 
 def _check_rebalances(

@@ -62,6 +62,8 @@ def _explain_change(copy: CopyTables, owner: Row) -> tuple[Fact, Explanation]:
     following = last and copy.read_next(
         silver.COORDINATOR_STEP, "offset", last["offset"], transactional_id=[name]
     )
+    if last and last["offset"] < copy.get_kept_offset((TXN_TOPIC, owner["coordinator_partition"])):
+        following = None  # The true next record may have expired.
     change = _Change(last, following)
     if following is None:
         fact = Fact("Id", f"{name} no longer has producer id {producer_id}.", "id_changed")
@@ -110,6 +112,7 @@ def trace_writer(copy: CopyTables, writer: Writer) -> tuple[set[str], bool]:
     """Returns the names of the causes that ended an epoch or a producer id of a writer.
 
     The second value says whether that rules out other causes. It does for one epoch, and for a complete history.
+    It never does if rows of the coordinator have expired.
     """
     owners = _list_owners(copy, writer)
     shown = {
@@ -135,10 +138,10 @@ def trace_writer(copy: CopyTables, writer: Writer) -> tuple[set[str], bool]:
         shown.add("fence")
     # Only a framework like Flink repeats an earlier commit. Without its epoch, that cannot be ruled out.
     may_repeat = any(is_flink(copy, row) for row in owners)
+    logs = [(TXN_TOPIC, row["coordinator_partition"]) for row in owners]
     if epoch is None:
-        logs = (copy.partitions.get((TXN_TOPIC, row["coordinator_partition"])) for row in owners)
-        return shown, not may_repeat and all(log and log["is_complete"] for log in logs)
+        return shown, not may_repeat and all(map(copy.has_all_rows, logs))
     last = copy.read_last(silver.TRANSACTION, ["first_step_offset"], 1, **of_epoch)
     if may_repeat and last and last[0]["outcome"] == ControlType.COMMIT:
         shown.add("already_committed")
-    return shown, True
+    return shown, not any(map(copy.get_kept_offset, logs))

@@ -12,6 +12,7 @@ from pipeline.answers.answer import Fact, NextStep, Part
 from pipeline.answers.contents import Content, count_contents, describe_contents
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.endings import summarise_end
+from pipeline.answers.expired_rows import EXPIRED, describe_counted_logs
 from pipeline.answers.transactions import (
     advise_on_open,
     describe_open,
@@ -46,6 +47,7 @@ def answer_partition(copy: CopyTables, replica: Row) -> Iterator[Part]:
         yield _describe_last_offsets(copy, replica, is_blocked=blocker is not None)
         yield _count_records(copy, [replica])
     yield from _list_aborts(copy, [replica])
+    yield from describe_counted_logs(copy, {(replica["topic"], replica["partition"]): 0})
     yield from advise_readers(copy, [replica])
     yield from _list_groups(copy, [replica])
 
@@ -81,6 +83,7 @@ def answer_topic(copy: CopyTables, topic: str) -> Iterator[Part]:
             "", f"... and {len(keys) - MAX_PARTITIONS:,} more partitions. Ask for them by name."
         )
     yield from _list_aborts(copy, replicas)
+    yield from describe_counted_logs(copy, dict.fromkeys(keys, 0))
     yield from advise_readers(copy, replicas)
     yield from _list_groups(copy, replicas)
 
@@ -135,7 +138,7 @@ def _count_records(copy: CopyTables, replicas: Sequence[Row]) -> Fact:
 
 def find_stable_range(copy: CopyTables, replica: Row, start: int = 0) -> range:
     """Returns the offsets from `start` on that a read_committed consumer can fetch."""
-    return range(max(start, replica["log_start_offset"] or 0), _find_stable_offset(copy, replica))
+    return range(max(start, copy.find_start(replica)), _find_stable_offset(copy, replica))
 
 
 def find_pending_writers(copy: CopyTables, pending: Sequence[Row]) -> list[Row]:
@@ -271,7 +274,10 @@ def find_replicated_end(copy: CopyTables, replica: Row) -> int:
 def find_data_ends(copy: CopyTables, replicas: Sequence[Row]) -> dict[int, int]:
     """Returns, by replica id, the offset from which a log holds nothing but markers and aborted records."""
     ends = {
-        replica["replica_id"]: min(replica["history_start_offset"], replica["log_end_offset"])
+        replica["replica_id"]: max(
+            min(replica["history_start_offset"], replica["log_end_offset"]),
+            _get_kept_offset(copy, replica),
+        )
         for replica in replicas
         if replica["topic"] not in INTERNAL_TOPICS and not replica["is_damaged"]
     }
@@ -302,6 +308,10 @@ def find_contradiction(copy: CopyTables, replica: Row) -> Iterator[Fact]:
                 finding.finding_id,
             )
             return
+
+
+def _get_kept_offset(copy: CopyTables, replica: Row) -> int:
+    return copy.get_kept_offset((replica["topic"], replica["partition"]))
 
 
 def _find_stable_offset(copy: CopyTables, replica: Row) -> int:
@@ -355,6 +365,8 @@ def _describe_state(
 def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) -> Fact:
     end, replica_id = replica["log_end_offset"], replica["replica_id"]
     batches = copy.read_last(bronze.BATCH, ["base_offset"], 1, replica_id=[replica_id])
+    if not batches and _get_kept_offset(copy, replica):
+        return Fact("End", "Only expired runs have stored the last batch of this log.", EXPIRED)
     if not batches:
         return Fact("End", "No batch of this log was read.")
     content = name_marker(batches[0]) if batches[0]["is_control"] else "a record"
@@ -373,6 +385,10 @@ def _describe_last_offsets(copy: CopyTables, replica: Row, *, is_blocked: bool) 
 def _list_aborts(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Fact]:
     only = {"replica_id": [row["replica_id"] for row in replicas], "is_transactional": [True]}
     counts = copy.count_values(silver.PARTITION_TXN, "marker_type", is_open=[False], **only)
+    if not counts and any(_get_kept_offset(copy, row) for row in replicas):
+        text = "No transaction with records has ended here during the nights that are still kept."
+        yield Fact("Aborts", text, EXPIRED)
+        return
     if not counts:
         yield Fact("Aborts", "No transaction with records has ended here.", "no_transactions")
         return

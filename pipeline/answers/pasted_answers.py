@@ -12,6 +12,7 @@ from pipeline.answers.answer import Answer, Fact, NextStep, Part
 from pipeline.answers.client_errors import find_errors
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.error_page import Clues
+from pipeline.answers.expired_rows import EXPIRED, describe_expired
 from pipeline.answers.id_history import trace_writer
 from pipeline.answers.mentions import Mentions, parse_place, parse_writer
 from pipeline.answers.partitions import cite_finding
@@ -53,7 +54,7 @@ def answer_text(copies: Sequence[CopyTables], text: str) -> list[Answer]:
     if pasted:
         note = "The pasted text may be older or newer than the audit. By itself, it shows the following."
         pasted.facts.insert(0, Fact("Note", note))
-    rest = Answer().add(_list_unanswered(mentions, subjects, answers))
+    rest = Answer().add(_list_unanswered(copies[0], mentions, subjects, answers))
     return [*result, *filter(None, (pasted, rest))]
 
 
@@ -133,16 +134,20 @@ def _collect_clues(
             is_conclusive &= is_whole
         elif subject in copy.groups or (place and place.offset is not None):
             shown.update(fact.kind for answer in answers[subject][:1] for fact in answer.facts)
-    return Clues(shown=frozenset(shown), is_conclusive=is_conclusive)
+    return Clues(shown=frozenset(shown), is_conclusive=is_conclusive and EXPIRED not in shown)
 
 
 def _list_unanswered(
-    mentions: Mentions, subjects: Sequence[str], answers: Mapping[str, list[Answer]]
+    copy: CopyTables,
+    mentions: Mentions,
+    subjects: Sequence[str],
+    answers: Mapping[str, list[Answer]],
 ) -> Iterator[Part]:
     if rest := subjects[MAX_QUESTIONS:]:
         yield Fact("More", f"The text also names {join_some(rest)}. Ask for them by name.")
     if absent := [subject for subject, each in answers.items() if not each]:
         yield Fact("UNKNOWN", f"The run has nothing about {', '.join(absent)}.", "not_in_run")
+        yield from describe_expired(copy, copy.expired_partitions)
         if advice := mentions.advise_copy(answered=set(subjects).difference(absent)):
             yield NextStep("copy", f"Include them in a new audit. {advice}")
     if unused := list(dict.fromkeys(mentions.unused)):

@@ -59,7 +59,8 @@ def _read(
 def _read_transaction(copy: CopyTables, table: Table, row: Row) -> list[Row]:
     """Returns a table's rows of the transaction that a row belongs to."""
     key = {name: [row[name]] for name in ("producer_id", "transaction_key")}
-    return sorted(_read(copy, table, None, **key), key=itemgetter("topic", "partition"))
+    rows = (row for row in _read(copy, table, None, **key) if not row.get("is_carried"))
+    return sorted(rows, key=itemgetter("topic", "partition"))
 
 
 def _explain(reason: str) -> str:
@@ -158,7 +159,7 @@ def describe_consumers(copy: CopyTables, replica: Row, offset: int) -> Iterator[
         outcome=[str(LedgerOutcome.COMMITTED)],
     )
     by_group = defaultdict(list)
-    for commit in sorted(commits, key=itemgetter("group_id", "record_offset")):
+    for commit in sorted(commits, key=itemgetter("group_id", "record_offset", "is_latest")):
         if commit["count_reason"] != InputReason.TOPIC_RECREATED:
             by_group[commit["group_id"]].append(commit)
     groups = list(by_group.values())
@@ -168,11 +169,13 @@ def describe_consumers(copy: CopyTables, replica: Row, offset: int) -> Iterator[
 
 
 def _describe_group(copy: CopyTables, commits: Sequence[Row], offset: int) -> Iterator[Fact]:
+    """A commit with `is_carried` shows only where the group stands, because an earlier night has counted it."""
     group, latest = commits[0]["group_id"], commits[-1]
     beyond = [commit for commit in commits if commit["committed_offset"] > offset]
     passing = [
         commit
         for commit in beyond
+        if not commit["is_carried"]
         if commit["count_reason"] == InputReason.FIRST_COMMIT
         or (commit["first_offset"] is not None and commit["first_offset"] <= offset)
     ]
@@ -180,18 +183,22 @@ def _describe_group(copy: CopyTables, commits: Sequence[Row], offset: int) -> It
         yield Fact("Group", f"Group {group} committed past this offset {len(passing):,} times.")
     for commit in passing[:_MAX_COMMITS]:
         yield from _describe_passing(copy, commit)
+    is_cut = bool(copy.get_kept_offset((OFFSETS_TOPIC, latest["offsets_partition"])))
     if beyond and not passing:
-        reason = _explain(beyond[0]["count_reason"] or InputReason.COMMITS_MISSING)
+        code = None if beyond[0]["is_carried"] else beyond[0]["count_reason"]
+        reason = _explain(code or InputReason.COMMITS_MISSING)
+        if is_cut and not code:
+            reason = "the runs that stored the older commits have expired"
         yield Fact(
             "Group",
             f"Group {group} has committed past this offset. Which commit passed it is not known, because {reason}.",
         )
     if latest["is_latest"] and latest["committed_offset"] <= offset:
-        state = (
-            "has since gone back to an earlier offset"
-            if beyond
-            else "has not committed past this offset"
-        )
+        state = "has not committed past this offset"
+        if beyond:
+            state = "has since gone back to an earlier offset"
+        elif is_cut:
+            state += " during the nights that are still kept"
         yield Fact("Group", f"Group {group} {state}. It is at offset {latest['committed_offset']}.")
 
 

@@ -15,6 +15,7 @@ from pipeline.answers.endings import (
     explain_marker,
     name_outcome,
 )
+from pipeline.answers.expired_rows import EXPIRED, READ_AGAIN
 from pipeline.answers.offset_causes import BELOW_START_CAUSES, LogStart
 from pipeline.answers.partitions import (
     describe_high_watermark,
@@ -61,14 +62,18 @@ def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]
     """Says what happened to the record at an offset. The label of the first fact is the outcome."""
     place = f"{name_partition(replica)}@{offset}"
     log_start = replica["log_start_offset"] or 0
-    batch = find_batch(copy, replica, offset)
+    key, batch = (replica["topic"], replica["partition"]), find_batch(copy, replica, offset)
     if offset < log_start:
         text = f"{place} is no longer in the log, which starts at offset {log_start}."
         yield Fact("REMOVED", text, "below_start")
+        yield from _describe_earlier_night(copy, replica, batch)
         yield from describe_consumers(copy, replica, offset)
         yield weigh("the offset was removed", BELOW_START_CAUSES, LogStart(is_known=True))
-    elif batch is None:
+    elif copy.find_start(replica) <= offset < copy.get_kept_offset(key):
+        yield from _describe_expired(copy, replica, offset)
+    elif batch is None or offset < copy.find_start(replica):
         yield from _describe_absence(copy, replica, offset)
+        yield from _describe_earlier_night(copy, replica, batch)
     elif batch["is_control"]:
         yield from _describe_marker(copy, replica, batch)
     elif batch["records_count"] == 0:
@@ -90,6 +95,34 @@ def answer_record(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]
                 f"to {batch['last_offset']}. The batch header does not show whether this is one of them.",
             )
     yield from find_contradiction(copy, replica)
+
+
+def _describe_expired(copy: CopyTables, replica: Row, offset: int) -> Iterator[Part]:
+    name, key = name_partition(replica), (replica["topic"], replica["partition"])
+    text = (
+        f"This output no longer shows what {name}@{offset} holds. The runs that stored {name} before offset "
+        f"{copy.get_kept_offset(key)} have expired."
+    )
+    yield Fact("UNKNOWN", text, EXPIRED)
+    if (blocker := copy.blockers.get(key)) and blocker["last_stable_offset"] <= offset:
+        yield from _describe_wait(copy, blocker)
+    yield READ_AGAIN
+
+
+def _describe_earlier_night(copy: CopyTables, replica: Row, batch: Row | None) -> Iterator[Fact]:
+    """Says what an earlier run stored of a batch that the copied log no longer has."""
+    key = replica["topic"], replica["partition"]
+    if batch is None or not copy.is_from_earlier_night(key, batch["base_offset"]):
+        return
+    text = "An earlier run read this offset."
+    if batch["is_control"]:
+        text += f" It was {name_marker(batch)}."
+    elif not batch["is_transactional"]:
+        text += " Its batch was written without a transaction."
+    elif txn := find_partition_txn(copy, batch):
+        end = "is still open." if txn["is_open"] else f"was {describe_end(txn)}"
+        text += f" Its batch belonged to a transaction of {name_owner(copy, txn)}, which {end}"
+    yield Fact("Earlier", text, "earlier_night")
 
 
 def _is_compacted(batch: Row) -> bool:
@@ -345,7 +378,9 @@ def _describe_readers(copy: CopyTables, replica: Row, batch: Row, offset: int) -
     elif offset >= find_replicated_end(copy, replica):
         text = f"It may not be readable yet. {describe_high_watermark(replica)}"
         yield Fact("Readers", text, "not_replicated")
-    elif _is_compacted(batch):
+    elif _is_compacted(batch) or copy.may_be_cleaned(
+        (replica["topic"], replica["partition"]), offset
+    ):
         text = "read_committed consumers can read it if compaction kept it."
         yield Fact("Readers", text, "readable_if_kept")
     else:

@@ -96,6 +96,8 @@ def print_timeline(target: Console, timeline: Timeline) -> None:
         print_line(target, f"{format_instant(event.time_ms)}  {event.text}", style, prefix)
     if timeline.left_out:
         print_line(target, timeline.describe_left_out(), prefix="    ")
+    if timeline.is_cut:
+        print_line(target, timeline.describe_cut(), prefix="  ")
 
 
 def print_names(target: Console, heading: str, findings: Sequence[Finding]) -> None:

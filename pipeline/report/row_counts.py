@@ -9,14 +9,13 @@ from typing import Any
 
 import pyarrow as pa
 
-from pipeline.storage import stored
+from pipeline.storage.history_rows import HistoryRows
 from schemas.table import Table
 
 
 def count_rows(
+    rows: HistoryRows,
     table: Table,
-    output: str,
-    run_id: str,
     keys: Sequence[str],
     *,
     only: Mapping[str, Collection[Any]],
@@ -27,7 +26,7 @@ def count_rows(
     if all(only.values()):
         columns = [*keys, *filter(None, [amount])]
         count = partial(_count_pieces, keys, amount)
-        for share in stored.aggregate(count, table, output, run_id, columns, only):
+        for share in rows.aggregate(count, table, columns, only):
             counts.update(share)
     return counts
 

@@ -12,7 +12,9 @@ from pipeline.model.summary import Summary, parse_summary
 from pipeline.model.text import format_count
 from pipeline.model.verdict import BROKEN_TABLES, Verdict
 from pipeline.report import run_text
+from pipeline.report.night_text import summarise_night
 from pipeline.report.words import Row
+from pipeline.settings.patterns import split
 from pipeline.settings.sections import Selection
 from schemas.gold import SEVERITIES
 
@@ -23,6 +25,8 @@ INCOMPLETE = "The run could not check everything, so there may be more findings.
 _OPTIONS = {
     name: "--" + name.removesuffix("_ms").replace("_", "-") for name in Selection.model_fields
 }
+_Topics = set[frozenset[str]]
+"""The patterns of what a run read, and of what it judged if that differs."""
 
 
 class TrendRun(NamedTuple):
@@ -30,7 +34,9 @@ class TrendRun(NamedTuple):
 
     Attributes:
         counts: The number of findings for each of `SEVERITIES` and `STATUSES`.
-        limited_by: The options of the run's selection, without their values. With any, it is not comparable.
+        limited_by: The options of the run's selection, without their values.
+        is_comparable: It checked the whole cluster, or the topics that the trend is about.
+        extent: How much an incremental audit read.
         remarks: Why its numbers or its verdict may say less than they seem to.
     """
 
@@ -40,17 +46,23 @@ class TrendRun(NamedTuple):
     counts: dict[str, int]
     limited_by: list[str]
     remarks: list[str]
+    is_comparable: bool
+    extent: str
 
 
 class Trend(NamedTuple):
-    """The `runs`, oldest first, and how many were `left_out` because they are redacted in another way."""
+    """The `runs`, oldest first, and how many were `left_out` because they are redacted in another way.
+
+    `is_of_topics` says that the comparable runs are those with the same `--topics` as the newest one.
+    """
 
     runs: list[TrendRun]
     left_out: int
+    is_of_topics: bool = False
 
     def describe_verdicts(self) -> str:
-        """Counts the verdicts. A limited run says nothing about the whole cluster, so it is counted apart."""
-        verdicts = Counter(run.verdict for run in self.runs if not run.limited_by)
+        """Counts the verdicts. A run that checked another part of the cluster is counted apart."""
+        verdicts = Counter(run.verdict for run in self.runs if run.is_comparable)
         parts = [f"{verdicts[verdict]:,} {verdict}" for verdict in Verdict if verdicts[verdict]]
         if limited := len(self.runs) - verdicts.total():
             parts.append(f"{limited:,} not comparable")
@@ -65,26 +77,43 @@ def build_trend(summary: Summary, earlier_runs: Sequence[Row]) -> Trend | None:
     if not earlier_runs:
         return None
     comparable = find_comparable_runs(earlier_runs, summary.get("redaction"))
-    summaries = (parse_summary(row["summary"]) for row in comparable)
-    runs = [
-        _describe_run(earlier)
-        for earlier in summaries
+    summaries = [
+        earlier
+        for earlier in (parse_summary(row["summary"]) for row in comparable)
         if ("redaction" in earlier) == ("redaction" in summary)
     ]
-    if not runs:
+    if not summaries:
         return None
-    return Trend([*runs, _describe_run(summary)], left_out=len(earlier_runs) - len(runs))
+    topics = _find_topics(summary)
+    if topics not in map(_find_topics, summaries):
+        topics = None
+    runs = [_describe_run(each, topics) for each in (*summaries, summary)]
+    return Trend(runs, len(earlier_runs) - len(summaries), is_of_topics=topics is not None)
 
 
-def _describe_run(summary: Summary) -> TrendRun:
+def _find_topics(summary: Summary) -> _Topics | None:
+    """Returns the patterns of a run that is limited only by `--topics`, if it recorded them."""
+    read = summary["input"].get("topics")
+    if _list_limiting_options(summary) != [_OPTIONS["topics"]] or (
+        summary["input"].get("only_some_topics") and not read
+    ):
+        return None
+    given = filter(None, (read, summary.get("selection", {}).get("topics")))
+    return {frozenset(split(patterns)) for patterns in given} or None
+
+
+def _describe_run(summary: Summary, topics: _Topics | None) -> TrendRun:
+    limited_by = _list_limiting_options(summary)
     counts = summary["counts"]["by_severity"] | summary["counts"]["by_status"]
     return TrendRun(
         run_id=summary["run_id"],
         as_of_ms=summary["coverage"]["last_broker_ms"],
         verdict=Verdict(summary["verdict"]),
         counts={name: counts.get(name, 0) for name in (*SEVERITIES, *STATUSES)},
-        limited_by=_list_limiting_options(summary),
+        limited_by=limited_by,
         remarks=list(_list_remarks(summary)),
+        is_comparable=_find_topics(summary) == topics if topics else not limited_by,
+        extent=summarise_night(summary["night"]) if "night" in summary else "",
     )
 
 

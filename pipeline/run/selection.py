@@ -20,7 +20,7 @@ from pipeline.model.text import sanitise
 from pipeline.report.words import format_utc
 from pipeline.settings.patterns import find_misspelt, find_unmatched, fits, split, suggest
 from pipeline.settings.sections import Gate, Selection
-from pipeline.storage import stored
+from pipeline.storage.history_rows import HistoryRows
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 
@@ -136,14 +136,15 @@ def check(
     values = selection.model_dump(exclude_none=True)
     search = _NameSearch({option: str(values[option]) for option in _COLUMNS if option in values})
     search.add_rows(finding.coordinates._asdict() for finding in findings)
+    rows = HistoryRows(output, run_id) if search.patterns else None
     for table in _TABLES:
         columns = [
             _COLUMNS[option] for option in search.patterns if _COLUMNS[option] in table.names
         ]
-        if columns and not search.is_finished:
+        if rows and columns and not search.is_finished:
             columns = ["detail"] if table is bronze.GROUP_METADATA else columns
             search_share = partial(_search_share, search.patterns)
-            for result in stored.aggregate(search_share, table, output, run_id, columns):
+            for result in rows.aggregate(search_share, table, columns):
                 search.merge(result)
     for option, patterns in search.patterns.items():
         _check_names(option, patterns, search.names[option])

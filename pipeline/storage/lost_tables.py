@@ -10,7 +10,7 @@ from pipeline.model.earlier_formats import map_silver_tables
 from pipeline.model.summary import Summary, parse_summary
 from pipeline.storage import commits, store, stored
 from pipeline.storage.parquet import RUN
-from schemas import bronze, gold, silver
+from schemas import bronze, gold, nights, silver
 from schemas.table import Table
 
 
@@ -36,6 +36,8 @@ def _compare_with_summary(output: str, run_id: str, summary: Summary) -> dict[Ta
         bronze.SEGMENT: coverage["segments"] > 0,
         silver.REPLICA: coverage["replicas"] > 0,
     }
+    if "night" in summary and summary["night"]["continued_from"]:
+        places[nights.PROGRESS], has_rows[nights.PROGRESS] = nights.PROGRESS, True
 
     def is_lost(place: Table) -> bool:
         folder = store.join(output, place.layer, place.name)
@@ -44,6 +46,11 @@ def _compare_with_summary(output: str, run_id: str, summary: Summary) -> dict[Ta
         return not commits.is_table(folder)
 
     lost = set(filter(is_lost, set(places.values())))
+    if (
+        nights.PROGRESS in lost
+    ):  # Without it, the rows of one night would pass for the whole history.
+        spread = (*nights.LOG_COLUMNS, silver.LSO, silver.PRODUCER_EPOCH)
+        places |= {table: nights.PROGRESS for table in spread if places.get(table) not in lost}
     return {
         table: f"{place.layer}/{place.name}" for table, place in places.items() if place in lost
     }

@@ -7,16 +7,12 @@ in full, or at one that has expired or lost rows.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from copy import copy
 from typing import Any, NamedTuple
 
-import pyarrow as pa
-import pyarrow.compute as pc
-
 from pipeline.model.summary import parse_summary
 from pipeline.storage import stored
-from pipeline.storage.search import Search
 from schemas import applications, bronze, nights, silver
 from schemas.table import IS_CARRIED, IS_PROVISIONAL, Table
 
@@ -77,7 +73,8 @@ def count_rows(output: str, run_id: str) -> dict[str, int]:
 def is_intact(output: str, run: Mapping[str, Any]) -> bool:
     """Whether a row of `gold.run` is that of an incremental audit whose tables have lost no rows."""
     night = parse_summary(run["summary"]).get("night")
-    return night is not None and night["rows"] == count_rows(output, run["run_id"])
+    with stored.refuse_tables({}):  # Those are the lost tables of another run.
+        return night is not None and night["rows"] == count_rows(output, run["run_id"])
 
 
 class History:
@@ -92,7 +89,7 @@ class History:
         self.output, self.run_id = output, run_id
         self.progress = read_progress(output, run_id)
         self.logs: dict[TopicPartition, list[EarlierLog]] = {key: [] for key in self.progress}
-        self._run_ids: list[str] = []
+        self._ends_ms: dict[str, int] = {}
         later = {key: row for key, row in self.progress.items() if row.previous_run_id}
         completed = stored.read_completed_runs(output) if later else []
         runs = {run["run_id"]: run for run in completed if run["run_id"] not in (run_id, ignored)}
@@ -105,7 +102,7 @@ class History:
                 for key, row in read_progress(output, run["run_id"]).items()
                 if key in later and row.end_offset == later[key].start_offset
             }
-            self._run_ids.append(run["run_id"])
+            self._ends_ms[run["run_id"]] = parse_summary(run["summary"])["night"]["as_of_ms"]
             for key, row in earlier.items():
                 self.logs[key].append(EarlierLog(run["run_id"], row, self.progress[key].replica_id))
             later = {key: row for key, row in earlier.items() if row.previous_run_id}
@@ -131,6 +128,22 @@ class History:
         """Returns the offset below which the rows of a partition have expired, or 0."""
         return (self.logs[key][-1].progress if self.logs[key] else self.progress[key]).start_offset
 
+    def list_expired(self) -> list[TopicPartition]:
+        """Returns the partitions whose oldest rows have expired."""
+        return sorted(filter(self.get_kept_offset, self.progress))
+
+    def has_expired(self, table: Table) -> bool:
+        """Whether a table of `nights.LOG_COLUMNS` may lack rows because they have expired."""
+        return any(nights.LOG_COLUMNS[table][0] in (None, key[0]) for key in self.list_expired())
+
+    def may_have_expired(self, time_ms: int | None) -> bool:
+        """Whether rows from around a time may have expired. None stands for any time."""
+        oldest = (self.logs[key][-1:] for key in self.list_expired())
+        return any(
+            time_ms is None or not logs or time_ms <= self._ends_ms[logs[0].run_id]
+            for logs in oldest
+        )
+
     def list_logs(
         self, table: Table, replica_ids: Collection[int] | None = None
     ) -> dict[str, list[EarlierLog]]:
@@ -138,7 +151,7 @@ class History:
         if table not in nights.LOG_COLUMNS:
             return {}
         topic, column = nights.LOG_COLUMNS[table]
-        by_run: dict[str, list[EarlierLog]] = {run_id: [] for run_id in self._run_ids}
+        by_run: dict[str, list[EarlierLog]] = {run_id: [] for run_id in self._ends_ms}
         for key, logs in self.logs.items():
             if column == "replica_id" and replica_ids is not None:
                 logs = [log for log in logs if log.replica_id in replica_ids]
@@ -151,76 +164,9 @@ class History:
         runs = (self.run_id, *self.list_logs(table))
         return any(stored.list_files(table, self.output, run_id) for run_id in runs)
 
-    def read_pieces(
-        self,
-        table: Table,
-        columns: Sequence[str],
-        only: Mapping[str, Collection[Any]] | None = None,
-        where: pc.Expression | None = None,
-    ) -> Iterator[pa.Table]:
-        """Does what `stored.read_pieces` does, for all nights. The oldest comes first."""
-        only = dict(only or {})
-        by_run = self.list_logs(table, only.get("replica_id"))
-        flags = [column.name for column in (IS_PROVISIONAL, IS_CARRIED) if column in table.columns]
-        for run_id, logs in reversed(by_run.items()):
-            topic, column = nights.LOG_COLUMNS[table]
-            keys = ["topic", column] if column == "partition" else [column]
-            names = list(dict.fromkeys([*columns, *only, *keys, *flags]))
-            ids = {"replica_id": [log.progress.replica_id for log in logs]}
-            own = only | ids if column == "replica_id" else only
-            for piece in stored.read_pieces(table, self.output, run_id, names, own, where):
-                piece = _drop_flagged(piece, list_excluding_flags(table, is_earlier=True))
-                piece = _keep_logs(piece, column, topic, logs)
-                if piece := _replace_outdated(piece, table, only, where):
-                    yield piece.select(columns)
-        excluding = list_excluding_flags(table, is_earlier=False) if by_run else []
-        names = list(dict.fromkeys([*columns, *excluding]))
-        for piece in stored.read_pieces(table, self.output, self.run_id, names, only, where):
-            if piece := _drop_flagged(piece, excluding):
-                yield piece.select(columns)
-
 
 def list_excluding_flags(table: Table, *, is_earlier: bool) -> list[str]:
     """Names the columns that mark the rows of a run which another run holds too."""
     flags = [IS_PROVISIONAL.name] if is_earlier and IS_PROVISIONAL in table.columns else []
     is_repeating = table in nights.REPEATING and (is_earlier or table not in nights.OF_NEWEST_RUN)
     return [*flags, IS_CARRIED.name] if is_repeating else flags
-
-
-def _drop_flagged(rows: pa.Table, flags: Sequence[str]) -> pa.Table:
-    for name in flags:
-        rows = rows.filter(pc.invert(rows[name].fill_null(False)))
-    return rows
-
-
-def _replace_outdated(
-    rows: pa.Table, table: Table, only: Mapping[str, Collection[Any]], where: pc.Expression | None
-) -> pa.Table:
-    """Applies `OF_NEWEST_RUN`, after which the conditions may no longer hold."""
-    if table not in nights.OF_NEWEST_RUN:
-        return rows
-    for name, value in nights.OF_NEWEST_RUN[table].items():
-        if (index := rows.schema.get_field_index(name)) >= 0:
-            field = rows.schema.field(index)
-            rows = rows.set_column(index, field, pa.repeat(pa.scalar(value, field.type), len(rows)))
-    return Search(rows.schema, rows.column_names, only, where).apply(rows)
-
-
-def _keep_logs(
-    rows: pa.Table, column: str, topic: str | None, logs: Sequence[EarlierLog]
-) -> pa.Table:
-    """Keeps the rows of some logs, and gives them the replica ids of the newest run."""
-    if column == "replica_id":
-        old_ids = pa.array([log.progress.replica_id for log in logs], pa.int64())
-        new_ids = pa.array([log.replica_id for log in logs], pa.int64())
-        index = rows.schema.get_field_index(column)
-        ids = new_ids.take(pc.index_in(rows[column], old_ids))
-        return rows.set_column(index, rows.schema.field(index), ids)
-    if topic is not None:
-        numbers = pa.array([log.progress.partition for log in logs], rows[column].type)
-        return rows.filter(pc.is_in(rows[column], numbers))
-    if column == "partition":
-        names = pc.binary_join_element_wise(rows["topic"], rows[column].cast(pa.string()), "-")
-        wanted = pa.array([f"{log.progress.topic}-{log.progress.partition}" for log in logs])
-        return rows.filter(pc.is_in(names, wanted))
-    return rows

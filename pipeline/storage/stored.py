@@ -128,7 +128,13 @@ def read_pieces(
         where: A condition on the wanted columns. As in SQL, a comparison with null drops the row.
     """
     readers = _list_share_readers(table, output, run_id, columns, only, where)
-    is_filtered = bool(only) or where is not None
+    yield from read_shares(readers, is_filtered=bool(only) or where is not None)
+
+
+def read_shares(
+    readers: Sequence[Callable[[], Iterator[pa.Table]]], *, is_filtered: bool
+) -> Iterator[pa.Table]:
+    """Yields the pieces of each share, in the way that `read_pieces` describes."""
     matches: Iterable[list[pa.Table] | None] = [None] * len(readers)
     if is_filtered and workers.is_distributed(readers):
         matches = workers.run_tasks(lambda read: _collect_if_small(read()), readers)
@@ -163,8 +169,18 @@ def _list_share_readers(
     where: pc.Expression | None = None,
 ) -> list[Callable[[], Iterator[pa.Table]]]:
     """Returns for each share of a table's files a function that reads its matching rows, in any process."""
-    read = Search(_build_schema(table), columns, only, where).read
+    read = build_search(table, columns, only, where).read
     return [partial(read, files) for files in divide_files(list_files(table, output, run_id))]
+
+
+def build_search(
+    table: Table,
+    columns: Sequence[str],
+    only: Mapping[str, Collection[Any]] | None,
+    where: pc.Expression | None,
+) -> Search:
+    """Returns the search for the arguments of `read_pieces`."""
+    return Search(_build_schema(table), columns, only, where)
 
 
 def divide_files(files: Sequence[DataFile]) -> list[list[DataFile]]:

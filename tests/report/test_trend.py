@@ -154,6 +154,19 @@ def test_a_limited_run_is_not_comparable(tmp_path, night, options):
     assert "secret" not in section
 
 
+def test_nights_with_the_same_topics_are_comparable_with_each_other(tmp_path):
+    def limit(run_id: str, topics: str, **others: str) -> Row:
+        read = {"only_some_topics": True, "topics": topics}
+        return make_night(run_id, input=read, selection={"topics": topics, **others})
+
+    nights = [make_night("a"), limit("b", "other"), limit("c", "secret,x", group="g")]
+    section = render_trend(tmp_path, *nights, limit("d", "secret,x"), limit("e", "x, secret"))
+    classes = re.findall('<tr class="(.*?)"', section)
+    assert classes == ["passed"] * 2 + ["passed limited"] * 3
+    assert section.count(GREEN_DOT) == 2
+    assert "secret" not in section
+
+
 def test_a_redacted_page_shows_only_runs_of_its_key(tmp_path):
     def redact(run_id: str, key_name: str) -> Row:
         return make_night(run_id, redaction={"key_name": key_name, "text": "pseudonyms"})

@@ -20,6 +20,7 @@ from pipeline.report.examples import sort_findings
 from pipeline.report.words import MAX_NAMED, Row, group_rows, join_some, shorten
 from pipeline.settings.patterns import fits
 from pipeline.storage import stored
+from pipeline.storage.nights import History
 from schemas import silver
 from schemas.applications import (
     GROUP_TOPIC,
@@ -39,6 +40,10 @@ _EARLIER_VERSION = (
 _UNDECLARED = (
     "The setting applications does not declare how many records it should write, so a lost record can look like "
     "one that it filtered out."
+)
+_RECENT_NIGHTS = (
+    "The counts cover only the recent nights of this incremental audit. Older nights have expired, or they did not "
+    "fit into the number of commits that the audit adds up."
 )
 _REASONS: dict[str, Mapping[str, str]] = {
     "input": dict(INPUT_REASONS.items()),
@@ -104,6 +109,7 @@ class _Context:
         self.declared_groups = set(self._declared)
         self._own_doubts: dict[str | None, list[str]] = defaultdict(list)
         self._end_ms = _read_copy_ends(output, summary["run_id"])
+        self._is_recent = _lacks_nights(output, summary)
         self._findings: dict[str, list[Finding]] = defaultdict(list)
         self._topic_findings: dict[str, list[Finding]] = defaultdict(list)
         self._doubts: dict[str, list[str]] = defaultdict(list)
@@ -137,6 +143,8 @@ class _Context:
         has_transactions = any(row["transaction_count"] for row in topics)
         is_service = has_transactions and not (changelogs or local_stores)
         notes = list(_list_notes(inputs))
+        if self._is_recent and topics:
+            notes.append(_RECENT_NIGHTS)
         if len(copies) > 1:
             notes.append(f"The counts are from the newest of {len(copies)} copies with this group.")
         return ApplicationView(
@@ -186,6 +194,13 @@ def _read_copy_ends(output: str, run_id: str) -> dict[int, int]:
         rows = stored.read_rows(silver.REPLICA, output, run_id, ["copy", "read_until_ms"])
     ends = rows.group_by("copy").aggregate([("read_until_ms", "max")]).to_pylist()
     return {row["copy"]: row["read_until_ms_max"] or 0 for row in ends}
+
+
+def _lacks_nights(output: str, summary: Summary) -> bool:
+    if "night" not in summary:
+        return False
+    with stored.refuse_tables({}):
+        return bool(History(output, summary["run_id"]).limit_for_ledger().list_expired())
 
 
 def _list_limits(output: str, summary: Summary) -> Iterator[str]:

@@ -46,7 +46,9 @@ def draw_trend(runs: Sequence[TrendRun]) -> Markup:
     for number, run in enumerate(runs):
         x = LEFT + step * (number + 0.5)
         day = "no time" if run.as_of_ms is None else format_utc(run.as_of_ms).partition(" ")[0]
-        hint = f"{run.run_id} ({day}): {run.verdict}{', not comparable' if run.limited_by else ''}"
+        hint = (
+            f"{run.run_id} ({day}): {run.verdict}{'' if run.is_comparable else ', not comparable'}"
+        )
         _draw_bar(canvas, run, x, min(step * 0.8, 36.0), scale, hint)
         _draw_verdict(canvas, run, x, min(step * 0.42, 4.5), hint)
         if (len(runs) - 1 - number) % runs_per_label == 0:
@@ -60,26 +62,26 @@ def _draw_bar(
 ) -> None:
     """A run that did not judge everything gets a shaded column, so that its low bar does not look clean."""
     left, top = x - width / 2, BASE
-    if run.verdict is Verdict.UNKNOWN or run.limited_by:
+    if run.verdict is Verdict.UNKNOWN or not run.is_comparable:
         shade = _AMBER if run.verdict is Verdict.UNKNOWN else PALETTE[-1]
         canvas.rect(left, TOP, width, BASE - TOP, shade, hint, opacity=0.3, class_="shade")
     for severity, colour in _COLOURS.items():
         if count := run.counts[severity]:
             height = max(count * scale, MIN_PART)
             top -= height
-            words, opacity = f"{hint}, {count:,} {severity}", 0.45 if run.limited_by else 1
+            words, opacity = f"{hint}, {count:,} {severity}", 1 if run.is_comparable else 0.45
             canvas.rect(left, top, width, height, colour, words, opacity=opacity, class_=severity)
 
 
 def _draw_verdict(canvas: Canvas, run: TrendRun, x: float, radius: float, hint: str) -> None:
-    """Each verdict has its own shape. A limited run that passed gets a hollow dot, not a green one."""
+    """Each verdict has its own shape. A run that passed but is not comparable gets a hollow dot, not a green one."""
     y = BASE + 12
     if run.verdict is Verdict.FAILED:
         canvas.rect(x - radius, y - radius, 2 * radius, 2 * radius, ALERT, hint, class_="critical")
     elif run.verdict is Verdict.UNKNOWN:
         corners = [(x, y - radius), (x + radius, y + radius), (x - radius, y + radius)]
         canvas.polygon(corners, _AMBER, hint)
-    elif run.limited_by:
+    elif not run.is_comparable:
         canvas.circle(x, y, radius - 0.5, "#ffffff", hint, stroke=SOFT)
     else:
         canvas.circle(x, y, radius, PALETTE[2], hint)

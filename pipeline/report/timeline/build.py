@@ -30,10 +30,20 @@ MAX_EVENTS, MAX_LANES = 48, 12
 
 
 class Timeline(NamedTuple):
-    """Events in time order, and how many more the tables hold of the same producer, transactional id or group."""
+    """Events in time order, and how many more the tables hold of the same producer, transactional id or group.
+
+    `is_cut` says that runs of an incremental audit have expired which may have stored further events.
+    """
 
     events: Sequence[Event]
     left_out: int = 0
+    is_cut: bool = False
+
+    def describe_cut(self) -> str:
+        return (
+            "The timeline may lack events, because the runs that stored the older rows have expired. "
+            "An event that it does not show may still have happened."
+        )
 
     def describe_left_out(self) -> str:
         count = format_count(self.left_out, "more event")
@@ -54,15 +64,15 @@ def build_timelines(
     generations = rows.read_generations()
     elections = Elections(output, run_id, rows.subjects)
 
-    def add_elections(subject: Subject, chosen: Iterable[Event]) -> list[Event]:
+    def complete(subject: Subject, chosen: Iterable[Event], left_out: int = 0) -> Timeline:
         timed = _sort_by_time(chosen)
-        return _sort_by_time(
-            timed + elections.list_near(subject, timed, _find_time(subject.focus, timed))
-        )
+        near = elections.list_near(subject, timed, _find_time(subject.focus, timed))
+        is_cut = rows.may_lack_events(subject, (event.time_ms for event in timed))
+        return Timeline(_sort_by_time(timed + near), left_out, is_cut)
 
     for finding, subject, total in zip(findings, rows.subjects, rows.count_events()):
         if (offset := subject.lone_offset) is not None:
-            yield Timeline(add_elections(subject, _list_neighbours(rows, subject, offset)))
+            yield complete(subject, _list_neighbours(rows, subject, offset))
             continue
         candidates = [
             (event, is_in_txn)
@@ -76,7 +86,7 @@ def build_timelines(
             generations[subject.focus.group_id], subject.focus.first_offset or 0
         )
         chosen += map(events.describe_generation, nearest[:CONTEXT])
-        yield Timeline(add_elections(subject, chosen), left_out)
+        yield complete(subject, chosen, left_out)
 
 
 def _sort_by_time(chosen: Iterable[Event]) -> list[Event]:

@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.report.words import Row
-from pipeline.storage import stored
+from pipeline.storage.history_rows import HistoryRows
 from schemas.table import Table
 
 Key = tuple[Any, ...]
@@ -76,9 +76,8 @@ class NearbyRows:
 
 
 def read_nearby(
+    rows: HistoryRows,
     table: Table,
-    output: str,
-    run_id: str,
     columns: Sequence[str],
     windows: Iterable[Window],
     where: pc.Expression | None = None,
@@ -88,7 +87,7 @@ def read_nearby(
     if not distinct:
         return NearbyRows([])
     keep = partial(_keep_nearest, distinct)
-    shares = stored.aggregate(keep, table, output, run_id, columns, _build_filter(distinct), where)
+    shares = rows.aggregate(keep, table, columns, _build_filter(distinct), where)
     return NearbyRows(keep(piece for share in shares for piece in share))
 
 

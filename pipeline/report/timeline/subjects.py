@@ -24,6 +24,7 @@ from pipeline.report.row_counts import count_rows
 from pipeline.report.timeline.nearby_rows import Axis, Window, read_nearby
 from pipeline.report.words import Row
 from pipeline.storage import stored
+from pipeline.storage.history_rows import HistoryRows
 from schemas import bronze, silver
 from schemas.codes import GROUP_RECORDS, METADATA_TOPIC, OFFSETS_TOPIC, TXN_TOPIC, TransactionState
 from schemas.table import Table
@@ -129,9 +130,9 @@ class TimelineRows:
     """The subjects of some findings. Each `list_*` attribute returns the rows of one table for a subject."""
 
     def __init__(self, output: str, run_id: str, findings: Sequence[Finding | Coordinates]) -> None:
-        self._run = output, run_id
+        self._rows = HistoryRows(output, run_id)
         columns = ("replica_id", "topic", "partition", "broker_id", "is_replayed")
-        replicas = stored.read_rows(silver.REPLICA, *self._run, columns).to_pylist()
+        replicas = stored.read_rows(silver.REPLICA, output, run_id, columns).to_pylist()
         self.replicas = {row["replica_id"]: row for row in replicas}
         self.subjects = list(self._read_subjects(findings))
         list_txns = self._read(silver.PARTITION_TXN, _locate_partition_txns)
@@ -177,10 +178,9 @@ class TimelineRows:
         by_producer = count_commits("producer_id", producer_id=producer_ids)
         if producer_ids:
             columns = ("producer_id", "topic", "batch_count", "marker_ms")
-            for counts in stored.aggregate(
+            for counts in self._rows.aggregate(
                 _count_partition_events,
                 silver.PARTITION_TXN,
-                *self._run,
                 columns,
                 {"producer_id": producer_ids},
             ):
@@ -198,9 +198,22 @@ class TimelineRows:
                 + sum(by_id[id_] for id_ in subject.transactional_ids)
             )
 
+    def may_lack_events(self, subject: Subject, times_ms: Iterable[int]) -> bool:
+        """Whether expired runs may have stored events near a subject, or near the times of its other events."""
+        history, focus = self._rows.history, subject.focus
+        offset = subject.lone_offset or focus.first_offset
+        is_below = any(
+            offset is not None and offset < history.get_kept_offset(key)
+            for row in subject.replicas
+            if (key := (row["topic"], row["partition"])) in history.progress
+            and focus.group_id is None  # The offset of such a finding is in another partition.
+        )
+        earliest_ms = min([*times_ms, *subject.list_times()], default=None)
+        return is_below or history.may_have_expired(earliest_ms)
+
     def _count(self, table: Table, /, *keys: str, **only: Any) -> Counter[Any]:
         """Counts the matching rows by key: a value for one column, and a tuple for several."""
-        return count_rows(table, *self._run, keys, only=only)
+        return count_rows(self._rows, table, keys, only=only)
 
     def read_generations(self) -> dict[str | None, list[Row]]:
         """Returns the generations (in newer protocols, the epochs) of the findings' groups, in log order."""
@@ -208,9 +221,7 @@ class TimelineRows:
         if self._group_ids:
             only = {"replica_id": [id_ for id_, row in self.replicas.items() if row["is_replayed"]]}
             parse = partial(_parse_generations, self._group_ids)
-            for rows in stored.aggregate(
-                parse, bronze.GROUP_METADATA, *self._run, ["detail"], only
-            ):
+            for rows in self._rows.aggregate(parse, bronze.GROUP_METADATA, ["detail"], only):
                 records |= {(row["group_id"], row["base_offset"]): row for row in rows}
         by_group: dict[str | None, list[Row]] = defaultdict(list)
         for (group, _), row in sorted(records.items()):
@@ -277,7 +288,7 @@ class TimelineRows:
         where: pc.Expression | None = None,
     ) -> Callable[[Subject], list[Row]]:
         windows = (window for subject in self.subjects for window in locate(subject))
-        rows = read_nearby(table, *self._run, _COLUMNS[table], windows, where)
+        rows = read_nearby(self._rows, table, _COLUMNS[table], windows, where)
         return lambda subject: rows.list_rows(locate(subject))
 
 

@@ -1,0 +1,255 @@
+"""What people see of three incremental nights of the shop, compared with one full audit of the last copy."""
+
+from __future__ import annotations
+
+import random
+import re
+import shutil
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+import kafka_transaction_audit as kta
+from pipeline.answers import questions
+from pipeline.answers.copy_tables import CopyTables, open_copies
+from pipeline.answers.expired_rows import EXPIRED
+from pipeline.answers.id_history import trace_writer
+from pipeline.answers.mentions import Writer
+from pipeline.answers.pasted_answers import answer_text
+from pipeline.model.errors import LostTable
+from pipeline.model.finding import Coordinates
+from pipeline.report.timeline.build import build_timelines
+from pipeline.run import night
+from pipeline.run.expiry import expire_runs
+from pipeline.run.publish import read_findings
+from pipeline.storage import parquet, stored, tables
+from pipeline.storage.history_rows import HistoryRows
+from schemas import applications, bronze, gold, nights, silver
+from tests import cuts
+from tests.spark.audits import run_audit
+
+pytestmark = pytest.mark.spark
+
+ROOT = Path(__file__).parents[2]
+SHOP = ROOT / "samples" / "shop" / "logs"
+OF_NIGHTS = {"is_provisional", "is_carried", "is_counted_again", "stored_by", "segment_id"}
+SPREAD = (
+    bronze.BATCH,
+    bronze.GROUP_METADATA,
+    silver.COORDINATOR_STEP,
+    silver.TRANSACTION,
+    silver.PARTITION_TXN,
+    silver.TRANSACTION_PARTITION,
+    silver.COMMITTED_OFFSET,
+)
+
+
+def cut_shop(target: Path, share: float) -> Path:
+    first_ms, last_ms = cuts.find_time_range(SHOP)
+    (broker,) = Path(shutil.copytree(SHOP, target)).iterdir()
+    for file in (broker / ".kafka_cleanshutdown", *broker.glob("*-offset-checkpoint")):
+        file.unlink(missing_ok=True)
+    rng = random.Random(0)
+    for folder in sorted(broker.iterdir()):
+        if folder.is_dir() and not folder.name.startswith(cuts.UNCUT):
+            cuts._cut_partition(folder, first_ms + share * (last_ms - first_ms), rng)
+    return target
+
+
+@pytest.fixture(scope="module")
+def full(spark, tmp_path_factory) -> kta.Run:
+    output = tmp_path_factory.mktemp("full")
+    run_audit(spark, SHOP, output, run_id="n3")
+    return kta.open_run(output, spark=spark)
+
+
+@pytest.fixture(scope="module")
+def last_night(spark, tmp_path_factory) -> kta.Run:
+    root = tmp_path_factory.mktemp("nights")
+    copies = [cut_shop(root / "1", 0.5), cut_shop(root / "2", 0.85), SHOP]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(night, "OVERLAP_RECORDS", 10)
+        patch.setattr(night, "MIN_OVERLAP_MS", 500)
+        for number, logs in enumerate(copies, 1):
+            settings = {"run_id": f"n{number}", "incremental": True, "clock_skew_ms": 100}
+            run_audit(spark, logs, root / "output", **settings)
+    return kta.open_run(root / "output", spark=spark)
+
+
+@pytest.fixture(scope="module", params=[1, 2])
+def expired(request, spark, last_night, tmp_path_factory) -> kta.Run:
+    """The last night, in an output that keeps only one or two runs."""
+    output = shutil.copytree(last_night.output, tmp_path_factory.mktemp("expired") / "output")
+    expire_runs(str(output), request.param)
+    return kta.open_run(output, spark=spark)
+
+
+def open_copy(run: kta.Run) -> CopyTables:
+    (copy,) = open_copies(run.output, run.summary, read_findings(run.output, run.run_id))
+    return copy
+
+
+def list_facts(copy: CopyTables, question: str) -> list[tuple[str, str]]:
+    (answer,) = questions.answer([copy], question)
+    return [(fact.label, fact.kind) for fact in answer.facts]
+
+
+def count_rows(rows, names) -> Counter:
+    return Counter(repr([row[name] for name in names if name not in OF_NIGHTS]) for row in rows)
+
+
+def count_stored(run: kta.Run, table, names) -> Counter:
+    pieces = HistoryRows(run.output, run.run_id).read_pieces(table, names)
+    return count_rows((row for piece in pieces for row in piece.to_pylist()), names)
+
+
+@pytest.mark.parametrize("table", SPREAD, ids=lambda table: table.name)
+def test_the_nights_together_have_the_rows_of_a_full_audit(last_night, full, table):
+    whole = count_stored(full, table, table.names)
+    assert count_stored(last_night, table, table.names) == whole
+    assert len(stored.read_rows(table, last_night.output, "n3")) < whole.total()
+
+
+@pytest.mark.parametrize(
+    "table",
+    [silver.PARTITION_TXN, silver.PRODUCER_EPOCH, silver.LSO, applications.TRANSACTION_INPUT],
+    ids=lambda table: table.name,
+)
+def test_a_table_of_the_api_has_the_rows_of_a_full_audit(last_night, full, table):
+    rows = last_night.table(f"silver.{table.name}")
+    whole = full.table(f"silver.{table.name}")
+    assert count_rows(rows.to_dict("records"), table.names) == count_rows(
+        whole.to_dict("records"), table.names
+    )
+
+
+def test_the_views_span_the_nights_and_name_the_run_that_stored_a_row(last_night, full):
+    rows = last_night.sql(
+        "select 'batch' as name, stored_by from bronze_batch where run_id = :run_id "
+        "union all select 'abort', stored_by from bronze_sidecar where run_id = :run_id and entry_kind = 'aborted_txn' "
+        "union all select 'progress', previous_run_id from silver_progress"
+    )
+    by_name = rows.groupby("name")["stored_by"]
+    aborts = stored.read_rows(
+        bronze.SIDECAR, full.output, "n3", None, {"entry_kind": ["aborted_txn"]}
+    )
+    assert by_name.size()["batch"] == len(stored.read_rows(bronze.BATCH, full.output, "n3"))
+    assert by_name.size()["abort"] == len(aborts) > 0
+    assert set(by_name.get_group("batch")) == {"n1", "n2", "n3"}
+    assert "n2" in set(by_name.get_group("progress"))
+
+
+def test_the_recipe_of_the_manual_gives_the_same_rows(spark, last_night, full):
+    page = (ROOT / "docs" / "incremental.md").read_text()
+    (recipe,) = re.findall(r"```sql\n(.*?);\n```", page, re.DOTALL)
+    places = {
+        "bronze/entry": bronze.ENTRY,
+        "silver/progress": nights.PROGRESS,
+        "gold/run": gold.RUN,
+    }
+    places |= {f"silver/{table.name}": table for table in SPREAD}
+    for place in set(re.findall("delta.`/audits/(.*?)`", recipe)):
+        # The session of the tests has no Delta. These views have the rows of all runs, as its tables do.
+        table, name = places[place], f"delta_{places[place].name}"
+        rows = tables.read(spark, table, last_night.output, None, parquet.with_run(table).names)
+        rows.createOrReplaceTempView(name)
+        recipe = recipe.replace(f"delta.`/audits/{place}`", name)
+    for statement in recipe.split(";"):
+        spark.sql(statement)
+    for view, table, column in (
+        ("all_batches", bronze.BATCH, "base_offset"),
+        ("all_partition_txns", silver.PARTITION_TXN, "marker_offset"),
+        ("all_transactions", silver.TRANSACTION, "complete_offset"),
+        ("all_committed_offsets", silver.COMMITTED_OFFSET, "marker_offset"),
+    ):
+        names = ["producer_id", column]
+        rows = spark.table(view).select(names).collect()
+        assert count_rows(rows, names) == count_stored(full, table, names), view
+
+
+@pytest.mark.parametrize(
+    "question",
+    [
+        *("orders-0", "payments", "orders-0@0", "invoices-1@1", "payments-1@27", "refunds-0@3"),
+        *("checkout-service-1", "stock-service-1", "payment-service-2", "invoicing", "shipping"),
+    ],
+)
+def test_show_gives_the_answers_of_a_full_audit(last_night, full, question):
+    assert questions.answer([open_copy(last_night)], question) == questions.answer(
+        [open_copy(full)], question
+    )
+
+
+def test_findings_have_the_timelines_of_a_full_audit(last_night, full):
+    findings = read_findings(full.output, "n3")
+    timelines = list(build_timelines(full.output, "n3", findings))
+    assert list(build_timelines(last_night.output, "n3", findings)) == timelines
+
+
+def test_a_record_that_has_left_the_log_keeps_its_outcome(last_night):
+    copy = open_copy(last_night)
+    copy.partitions["orders", 0].update(log_start_offset=1, cleaner_offset=20)
+    assert list_facts(copy, "orders-0@0")[:2] == [
+        ("REMOVED", "below_start"),
+        ("Earlier", "earlier_night"),
+    ]
+    assert ("History", "compacted_since") in list_facts(copy, "orders-0")
+
+
+def test_an_expired_offset_is_unknown(expired):
+    copy = open_copy(expired)
+    kept_offset = copy.get_kept_offset(("orders", 0))
+    assert list_facts(copy, f"orders-0@{kept_offset - 1}") == [("UNKNOWN", EXPIRED)]
+    assert list_facts(copy, f"orders-0@{kept_offset}")[0] != ("UNKNOWN", EXPIRED)
+    (timeline,) = build_timelines(expired.output, "n3", [Coordinates("orders", 0, first_offset=0)])
+    assert timeline.is_cut
+
+
+@pytest.mark.parametrize("question", ["orders-0", "payments", "checkout-service-1", "invoicing"])
+def test_an_answer_says_that_its_history_has_expired(expired, question):
+    assert ("History", EXPIRED) in list_facts(open_copy(expired), question)
+
+
+def test_blocked_readers_and_committed_offsets_do_not_expire(expired, full):
+    def list_positions(run: kta.Run) -> list[str]:
+        copy = open_copy(run)
+        answers = [questions.answer([copy], group)[0] for group in ("invoicing", "shipping")]
+        facts = [fact for answer in answers for fact in answer.facts]
+        return [fact.text.partition(".")[0] for fact in facts if fact.label == "Partition"]
+
+    assert list_positions(expired) == list_positions(full)
+    assert list_facts(open_copy(expired), "payments-1")[0] == ("BLOCKED", "open_transaction")
+    with pytest.warns(UserWarning, match="silver_committed_offset"):
+        rows = expired.table("silver.committed_offset")
+    names = ("offsets_partition", "record_offset")
+    counts = count_stored(expired, silver.COMMITTED_OFFSET, names)
+    assert sorted(rows["record_offset"]) == sorted(
+        int(re.findall(r"\d+", row)[1]) for row in counts.elements()
+    )
+    assert set(counts.values()) == {1}
+
+
+def test_expired_rows_neither_prove_nor_refute_a_cause(expired, last_night):
+    def list_causes(run: kta.Run) -> set[str]:
+        answers = answer_text([open_copy(run)], "transactionalId=unseen-1 failed")
+        return {
+            cause.name
+            for answer in answers
+            for each in answer.explanations
+            for cause in each.causes
+        }
+
+    assert list_causes(expired) - list_causes(last_night) == {"removed"}
+    for writer in (Writer("stock-service-1"), Writer("stock-service-1", None, 0)):
+        assert trace_writer(open_copy(last_night), writer)[1]
+        assert not trace_writer(open_copy(expired), writer)[1]
+
+
+def test_one_night_does_not_pass_for_the_history_if_the_progress_is_lost(last_night, tmp_path):
+    output = shutil.copytree(last_night.output, tmp_path / "output")
+    shutil.rmtree(output / "silver" / "progress")
+    run = kta.open_run(output)
+    for ask in (lambda: run.show("orders-0@0"), lambda: run.table("silver.transaction")):
+        with pytest.raises(LostTable, match="silver/progress"):
+            ask()
