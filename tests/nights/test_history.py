@@ -33,6 +33,8 @@ pytestmark = pytest.mark.spark
 
 ROOT = Path(__file__).parents[2]
 SHOP = ROOT / "samples" / "shop" / "logs"
+BRIEF = {"clock_skew_ms": 200, "marker_grace_ms": 300}
+"""The shop covers 24 seconds. With the usual tolerances, each night would write all rows again."""
 OF_NIGHTS = {"is_provisional", "is_carried", "is_counted_again", "stored_by", "segment_id"}
 SPREAD = (
     bronze.BATCH,
@@ -60,7 +62,7 @@ def cut_shop(target: Path, share: float) -> Path:
 @pytest.fixture(scope="module")
 def full(spark, tmp_path_factory) -> kta.Run:
     output = tmp_path_factory.mktemp("full")
-    run_audit(spark, SHOP, output, run_id="n3")
+    run_audit(spark, SHOP, output, run_id="n3", **BRIEF)
     return kta.open_run(output, spark=spark)
 
 
@@ -72,8 +74,7 @@ def last_night(spark, tmp_path_factory) -> kta.Run:
         patch.setattr(night, "OVERLAP_RECORDS", 10)
         patch.setattr(night, "MIN_OVERLAP_MS", 500)
         for number, logs in enumerate(copies, 1):
-            settings = {"run_id": f"n{number}", "incremental": True, "clock_skew_ms": 100}
-            run_audit(spark, logs, root / "output", **settings)
+            run_audit(spark, logs, root / "output", run_id=f"n{number}", incremental=True, **BRIEF)
     return kta.open_run(root / "output", spark=spark)
 
 
