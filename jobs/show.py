@@ -18,6 +18,7 @@ from pipeline.answers.answer import Answer, Fact
 from pipeline.answers.answer_text import print_answer
 from pipeline.answers.application_list import print_applications
 from pipeline.answers.copy_tables import CopyTables, open_copies
+from pipeline.answers.expired_rows import READ_AGAIN
 from pipeline.answers.mentions import find_mentions, parse_place
 from pipeline.answers.pasted import describe_pasted
 from pipeline.answers.pasted_answers import answer_errors, answer_text
@@ -328,9 +329,9 @@ def _explain_no_match(
         message += f". If that is a symptom, run {get_launcher()} explain {symptom.name}"
     if copies and copies[0].expired_partitions:
         message += (
-            ". Earlier runs of this incremental audit have expired, and they may have known it. To read everything "
-            "that the logs still hold, audit again with --read-all"
+            ". Earlier runs of this incremental audit have expired, and they may have known it"
         )
+        message += f". {READ_AGAIN.rstrip('.')}"
     elif (
         re.fullmatch(r"[\w.-]+", question)
         and copies

@@ -15,6 +15,7 @@ from textwrap import TextWrapper
 from typing import TYPE_CHECKING, NamedTuple
 
 from jobs import self_check
+from pipeline.answers.expired_rows import READ_AGAIN
 from pipeline.model.errors import LostTable, UsageError
 from pipeline.model.text import sanitise
 from pipeline.report.screen import make_console
@@ -87,7 +88,7 @@ def describe_expired(query: str, output: str, run_id: str) -> str:
         return ""
     return (
         f"earlier runs of this incremental audit have expired, so the oldest rows of {', '.join(names)} are missing. "
-        "To read everything that the logs still hold, audit again with --read-all"
+        f"{READ_AGAIN}"
     )
 
 

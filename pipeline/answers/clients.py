@@ -252,9 +252,10 @@ def _describe_writer(
     label = "Last" if open_lines else name_outcome(last[0], "outcome")
     yield from _answer_ended(copy, last[0], label, "The last ended transaction")
     counts = copy.count_values(silver.TRANSACTION, "outcome", is_ended=[True], **only)
+    scope = " in the kept nights" if _is_history_cut(copy, only) else ""
     yield Fact(
         "In all",
-        f"Transactions of {name}: {counts[ControlType.COMMIT]:,} committed, "
+        f"Transactions of {name}{scope}: {counts[ControlType.COMMIT]:,} committed, "
         f"{counts[ControlType.ABORT]:,} aborted{'' if open_lines else ', none open'}.",
     )
     for row in copy.read_last(
@@ -265,7 +266,7 @@ def _describe_writer(
 
 
 def _is_history_cut(copy: CopyTables, only: dict[str, Collection[Any]]) -> bool:
-    owners = copy.read(silver.OWNER, None, **only)
+    owners = copy.read(silver.OWNER, None, **only) if copy.expired_partitions else ()
     return any(copy.get_kept_offset((TXN_TOPIC, row["coordinator_partition"])) for row in owners)
 
 

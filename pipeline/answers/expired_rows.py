@@ -8,20 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from pipeline.answers.answer import Fact, NextStep, Part
+from pipeline.answers.answer import Fact, Part
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.report.words import join_some
 from pipeline.storage.nights import TopicPartition
 from schemas import silver
-from schemas.codes import TXN_TOPIC
+from schemas.codes import METADATA_TOPIC, TXN_TOPIC
 
 EXPIRED = "expired_rows"
 """The kind of every fact that says that rows have expired."""
-READ_AGAIN = NextStep(
-    "read_all",
-    "If you need the expired part, audit again with --read-all. That reads everything that the logs still hold. "
-    "To keep more nights in the future, raise the setting keep_runs.",
-)
+READ_AGAIN = "To see everything that the logs still hold, audit them without --incremental into another output."
+"""`--read-all` would also show it, but that ends the series and forgets what compaction has removed."""
 
 
 def describe_expired(copy: CopyTables, keys: Iterable[TopicPartition]) -> Iterator[Part]:
@@ -34,10 +31,9 @@ def describe_expired(copy: CopyTables, keys: Iterable[TopicPartition]) -> Iterat
     if places:
         text = (
             f"This answer does not cover {join_some(places)}, because the runs that stored those rows have expired. "
-            "More may have happened than it lists or counts."
+            f"More may have happened than it lists or counts. {READ_AGAIN}"
         )
         yield Fact("History", text, EXPIRED)
-        yield READ_AGAIN
 
 
 def describe_counted_logs(copy: CopyTables, starts: Mapping[TopicPartition, int]) -> Iterator[Part]:
@@ -68,5 +64,5 @@ def describe_expired_of_writers(
         (TXN_TOPIC, row["coordinator_partition"])
         for row in copy.read(silver.OWNER, None, **{column: values})
     ]
-    others = (key for key in copy.expired_partitions if key[0] != TXN_TOPIC)
+    others = (key for key in copy.expired_partitions if key[0] not in (TXN_TOPIC, METADATA_TOPIC))
     yield from describe_expired(copy, [*sorted(keys), *others])

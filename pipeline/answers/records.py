@@ -106,7 +106,10 @@ def _describe_expired(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
     yield Fact("UNKNOWN", text, EXPIRED)
     if (blocker := copy.blockers.get(key)) and blocker["last_stable_offset"] <= offset:
         yield from _describe_wait(copy, blocker)
-    yield READ_AGAIN
+    yield NextStep(
+        "read_again",
+        f"{READ_AGAIN} To keep more nights in the future, raise the setting keep_runs.",
+    )
 
 
 def _describe_earlier_night(copy: CopyTables, replica: Row, batch: Row | None) -> Iterator[Fact]:
