@@ -52,7 +52,9 @@ def check_health(tables: ReportTables, findings: list[Finding], config: Config) 
             figures.ids, findings
         ),
         "Are transactional ids reused after a restart?": _check_reuse(figures.ids),
-        "Do consumers need isolation.level=read_committed?": _check_exposure(figures.writes),
+        "Do consumers need isolation.level=read_committed?": _check_exposure(
+            figures.writes, is_continued=tables.is_continued
+        ),
         _INTERNAL_TOPICS: (
             topics.check_replication(internal) if internal else _check_replication(tables.replicas)
         ),
@@ -135,7 +137,7 @@ def _check_reuse(ids: Ids) -> tuple[State, str]:
     return "good", text
 
 
-def _check_exposure(writes: Writes) -> tuple[State, str]:
+def _check_exposure(writes: Writes, *, is_continued: bool) -> tuple[State, str]:
     if set(writes.transactional_topics) <= {TXN_TOPIC, OFFSETS_TOPIC}:
         return "unknown", "No transactional data of a user topic was read."
     if count := writes.aborted_records:
@@ -144,6 +146,11 @@ def _check_exposure(writes: Writes) -> tuple[State, str]:
         return (
             "look",
             f"The logs have {text}. Consumers with read_uncommitted receive aborted records.",
+        )
+    if is_continued:
+        return (
+            "unknown",
+            "This night has no aborted record, but the older parts of the logs may have some.",
         )
     return "good", "The retained logs have no aborted record."
 

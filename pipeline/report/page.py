@@ -54,7 +54,8 @@ def render_page_files(
         for kind in ("css", "js")
     }
     is_inline = config.report.html_assets == "inline"
-    tables = ReportTables(output, summary["run_id"])
+    continued_from = summary["night"]["continued_from"] if "night" in summary else None
+    tables = ReportTables(output, summary["run_id"], is_continued=bool(continued_from))
     shown, left_out = examples.pick_examples(findings, config.max_examples)
     current = [finding for finding in shown if finding.status in CURRENT]
     timelines = build_timelines(output, summary["run_id"], current[:MAX_TIMELINES])
@@ -63,6 +64,7 @@ def render_page_files(
         output=advice.hide_output(summary, output),
         assets={name: Markup(text) for name, text in assets.items() if is_inline},
         loss=describe_loss(summary["lost_tables"]) if "lost_tables" in summary else None,
+        continued_from=continued_from,
         shown=shown,
         left_out=left_out,
         ranks={finding.finding_id: rank for rank, finding in enumerate(shown)},

@@ -188,6 +188,14 @@ def test_findings_have_the_timelines_of_a_full_audit(last_night, full):
     assert list(build_timelines(last_night.output, "n3", findings)) == timelines
 
 
+def test_a_night_without_aborts_does_not_clear_read_uncommitted_consumers(last_night, full):
+    def read_state(run: kta.Run) -> str:
+        page = Path(run.report).read_text()
+        return re.findall(r'read_committed\?</td><td><span class="answer (\w+)', page)[0]
+
+    assert (read_state(full), read_state(last_night)) == ("look", "unknown")
+
+
 def test_a_record_that_has_left_the_log_keeps_its_outcome(last_night):
     copy = open_copy(last_night)
     copy.partitions["orders", 0].update(log_start_offset=1, cleaner_offset=20)

@@ -33,10 +33,13 @@ class Replica(NamedTuple):
 
 
 class ReportTables:
-    """The stored rows of one run that the page shows. A run of an earlier version may have no `figures`."""
+    """The stored rows of one run that the page shows. A run of an earlier version may have no `figures`.
 
-    def __init__(self, output: str, run_id: str) -> None:
-        self.output, self.run_id = output, run_id
+    `is_continued` says that the run continued an incremental audit, so its figures cover only one night.
+    """
+
+    def __init__(self, output: str, run_id: str, *, is_continued: bool = False) -> None:
+        self.output, self.run_id, self.is_continued = output, run_id, is_continued
         rows = stored.read_rows(silver.REPLICA, output, run_id, Replica._fields).to_pylist()
         self.replicas = [build_row(Replica, row) for row in rows]
         self.figures = read_figures(output, run_id)

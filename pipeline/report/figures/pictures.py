@@ -107,7 +107,7 @@ def _draw_top_ids(ids: Ids) -> Picture:
         return Picture(title, None, "No transaction was read.")
     bars = [(name, count, f"{count:,}") for name, count in ids.busiest]
     total = format_count(ids.transactions, "transaction")
-    words = f"The retained logs have {total} of {format_count(ids.ids, 'transactional id')}."
+    words = f"This run has {total} of {format_count(ids.ids, 'transactional id')}."
     return Picture(title, charts.ranking(title, bars), words)
 
 
