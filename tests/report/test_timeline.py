@@ -84,7 +84,7 @@ def _build_timeline(root: Path, subject: Row, rows: Tables | None = None) -> Tim
 
 
 def test_a_timeline_holds_data_markers_and_coordinator_records(tmp_path: Path) -> None:
-    events, left_out = _build_timeline(tmp_path, finding())
+    events, left_out, _ = _build_timeline(tmp_path, finding())
     assert [event.kind for event in events] == [
         "data", "data", "state", "state", "commit", "commit", "state",
     ]  # fmt: skip
@@ -104,14 +104,14 @@ def test_elections_near_a_finding_are_on_its_timeline(tmp_path: Path) -> None:
     output = stored_output.write(tmp_path, stored_output.tables(), summary())
     rows = [(copy, *state) for copy in (0, 1) for state in states]
     stored.replace_rows(rows, cluster.PARTITION, output, RUN_ID)
-    events, _ = next(build_timelines(output, RUN_ID, [Finding.from_row(finding())]))
+    events, *_ = next(build_timelines(output, RUN_ID, [Finding.from_row(finding())]))
     assert [event.text for event in events if event.kind == "election"] == [
         "broker 3 elected leader of orders-0 while outside the ISR, leader epoch 1"
     ]
 
 
 def test_the_whole_transaction_is_shown_whatever_the_clients_clocks(tmp_path: Path) -> None:
-    events, left_out = _build_timeline(tmp_path, _build_finding(3), _build_tables(4, 2))
+    events, left_out, _ = _build_timeline(tmp_path, _build_finding(3), _build_tables(4, 2))
     for partition in range(4):
         for offsets in ("offsets 3 to 3", "offsets 4 to 4", "offset 5"):
             assert any(f"t-{partition} {offsets}" in event.text for event in events)
@@ -121,7 +121,7 @@ def test_the_whole_transaction_is_shown_whatever_the_clients_clocks(tmp_path: Pa
 
 
 def test_a_large_transaction_is_cut_to_fit_the_page(tmp_path: Path) -> None:
-    events, left_out = _build_timeline(tmp_path, _build_finding(41), _build_tables(20, 40))
+    events, left_out, _ = _build_timeline(tmp_path, _build_finding(41), _build_tables(20, 40))
     assert (len(events), len({event.lane for event in events})) == (MAX_EVENTS, MAX_LANES)
     assert len(events) + left_out == 20 * 3 * 41 + 9
     assert all(41 <= event.offset <= 81 for event in events if event.kind != "state")
@@ -138,7 +138,7 @@ def test_a_missing_marker_points_at_the_decision(tmp_path: Path) -> None:
 
 def test_other_partitions_get_few_lanes_and_no_data_without_its_marker(tmp_path: Path) -> None:
     subject = _build_finding(2) | {"transactional_id": None}
-    events, _ = _build_timeline(tmp_path, subject, _build_tables(70, 1))
+    events, *_ = _build_timeline(tmp_path, subject, _build_tables(70, 1))
     assert len({event.lane for event in events}) == 1 + CONTEXT_LANES
     kinds = [event.kind for event in events]
     assert kinds.count("data") == kinds.count("commit")
@@ -146,7 +146,7 @@ def test_other_partitions_get_few_lanes_and_no_data_without_its_marker(tmp_path:
 
 def test_context_is_limited_in_each_lane(tmp_path: Path) -> None:
     subject = _build_finding(None) | {"transactional_id": None}
-    events, left_out = _build_timeline(tmp_path, subject, _build_tables(1, 30))
+    events, left_out, _ = _build_timeline(tmp_path, subject, _build_tables(1, 30))
     assert [event.lane for event in events].count("t-0") == CONTEXT
     assert left_out == 3 * 31 - CONTEXT
 
@@ -157,7 +157,7 @@ def test_only_an_unknown_end_includes_later_batches(
 ) -> None:
     rows = _build_tables(1, 30)
     rows["partition_history"][0]["last_offset"] = last_offset
-    events, _ = _build_timeline(tmp_path, _build_finding(0), rows)
+    events, *_ = _build_timeline(tmp_path, _build_finding(0), rows)
     assert ([event.kind for event in events].count("data") == 1 + CONTEXT) == (last_offset == 0)
 
 
@@ -201,7 +201,7 @@ def test_show_says_how_many_are_left_out(
     ],
 )
 def test_damage_is_shown_between_the_batches_around_it(tmp_path: Path, place: Row) -> None:
-    events, _ = _build_timeline(tmp_path, finding(**NO_PRODUCER) | place)
+    events, *_ = _build_timeline(tmp_path, finding(**NO_PRODUCER) | place)
     assert [(event.offset, event.is_subject) for event in events] == [(0, False), (1, True)]
     assert "data orders-0 offsets 0 to 0, producer 7 epoch 0, leader epoch" in events[0].text
     assert events[0].lane == "orders-0"
@@ -210,7 +210,7 @@ def test_damage_is_shown_between_the_batches_around_it(tmp_path: Path, place: Ro
 def test_two_replicas_have_a_lane_each(tmp_path: Path) -> None:
     rows = stored_output.tables()
     rows["replica"][1].update(partition=0, broker_id=2, is_replayed=False)
-    events, _ = _build_timeline(tmp_path, finding(**NO_PRODUCER), rows)
+    events, *_ = _build_timeline(tmp_path, finding(**NO_PRODUCER), rows)
     assert {event.lane for event in events} == {"orders-0, broker 1", "orders-0, broker 2"}
     assert sum(event.is_subject for event in events) == 2
 
@@ -238,7 +238,7 @@ def commits() -> Tables:
 
 def test_a_commit_is_shown_with_the_generation_in_force(tmp_path: Path, commits: Tables) -> None:
     subject = finding(**NO_PRODUCER, group_id="g", topic="t", first_offset=8)
-    events, left_out = _build_timeline(tmp_path, subject, commits)
+    events, left_out, _ = _build_timeline(tmp_path, subject, commits)
     assert [(event.text, event.is_subject) for event in events] == [
         ("g: generation 5, 2 members, record 2", False),
         ("g commits t-0 at 30 (materialised), record 4, in generation 5", False),
@@ -249,7 +249,7 @@ def test_a_commit_is_shown_with_the_generation_in_force(tmp_path: Path, commits:
 
 
 def test_the_commits_of_a_producer_are_in_its_timeline(tmp_path: Path, commits: Tables) -> None:
-    events, _ = _build_timeline(tmp_path, finding(), commits)
+    events, *_ = _build_timeline(tmp_path, finding(), commits)
     assert [(event.lane, event.text) for event in events if event.kind == "offset"] == [
         ("__consumer_offsets-0", "g commits t-0 at 30 (materialised), record 4"),
         ("__consumer_offsets-0", "other commits t-0 at 1 (materialised), record 5"),
