@@ -5,7 +5,7 @@ Promise: An application keeps its transactional id when it restarts, so that the
 
 Rule: The audit looks at how each application uses its ids.
 * `unbounded_ids`: One application has at least `health.unbounded_ids` ids, and at least 90% of them had only one
-  transaction. For example, the application puts a random UUID into each id.
+  transaction. For example, the application puts a new UUID into each id.
 * `idle_expired`: An id expired, and was then used again.
 * `timeout_above_max`: The brokers allowed a transaction timeout above the audit's setting `transaction_max_timeout_ms`.
   This is info.

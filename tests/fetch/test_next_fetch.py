@@ -66,8 +66,11 @@ def test_truncation_is_noticed(served, tmp_path, written_since):
     served.fetch_into(tmp_path)
     del served[ORDERS].batches[6:]
     _write(served[ORDERS], written_since, epoch=1)
-    served.fetch_into(tmp_path)
-    assert "orders-0: truncated" in summarise_coverage(_check_copy(served, tmp_path))["fetched"][-1]
+    logs = served.fetch_into(tmp_path).logs
+    assert {log.task.partition.key: log.change for log in logs if log.change} == {
+        ORDERS: "truncated"
+    }
+    assert "orders-0" in summarise_coverage(_check_copy(served, tmp_path))["fetched"][-1]
 
 
 @pytest.mark.parametrize("removed", [9, 11])

@@ -20,7 +20,8 @@ NOTHING_TO_FIND = {5, 8, 9, 15}
 
 
 def _ask(spark: SparkSession, number: int, run_id: str | None) -> list[Row]:
-    return spark.sql(sql.read_queries()[number].replace(":run_id", f"'{run_id}'")).collect()
+    query = sql.read_queries()[number].replace("payment-service-2", "h-notlisted")
+    return spark.sql(query.replace(":run_id", f"'{run_id}'")).collect()
 
 
 def test_queries(spark: SparkSession, output: Path) -> None:
