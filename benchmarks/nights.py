@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+import kafka_transaction_audit as kta
 from benchmarks.run import REPOSITORY
 from schemas.codes import TXN_TOPIC
 from tests import log_layout
@@ -85,21 +86,44 @@ def measure_bytes(folder: Path, pattern: str = "*") -> int:
     return sum(file.stat().st_size for file in folder.rglob(pattern) if file.is_file())
 
 
-def audit_night(copy: Path, output: Path, number: int, keep_runs: int) -> Night:
-    """Runs one night from the command line, so the start of Spark is included.
+def audit_night(copy: Path, output: Path, number: int, *, is_timed: bool) -> Night:
+    """Runs one night. A timed one runs from the command line, so the start of Spark is included.
 
     Raises:
         RuntimeError: The audit did not pass, or a later night read a partition in full.
     """
-    bytes_before = measure_bytes(output)
-    command = ["./spark-submit.sh", "--incremental", "--input", str(copy), "--output", str(output)]
-    command += ["--run-id", f"night-{number}", "--keep-runs", str(keep_runs)]
-    started = time.monotonic()
-    done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, check=False)
+    bytes_before, run_id, started = measure_bytes(output), f"night-{number}", time.monotonic()
+    if is_timed:
+        command = [
+            "./spark-submit.sh",
+            "--incremental",
+            "--input",
+            str(copy),
+            "--output",
+            str(output),
+        ]
+        done = subprocess.run(
+            [*command, "--run-id", run_id],
+            cwd=REPOSITORY,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        if done.returncode not in (0, 1, 3):
+            raise RuntimeError(f"exit code {done.returncode}: {done.stderr[-3000:]}")
+    else:
+        settings = {"run_id": run_id}
+        kta.audit(
+            copy,
+            output=output,
+            conf=REPOSITORY / "conf/audit.yaml",
+            settings=settings,
+            incremental=True,
+        )
     seconds = time.monotonic() - started
-    if done.returncode:
-        raise RuntimeError(f"exit code {done.returncode}: {(done.stdout + done.stderr)[-3000:]}")
-    summary = json.loads((output / "runs" / f"night-{number}" / "summary.json").read_text())
+    summary = json.loads((output / "runs" / run_id / "summary.json").read_text())
+    if summary["verdict"] != "passed":
+        raise RuntimeError(f"night {number} is {summary['verdict']}: {summary['could_not_judge']}")
     if number and (full_reads := summary["night"]["full_reads"]):
         raise RuntimeError(f"night {number} read partitions in full: {full_reads}")
     return Night(seconds, measure_bytes(copy, "*.log"), measure_bytes(output) - bytes_before)
@@ -115,6 +139,9 @@ def main() -> None:
     parser.add_argument(
         "--first", type=float, default=1 / 1.32, help="the share of CLUSTER in the first night"
     )
+    parser.add_argument(
+        "--timed", type=int, default=3, help="nights at each end; those between share one session"
+    )
     args = parser.parse_args()
     if args.folder.exists():
         parser.error(f"{args.folder} exists")
@@ -124,18 +151,23 @@ def main() -> None:
     nights: list[Night] = []
     for number in range(args.nights + 1):
         grow_copy(args.cluster, copy, args.first * (1 + args.growth * number))
-        nights.append(night := audit_night(copy, output, number, args.nights + 1))
+        is_timed = number <= args.timed or number > args.nights - args.timed
+        nights.append(night := audit_night(copy, output, number, is_timed=is_timed))
+        took = (
+            f"{night.seconds:6.1f} s ({night.seconds / nights[0].seconds:.3f})"
+            if is_timed
+            else "not timed"
+        )
         print(
-            f"night {number:2}  input {night.input_bytes / 1e9:.3f} GB  {night.seconds:6.1f} s "
-            f"({night.seconds / nights[0].seconds:.3f})  added {night.added_bytes / 1e6:7.2f} MB "
-            f"({night.added_bytes / nights[0].added_bytes:.2%})",
+            f"night {number:2}  input {night.input_bytes / 1e9:.3f} GB  {took:16}  "
+            f"added {night.added_bytes / 1e6:7.2f} MB ({night.added_bytes / nights[0].added_bytes:.2%})",
             flush=True,
         )
-    for name, some in (("first five", nights[1:6]), ("last five", nights[1:][-5:])):
+    for name, some in (("first", nights[1 : args.timed + 1]), ("last", nights[1:][-args.timed :])):
         seconds = statistics.median(night.seconds for night in some)
         added = statistics.median(night.added_bytes for night in some)
         print(
-            f"{name}, median: {seconds / nights[0].seconds:.3f} of the time, "
+            f"median of the {name} {args.timed}: {seconds / nights[0].seconds:.3f} of the time, "
             f"{added / nights[0].added_bytes:.2%} of the bytes"
         )
 
