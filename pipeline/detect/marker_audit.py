@@ -419,7 +419,9 @@ def _lacks_marker(hanging: Finding, finding: Finding) -> bool:
 
 
 def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
-    """A missing marker is judged again until it comes."""
+    """A missing marker is judged again until it comes. A marker that was only sent again is not judged again."""
+    if finding.label == "duplicate" and finding.topic is not None:
+        return Place(finding.topic, finding.partition, finding.first_offset, "")
     return locate_if_proof_is_compacted(facts, finding) if finding.label != "missing" else None
 
 

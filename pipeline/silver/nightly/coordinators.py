@@ -123,7 +123,14 @@ class NightlyCoordinatorReplay(CoordinatorReplay):
 
     def _drop_old_steps(self, rows: pa.RecordBatch) -> pa.RecordBatch:
         offsets, times_ms = to_longs(rows["offset"], 0), to_longs(rows["append_ms"], NEVER)
-        return rows.filter(~self._is_old(offsets, times_ms))
+        is_kept = ~self._is_old(offsets, times_ms)
+        # The cleaner leaves the last record of each id, and that record alone shows these two violations.
+        is_misplaced = has_value(rows["violation"], "wrong_partition")
+        is_impossible = has_value(rows["violation"], "impossible_state_on_disk")
+        for row in np.flatnonzero(is_misplaced | is_impossible):
+            if replay := self._replays.get(rows["transactional_id"][row].as_py()):
+                is_kept[row] |= is_misplaced[row] or replay.previous_offset == offsets[row]
+        return rows.filter(is_kept)
 
     def _is_old(self, offset: Any, time_ms: Any) -> Any:
         """Takes numbers or arrays."""

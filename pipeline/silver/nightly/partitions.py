@@ -10,13 +10,14 @@ import pyarrow as pa
 
 from pipeline.coverage.log_coverage import Coverage
 from pipeline.coverage.night import FullRead, Night, NightLog
-from pipeline.replay.columns import Longs
+from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.markers.intervals import NONE
 from pipeline.replay.markers.outcome import Basis, RecordOutcome
 from pipeline.silver import expected_markers
 from pipeline.silver.alignment import Judged, judge
+from pipeline.silver.nightly import verdicts
 from pipeline.silver.nightly.saved import split_state
-from pipeline.silver.nightly.settled import Standing, select_rows
+from pipeline.silver.nightly.settled import Standing, find_settled, select_rows
 from pipeline.silver.partition_txns import convert_partition_txns, list_partition_txns
 from pipeline.silver.partitions import PartitionReplay, Partitions
 from pipeline.silver.stateful import SavedRows
@@ -42,10 +43,11 @@ class NightlyPartitionReplay(PartitionReplay):
         self._is_expected_due = np.ones(len(self._expected), np.bool_)
         self._provisional_markers: Longs = np.empty(0, np.int64)
         self._proven: dict[tuple[int, ...], Basis] = {}
+        self._restored: dict[str, pa.Table] = {}
         self._saved: list[SavedRows] = []
 
     def restore(self, state: Iterable[Any]) -> None:
-        saved = split_state(state)[1]
+        saved = self._restored = split_state(state)[1]
         if "txns" in saved:
             txns = _to_arrays(saved["txns"])
             self._provisional_markers = txns["marker_offset"][txns.pop(_IS_PROVISIONAL) > 0]
@@ -65,6 +67,7 @@ class NightlyPartitionReplay(PartitionReplay):
         arrays = list_partition_txns(self._builder, self._log)
         txns, expected = self._add_owners(convert_partition_txns(arrays)), self._expected
         judged = judge(self._key, txns, expected, self._coverage)
+        judged = self._restore_verdicts(txns, judged)
         self._keep_proven_outcomes(txns, judged)
         marker_offsets = to_longs(txns["marker_offset"], NONE)
         is_restored = (marker_offsets != NONE) & (marker_offsets < self._night_log.start_offset)
@@ -93,6 +96,7 @@ class NightlyPartitionReplay(PartitionReplay):
         yield from self._build_rows(txns, judged, is_due, self._is_expected_due)
         if self._replica_id not in self._night.logs:
             return  # A partition that returns to the copy is read in full.
+        self._save_verdicts(txns, judged, of_txns.is_provisional)
         kept: dict[str, Any] = {name: values[of_txns.is_kept] for name, values in arrays.items()}
         kept[_IS_PROVISIONAL] = of_txns.is_provisional[of_txns.is_kept]
         producer_ids = np.unique(kept["producer_id"])
@@ -105,12 +109,7 @@ class NightlyPartitionReplay(PartitionReplay):
 
     def _add_expected(self, saved: pa.Table) -> None:
         """A coordinator whose Complete* failed ends a transaction a second time. Then the new row counts."""
-
-        def identify(rows: pa.Table) -> Longs:
-            return to_longs(rows["transaction_offset"], 0) << 20 | to_longs(
-                rows["coordinator_partition"], 0
-            )
-
+        identify = verdicts.identify_transactions
         saved = saved.filter(~np.isin(identify(saved), identify(self._expected)))
         is_due = np.append(to_longs(saved[_IS_PROVISIONAL], 0) > 0, self._is_expected_due)
         origins = pa.array(np.full(len(saved), expected_markers.CARRIED))
@@ -119,6 +118,24 @@ class NightlyPartitionReplay(PartitionReplay):
         keys = ("coordinator_partition", "transaction_offset")
         order = np.lexsort([to_longs(rows[name], 0) for name in keys])
         self._expected, self._is_expected_due = rows.take(order), is_due[order]
+
+    def _restore_verdicts(self, txns: pa.Table, judged: Judged) -> Judged:
+        if judged.partition and "missing" in self._restored:
+            verdicts.restore_missing(self._expected, judged.partition, self._restored["missing"])
+        if judged.partition and "verdicts" in self._restored:
+            columns = verdicts.restore_verdicts(
+                txns, judged.txn_columns, self._restored["verdicts"]
+            )
+            return judged._replace(txn_columns=columns)
+        return judged
+
+    def _save_verdicts(self, txns: pa.Table, judged: Judged, is_provisional: Mask) -> None:
+        if (partition := judged.partition) is None:
+            return
+        self._saved.append(SavedRows("missing", verdicts.list_missing(self._expected, partition)))
+        if (is_settled := is_provisional & find_settled(partition, self._night)).any():
+            rows = verdicts.list_verdicts(txns, judged.txn_columns, is_settled)
+            self._saved.append(SavedRows("verdicts", rows))
 
     def _keep_proven_outcomes(self, txns: pa.Table, judged: Judged) -> None:
         """An outcome stays proven after the cleaner has removed the coordinator's records that proved it."""

@@ -2,7 +2,11 @@
 
 A row is *provisional* if it is open, unusual or not certainly matched. The next run judges and writes it again, until
 retention removes it. Ordinary rows are *context* if the rules look at them when they judge a provisional or a new
-row. The next run has them, but does not write them again. A marker and its transaction are always kept together.
+row. The next run has them, but does not write them again.
+
+A marker without its transaction would look unexpected, and a transaction without its marker would look unfinished. So
+rows are kept or forgotten in *groups*. An aligned marker and its transaction are one group. All other markers and
+transactions of a producer between two such pairs are one group too, because any of them may belong together.
 """
 
 from __future__ import annotations
@@ -23,6 +27,8 @@ from pipeline.storage.arrow_arrays import to_longs
 
 _OWN_NEIGHBOURS = 2
 """The rules about markers that end the wrong records look at so many transactions of the same producer."""
+_VOTERS = 16
+"""Before version 2, markers are matched by time. So many aligned pairs on each side show the clocks of a group."""
 _JUDGEMENTS = ("judgement", "outside", "zombie", "reason_code")
 
 
@@ -68,37 +74,117 @@ def select_rows(
         return Selection(is_provisional, is_kept | is_provisional), Selection(nothing, nothing)
 
     recent_ms = night.horizon_ms - partition.tolerances.patience_ms
-    is_unusual = _find_unusual_txns(txns, judged, partition, recent_ms)
+    groups = _number_groups(judged, partition)
+    is_unusual = _find_unusual_txns(txns, judged, partition, night)
     is_unusual = is_open | (is_unusual & is_in_history & standing.is_txn_due)
     is_lacking = _find_lacking_markers(partition, producer_ids[is_open]) & standing.is_expected_due
-    matches, is_matched = judged.matches, judged.matches >= 0
+    is_lacking &= ~_find_overtaken(partition, groups, is_unusual, recent_ms)
     is_unflushed = (partition.txns.marker_type == ABORT) & (ends >= log.flushed_offset)
-    is_provisional |= is_unusual | (is_unflushed & is_in_history & standing.is_txn_due)
-    is_waiting = np.append(is_lacking | standing.is_delivered_again, False)[matches]
-    is_provisional |= is_waiting & standing.is_txn_due & is_in_history
+    is_waiting = groups.select(is_unusual, is_lacking | standing.is_delivered_again)[groups.of_txns]
+    is_waiting |= np.append(is_lacking | standing.is_delivered_again, False)[judged.matches]
+    is_provisional |= is_unusual
+    is_provisional |= (
+        (is_unflushed | (is_waiting & groups.is_member)) & is_in_history & standing.is_txn_due
+    )
 
     is_context = _find_context(partition, is_unusual, is_lacking, recent_ms)
     is_near_open = _find_context(partition, is_open, np.zeros_like(is_lacking), None)
-    is_kept |= is_provisional | is_waiting | is_near_open | (is_context & is_in_history)
-    is_paired = np.zeros_like(is_lacking)
-    is_paired[matches[is_kept & is_matched]] = True
-    is_kept |= np.append(is_paired, False)[matches]  # A transaction may have several markers.
+    is_kept |= is_provisional | is_near_open | (is_context & is_in_history)
+    is_live = groups.select(is_unusual, is_lacking)
+    pair_count = _OWN_NEIGHBOURS if (partition.expected.transaction_version == 2).all() else _VOTERS
+    is_wanted = _spread(np.flatnonzero(is_live), 2 * pair_count, len(is_live))
+    is_wanted = groups.complete(is_wanted | groups.select(is_kept, standing.is_delivered_again))
+    is_kept |= is_wanted[groups.of_txns] & groups.is_member
     is_provisional |= is_kept & ~is_closed
-    is_expected_kept = (is_paired | is_lacking) & ~standing.is_delivered_again
+    is_expected_kept = is_wanted[groups.of_expected] & ~standing.is_delivered_again
     return Selection(is_provisional, is_kept), Selection(
         is_lacking | standing.is_delivered_again, is_expected_kept
     )
 
 
-def _find_unusual_txns(
-    txns: pa.Table, judged: Judged, partition: Partition, recent_ms: int
-) -> Mask:
+def find_settled(partition: Partition, night: Night) -> Mask:
+    """Flags the partition transactions whose marker is so old that no later record can be its transaction."""
+    txns, tolerances = partition.txns, partition.tolerances
+    numbers, positions = np.unique(txns.coordinator_partition, return_inverse=True)
+    read_ms = [partition.get_coordinator(number).read_until_ms for number in numbers.tolist()]
+    until_ms = np.minimum(np.array(read_ms, np.int64), night.horizon_ms) - tolerances.patience_ms
+    return np.asarray((txns.marker_ms != NONE) & (txns.marker_ms < until_ms[positions]))
+
+
+class _Groups(NamedTuple):
+    """The group of each row. The numbers follow the order of each producer. Aligned pairs have the odd ones.
+
+    Attributes:
+        is_member: False for a marker whose transaction no run has read. It needs no other row, and none needs it.
+        links: Two rows of group numbers. A marker in the first group is matched to a transaction in the second.
+    """
+
+    of_txns: Longs
+    of_expected: Longs
+    is_member: Mask
+    links: Longs
+    size: int
+
+    def select(self, of_txns: Mask, of_expected: Mask) -> Mask:
+        """Flags the groups of some partition transactions and of some expected markers."""
+        is_selected = np.zeros(self.size, np.bool_)
+        is_selected[self.of_txns[of_txns & self.is_member]] = True
+        is_selected[self.of_expected[of_expected]] = True
+        return is_selected
+
+    def complete(self, is_selected: Mask) -> Mask:
+        """Adds the groups to which some groups are linked, and the aligned pairs around their other rows."""
+        is_loose = self.select(self.of_txns % 2 == 0, self.of_expected % 2 == 0)
+        while True:
+            more = is_selected | _spread(np.flatnonzero(is_selected & is_loose), 1, self.size)
+            more[self.links[:, is_selected[self.links].any(axis=0)]] = True
+            if (more == is_selected).all():
+                return is_selected
+            is_selected = more
+
+
+def _number_groups(judged: Judged, partition: Partition) -> _Groups:
+    alignments, expected = judged.txn_columns["alignment"], partition.expected
+    # An earlier night's verdict may have replaced the alignment, so this night's match has to confirm it.
+    first_markers = partition.alignment.first_marker
+    is_paired = first_markers >= 0
+    paired_txns = partition.txn_of_marker[first_markers[is_paired]]
+    is_good = alignments[paired_txns] == "aligned"
+    is_paired[np.flatnonzero(is_paired)] = is_good
+    is_aligned = np.zeros(len(alignments), np.bool_)
+    is_aligned[paired_txns[is_good]] = True
+    producer_ids = np.union1d(partition.txns.producer_id, expected.producer_id)
+
+    def number(own_ids: Longs, is_pair: Mask) -> Longs:
+        return np.asarray(2 * (np.cumsum(is_pair) + producer_ids.searchsorted(own_ids)) - is_pair)
+
+    of_txns = number(partition.txns.producer_id, is_aligned)
+    order = np.lexsort((expected.transaction_offset, expected.producer_id))
+    of_expected = np.empty(len(order), np.int64)
+    of_expected[order] = number(expected.producer_id[order], is_paired[order])
+    # A marker that ended foreign records is reported for another transaction than its own. It needs both.
+    txns = np.append(np.arange(len(of_txns)), partition.txn_of_marker)
+    rows = np.append(judged.matches, partition.alignment.matches)
+    links = np.stack((of_txns[txns[rows >= 0]], of_expected[rows[rows >= 0]]))
+    return _Groups(
+        of_txns,
+        of_expected,
+        is_member=(alignments != "context") & (alignments != "not_copied"),
+        links=links[:, links[0] != links[1]],
+        size=2 * (int(is_aligned.sum()) + len(producer_ids)),
+    )
+
+
+def _find_unusual_txns(txns: pa.Table, judged: Judged, partition: Partition, night: Night) -> Mask:
+    recent_ms = night.horizon_ms - partition.tolerances.patience_ms
     alignments, columns = judged.txn_columns["alignment"], partition.txns
     is_unusual = (alignments != "aligned") & (alignments != "none")
-    # Such a marker is settled only if no run can ever read its transaction.
     is_context, is_not_copied = alignments == "context", alignments == "not_copied"
+    is_harmless = (alignments == "resent") & (columns.first_offset == NONE)
+    is_unusual &= ~((is_harmless | (alignments == "ambiguous")) & find_settled(partition, night))
     for number in np.unique(columns.coordinator_partition[is_context | is_not_copied]).tolist():
         is_own = columns.coordinator_partition == number
+        # Such a marker is settled only if no run can ever read its transaction.
         if partition.get_coordinator(number).frontier_ms != ALWAYS:
             is_unusual &= ~(is_own & is_context & (columns.marker_ms < recent_ms))
         if not partition.has_coordinator_log(number):
@@ -123,6 +209,26 @@ def _find_lacking_markers(partition: Partition, open_producer_ids: Longs) -> Mas
     return np.asarray(is_lacking)
 
 
+def _find_overtaken(
+    partition: Partition, groups: _Groups, is_unusual: Mask, recent_ms: int
+) -> Mask:
+    """Flags the transactions whose marker is only uncertain, if a later one of their producer surely has its marker.
+
+    That marker has ended all their records. They still count if the producer has an older unusual marker, because they
+    may be what excuses its records.
+    """
+    txns, expected = partition.txns, partition.expected
+    is_sure = (
+        partition.is_surely_marked & (groups.of_expected % 2 == 1) & (expected.end_ms < recent_ms)
+    )
+    sure = np.flatnonzero(is_sure)[np.argsort(groups.of_expected[is_sure])]
+    following = groups.of_expected[sure].searchsorted(groups.of_expected, "right")
+    is_overtaken = np.append(expected.producer_id[sure], NONE)[following] == expected.producer_id
+    is_overtaken &= (partition.statuses == "present") | (partition.statuses == "ambiguous")
+    is_old = is_unusual & (txns.marker_offset != NONE) & (txns.marker_ms < recent_ms)
+    return np.asarray(is_overtaken & ~np.isin(expected.producer_id, txns.producer_id[is_old]))
+
+
 def _find_context(
     partition: Partition, is_unusual: Mask, is_lacking: Mask, recent_ms: int | None
 ) -> Mask:
@@ -144,12 +250,6 @@ def _find_context(
     is_near |= _spread(np.concatenate(positions), NEAR + 1, len(is_near))
     is_context = _spread(np.flatnonzero(is_unusual), _OWN_NEIGHBOURS, len(is_unusual))
     is_context[partition.txn_of_marker[is_near]] = True
-    by_producer = np.lexsort((expected.transaction_offset, expected.producer_id))
-    own = by_producer[
-        _spread(np.flatnonzero(is_unmarked[by_producer]), _OWN_NEIGHBOURS, len(is_lacking))
-    ]
-    first_markers = partition.alignment.first_marker[own]
-    is_context[partition.txn_of_marker[first_markers[first_markers >= 0]]] = True
     return is_context
 
 
