@@ -105,9 +105,8 @@ def cut_several(
 
 def _cut_partition(folder: Path, moment: float | None, rng: random.Random) -> None:
     logs = sorted(folder.glob("*.log"))
-    sizes = [log.stat().st_size for log in logs]
     if moment is None:
-        keep = rng.randint(0, sum(sizes))
+        keep = rng.randint(0, sum(log.stat().st_size for log in logs))
     else:
         keep, now = 0, 0
         for log in logs:
@@ -121,6 +120,13 @@ def _cut_partition(folder: Path, moment: float | None, rng: random.Random) -> No
             if inside < len(rows):
                 keep += rng.randint(0, len(rows[inside].data) - 1) if rng.random() < 0.5 else 0
                 break
+    keep_bytes(folder, keep, rng)
+
+
+def keep_bytes(folder: Path, keep: int, rng: random.Random) -> None:
+    """Cuts the log of a partition after so many bytes."""
+    logs = sorted(folder.glob("*.log"))
+    sizes = [log.stat().st_size for log in logs]
     for number, (log, size) in enumerate(zip(logs, sizes, strict=True)):
         left = keep - sum(sizes[:number])
         if (left >= size and keep < sum(sizes)) or keep == sum(sizes):

@@ -189,10 +189,10 @@ def _write_segments(
     rng = random.Random(f"{place}{len(rows)}")
     kept, lost = dict(rows), range(0)
     if topic.startswith("__") and rng.random() < model.cleaning:
-        dirty = min(closed, _count_stable(rows))
+        dirty = min(closed, count_stable(rows))
         if is_live and dirty == closed and len(rolls) > 3 and rng.random() < 0.4:
             dirty, lost = rolls[1], range(rolls[1], closed)
-        kept = dict([*_compact(rows[:dirty]), *rows[dirty:]])
+        kept = dict([*compact(rows[:dirty]), *rows[dirty:]])
         if dirty:
             first_dirty = rng.choice([dirty, lost.stop or dirty])
             log_dir.cleaner_offsets[topic, partition] = rows[first_dirty][0]
@@ -211,13 +211,13 @@ def _write_segments(
             log_dir.sidecar(topic, partition, base, "txnindex", log_layout.txn_index(aborted))
 
 
-def _count_stable(rows: list[tuple[int, Entry]]) -> int:
+def count_stable(rows: list[tuple[int, Entry]]) -> int:
     """Return how many rows lie before the last stable offset."""
     open_offsets = [first for *_, first in producer_state(rows)[0] if first >= 0]
     return sum(all(offset < first for first in open_offsets) for offset, _ in rows)
 
 
-def _compact(rows: list[tuple[int, Entry]]) -> Iterator[tuple[int, Entry]]:
+def compact(rows: list[tuple[int, Entry]]) -> Iterator[tuple[int, Entry]]:
     """Yield what the cleaner leaves of rows of an internal topic (`Cleaner.cleanInto`).
 
     Aborted data are removed. Markers and the newest record of each key stay. A producer's last batch stays, emptied.

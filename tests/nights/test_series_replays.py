@@ -1,0 +1,247 @@
+"""The replays of a series of nights reach the results of one pass over the logs. No test here needs Spark.
+
+Each log is copied at its own moment, and the overlap is so short that a night forgets most rows. AUDIT_NIGHTS sets the
+number of seeds for the tests marked `full`.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from pipeline.coverage.night import FullRead
+from pipeline.replay.markers.outcome import Basis, RecordOutcome
+from pipeline.replay.markers.txn_judgement import UNLISTED
+from pipeline.run import night
+from pipeline.settings.config import Config
+from pipeline.silver.totals import UNJUDGED_ALIGNMENTS
+from pipeline.storage.nights import list_excluding_flags
+from schemas import silver
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
+from tests.nights.series_copies import cut_log, write_copy
+from tests.nights.series_lives import LIFE_MS, BusyCluster, run_steadily
+from tests.nights.series_replays import Replayed
+from tests.property.broker_model import PARTITIONS, START_MS
+
+QUICK_SEEDS = 4
+SEEDS = [
+    pytest.param(seed, marks=[pytest.mark.full] if seed >= QUICK_SEEDS else [])
+    for seed in range(int(os.environ.get("AUDIT_NIGHTS", "200")))
+]
+NIGHT_COUNT, SEGMENT_MS = 5, 40_000
+SETTINGS = {"marker_grace_ms": 2_000, "transaction_state_partitions": PARTITIONS}
+HANGS = (*UNLISTED, "prepare_stuck", "past_deadline", "owner_not_copied_late")
+WRONG_MARKERS = ("torn", "wrong_outcome", "wrong_epoch", "early_completion", "unexpected")
+TXN_COLUMNS = (
+    *(
+        "topic",
+        "partition",
+        "producer_id",
+        "first_offset",
+        "marker_offset",
+        "last_irregular_offset",
+    ),
+    *("alignment", "judgement", "outside", "zombie", "outcome_basis"),
+)
+EXPECTED_COLUMNS = (
+    "status",
+    "topic",
+    "partition",
+    "prepare_offset",
+    "transactional_id",
+    "producer_id",
+)
+KEYS = {
+    silver.COORDINATOR_STEP: ("coordinator_partition", "offset"),
+    silver.TRANSACTION: ("coordinator_partition", "first_step_offset", "state"),
+    silver.PARTITION_TXN: ("topic", "partition", "producer_id", "marker_offset", "record_count"),
+    silver.TRANSACTION_PARTITION: ("topic", "partition", "transactional_id", "transaction_offset"),
+    silver.COMMITTED_OFFSET: ("offsets_partition", "record_offset", "outcome"),
+}
+
+
+class Alarm(NamedTuple):
+    """A row from which a detector makes a finding."""
+
+    kind: str
+    topic: str
+    partition: int
+    offset: int
+    label: str | None = None
+    producer_id: int | None = None
+
+
+@pytest.fixture(autouse=True)
+def short_overlap(monkeypatch):
+    monkeypatch.setattr(night, "OVERLAP_RECORDS", 4)
+    monkeypatch.setattr(night, "MIN_OVERLAP_MS", 1_000)
+
+
+def list_alarms(tables: Replayed) -> Iterator[Alarm]:
+    cut = {(log.topic, log.partition) for log in tables.run.replicas if log.history_start_offset}
+    for row in tables["partition_txn"].select(TXN_COLUMNS).to_pylist():
+        log, first = (row["topic"], row["partition"]), row["first_offset"]
+        found = [(name, first, row[name]) for name in ("outside", "zombie") if row[name]]
+        if row["alignment"] == "other_clock":
+            yield Alarm("doubt", *log, 0, "other_clock")
+        if row["alignment"] in WRONG_MARKERS:
+            found.append(("marker", row["marker_offset"], row["alignment"]))
+        if row["judgement"] in HANGS:
+            found.append(("hang", first, row["judgement"]))
+            outcome = row["outcome_basis"] and Basis(row["outcome_basis"]).outcome
+            if outcome not in (None, RecordOutcome.UNKNOWN):
+                found.append(("outcome", first, outcome.value))
+        # After retention, each producer's first batch is irregular, but no finding.
+        if row["last_irregular_offset"] is not None and log not in cut:
+            found.append(("irregular", row["last_irregular_offset"], None))
+        yield from (Alarm(kind, *log, *values, row["producer_id"]) for kind, *values in found)
+    markers = tables["transaction_partition"].select(EXPECTED_COLUMNS).to_pydict().values()
+    yield from (Alarm(*row) for row in zip(*markers) if row[0] in ("missing", "prepare_stuck"))
+    steps = tables["coordinator_step"].select(["coordinator_partition", "offset", "violation"])
+    for partition, offset, violation in zip(*steps.drop_null().to_pydict().values()):
+        # A full audit reports a misplaced id at the first record that the cleaner has left.
+        offset = 0 if violation == "wrong_partition" else offset
+        yield Alarm("violation", TXN_TOPIC, partition, offset, violation)
+    for row in tables["committed_offset"].to_pylist():
+        place = OFFSETS_TOPIC, row["offsets_partition"], row["record_offset"]
+        before = row["previous_committed_offset"]
+        if row["outcome"] == "materialised" and before and row["committed_offset"] < before:
+            yield Alarm("rewind", *place)
+
+
+def count_keys(tables: Replayed, table, flags=()) -> Counter:
+    rows = zip(*tables[table.name].select([*KEYS[table], *flags]).to_pydict().values())
+    size = len(KEYS[table])
+    return Counter(row[:size] for row in rows if not any(row[size:]))
+
+
+def count_history(tables: Replayed, table) -> Counter:
+    """Counts the rows of all nights that `History` would return."""
+    counts = count_keys(tables, table, list_excluding_flags(table, is_earlier=False))
+    for earlier in tables.earlier:
+        counts += count_keys(earlier, table, list_excluding_flags(table, is_earlier=True))
+    return counts
+
+
+def cut_nights(model, rng: random.Random) -> Iterator[tuple[dict, dict]]:
+    """Yields the logs and the settings of each night. A copy may take longer than the overlap."""
+    spread_ms, is_dated = rng.choice([0, 500, 4_000, 15_000]), rng.random() < 0.5
+    night_ms = LIFE_MS // NIGHT_COUNT
+    for number in range(1, NIGHT_COUNT + 1):
+        start_ms = START_MS + number * night_ms - spread_ms - rng.randint(0, night_ms // 3)
+        logs = {
+            name: cut_log(model, name, start_ms + rng.randint(0, spread_ms))
+            for name in model.partitions
+        }
+        logs = {name: log._replace(brokers=[1]) for name, log in logs.items()}
+        yield logs, SETTINGS | {"copy_started_ms": start_ms if is_dated else None}
+
+
+def replay(root: Path, logs, settings, *, segment_ms=SEGMENT_MS, **night_of) -> Replayed:
+    if not root.exists():
+        write_copy(root, logs, segment_ms=segment_ms)
+    return Replayed(root, Config(**settings, incremental=bool(night_of)), **night_of)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_growing_logs_give_the_rows_of_one_pass(seed, tmp_path):
+    model, tonight = BusyCluster(seed, 0.1 * bool(seed % 4)).live(), None
+    for number, (logs, settings) in enumerate(cut_nights(model, random.Random(seed))):
+        root = tmp_path / str(number)
+        tonight = replay(root, logs, settings, previous=tonight)
+        if not number:
+            continue
+        full = replay(root, logs, settings)
+        found, wanted = set(list_alarms(tonight)), set(list_alarms(full))
+        extra = drop_uncertain(found - wanted, model, full)
+        missed = drop_uncertain(wanted - found, model, tonight)
+        assert (extra, missed) == (set(), set()), f"night {number}"
+        assert {log.reason for log in tonight.run.night.logs.values()} == {None}
+    for table in KEYS:
+        assert count_history(tonight, table) == count_keys(full, table), table.name
+    assert len(tonight["partition_txn"]) < len(full["partition_txn"]), "nothing was forgotten"
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_removed_history_causes_no_false_alarm_and_no_miss(seed, tmp_path):
+    """Retention and the cleaner may overtake the audit, and a partition may be missing from one copy."""
+    rng, segment_ms = random.Random(f"removal {seed}"), 15_000
+    model, tonight = BusyCluster(seed + 10_000, 0.1 * bool(seed % 4)).live(), None
+    ages_ms = {name: rng.choice([1_000, 45_000, 70_000, LIFE_MS]) for name in model.partitions}
+    absent, allowed = (rng.randint(1, 2 * NIGHT_COUNT), rng.choice(model.data_partitions)), set()
+    for number, (whole, settings) in enumerate(cut_nights(model, rng)):
+        logs, now_ms = {}, max(log.rows[-1][1].true_ms for log in whole.values() if log.rows)
+        for name, log in whole.items():
+            field = "deleted_ms" if name in model.data_partitions else "compacted_ms"
+            if (number, name) != absent:
+                logs[name] = log._replace(**{field: now_ms - ages_ms[name]})
+        root = tmp_path / str(number)
+        tonight = replay(root, logs, settings, segment_ms=segment_ms, previous=tonight)
+        full = replay(root, logs, settings)
+        found, wanted = set(list_alarms(tonight)), set(list_alarms(full))
+        if not found <= wanted | allowed:
+            full = replay(tmp_path / f"whole-{number}", whole, settings)
+            allowed |= set(list_alarms(full))
+        allowed |= wanted
+        extra = set(map(drop_class_of_hang, found)) - set(map(drop_class_of_hang, allowed))
+        missed = set(map(drop_class_of_hang, wanted)) - set(map(drop_class_of_hang, found))
+        extra, missed = drop_uncertain(extra, model, full), drop_uncertain(missed, model, tonight)
+        assert (extra, missed) == (set(), set()), f"night {number}"
+        reasons = {log.reason for log in tonight.run.night.logs.values()}
+        assert reasons <= {
+            None,
+            FullRead.NO_STATE,
+            FullRead.NEW,
+            FullRead.HOLE,
+            FullRead.RETENTION_GAP,
+        }
+
+
+def drop_uncertain(alarms: set[Alarm], model: BusyCluster, other: Replayed) -> set[Alarm]:
+    """Leaves out the real faults of which the other audit says that it cannot tell.
+
+    Before version 2, an estimate of the clocks decides that, and the two audits make it from different markers.
+    """
+    if model.version == 2 or not (model.faults or model.pace):
+        return alarms
+    producers = {(*fault.name, fault.producer_id) for fault in model.faults}
+    unjudged = set()
+    for table, column in (("partition_txn", "alignment"), ("transaction_partition", "status")):
+        rows = other[table].select([column, "topic", "partition", "producer_id"]).to_pydict()
+        unjudged |= {row[1:] for row in zip(*rows.values()) if row[0] in UNJUDGED_ALIGNMENTS}
+
+    def is_uncertain(alarm: Alarm) -> bool:
+        key = alarm.topic, alarm.partition, alarm.producer_id
+        is_real = key in producers or (*key[:2], None) in producers
+        return alarm.kind != "hang" and is_real and key in unjudged
+
+    # A step of a clock, or many faults close together, may look like clocks that are too far apart.
+    return {alarm for alarm in alarms if alarm.label != "other_clock" and not is_uncertain(alarm)}
+
+
+def drop_class_of_hang(alarm: Alarm) -> Alarm:
+    return alarm._replace(label=None) if alarm.kind == "hang" else alarm
+
+
+@pytest.mark.parametrize("version", [0, 2])
+def test_the_state_of_a_healthy_cluster_does_not_grow(version, tmp_path):
+    model, night_ms, tonight, sizes = BusyCluster(1), 40_000, None, []
+    model.version = version
+    for number in range(2):
+        model.spawn(run_steadily(model, f"steady-{number}", model.data_partitions, 1_500))
+    for number in range(9):
+        model.run(night_ms)
+        logs = {
+            name: cut_log(model, name, model.now)._replace(brokers=[1]) for name in model.partitions
+        }
+        root = tmp_path / str(number)
+        tonight = replay(root, logs, SETTINGS, segment_ms=4 * night_ms, previous=tonight)
+        sizes.append(tonight.count_state_items())
+    assert min(sizes[-3:]) <= max(sizes[:3]), sizes
+    assert not list(list_alarms(tonight))

@@ -1,0 +1,68 @@
+"""The recorded services, cut into nights, get the findings of one full audit."""
+
+from __future__ import annotations
+
+import random
+import shutil
+from itertools import accumulate
+from pathlib import Path
+
+import pytest
+
+from tests import cuts, harness, log_layout
+from tests.nights.test_series_audits import audit_night, index_alarms
+from tests.planting.copied import read_checkpoint, split
+from tests.score import format_finding
+
+pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
+FOLDERS = sorted(Path(__file__).parents[1].glob("applications/services/80*"))
+
+
+def cut_at(source: Path, target: Path, moment_ms: float) -> Path:
+    """Copies what all logs held at one moment. The clients of these recordings had the brokers' clock."""
+    shutil.copytree(source, target)
+    for broker in target.glob("broker-*"):
+        (broker / ".kafka_cleanshutdown").unlink(missing_ok=True)
+        ends = {}
+        for folder in sorted(path for path in broker.iterdir() if path.is_dir()):
+            if not folder.name.startswith(cuts.UNCUT):
+                topic, _, partition = folder.name.rpartition("-")
+                ends[topic, int(partition)] = _cut_log(folder, moment_ms)
+        for name in cuts.CHECKPOINTS:
+            if (file := broker / f"{name}-offset-checkpoint").exists():
+                offsets = {
+                    key: min(at, ends.get(key, at)) for key, at in read_checkpoint(file).items()
+                }
+                file.write_bytes(log_layout.offset_checkpoint(offsets))
+    return target
+
+
+def _cut_log(folder: Path, moment_ms: float) -> int:
+    logs = sorted(folder.glob("*.log"))
+    rows = [row for log in logs for row in split(log.read_bytes())]
+    times = accumulate((row.time_ms for row in rows), max)
+    kept = [row for row, time_ms in zip(rows, times, strict=True) if time_ms <= moment_ms]
+    cuts.keep_bytes(folder, sum(len(row.data) for row in kept), random.Random(0))
+    return kept[-1].end_offset if kept else int(logs[0].stem)
+
+
+@pytest.mark.parametrize("folder", FOLDERS, ids=lambda folder: folder.name[:3])
+def test_the_last_night_has_the_findings_of_a_full_audit(folder, tmp_path):
+    shutil.unpack_archive(next(folder.glob("logs.tar.*")), tmp_path, filter="data")
+    logs = tmp_path / "logs"
+    first_ms, last_ms = cuts.find_time_range(logs)
+    copies = [
+        cut_at(logs, tmp_path / str(share), first_ms + share * (last_ms - first_ms))
+        for share in (0.35, 0.7)
+    ]
+    runs = [
+        audit_night(copy, tmp_path / "output", f"night-{number}")
+        for number, copy in enumerate([*copies, logs])
+    ]
+    found, wanted = runs[-1].list_current(), index_alarms(harness.find(logs))
+    assert runs[-1].result.summary["night"]["continued_partitions"]
+    assert [format_finding(row) for key, row in wanted.items() if key not in found] == []
+    assert [format_finding(row) for key, row in found.items() if key not in wanted] == []
+    assert {key: (row["title"], row["severity"]) for key, row in found.items()} == {
+        key: (row["title"], row["severity"]) for key, row in wanted.items()
+    }
