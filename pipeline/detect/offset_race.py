@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 from pipeline.coverage.log_coverage import NEVER
 from pipeline.detect.common.detector import Detector, Need
-from pipeline.detect.common.lasting import locate_if_proof_is_compacted
+from pipeline.detect.common.lasting import locate_by_evidence, locate_if_proof_is_compacted
 from pipeline.detect.common.rows import (
     UNUSUAL_COMMITS,
     UNUSUAL_TXNS,
@@ -149,6 +149,7 @@ class _Windows(NamedTuple):
     within_10_count: int
     first_ms: int | None
     last_ms: int | None
+    last_offset: int
     has_bypass: bool
 
 
@@ -159,7 +160,8 @@ _WINDOWS = Query(
         count(gap_ms) AS commit_count, min(gap_ms) AS shortest_ms, max(gap_ms) AS longest_ms,
         bigint(percentile_disc(0.5) WITHIN GROUP (ORDER BY gap_ms)) AS median_ms,
         count_if(gap_ms <= 10) AS within_10_count, min(append_ms) FILTER (WHERE gap_ms IS NOT NULL) AS first_ms,
-        max(append_ms) FILTER (WHERE gap_ms IS NOT NULL) AS last_ms, any(is_before_marker) AS has_bypass
+        max(append_ms) FILTER (WHERE gap_ms IS NOT NULL) AS last_ms,
+        max(record_offset) FILTER (WHERE gap_ms IS NOT NULL) AS last_offset, any(is_before_marker) AS has_bypass
     FROM (SELECT *, if({_IS_IN_WINDOW}, race_ms, NULL) AS gap_ms FROM {_EXPOSED})
     WHERE gap_ms IS NOT NULL OR is_before_marker GROUP BY copy, offsets_partition, group_id, producer_id""",
     needs=("committed_offset",),
@@ -291,6 +293,14 @@ def _describe_windows(windows: _Windows) -> Finding:
         group_id=group,
         first_timestamp_ms=windows.first_ms,
         last_timestamp_ms=windows.last_ms,
+        places=[
+            Place(
+                OFFSETS_TOPIC,
+                windows.offsets_partition,
+                windows.last_offset,
+                "last commit in a window",
+            )
+        ],
     )
 
 
@@ -411,7 +421,9 @@ def _explain_unjudged(facts: Facts) -> str | None:
 
 
 def _locate_lasting(facts: Facts, finding: Finding) -> Place | None:
-    """The other classes do not rest on the coordinator's log."""
+    """Each night finds the other classes again, because they come from unusual rows."""
+    if finding.label == "window":
+        return locate_by_evidence(facts, finding)
     return (
         locate_if_proof_is_compacted(facts, finding)
         if finding.label == "early_completion"

@@ -182,6 +182,19 @@ def test_show_gives_the_answers_of_a_full_audit(last_night, full, question):
     )
 
 
+def test_every_open_finding_of_a_full_audit_is_open_after_the_last_night(last_night, full):
+    """This includes the notes. The shop's window for KAFKA-17507 lies in an earlier night."""
+
+    def list_open(run: kta.Run) -> set[tuple[str, str, str]]:
+        findings = read_findings(run.output, run.run_id)
+        return {
+            (row.code, row.label, row.finding_id) for row in findings if row.status in gold.CURRENT
+        }
+
+    assert ("offset_race", "window") in {key[:2] for key in list_open(full)}
+    assert list_open(last_night) == list_open(full)
+
+
 def test_findings_have_the_timelines_of_a_full_audit(last_night, full):
     findings = read_findings(full.output, "n3")
     timelines = list(build_timelines(full.output, "n3", findings))
