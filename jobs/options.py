@@ -253,7 +253,7 @@ POLICY: Options = (
         "--suppressions",
         metavar="FILE",
         help="A file that lists the findings that you accept. They do not fail the run.  "
-        "[default: the file that the settings name, conf/suppressions.yaml]",
+        "[default: the file that the setting suppressions names; without --conf, conf/suppressions.yaml]",
     ),
     click.option(
         "--data-docs",

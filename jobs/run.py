@@ -94,7 +94,7 @@ def run(
         result, is_sample = _continue_run(config, wait_s, spark, given_options), False
     else:
         result = execute(config, wait_s, spark, is_sample=is_sample)
-    _show(result, style, with_details=with_details)
+    _show(result, style, config.run_id, with_details=with_details)
     if is_sample and config.stage in ("detect", "audit"):
         return self_check.compute_exit_code(result)
     return result.exit_code
@@ -201,7 +201,7 @@ def revisit(
             raise _make_failure(error, _place_log(config.output)) from error
     if lost := result.summary.get("lost_tables"):
         print(f"warning: {describe_loss(lost)}", file=sys.stderr)
-    _show(result, style, with_details=with_details)
+    _show(result, style, config.run_id, with_details=with_details)
     return result.exit_code if job == "gate" else 0
 
 
@@ -291,7 +291,7 @@ def _place_log(output: str) -> Path:
     return Path(store.join(output, LOG))
 
 
-def _show(result: AuditResult, style: str, *, with_details: bool) -> None:
+def _show(result: AuditResult, style: str, run_id: str | None, *, with_details: bool) -> None:
     from pipeline.report import screen, terminal
     from pipeline.run.step_text import StepResult, print_step
 
@@ -299,7 +299,7 @@ def _show(result: AuditResult, style: str, *, with_details: bool) -> None:
         if isinstance(result, StepResult) and style == "text":
             print_step(result, screen.make_console())
         else:
-            terminal.show(result, style, with_details=with_details)
+            terminal.show(result, style, with_details=with_details, run_id=run_id)
         sys.stdout.flush()
     except BrokenPipeError:
         # The reader closed the pipe, as `head -1` does. The exit code is still the verdict.

@@ -48,7 +48,7 @@ MIN_ID_LENGTH = 6
 EVENTS, LANES = 200, 50
 """The limits of a finding's timeline. A lane is a partition, a transactional id or a group."""
 CONTEXT_EVENTS = 12
-"""How many events follow an answer that has no finding."""
+"""How many events follow an answer that has no finding, or a finding that points at no record."""
 APPLICATIONS = "applications"
 """This question lists all applications, unless the run has something of that name."""
 MAX_TEXT_BYTES = 16 << 20
@@ -57,11 +57,19 @@ _NAMES = ("topic", "transactional_id", "group_id", "code", "class")
 
 
 class StoredRun(NamedTuple):
-    """A run in an output root. If it has a list of `timelines`, they are added there instead of being printed."""
+    """A run in an output root. If it has a list of `timelines`, they are added there instead of being printed.
+
+    `is_named` says that the user chose this run. The printed commands then name it too.
+    """
 
     root: str
     run_id: str
     timelines: list[Timeline] | None = None
+    is_named: bool = False
+
+    @property
+    def named_id(self) -> str | None:
+        return self.run_id if self.is_named else None
 
     def read_summary(self) -> Summary | None:
         """Returns `summary.json`, which a run that did not finish lacks."""
@@ -103,7 +111,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     Raises:
         UsageError: Nothing matches, or several findings have that prefix.
     """
-    runs = [only] if only else _list_runs(output)
+    runs = [only._replace(is_named=True)] if only else _list_runs(output)
     if not runs:
         _print_answers(answer_errors(question), str, is_spaced=True)
         if unfinished.is_marked(output):
@@ -122,7 +130,7 @@ def run(question: str, output: str, only: StoredRun | None = None) -> int:
     newest, target = runs[0], screen.make_console()
     findings = newest.read_findings()
     summary: PartialSummary = newest.read_summary() or PartialSummary(run_id=newest.run_id)
-    ask = partial(format_question, output=newest.root, run_id=only.run_id if only else None)
+    ask = partial(format_question, output=newest.root, run_id=newest.named_id)
     if rule_text.print_named_rule(target, summary, question, ask):
         return 0
     rule_text.print_unmet_rules(target, summary, question, ask)
@@ -359,8 +367,11 @@ def _show_finding(finding: Finding, findings: list[Finding], stored: StoredRun) 
     cause = next((other for other in findings if other.finding_id == cause_id), None)
     summary = stored.read_summary()
     pattern = summary.get("application_pattern") if summary else None
-    finding_text.print_details(screen.make_console(), finding, stored.root, cause, pattern)
-    _show_timeline(finding, stored, EVENTS)
+    finding_text.print_details(
+        screen.make_console(), finding, stored.root, cause, pattern, stored.named_id
+    )
+    has_place = finding.first_offset is not None or finding.evidence
+    _show_timeline(finding, stored, EVENTS if has_place else CONTEXT_EVENTS)
 
 
 def _show_timeline(subject: Finding | Coordinates, stored: StoredRun, max_events: int) -> None:

@@ -203,7 +203,7 @@ class Run:
         result = SimpleNamespace(
             summary=self.summary, findings=findings, output_dir=store.parent(self.report)
         )
-        terminal.render(result, screen.make_console(text))
+        terminal.render(result, screen.make_console(text), run_id=self.run_id)
         return text.getvalue()
 
     def _repr_html_(self) -> str:

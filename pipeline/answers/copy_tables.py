@@ -34,13 +34,14 @@ from schemas.table import Table
 _COLUMNS = {
     bronze.BATCH: (
         "segment_id", "replica_id", "base_offset", "last_offset", "records_count", "producer_id",
-        "is_transactional", "is_control", "control_type",
+        "is_transactional", "is_control", "control_type", "producer_epoch",
     ),
     bronze.SEGMENT: ("segment_id", "replica_id", "base_offset", "first_offset", "last_offset"),
     silver.PARTITION_TXN: (
         "replica_id", "topic", "partition", "producer_id", "max_epoch", "transactional_id", "is_transactional",
         "is_open", "first_offset", "last_offset", "record_count", "marker_offset", "marker_type", "marker_ms",
         "coordinator_partition", "transaction_offset", "alignment", "judgement", "reason", "after_ms",
+        "min_epoch",
     ),
     silver.TRANSACTION: (
         "coordinator_partition", "first_step_offset", "transactional_id", "producer_id", "producer_epoch",

@@ -389,6 +389,12 @@ def _describe_partition(copy: CopyTables, commit: Row, position: _Position | Non
         text += f" It is blocked at offset {blocker['last_stable_offset']}."
     if position.lag > 0:
         text += f" Left to read: {describe_contents(position.left.counts)}."
+    if (
+        blocker
+        and position.offset <= blocker["last_stable_offset"]
+        and position.left.counts[Content.WAITING]
+    ):
+        text += " The records that are held back include those of the open transaction itself."
     if position.marker:
         text += f" Offset {position.offset} is {name_marker(position.marker)}."
     return Fact("Partition", text, "on_marker" if position.marker else "")

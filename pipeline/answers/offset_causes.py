@@ -122,7 +122,10 @@ SMALL_LAG_CAUSES: tuple[Cause[Lag], ...] = (
         "Commit the offset of the next record to read, which is the last processed offset + 1.",
         lambda lag: decide(refuted=lag.commits_next_offset),
     ),
-    Cause("not_yet_read", "The consumer has not processed or committed the last record yet."),
+    Cause(
+        "not_yet_read",
+        "The consumer stopped before it committed the last record, or it is still running and has not got that far.",
+    ),
 )
 LARGE_LAG_CAUSES: tuple[Cause[Lag], ...] = (
     Cause("behind", "The consumer is slow, has stopped, or does not commit."),

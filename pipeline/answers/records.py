@@ -336,11 +336,15 @@ def _describe_transactional(
             yield from _describe_readers(copy, replica, batch, offset)
         elif marker_type == ControlType.ABORT:
             yield from _describe_aborted(copy, replica, partition_txn, offset)
+    lowest, highest = partition_txn["min_epoch"], partition_txn["max_epoch"]
+    epochs = f"epoch {highest})."
+    if lowest not in (highest, None):
+        epochs = f"epochs {lowest} to {highest}). This record has epoch {batch['producer_epoch']}."
     yield Fact(
         "Records",
         f"In this partition, the transaction has {format_count(partition_txn['record_count'], 'record')} "
         f"within {name_offsets(partition_txn)} "
-        f"(producer {partition_txn['producer_id']}, epoch {partition_txn['max_epoch']}).",
+        f"(producer {partition_txn['producer_id']}, {epochs}",
     )
     yield from describe_inputs(copy, partition_txn)
     if marker_type == ControlType.COMMIT:

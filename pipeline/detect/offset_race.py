@@ -103,7 +103,8 @@ FIXED_IN = {
 }
 
 _ADVICE = Advice(
-    "The log itself is correct. The race affects only the memory of the group's coordinator.",
+    "The logs do not prove that anything went wrong. They show only that the race KAFKA-17507 was possible, which "
+    "can give a consumer a wrong offset. The race affects only the memory of the group's coordinator, not the log.",
     Step("If the brokers are older than 3.9.1, upgrade them to 3.9.1, 4.0.0 or later."),
     Step(
         "If a group seems to have resumed too early or too late, compare its position with the committed offsets "

@@ -47,6 +47,7 @@ from pipeline.model.text import (
     format_value,
 )
 from pipeline.silver.facts import Facts
+from schemas.codes import ControlType
 
 CODE = "zombie_write"
 CLASSES = (
@@ -77,9 +78,10 @@ FIXED_IN = {
 }
 
 
-def _advise(epoch: int | None) -> Advice:
-    """Names the epoch, because records of the newer instance can lie among the offsets of a finding."""
+def _advise(records: str, readers: str) -> Advice:
+    """`records` says which records are meant, and `readers` says whether consumers receive them."""
     return Advice(
+        f"{records} {readers}",
         "The write may come from an old instance that was still running, or from a request that was delayed on its "
         "way to the broker.",
         Step(
@@ -87,13 +89,57 @@ def _advise(epoch: int | None) -> Advice:
             "the same time need different transactional ids."
         ),
         Step(
-            f"Treat the records of epoch {epoch} at these offsets as if the application had not written them."
+            "If a consumer has received these records, check whether the application meant to write them. If it did "
+            "not, or if it wrote them again later, undo their effect."
         ),
         Step(
             "To make the brokers refuse such writes, set transaction.partition.verification.enable=true (Kafka 3.6 "
             "or later), and move to transaction.version 2 (Kafka 4.0)."
         ),
     )
+
+
+def _name_offsets(first: int | None, last: int | None) -> str:
+    return f"offset {first}" if last in (first, None) else f"offsets {first} to {last}"
+
+
+def _advise_on_batch(event: SequenceEvent) -> Advice:
+    """The row does not hold the marker of a transactional batch."""
+    readers = (
+        "Whether read_committed consumers receive it depends on the producer's next marker in the partition. To "
+        f"find out, ask the command show for {event.name}@{event.offset}."
+        if event.is_transactional
+        else "It is not transactional, so no consumer skips it."
+    )
+    offsets = _name_offsets(event.offset, event.last_offset)
+    return _advise(f"The fenced write is the batch at {offsets}.", readers)
+
+
+def _advise_on_txn(txn: PartitionTxn) -> Advice:
+    """The row does not hold the offset at which the epoch changes."""
+    offsets = _name_offsets(txn.first_offset, txn.last_offset)
+    if txn.min_epoch == txn.max_epoch:
+        records = f"The fenced records are those of producer {txn.producer_id} at {offsets}."
+    else:
+        records = (
+            f"The fenced records are only those of epoch {txn.min_epoch}. The producer's other records at {offsets} "
+            "have a later epoch. The timeline of this finding shows the epoch of each batch."
+        )
+    marker = f"marker at offset {txn.marker_offset}"
+    if txn.marker_type == ControlType.COMMIT:
+        readers = f"The {marker} committed the fenced records, so even read_committed consumers receive them."
+    elif txn.marker_type == ControlType.ABORT:
+        readers = f"The {marker} aborted the fenced records, so only read_uncommitted consumers receive them."
+    elif txn.is_open:
+        readers = (
+            "The logs hold no marker for the fenced records. read_committed consumers receive them only if the "
+            "producer's next marker in the partition is a COMMIT."
+        )
+    else:
+        readers = (
+            "The logs do not show whether read_committed consumers receive the fenced records."
+        )
+    return _advise(records, readers)
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -118,7 +164,7 @@ def _describe_regressed(event: SequenceEvent) -> Finding:
         explanation=f"Producer {event.producer_id} wrote offsets {event.offset}..{format_value(event.last_offset)} "
         f"with epoch {event.producer_epoch}. The partition already held a batch or marker of its later epoch "
         f"{event.previous_epoch}, so the broker should have refused the write.",
-        advice=_advise(event.producer_epoch),
+        advice=_advise_on_batch(event),
         refuted_by="only a damaged batch header, because the order of the epochs is in the log",
         places=[
             event.cite(event.previous_offset, "the producer's batch before it"),
@@ -143,7 +189,7 @@ def _describe_fenced(txn: PartitionTxn, label: str) -> Finding:
         title=f"A producer wrote to {txn.name} with epoch {txn.min_epoch} after that epoch was fenced",
         explanation=f"Producer {txn.producer_id} wrote with epoch {txn.min_epoch}, starting at offset "
         f"{txn.first_offset}. {how}. No transaction of epoch {txn.min_epoch} includes these records.",
-        advice=_advise(txn.min_epoch),
+        advice=_advise_on_txn(txn),
         refuted_by="a marker between the two epochs that is missing from the copy",
         places=[
             txn.cite(txn.first_offset, "write of the fenced epoch"),

@@ -20,6 +20,7 @@ from pipeline.ingest.entry import Row
 from pipeline.inputs.inventory import LOG, LogDir, Offsets, Plan
 from pipeline.model.errors import AuditError, ConfigError, UsageError
 from pipeline.model.summary import Summary
+from pipeline.model.text import sanitise
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.settings import secret
 from pipeline.settings.config import Config
@@ -172,8 +173,15 @@ def redact_policy_for_rejudge(config: Config, summary: Summary) -> Config:
 
     Raises:
         ConfigError: Selection or suppressions name ids, and the key differs from that of the run.
+        UsageError: The settings ask for pseudonyms, but the run holds real names.
     """
     stored_redaction = summary.get("redaction")
+    if config.redact and stored_redaction is None:
+        raise UsageError(
+            f"the settings have redact: true, but run {sanitise(summary['run_id'])} was audited without it. Its "
+            "reports hold the real names, and only an audit can replace them. To get a report with pseudonyms, "
+            "audit the input again with these settings and a new --output"
+        )
     return config if stored_redaction is None else redact_later_policy(config, stored_redaction)
 
 

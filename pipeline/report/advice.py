@@ -42,18 +42,25 @@ def hide_output(summary: Summary, output: str) -> str:
     return "DIR" if "redaction" in summary else output
 
 
-def format_show_command(finding: Finding, output: str, launcher: str = LAUNCHER) -> str:
+def format_run_options(output: str, run_id: str | None) -> str:
+    """Returns the options that choose a run. Without `run_id`, they choose the newest."""
+    return shlex.join(["--output", output, *(["--run-id", run_id] if run_id else [])])
+
+
+def format_show_command(
+    finding: Finding, output: str, launcher: str = LAUNCHER, run_id: str | None = None
+) -> str:
     """Returns the shell command that prints the details of a finding."""
-    return f"{launcher} show {finding.finding_id[:12]} --output {shlex.quote(output)}"
+    return format_question(finding.finding_id[:12], output, run_id, launcher)
 
 
 def format_question(
     question: str, output: str, run_id: str | None = None, launcher: str | None = None
 ) -> str:
     """Returns the shell command that asks `show`, by default about the newest run and as the user started us."""
-    options = ["--output", output, *(["--run-id", run_id] if run_id else [])]
-    words = [*options, "--", question] if question.startswith("-") else [question, *options]
-    return f"{launcher or get_launcher()} show {shlex.join(words)}"
+    options, quoted = format_run_options(output, run_id), shlex.quote(question)
+    words = f"{options} -- {quoted}" if question.startswith("-") else f"{quoted} {options}"
+    return f"{launcher or get_launcher()} show {words}"
 
 
 def extract_commands(finding: Finding) -> list[str]:

@@ -36,7 +36,9 @@ def describe_rules(summary: Summary, output: str, cluster: Cluster | None) -> li
         ]
         lines += [f"  - {example}" for example in examples[:MAX_NAMED]]
         if examples[MAX_NAMED:]:
-            lines.append(f"  More examples: {format_question(check['name'], output)}")
+            lines.append(
+                f"  More examples: {format_question(check['name'], output, summary['run_id'])}"
+            )
         for place in _list_first_places(summary, check):
             name = f"{place['topic']}-{place['partition']}@{place['offset']}"
             lines.append(f"  To read {name} while the broker is still running:")

@@ -6,14 +6,16 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pipeline.detect import get_detector, streams_state
-from pipeline.model.finding import Evidence, Finding
+from pipeline.detect import get_detector, lso_pinned, streams_state
+from pipeline.model.finding import INFO, PROVEN, Evidence, Finding
 from pipeline.model.text import format_count
 from pipeline.replay.application import application_name
 from pipeline.report.causes import find_effects
 from pipeline.report.words import Row
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.gold import CURRENT, SEVERITIES
+
+_SEEN_BEFORE = "seen before"
 
 
 class Examples(NamedTuple):
@@ -36,13 +38,25 @@ def pick_examples(findings: Iterable[Finding], limit: int) -> Examples:
 
 
 def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
-    """Puts new and open findings first, then sorts by severity, then puts causes before their effects."""
+    """Puts new and open findings first, then sorts by severity, then puts causes before their effects.
+
+    Among equals, what blocks consumers now comes first.
+    """
     unordered = list(findings)
     effects = find_effects(unordered)
+    blocking_ids = {
+        effects.get(finding.finding_id, finding.finding_id)
+        for finding in unordered
+        if finding.code == lso_pinned.CODE and finding.status in CURRENT
+    }
 
-    def rank(finding: Finding) -> tuple[bool, int, bool]:
-        is_earlier = finding.status not in CURRENT
-        return is_earlier, SEVERITIES.index(finding.severity), finding.finding_id in effects
+    def rank(finding: Finding) -> tuple[bool, int, bool, bool]:
+        return (
+            finding.status not in CURRENT,
+            SEVERITIES.index(finding.severity),
+            finding.finding_id in effects,
+            finding.finding_id not in blocking_ids,
+        )
 
     return sorted(unordered, key=rank)
 
@@ -105,6 +119,17 @@ def format_location(finding: Finding) -> str:
     return " ".join(parts)
 
 
+def format_state(finding: Finding) -> str:
+    """Returns the certainty and status of a finding.
+
+    Two values are put in other words: `open` would seem to describe a transaction, and `proven` would make
+    background information look like a fault.
+    """
+    is_note = finding.severity == INFO and finding.certainty == PROVEN
+    certainty = "for information" if is_note else finding.certainty
+    return f"{certainty}, {_SEEN_BEFORE if finding.status == 'open' else finding.status}"
+
+
 def list_affected(finding: Finding) -> list[str]:
     """Returns how many records a finding affects, if it affects any. In a store, these are keys."""
     unit = "key" if finding.code == streams_state.CODE else "record"
@@ -130,6 +155,8 @@ def list_fields(finding: Finding, pattern: str | None) -> Row:
             "record_count",
         ]
     }
+    if finding.status == "open":
+        fields["status"] = f"open (the finding was {_SEEN_BEFORE})"
     fields["application"] = name_application(finding, pattern) or None
     return {name: value for name, value in fields.items() if value is not None}
 

@@ -14,6 +14,7 @@ from pipeline.report.examples import (
     format_evidence,
     format_location,
     format_reference,
+    format_state,
     list_affected,
     list_fields,
 )
@@ -33,9 +34,11 @@ def print_list_entry(
     advice_above: Advice | None = None,
 ) -> None:
     """Prints what a finding is, what to do, and what else has the same cause. `advice_above` is not repeated."""
-    state = ", ".join(map(str, (finding.certainty, finding.status, *list_affected(finding))))
+    state = ", ".join([format_state(finding), *list_affected(finding)])
     head = f"{finding.code}/{finding.label}  {format_location(finding)}  {state}"
-    print_labelled(target, [(finding.severity.upper(), head), ("", finding.title)])
+    print_labelled(
+        target, [(finding.severity.upper(), head), ("", f"{finding.title.rstrip('.')}.")]
+    )
     if finding.advice and finding.advice == advice_above:
         print_labelled(target, [("", "The advice is the same as for the finding above.")])
     elif finding.advice:
@@ -59,7 +62,12 @@ def _print_advice(target: Console, finding: Finding) -> None:
 
 
 def print_details(
-    target: Console, finding: Finding, output: str, cause: Finding | None, pattern: str | None
+    target: Console,
+    finding: Finding,
+    output: str,
+    cause: Finding | None,
+    pattern: str | None,
+    run_id: str | None = None,
 ) -> None:
     """Prints all columns of a finding. `pattern` is the run's `health.application_pattern`."""
     print_list_entry(target, finding)
@@ -69,7 +77,9 @@ def print_details(
             f"This finding follows from {format_reference(cause)}. Start there:",
             prefix="  ",
         )
-        print_whole(target, f"         {format_show_command(cause, output, get_launcher())}")
+        print_whole(
+            target, f"         {format_show_command(cause, output, get_launcher(), run_id)}"
+        )
     fields = {"explanation": finding.explanation, "would be disproved by": finding.refuted_by}
     fields |= list_fields(finding, pattern)
     for name in ("first_timestamp_ms", "last_timestamp_ms"):
@@ -77,7 +87,8 @@ def print_details(
             fields[name] = f"{time_ms} ({format_utc(time_ms)})"
     for name, value in fields.items():
         print_line(target, f"{name}: {value}", prefix="  ")
-    print_whole(target, "  evidence:")
+    if finding.evidence:
+        print_whole(target, "  evidence:")
     for evidence in finding.evidence:
         print_line(target, format_evidence(evidence), prefix="    ")
 
@@ -89,7 +100,7 @@ def print_timeline(target: Console, timeline: Timeline) -> None:
             target,
             "  timeline (> marks the event that you asked about):"
             if has_subject
-            else "  timeline:",
+            else "  timeline (related events, for context):",
         )
     for event in timeline.events:
         style, prefix = ("bold", "  > ") if event.is_subject else ("", "    ")

@@ -22,6 +22,7 @@ from pipeline.report.examples import (
     format_evidence,
     format_location,
     format_reference,
+    format_state,
     name_application,
     pick_examples,
 )
@@ -113,7 +114,7 @@ def _format_findings(summary: Summary, failing: list[Finding], limit: int) -> It
     examples = pick_examples(failing, limit)
     for finding in examples.shown:
         yield f"{finding.severity.upper()} {format_reference(finding)} [{finding.finding_id}]"
-        yield f"  {finding.title} ({finding.certainty}, {finding.status})"
+        yield f"  {finding.title} ({format_state(finding)})"
         if application := name_application(finding, summary.get("application_pattern")):
             yield f"  application: {application}"
         yield f"  {finding.explanation}"

@@ -16,6 +16,7 @@ from pipeline.report import run_text
 from pipeline.report.advice import format_show_command, hide_output, lay_out_advice
 from pipeline.report.examples import (
     format_reference,
+    format_state,
     group_by_cause,
     name_application,
     pick_examples,
@@ -133,7 +134,7 @@ def _render_findings(
     shown = pick_examples(current, limit).shown[:MAX_FINDINGS]
     yield "### Findings\n"
     for finding, consequences in group_by_cause(shown):
-        state = f"{spell_out(finding.certainty)}, {finding.status}"
+        state = spell_out(format_state(finding))
         yield f"- **{finding.severity.upper()}** {_quote(format_reference(finding))} ({state})"
         yield f"  {_quote(finding.title)}"
         if application := name_application(finding, summary.get("application_pattern")):
@@ -145,6 +146,6 @@ def _render_findings(
             yield "\n  What to do:"
             yield from _format_advice(finding)
         yield "\n  To see the evidence:"
-        yield _format_command(format_show_command(finding, output))
+        yield _format_command(format_show_command(finding, output, run_id=summary["run_id"]))
     yield from (f"- {line}" for line in mention_rest(len(current) - len(shown), "`findings.jsonl`"))
     yield ""

@@ -104,8 +104,7 @@ def _describe_failure(summary: Summary) -> str:
             format_count(failing - effects, "problem"),
             format_count(failing, "finding"),
         )
-        text = f"{problems} caused {findings}." if effects else f"The audit found {problems}."
-        reasons += [text, *_describe_excused(summary)]
+        reasons += [f"{problems} caused {findings}.", *_describe_excused(summary)]
     if reasons:
         return " ".join(reasons)
     if {check["name"] for check in _select_checks(summary, "failed")} == {"gate.freshness"}:
@@ -257,7 +256,7 @@ def describe_counts(summary: Summary) -> Iterator[Line]:
         new, still_open, resolved = (counts.get(name, 0) for name in ("new", "open", "resolved"))
         text = (
             f"Since run {summary['previous_run']}, {format_count(new, 'finding is', 'findings are')} new, "
-            f"{still_open:,} still open and {resolved:,} resolved."
+            f"{still_open:,} seen before and {resolved:,} resolved."
         )
         if count := counts.get("not_seen"):
             text += f" This run could not check {format_count(count, 'earlier finding')} (status not_seen)."

@@ -23,7 +23,7 @@ from pipeline.model.installation import get_launcher
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_count
 from pipeline.report import run_text
-from pipeline.report.advice import format_question, format_show_command
+from pipeline.report.advice import format_question, format_run_options, format_show_command
 from pipeline.report.examples import format_reference, group_by_cause, sort_findings
 from pipeline.report.finding_text import print_list_entry
 from pipeline.report.screen import COLOURS, make_console, print_labelled, print_line, print_whole
@@ -52,16 +52,25 @@ class Result(Protocol):
     def output_dir(self) -> str: ...
 
 
-def show(result: Result, style: str, *, with_details: bool = False) -> None:
+def show(
+    result: Result, style: str, *, with_details: bool = False, run_id: str | None = None
+) -> None:
     """Prints the screen for the style `text`, and the content of `summary.json` for `json`."""
     if style == "json":
         print(json.dumps(result.summary, indent=1, sort_keys=True))
     else:
-        render(result, make_console(), with_details=with_details)
+        render(result, make_console(), with_details=with_details, run_id=run_id)
 
 
-def render(result: Result, target: Console, *, with_details: bool = False) -> None:
-    """Prints the screen. The details are counts, timings and the names of the detectors that did not run."""
+def render(
+    result: Result, target: Console, *, with_details: bool = False, run_id: str | None = None
+) -> None:
+    """Prints the screen.
+
+    Args:
+        with_details: Adds counts, timings and the names of the detectors that did not run.
+        run_id: The run that the user named. The printed commands then name it too.
+    """
     summary = result.summary
     verdict, style = summary["verdict"].upper(), f"bold {COLOURS[summary['verdict']]}"
     if run_text.has_no_log(summary):
@@ -70,15 +79,18 @@ def render(result: Result, target: Console, *, with_details: bool = False) -> No
         print_labelled(target, _list_unchecked(others))
         _print_steps(target, _list_steps_for_text(summary))
         return
-    headline = run_text.describe_verdict(summary)
+    current = [finding for finding in sort_findings(result.findings) if finding.status in CURRENT]
+    do_notes_fail = summary["gate"]["severity"] == "info"
+    faults = [finding for finding in current if do_notes_fail or finding.severity != "info"]
+    headline, failing = run_text.describe_verdict(summary), summary["gate"]["failing"]
+    if 0 < failing < len(faults) and not summary.get("shown"):
+        rest = format_count(len(faults) - failing, "other finding does", "other findings do")
+        headline += f" {rest} not fail the run."
     if selection := run_text.describe_selection(summary):
         headline += f" The verdict covers only {selection}."
     print_line(target, f"{verdict}: {headline}", style)
     print_labelled(target, run_text.list_rule_lines(summary))
     print_labelled(target, run_text.list_warnings(summary))
-    current = [finding for finding in sort_findings(result.findings) if finding.status in CURRENT]
-    do_notes_fail = summary["gate"]["severity"] == "info"
-    faults = [finding for finding in current if do_notes_fail or finding.severity != "info"]
     _print_problems(target, faults)
     _print_block(target, _list_results(result, len(faults)))
     _print_block(target, _list_limits(summary, with_details=with_details))
@@ -90,9 +102,12 @@ def render(result: Result, target: Console, *, with_details: bool = False) -> No
         print_whole(target, f"Data Docs {result.output_dir}/{summary['data_docs']}")
     output = store.parent(store.parent(result.output_dir))
     blocking = [finding for finding in current if finding.code == lso_pinned.CODE]
-    steps = [*_list_steps(summary, faults or blocking, output), *_list_steps_for_text(summary)]
+    steps = [
+        *_list_steps(summary, faults or blocking, output, run_id),
+        *_list_steps_for_text(summary),
+    ]
     if not with_details:
-        command = f"{get_launcher()} report --details --output {shlex.quote(output)}"
+        command = f"{get_launcher()} report --details {format_run_options(output, run_id)}"
         steps.append(
             _NextStep("To see counts, timings and the detectors that did not run:", command)
         )
@@ -164,22 +179,24 @@ def _list_details(summary: Summary) -> Iterator[Line]:
     yield Line("Version", f"{summary['version']}, configuration {summary['configuration'][:12]}")
 
 
-def _list_steps(summary: Summary, findings: list[Finding], output: str) -> Iterator[_NextStep]:
+def _list_steps(
+    summary: Summary, findings: list[Finding], output: str, run_id: str | None
+) -> Iterator[_NextStep]:
     """Yields the commands that tell more about the first rule, finding and application that need attention."""
     launcher = get_launcher()
     if summary["verdict"] != "passed":
         for rule in run_text.select_rules(summary, summary["verdict"])[:1]:
             yield _NextStep(
-                "To see more about the first rule:", format_question(rule["name"], output)
+                "To see more about the first rule:", format_question(rule["name"], output, run_id)
             )
     for finding in findings[:1]:
-        command = format_show_command(finding, output, launcher)
+        command = format_show_command(finding, output, launcher, run_id)
         yield _NextStep("To see the evidence for the first finding:", command)
         yield _NextStep("To learn what its detector checks:", f"{launcher} explain {finding.code}")
     accused = (finding.group_id for finding in findings if _can_show_application(finding))
     if group_id := next(accused, None):
         yield _NextStep(
-            "To see what the application read and wrote:", format_question(group_id, output)
+            "To see what the application read and wrote:", format_question(group_id, output, run_id)
         )
     if run_text.list_possible_hangs(summary) and not summary["coverage"].get("fetched"):
         command = f"{launcher} blocked {ANY_CLUSTER}"

@@ -14,7 +14,7 @@ from pipeline.model.errors import ConfigError
 from pipeline.model.finding import Finding
 from pipeline.settings import yaml_file
 from pipeline.settings.patterns import fits
-from pipeline.settings.validation import Strict, describe_mistake
+from pipeline.settings.validation import Strict, describe_mistake, pick_mistake
 from pipeline.settings.values import DetectorCode, Patterns, Text, Whole, parse_day, require_format
 
 _EPOCH = date(1970, 1, 1)
@@ -28,6 +28,10 @@ _MATCHERS: dict[str, Callable[[Any, Any], bool]] = {
     "producer_id": operator.eq,
 }
 _MAX_LENGTH = 1000
+_ENTRY_KEYS = (
+    "Each entry needs the keys code, scope, reason, owner and expires. The code is the name of a detector, such as "
+    "duplicate_batch. To accept one finding, write scope: {finding_id: ID}"
+)
 FindingId = Annotated[
     str,
     require_format(
@@ -108,6 +112,9 @@ def load(path: str, codes: Collection[str] = ()) -> tuple[Suppression, ...]:
         entries = _SuppressionFile.model_validate(file.values, context=codes).suppressions
     except ValidationError as error:
         message = describe_mistake(error, _SuppressionFile, file)
+        mistake = pick_mistake(error)
+        if len(mistake["loc"]) == 3 and mistake["type"] in ("missing", "extra_forbidden"):
+            message = f"{message}. {_ENTRY_KEYS}"
         # The line number identifies an entry better than its position in the list.
         raise ConfigError(re.sub(r" suppressions\.\d+\.", " ", message, count=1)) from None
     for number, entry in enumerate(entries):

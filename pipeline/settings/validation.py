@@ -7,6 +7,7 @@ from difflib import get_close_matches
 from typing import Any, get_args
 
 from pydantic import BaseModel, ConfigDict, ValidationError, model_validator
+from pydantic_core import ErrorDetails
 
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.settings.values import EMPTY, EmptyValue
@@ -67,6 +68,17 @@ def list_sections(model: type[BaseModel], name: str = "") -> Iterator[tuple[str,
             yield from list_sections(inner, f"{name}.{key}{suffix}".lstrip("."))
 
 
+def pick_mistake(error: ValidationError) -> ErrorDetails:
+    """Returns the first mistake. If a key is missing beside an unknown one, the unknown one is the mistake."""
+    first, *others = error.errors()
+    unknown = (
+        other
+        for other in others
+        if other["type"] == "extra_forbidden" and other["loc"][:-1] == first["loc"][:-1]
+    )
+    return next(unknown, first) if first["type"] == "missing" else first
+
+
 def describe_mistake(
     error: ValidationError,
     model: type[BaseModel],
@@ -76,7 +88,7 @@ def describe_mistake(
     are_options: bool = True,
 ) -> str:
     """Describes the first mistake in one line, with its line in the file or the option that caused it."""
-    mistake = error.errors()[0]
+    mistake = pick_mistake(error)
     keys = mistake["loc"]
     name, place = ".".join(map(str, keys)), file.locate(*keys)
     is_in_override = any(f"{name}.".startswith(f"{key}.") for key in overrides)
@@ -125,6 +137,10 @@ def _suggest_setting(model: type[BaseModel], keys: tuple[int | str, ...]) -> str
     by_spelling = {
         spelling: setting for setting in settings for spelling in (setting[1], ".".join(setting))
     }
+    for setting, option in _OPTIONS.items():
+        is_like_option = get_close_matches(typed.replace("_", "-"), [option], cutoff=_CLOSE_MATCH)
+        if is_like_option and "." in setting and setting in by_spelling:
+            return f" (the setting for the option --{option} is {setting})"
     matches = get_close_matches(typed, by_spelling, cutoff=_CLOSE_MATCH)
     if not matches or get_close_matches(typed, neighbours, cutoff=_CLOSE_MATCH):
         return suggest_nearest(typed, neighbours)

@@ -104,3 +104,9 @@ def test_the_effect_of_an_effect_points_at_the_root_cause() -> None:
 def test_an_offset_of_another_topic_is_marked(changes: dict[str, Any], location: str) -> None:
     assert format_location(make_finding(**changes)) == location
     assert covers(make_finding(**changes), "orders", 0, 0) == (not changes)
+
+
+def test_what_blocks_consumers_comes_before_an_equally_severe_fault() -> None:
+    duplicate = _build("duplicate_batch/exact", partition=7)
+    pinned, hanging = _build_pair(0)
+    assert sort_findings([duplicate, pinned, hanging]) == [hanging, duplicate, pinned]

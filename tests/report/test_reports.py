@@ -162,7 +162,9 @@ def test_the_show_command_names_the_output_unless_it_is_redacted(
     output: str, redacted: Row
 ) -> None:
     root = "DIR" if redacted else shlex.quote(output)
-    command = f"./spark-submit.sh show {make_finding().finding_id[:12]} --output {root}"
+    command = (
+        f"./spark-submit.sh show {make_finding().finding_id[:12]} --output {root} --run-id {RUN_ID}"
+    )
     page = render_page(summary(**redacted), [make_finding()], output)
     markdown = render_markdown(summary(**redacted), [make_finding()], 10, output)
     assert f"<code>{escape(command)}</code>" in page

@@ -113,7 +113,7 @@ def test_elections_near_a_finding_are_on_its_timeline(tmp_path: Path) -> None:
 def test_the_whole_transaction_is_shown_whatever_the_clients_clocks(tmp_path: Path) -> None:
     events, left_out, _ = _build_timeline(tmp_path, _build_finding(3), _build_tables(4, 2))
     for partition in range(4):
-        for offsets in ("offsets 3 to 3", "offsets 4 to 4", "offset 5"):
+        for offsets in ("offset 3,", "offset 4,", "offset 5"):
             assert any(f"t-{partition} {offsets}" in event.text for event in events)
     assert [event.offset for event in events if event.kind == "state"] == list(range(9))
     assert [event.lane for event in events if event.is_subject] == ["t-0"]
@@ -203,7 +203,7 @@ def test_show_says_how_many_are_left_out(
 def test_damage_is_shown_between_the_batches_around_it(tmp_path: Path, place: Row) -> None:
     events, *_ = _build_timeline(tmp_path, finding(**NO_PRODUCER) | place)
     assert [(event.offset, event.is_subject) for event in events] == [(0, False), (1, True)]
-    assert "data orders-0 offsets 0 to 0, producer 7 epoch 0, leader epoch" in events[0].text
+    assert "data orders-0 offset 0, producer 7 epoch 0, leader epoch" in events[0].text
     assert events[0].lane == "orders-0"
 
 

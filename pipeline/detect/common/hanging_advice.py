@@ -482,6 +482,7 @@ class Hang:
         if not (name and txn.can_commit):
             opening = "Check whether a transactional id still uses the producer id:"
             cases = [
+                _warn_of_acls("all transactional ids", "rows"),
                 f"If a row has {producer} as its ProducerId, the transaction may be active. {DO_NOT_ABORT}",
                 "If you get an error, or a partition of __transaction_state is offline, fix that and repeat this step.",
                 "Otherwise, go to the next step.",
@@ -489,6 +490,7 @@ class Hang:
         elif self.is_redacted or sanitise(name) != name:
             # A pseudonym or an escaped name would look like an id that has expired.
             cases = [
+                _warn_of_acls("all transactional ids and on the topic", "rows or partitions"),
                 f"If a row has {producer} as its ProducerId, run the tool's command describe for the "
                 "TransactionalId of that row. Do not use the name in this report.",
                 is_listed,
@@ -498,16 +500,11 @@ class Hang:
         else:
             command = self._describe()
             cases = [
+                _warn_of_acls("the topic", "the partition"),
                 is_listed,
                 'If it does not list the partition, or says "could not be found", go to the next step.',
                 "If you get any other error, fix it and repeat this step.",
             ]
-        if name and txn.can_commit and (self.has_config or self.sasl_mechanism):
-            cases.insert(
-                0,
-                "The login needs the Describe permission on the topic. Without it, the output omits the partition "
-                "and shows no error.",
-            )
         if not self.has_new_brokers:
             wait = (
                 f"{STOP_PRODUCER} of {self._owner} and wait for its transaction timeout"
@@ -519,6 +516,14 @@ class Hang:
                 "next step only if the last stable offset has not moved."
             )
         return Instruction(Stage.CHECK, opening, command, tuple(cases))
+
+
+def _warn_of_acls(resources: str, omitted: str) -> str:
+    """Logs do not show whether a cluster has ACLs, so every check that passes on an absence has this warning."""
+    return (
+        f"If the cluster uses ACLs, your login needs Describe on {resources}. Without it, the output omits "
+        f"{omitted} and shows no error, so an active transaction looks like a hang."
+    )
 
 
 def _describe_restart(commit: CommittedOffset) -> str:

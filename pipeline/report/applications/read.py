@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from pipeline.coverage.doubts import read_doubts
-from pipeline.detect import application_offsets, get_detector
+from pipeline.detect import application_offsets, get_detector, lso_pinned
 from pipeline.model.advice import are_plain
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import INFO, Finding
@@ -142,7 +142,7 @@ class _Context:
         findings = self._findings.get(name, [])
         has_transactions = any(row["transaction_count"] for row in topics)
         is_service = has_transactions and not (changelogs or local_stores)
-        notes = list(_list_notes(inputs))
+        notes = [*_list_notes(inputs), *self._explain_differences(inputs, findings)]
         if self._is_recent and topics:
             notes.append(_RECENT_NIGHTS)
         if len(copies) > 1:
@@ -172,6 +172,29 @@ class _Context:
             caveat=self._choose_caveat(name) if is_service else "",
             stores=stores.summarise_stores(changelogs, local_stores),
         )
+
+    def _explain_differences(
+        self, inputs: Sequence[Row], findings: Sequence[Finding]
+    ) -> Iterator[str]:
+        """Says why the counts differ from those of a partition or a finding."""
+        if any(
+            finding.code == lso_pinned.CODE
+            for row in inputs
+            if row["lag_count"]
+            for finding in self._topic_findings.get(row["topic"], ())
+        ):
+            yield (
+                "The records left to read include committed records that wait behind an open transaction. They do "
+                "not include the records of that transaction itself."
+            )
+        if any(
+            finding.label == "without_plus_one" and finding.record_count for finding in findings
+        ):
+            yield (
+                "The input counts each record once, and only below the committed offsets. If these are one too low, "
+                "the application has also processed the record at each committed offset. The finding counts only "
+                "the records that it processed a second time."
+            )
 
     def _choose_caveat(self, name: str) -> str:
         limits = [entry["outputs_per_input"] for entry in self._declared.get(name, ())]

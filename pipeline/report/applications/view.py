@@ -11,7 +11,7 @@ from pipeline.gold.findings import sort_by_severity
 from pipeline.model.advice import are_plain
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.text import format_count, plural
-from pipeline.report.examples import list_affected
+from pipeline.report.examples import format_state, list_affected
 from pipeline.report.words import format_period, spell_out
 from schemas.gold import CERTAINTIES, CURRENT, SEVERITIES
 
@@ -214,6 +214,4 @@ class ApplicationView(NamedTuple):
 
 def describe_finding(finding: Finding) -> str:
     """Returns the certainty and status of a finding, and how many records it affects."""
-    return ", ".join(
-        [spell_out(finding.certainty), spell_out(finding.status), *list_affected(finding)]
-    )
+    return ", ".join([spell_out(format_state(finding)), *list_affected(finding)])

@@ -46,7 +46,7 @@ def describe_batch(row: Row, lane: str, focus: Coordinates) -> Event:
         "data",
         row["max_timestamp_ms"],
         lane,
-        f"data {lane} offsets {row['base_offset']} to {row['last_offset']}, {_name_producer(row)} ({clock})",
+        f"data {lane} {_name_offsets(row)}, {_name_producer(row)} ({clock})",
         row["base_offset"],
         is_subject=_is_subject(focus, lane, row["base_offset"]),
         is_client_time=is_client_time,
@@ -109,7 +109,7 @@ def describe_generation(row: Row) -> Event:
 def describe_neighbour(row: Row, lane: str, offset: int) -> Event:
     """Describes a batch of any producer near an offset, with its leader epoch."""
     first, last = row["base_offset"], row["last_offset"]
-    kind, text = "data", f"data {lane} offsets {first} to {last}"
+    kind, text = "data", f"data {lane} {_name_offsets(row)}"
     if row["is_control"]:
         kind = _MARKERS.get(row["control_type"], "unknown")
         text = f"{kind.upper()} marker {lane} offset {first}"
@@ -120,6 +120,11 @@ def describe_neighbour(row: Row, lane: str, offset: int) -> Event:
         text += " (client's clock)"
     event = Event(kind, row["max_timestamp_ms"], lane, text, first)
     return event._replace(is_subject=first <= offset <= last, is_client_time=is_client_time)
+
+
+def _name_offsets(row: Row) -> str:
+    first, last = row["base_offset"], row["last_offset"]
+    return f"offset {first}" if first == last else f"offsets {first} to {last}"
 
 
 def _name_producer(row: Row) -> str:
