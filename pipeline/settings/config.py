@@ -92,7 +92,8 @@ class Config(Strict):
             with their input.
         suppressions: a file that lists findings which you accept until a date. A relative path starts at the folder
             of the settings file. A file named `suppressions.yaml` may be missing, but any other file must exist.
-            Without this setting, nothing is suppressed.
+            If your settings file lacks this key, nothing is suppressed. The default settings file of a clone names
+            `conf/suppressions.yaml`.
         keep_runs: how many runs stay in the output. Older ones are removed.
         max_examples: how many findings of one code and class the reports show. The tables and `findings.jsonl` always
             hold all findings.
