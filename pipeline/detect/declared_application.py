@@ -25,6 +25,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from enum import Enum, auto
 
 from pipeline.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import Detector, Need
@@ -100,6 +101,19 @@ _ADVICE = {
         ),
     ),
 }
+
+
+class Obstacle(Enum):
+    """Why the count cannot show that a declared application is right."""
+
+    UNKNOWN_GROUP = auto()
+    ABSENT_OUTPUT = auto()
+    ONLY_PLAIN_COMMITS = auto()
+    NOTHING_COUNTED = auto()
+    PARTLY_COUNTED = auto()
+    SOME_PLAIN_COMMITS = auto()
+    OUTPUT_WITHOUT_OFFSETS = auto()
+    DELETED_INPUT = auto()
 
 
 def find(facts: Facts) -> Iterator[Finding]:
@@ -189,54 +203,61 @@ def _list_absent_outputs(facts: Facts, count: Count) -> list[str]:
     return [topic for topic in count.application.outputs if topic not in topics]
 
 
-def _explain_unchecked(facts: Facts, count: Count) -> str | None:
+def _explain_unchecked(facts: Facts, count: Count) -> tuple[Obstacle, str] | None:
     """Says why the count cannot show that the application is right."""
     tally = count.counted
     if count.profile is None:
         groups = sorted({group for _, group in read_profiles(facts)})
         hint = suggest_nearest(count.application.group, groups)
-        return f"the copy of {OFFSETS_TOPIC} holds no commit of this group{hint}"
+        return Obstacle.UNKNOWN_GROUP, (
+            f"the copy of {OFFSETS_TOPIC} holds no commit of this group{hint}"
+        )
     if absent := _list_absent_outputs(facts, count):
         hint = suggest_nearest(absent[0], sorted({replica.topic for replica in facts.replicas}))
-        return f"its output {absent[0]} is not in the copy{hint}"
+        return Obstacle.ABSENT_OUTPUT, f"its output {absent[0]} is not in the copy{hint}"
     if not count.profile.transactional_count:
-        return (
+        return Obstacle.ONLY_PLAIN_COMMITS, (
             "it commits its offsets outside transactions, so nothing links its input to its output"
         )
     if tally is None and facts.is_continued and not count.left_out:
         return None  # The application has committed nothing since the previous run.
+    left_out = "; ".join(_list_left_out(count))
     if tally is None:
-        return f"no transaction could be counted ({'; '.join(_list_left_out(count))})"
+        return Obstacle.NOTHING_COUNTED, f"no transaction could be counted ({left_out})"
     is_lasting = any(reason.code in _LASTING for reason in count.left_out)
     if is_lasting or count.later_count > tally.transaction_count:
-        return f"only a part could be counted (not checked: {'; '.join(_list_left_out(count))})"
+        return Obstacle.PARTLY_COUNTED, f"only a part could be counted (not checked: {left_out})"
     if tally.plain_records and count.application.outputs_per_input.min:
         records = format_count(tally.plain_records, "record")
-        return f"its members committed the offsets of {records} outside transactions"
+        return Obstacle.SOME_PLAIN_COMMITS, (
+            f"its members committed the offsets of {records} outside transactions"
+        )
     if 0 < (tally.missing_records or 0) <= tally.loose_records:
-        return (
+        return Obstacle.OUTPUT_WITHOUT_OFFSETS, (
             f"its transactions lack {format_count(tally.missing_records or 0, 'output record')}, which may be among "
             f"the {tally.loose_records:,} that it wrote in transactions without offsets"
         )
     return None
 
 
-def _list_doubts(facts: Facts) -> Iterator[Doubt]:
+def list_obstacles(facts: Facts) -> Iterator[tuple[str, Obstacle, str]]:
+    """Yields the group of each declared application that was not checked, the obstacle, and its words."""
     counts = count_applications(facts)
-    reasons = [(count.application.group, _explain_unchecked(facts, count)) for count in counts]
+    for count in counts:
+        if unchecked := _explain_unchecked(facts, count):
+            obstacle, reason = unchecked
+            yield count.application.group, obstacle, reason
     if groups := {count.application.group for count in counts}:
-        reasons += [
-            (
-                finding.group_id or "",
-                f"input of {finding.topic} may have been deleted before it was read",
-            )
-            for finding in find_deleted_input(facts, read_profiles(facts))
-            if finding.group_id in groups and finding.certainty == CONSISTENT_WITH
-        ]
-    for group, reason in dict.fromkeys(reasons):
-        if reason:
-            message = sanitise(f"the declared application {group} was not checked: {reason}")
-            yield Doubt(DoubtKind.UNCOUNTED_APPLICATION, message, group_id=sanitise(group))
+        for finding in find_deleted_input(facts, read_profiles(facts)):
+            if finding.group_id in groups and finding.certainty == CONSISTENT_WITH:
+                reason = f"input of {finding.topic} may have been deleted before it was read"
+                yield finding.group_id or "", Obstacle.DELETED_INPUT, reason
+
+
+def _list_doubts(facts: Facts) -> Iterator[Doubt]:
+    for group, _, reason in dict.fromkeys(list_obstacles(facts)):
+        message = sanitise(f"the declared application {group} was not checked: {reason}")
+        yield Doubt(DoubtKind.UNCOUNTED_APPLICATION, message, group_id=sanitise(group))
 
 
 def _list_exceptions(facts: Facts) -> Iterator[str]:

@@ -3,7 +3,10 @@
 from dataclasses import replace
 from typing import NamedTuple
 
+from pipeline.coverage.doubts import Doubt
 from pipeline.detect import application_offsets, declared_application
+from pipeline.detect.declared_application import Obstacle, list_obstacles
+from pipeline.detect.services.profiles import Profile, read_profiles
 from pipeline.gate.policy import is_failing
 from pipeline.gold.findings import compute_finding_id, run_detector
 from pipeline.settings.config import Config
@@ -12,11 +15,16 @@ DETECTORS = (application_offsets.DETECTOR, declared_application.DETECTOR)
 
 
 class Judged(NamedTuple):
-    """The findings of both detectors, the messages of their doubts, and what `application_offsets` left out."""
+    """The findings of both detectors, their doubts, and what `application_offsets` left out."""
 
     findings: list
-    doubts: list[str]
+    doubts: list[Doubt]
+    obstacles: set[Obstacle]
     exceptions: list[str]
+    profiles: list[Profile]
+
+    def sum_profiles(self, field):
+        return sum(getattr(profile, field) or 0 for profile in self.profiles)
 
     def list_alarms(self, group=None):
         return [
@@ -32,7 +40,7 @@ class Judged(NamedTuple):
         """Returns what the default gate gives for this group alone."""
         if any(is_failing(row, Config().gate) for row in self.list_alarms(group)):
             return 1
-        return 3 if any(f" {group} " in doubt for doubt in self.doubts) else 0
+        return 3 if any(doubt.group_id == group for doubt in self.doubts) else 0
 
 
 def judge(audit, applications=()):
@@ -43,5 +51,7 @@ def judge(audit, applications=()):
         for detector in DETECTORS
         for finding in run_detector(detector, facts)
     ]
-    doubts = [doubt.message for detector in DETECTORS for doubt in detector.list_doubts(facts)]
-    return Judged(findings, doubts, list(DETECTORS[0].list_exceptions(facts)))
+    doubts = [doubt for detector in DETECTORS for doubt in detector.list_doubts(facts)]
+    obstacles = {obstacle for _, obstacle, _ in list_obstacles(facts)}
+    exceptions = list(DETECTORS[0].list_exceptions(facts))
+    return Judged(findings, doubts, obstacles, exceptions, list(read_profiles(facts).values()))

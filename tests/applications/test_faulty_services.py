@@ -4,6 +4,8 @@ import random
 
 import pytest
 
+from pipeline.detect.declared_application import Obstacle
+from schemas.applications import INPUT_REASONS, InputReason
 from tests import harness
 from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service
@@ -16,8 +18,11 @@ CASES = {}
 DECLARATION = {"group": "app", "outputs": "app-out", "outputs_per_input": 1}
 
 
-def case(*alarms, exit_code=0, doubt="", declared=None, service=None, **copy):
-    """Registers a history with its alarms. `declared` changes `DECLARATION`; without it nothing is declared."""
+def case(*alarms, exit_code=0, doubt=None, says="", declared=None, service=None, **copy):
+    """Registers a history with its alarms, the obstacle behind its doubt, and a name or number in that doubt.
+
+    `declared` changes `DECLARATION`; without it nothing is declared.
+    """
 
     def register(function):
         applications = [] if declared is None else [DECLARATION | declared]
@@ -26,7 +31,7 @@ def case(*alarms, exit_code=0, doubt="", declared=None, service=None, **copy):
             service or {},
             copy,
             applications,
-            (sorted(alarms), exit_code, doubt),
+            (sorted(alarms), exit_code, doubt, says),
         )
         return function
 
@@ -139,7 +144,7 @@ def delete_unread_input(app):
     app.feed(3)
 
 
-@case(("overtaken", "consistent_with", None), exit_code=3, doubt="may have been deleted", declared={},
+@case(("overtaken", "consistent_with", None), exit_code=3, doubt=Obstacle.DELETED_INPUT, declared={},
       service={"has_transactional_input": True})  # fmt: skip
 def overtaken_on_transactional_input(app):
     app.run(8)
@@ -229,7 +234,7 @@ def output_whose_beginning_was_deleted(app):
     app.run(5)
 
 
-@case(exit_code=3, doubt="no transaction could be counted", declared={})
+@case(exit_code=3, doubt=Obstacle.NOTHING_COUNTED, declared={})
 def all_commits_were_compacted(app):
     app.run(5).broker.compact(OFFSETS)
 
@@ -244,12 +249,18 @@ def compacted_input_is_not_taken_for_extra_output(app):
     }
 
 
-@case(exit_code=3, doubt="the input partition is not in the copy", declared={}, without=["app-in"])
+@case(
+    exit_code=3,
+    doubt=Obstacle.NOTHING_COUNTED,
+    says=INPUT_REASONS[InputReason.NOT_COPIED],
+    declared={},
+    without=["app-in"],
+)
 def input_is_not_copied(app):
     app.run(5)
 
 
-@case(exit_code=3, doubt="only a part could be counted", declared={})
+@case(exit_code=3, doubt=Obstacle.PARTLY_COUNTED, declared={})
 def one_output_partition_is_not_copied(app):
     app.run(5).output = ("app-out", 1)
     del app.run(1).broker.logs[app.output]
@@ -257,24 +268,24 @@ def one_output_partition_is_not_copied(app):
     app.run(5)
 
 
-@case(exit_code=3, doubt="(did you mean 'app-out'?)", declared={"outputs": "app-uot"})
+@case(exit_code=3, doubt=Obstacle.ABSENT_OUTPUT, says="'app-out'", declared={"outputs": "app-uot"})
 def misspelt_output(app):
     app.run(5)
 
 
-@case(doubt="no commit of this group (did you mean 'app'?)", declared={"group": "apq"})
+@case(doubt=Obstacle.UNKNOWN_GROUP, says="'app'", declared={"group": "apq"})
 def misspelt_group(app):
     app.run(5)
 
 
-@case(exit_code=3, doubt="offsets of 4 records outside transactions", declared={})
+@case(exit_code=3, doubt=Obstacle.SOME_PLAIN_COMMITS, says=" 4 ", declared={})
 def member_commits_some_offsets_outside(app):
     app.run(5).feed(2)
     commit_outside(app, "a", "app")
     app.run(5)
 
 
-@case(exit_code=3, doubt="lack 2 output records", declared={})
+@case(exit_code=3, doubt=Obstacle.OUTPUT_WITHOUT_OFFSETS, says=" 2 ", declared={})
 def timer_output_could_hide_a_loss(app):
     lose_records(app.run(3), 2)
     for _ in range(3):
@@ -316,22 +327,30 @@ def results(tmp_path_factory):
 
 @pytest.mark.parametrize("name", CASES)
 def test_alarms_and_doubts(results, name):
-    judged, (alarms, exit_code, doubt) = results[name], CASES[name][-1]
+    judged, (alarms, exit_code, doubt, says) = results[name], CASES[name][-1]
     assert judged.summarise_alarms() == alarms
     assert bool(judged.doubts) == bool(doubt), judged.doubts
-    assert doubt in " ".join(judged.doubts)
+    assert doubt is None or doubt in judged.obstacles
+    assert says in " ".join(map(str, judged.doubts))
     assert judged.decide_exit_code("app") == exit_code
-    if doubt.startswith(("only a part", "lack", "offsets of")):
+    if doubt in (
+        Obstacle.PARTLY_COUNTED,
+        Obstacle.SOME_PLAIN_COMMITS,
+        Obstacle.OUTPUT_WITHOUT_OFFSETS,
+    ):
         assert judged.findings == [], "no note may say that the count is right"
 
 
 def test_the_detector_says_what_compaction_hid(results):
-    owners, counts = results["stale_owner_whose_history_was_compacted"].exceptions
-    assert owners.startswith("the owners of")
-    assert counts.startswith("the counts of")
+    judged = results["stale_owner_whose_history_was_compacted"]
+    assert [int(find_numbers(text)[0]) for text in judged.exceptions] == [
+        judged.sum_profiles("unknown_owner_count"),
+        judged.sum_profiles("uncounted_count"),
+    ]
     assert results["stale_owner_of_a_fan_out"].exceptions == []
-    (plain,) = results["plain_commits_were_compacted"].exceptions
-    assert "plain commits of 1 group" in plain
+    judged = results["plain_commits_were_compacted"]
+    assert judged.sum_profiles("has_lost_plain_commits") == 1
+    assert list(map(find_numbers, judged.exceptions)) == [["1"]]
 
 
 def test_transactions_whose_commits_are_gone_are_listed_as_not_checked(results):

@@ -124,6 +124,5 @@ def test_most_services_were_counted_and_some_history_was_gone(histories):
     """Otherwise the silence would prove little."""
     labels = Counter(row.label for _, declared, _ in histories for row in declared.findings)
     assert labels["counted"] >= 0.6 * sum(count for *_, count in histories)
-    exceptions = " ".join(text for undeclared, *_ in histories for text in undeclared.exceptions)
-    assert "the owners of" in exceptions
-    assert "the counts of" in exceptions
+    for field in ("unknown_owner_count", "uncounted_count"):
+        assert any(undeclared.sum_profiles(field) for undeclared, *_ in histories)
