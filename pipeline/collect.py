@@ -34,6 +34,7 @@ from typing import Any, NamedTuple, NoReturn
 FORMAT, VERSION = "kafka-transaction-audit copy", 2
 MANIFEST = "copy.json"
 HEADERS_SUFFIX = ".headers"
+NOT_REGULAR = "not a regular file"
 MAGIC = b"KTAH"
 BATCHES, DAMAGE = 0, 1
 MIB = 1 << 20
@@ -775,7 +776,7 @@ class _SourceFile:
         self.status = os.fstat(self._descriptor)
         if not stat.S_ISREG(self.status.st_mode):
             self.close()
-            raise OSError(errno.EINVAL, "not a regular file")
+            raise OSError(errno.EINVAL, NOT_REGULAR)
         self.size = self.status.st_size
         self._throttle, self._window, self._origin = throttle, b"", 0
         self._modes = []  # the flags of the file and of the call

@@ -28,6 +28,7 @@ ABSENT, END, AHEAD, MIDDLE = "absent", "end", "ahead", "middle"
 """A copy may lack a whole partition, the end of a log (`AHEAD` if only a checkpoint shows it), or an older segment."""
 MIXED = "mixed"
 """The folder holds segments of two different logs, so neither is whole. It is not replayed."""
+BEGINS_INSIDE = "begins inside the segment before it, as if two copies were mixed"
 
 
 class MissingPiece(NamedTuple):
@@ -151,7 +152,7 @@ def _find_flaws_in_middle(
             and before.hole_end_offset is None
             and log_dir.cleaner_offsets.get(key, 0) <= base < get_end_offset(before)
         ):
-            detail = f": {base:020d}.log begins inside the segment before it, as if two copies were mixed"
+            detail = f": {base:020d}.log {BEGINS_INSIDE}"
             yield _build_piece(
                 replica, MIXED, True, f"{detail}. Copy the logs again, into an empty folder"
             )

@@ -130,6 +130,7 @@ CLASSES = (
 )
 FIXED_IN = "No release fixes this. The cause can be a disk, the copy, or a crash."
 TAILS = ("torn_tail", "zero_tail")
+ONLY_ON_DISKS = "indexes, snapshots and lost segments, which only the brokers' disks show"
 _TITLES = {
     "crc": "A batch has a wrong checksum",
     "unreadable": "Some bytes cannot be read",
@@ -454,7 +455,7 @@ def _count_damage(facts: Facts) -> Iterator[Doubt]:
 
 def _list_exceptions(facts: Facts) -> Iterator[str]:
     if is_fetched(facts.plan):
-        yield "indexes, snapshots and lost segments, which only the brokers' disks show"
+        yield ONLY_ON_DISKS
         return
     yield from describe_distrusted(facts)
     if any(file.is_stripped and file.topic not in INTERNAL_TOPICS for file in facts.plan.files):

@@ -18,6 +18,8 @@ from pipeline.settings.patterns import fits, suggest
 from pipeline.silver.run import Run
 from schemas.codes import INTERNAL_TOPICS
 
+SEVERAL_COPIES = "the input contains several copies of the cluster. Audit one copy at a time"
+
 
 class _Partition(NamedTuple):
     topic: str
@@ -70,8 +72,7 @@ def find_extents(run: Run) -> dict[str, TopicExtent]:
         for topic in fnmatch.filter(user_topics, pattern) or [pattern]
     }
     if len({replica.copy for replica in run.replicas if replica.topic in topics}) > 1:
-        reason = "the input contains several copies of the cluster. Audit one copy at a time"
-        return {topic: TopicExtent([reason]) for topic in topics}
+        return {topic: TopicExtent([SEVERAL_COPIES]) for topic in topics}
     extents = {topic: copy.find_extent(topic) for topic in topics}
     if list_notes(run.plan):
         is_quiet = all(

@@ -22,6 +22,9 @@ STATUSES = ("new", "resolved", "not_seen", "suppressed")
 """The last two are shown because they lower the number of current findings although nothing was resolved."""
 MAY_BE_WRONG = "Its tables failed their checks, so its numbers may be wrong."
 INCOMPLETE = "The run could not check everything, so there may be more findings."
+UNKNOWN_SELECTION = (
+    "The version that made this run did not record whether the settings limited it to a selection."
+)
 _OPTIONS = {
     name: "--" + name.removesuffix("_ms").replace("_", "-") for name in Selection.model_fields
 }
@@ -138,4 +141,4 @@ def _list_remarks(summary: Summary) -> Iterator[str]:
     if unproven := run_text.describe_unproven(summary):
         yield unproven
     if "selection" not in summary:
-        yield "The version that made this run did not record whether the settings limited it to a selection."
+        yield UNKNOWN_SELECTION

@@ -21,6 +21,9 @@ from pipeline.storage.files import open_input
 from pipeline.wire.header import HEADER
 from schemas.codes import INTERNAL_TOPICS
 
+KEEP_INPUT = (
+    "Keep the input unchanged until {step} has finished, because that step reads the records."
+)
 _NO_PATHS = (
     "A later step cannot read the records again if the run is redacted, if it fetched from a cluster "
     "without --payloads, or if the address of the input contains credentials. Use the command audit, "
@@ -39,9 +42,7 @@ def describe_needs(run: Run) -> list[str]:
             f"This run cannot pass, because deep and gate.records need the contents of records. {_NO_PATHS}"
         ]
     last_step = "detect" if run.config.gate.records.rules else "replay"
-    return [
-        f"Keep the input unchanged until {last_step} has finished, because that step reads the records."
-    ]
+    return [KEEP_INPUT.format(step=last_step)]
 
 
 def find_lost_logs(run: Run, topics: Collection[str]) -> tuple[int, ...]:

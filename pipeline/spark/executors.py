@@ -23,6 +23,8 @@ from pipeline.storage import files, store
 
 Result = TypeVar("Result")
 
+INPUT_UNREADABLE = "it is missing or unreadable there"
+INPUT_REFUSED = "the storage refuses access or does not answer"
 _KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
 _REGION = ("AWS_REGION", "AWS_DEFAULT_REGION")
 _ENDPOINT = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
@@ -155,11 +157,11 @@ def _find_obstacle(path: str) -> str | None:
     """Returns why this process cannot see an input, or None if it can."""
     if not store.is_remote(path):
         is_readable = os.access(resolve_local_path(path), os.R_OK)
-        return None if is_readable else "it is missing or unreadable there"
+        return None if is_readable else INPUT_UNREADABLE
     try:
         system, key = files.open_file_system(path)
         is_missing = system.get_file_info(key).type == fs.FileType.NotFound
     except (ArrowException, OSError, ValueError):
         # The library's message may repeat a secret of the address.
-        return "the storage refuses access or does not answer"
+        return INPUT_REFUSED
     return "it is missing there" if is_missing else None

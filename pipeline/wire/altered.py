@@ -52,7 +52,7 @@ _STRIPPED = f"a copy that kept only 7 bits of each byte. {_BINARY}"
 _BASE64 = "base64 text. Decode it with: base64 -d"
 _HEX = "hexadecimal text. Decode it with: xxd -r -p"
 _DUMP = "the output of kafka-dump-log.sh, but it is named like a segment. Give it a name that ends in .txt"
-_TEXT = "text and not a Kafka log. Copy the broker's own file"
+OTHER_TEXT = "text and not a Kafka log. Copy the broker's own file"
 ONLY_ZEROS = "filled with zeros. That can happen when a sparse file is copied. Copy it again"
 _RENAMED = re.compile(r"(?i)(?:.*[^0-9])?(?P<offset>[0-9]{20})[^0-9.]*\.?(?P<added>log.*|.*\.log)")
 _SUFFIXES = (
@@ -144,7 +144,7 @@ def _classify_text(head: bytes) -> str:
     ):
         if pattern.fullmatch(head) and _begins_with_header(_decode_first_bytes(head, decode)):
             return cause
-    return _TEXT
+    return OTHER_TEXT
 
 
 def _decode_first_bytes(text: bytes, decode: Callable[[bytes], bytes]) -> bytes:

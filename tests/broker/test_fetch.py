@@ -16,6 +16,7 @@ from kafka_transaction_audit.testing import KafkaAudit
 from pipeline.cluster import fetch
 from pipeline.coverage import fetched_copies
 from pipeline.coverage.report import summarise_coverage
+from pipeline.detect.damaged_log import ONLY_ON_DISKS
 from pipeline.detect.extents import describe_detectors, find_unmet_needs
 from pipeline.model.detector_state import Extent
 from pipeline.run import selection
@@ -92,7 +93,7 @@ def test_one_fetch_decides_every_hang_and_stores_no_payload(lab, tmp_path):
     assert notes.broker_settings["transaction.partition.verification.enable"] == "false"
     states = describe_detectors(audit, find_unmet_needs(audit))
     assert states["visibility"].extent is Extent.NOT_ATTEMPTED
-    assert "only the brokers' disks" in states["damaged_log"].text
+    assert ONLY_ON_DISKS in states["damaged_log"].text
     assert run_fetch(tmp_path, *_log_in(lab))["fetched_bytes"] == 0
 
 

@@ -128,8 +128,12 @@ def _delete_hanging_records(lab: Lab) -> None:
 
 
 def _read_file_patterns(finding: Finding) -> list[str]:
-    """Reads the files from the advice. Where it speaks of a segment, the finding has to name one."""
-    (files,) = re.findall(r"Move (.+?) out of the partition's folder", finding["advice"])
+    """Reads the files from the first sentence that names indexes.
+
+    If that sentence speaks of a segment, the finding has to name one.
+    """
+    sentences = re.split(r"(?<=\.)\s+", finding["advice"])
+    files = next(sentence for sentence in sentences if " .index" in sentence)
     stem = "*"
     if "segment" in files:
         (stem,) = re.findall(r"\d{20}", finding["title"])

@@ -141,7 +141,7 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path, capsys):
     logs = write_log_dir(tmp_path, {f"orders-0/{5:020d}.log": builders.batch(5)})
     os.mkfifo(logs / "orders-0" / LOG)
     (unread,) = build_plan([str(run(logs, tmp_path / "copy", code=3))]).unread
-    assert (unread.name, unread.detail) == (f"broker-1/orders-0/{LOG}", "not a regular file")
+    assert (unread.name, unread.detail) == (f"broker-1/orders-0/{LOG}", collect.NOT_REGULAR)
     assert LOG in capsys.readouterr().err
 
 

@@ -11,6 +11,7 @@ import pytest
 from pipeline.coverage.completeness import find_gaps
 from pipeline.detect.extents import describe_detectors, find_unmet_needs
 from pipeline.inputs.stripped import DAMAGED_COPY
+from pipeline.model.detector_state import Extent
 from pipeline.settings.config import Config
 from tests import harness
 from tests.collect.collecting import LOG, copy_recording, run
@@ -98,7 +99,7 @@ def test_beside_whole_copies(mixed_copy):
     mixed, whole, gaps, states_of_mixed = mixed_copy
     assert mixed == whole
     assert gaps == []
-    assert states_of_mixed["content_duplicate"].text.endswith("copied without payloads")
+    assert states_of_mixed["content_duplicate"].extent is Extent.WITH_EXCEPTIONS
 
 
 @shared_fixture
@@ -109,7 +110,7 @@ def states_without_payloads(root):
 
 def test_what_needs_payloads_says_so(states_without_payloads):
     states = states_without_payloads
-    assert states["content_duplicate"].text.startswith("not attempted")
+    assert states["content_duplicate"].extent is Extent.NOT_ATTEMPTED
     assert "payloads" in states["content_duplicate"].text
     assert states["damaged_log"].extent == "with_exceptions"
     assert "checksums" in states["damaged_log"].text

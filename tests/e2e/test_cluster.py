@@ -15,11 +15,13 @@ from pyarrow import fs
 
 from pipeline.model.installation import CONF, ROOT, SAMPLE
 from pipeline.report.expectation import find_mismatches
+from pipeline.spark.executors import INPUT_REFUSED, INPUT_UNREADABLE
 from pipeline.storage import store
 from pipeline.storage.store import FailureCause
 from tests.e2e.processes import QUICK_JVM, run_command, run_standalone_cluster, write_script
 from tests.reliability.test_leaks import find_leaks
 from tests.storage import servers
+from tests.texts import has_parts
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 Audit = Callable[..., CompletedProcess[str]]
@@ -123,14 +125,14 @@ def test_input_and_output_on_s3(audit: Audit, folder: Path, aws_variables: dict[
 @pytest.mark.parametrize(
     ("logs", "output", "message"),
     [
-        ("../logs", "hidden", "does not see the driver's files in --output"),
-        (str(SAMPLE / "logs"), "../refused", "logs: it is missing or unreadable there"),
+        ("../logs", "hidden", "--output ... hidden"),
+        (str(SAMPLE / "logs"), "../refused", f"--input ... logs: {INPUT_UNREADABLE}"),
         (
             "../logs",
             "s3://audits/refused",
             f"--output s3://audits/refused: {FailureCause.DENIED.value}",
         ),
-        ("s3://audits/logs", "../refused", "--input s3://audits/logs: the storage refuses"),
+        ("s3://audits/logs", "../refused", f"--input s3://audits/logs: {INPUT_REFUSED}"),
     ],
     ids=["local output", "local input", "S3 output", "S3 input"],
 )
@@ -148,5 +150,5 @@ def test_what_executors_cannot_reach_is_named(
     process = audit(logs, output, PYSPARK_PYTHON=str(python), **aws_variables)
     assert process.returncode == 4
     (line,) = process.stderr.splitlines()
-    assert line.startswith("error: an executor ")
-    assert message in line
+    assert line.startswith("error: ")
+    assert has_parts(line, f"executor ... {message}")

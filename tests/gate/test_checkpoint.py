@@ -18,6 +18,7 @@ from pipeline.storage.queries import RunQueries
 from tests import stored_output
 from tests.report.rendered import list_numbers
 from tests.stored_output import RUN_ID, START_MS, finding
+from tests.texts import has_parts
 
 NO_DUPLICATES = dict.fromkeys(("bronze.batch", "silver.owner", "gold.finding"), 0)
 
@@ -73,20 +74,20 @@ def test_a_healthy_run_passes(tmp_path):
 
 HOLE = update("batch", 1, base_offset=2, last_offset=2)
 FAULTS = [
-    ("bronze.row_counts", remove("batch"), "batches: found 1, expected 2"),
-    ("bronze.row_counts", repeat("batch"), "batches: found 3, expected 2"),
-    ("bronze.row_counts", repeat("batch", segment_id=99), "of no segment: found 1"),
-    ("bronze.row_counts", remove("txn_state"), "records: found 2, expected 3"),
-    ("bronze.bytes_accounted", update("segment", size_bytes=201), "found 200, expected 201"),
+    ("bronze.row_counts", remove("batch"), "batches ... 1, ... 2"),
+    ("bronze.row_counts", repeat("batch"), "batches ... 3, ... 2"),
+    ("bronze.row_counts", repeat("batch", segment_id=99), "batches ... 1, ... 0"),
+    ("bronze.row_counts", remove("txn_state"), "records ... 2, ... 3"),
+    ("bronze.bytes_accounted", update("segment", size_bytes=201), "200, ... 201"),
     ("bronze.offsets_contiguous", HOLE, "missing 1"),
     ("bronze.accepted_values", update("batch", codec=9), "batch.codec"),
     ("bronze.not_null", update("batch", position=None), "batch.position"),
     ("silver.accepted_values", update("transaction", state=9), "transaction.state"),
     ("silver.not_null", update("owner", transactional_id=None), "owner.transactional_id"),
-    ("silver.row_counts", remove("coordinator_step"), "coordinator_step: rows: found 2"),
-    ("silver.row_counts", remove("transaction_partition"), "transactions list: found 1"),
-    ("silver.row_counts", remove("partition_txn"), "records of producers: found 1"),
-    ("gold.row_counts", add_findings(finding()), "found 1, expected 0"),
+    ("silver.row_counts", remove("coordinator_step"), "silver.coordinator_step ... 2,"),
+    ("silver.row_counts", remove("transaction_partition"), "silver.transaction_partition ... 1,"),
+    ("silver.row_counts", remove("partition_txn"), "silver.partition_txn ... 1,"),
+    ("gold.row_counts", add_findings(finding()), "gold.finding ... 1, ... 0"),
     ("gold.accepted_values", add_findings(finding(severity="fatal")), "finding.severity"),
     ("gold.not_null", add_findings(finding(title=None)), "finding.title"),
 ]
@@ -96,7 +97,7 @@ FAULTS = [
 def test_a_fault_fails_its_expectation_with_evidence(tmp_path, name, change, evidence):
     check = judge(tmp_path, change)[name]
     assert (check.outcome, check.offences) == ("failed", len(check.evidence))
-    assert evidence in check.evidence[0]
+    assert has_parts(check.evidence[0], evidence)
 
 
 @pytest.mark.spark

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from pipeline.coverage.doubts import DoubtKind, list_messages
 from pipeline.coverage.report import NAMED, describe_skipped
+from pipeline.detect import extents
 from pipeline.inputs.inventory import Skipped
 from tests import builders, harness, log_layout
 from tests.doubts import list_doubts
@@ -39,8 +41,10 @@ def test_a_leftover_segment_is_a_doubt_unless_the_topic_is_compacted(tmp_path):
     assert list_doubts(harness.read(tmp_path)) == []
     for offset in (1, 2):
         (folder / "orders-0" / log_layout.segment_name(offset)).write_bytes(builders.batch(offset))
-    (doubt,) = list_doubts(harness.read(tmp_path))
-    assert "01.log may be left over from an earlier copy, so the indexes and snapshots" in doubt
+    doubts = list(extents.list_doubts(harness.read(tmp_path)))
+    assert {doubt.kind for doubt in doubts} == {DoubtKind.LEFTOVER_SEGMENT}
+    (message,) = list_messages(doubts)
+    assert "01.log" in message
     cleaned = log_layout.offset_checkpoint({("orders", 0): 3})
     (folder / "cleaner-offset-checkpoint").write_bytes(cleaned)
     assert list_doubts(harness.read(tmp_path)) == []

@@ -230,8 +230,7 @@ def test_show_alone_lists_the_findings(show):
     [("orders", 3), ("orders-0", 2), ("lso_pinned", 1)],
 )
 def test_show_lists_what_was_found_in_a_partition(show, what, count):
-    heading, *lines = show(what).partition("Findings of run")[2].splitlines()
-    assert heading.endswith(f" for {what}:")
+    lines = show(what).partition(f" {what}:\n")[2].splitlines()
     assert sum("/" in line for line in lines) == count
 
 

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.texts import find_numbers
+
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = ROOT / "docs" / "examples" / "nightly"
 BROKER = ROOT / "tests" / "recordings" / "06-hanging-transaction-3.9" / "logs" / "broker-1"
@@ -82,7 +84,9 @@ def test_each_step_is_done_on_all_brokers_before_the_next(tmp_path):
     assert order[6:] == [names[3], names[3], names[4], names[4]]
     for folder in ("log-dir-1", "log-dir-2"):
         assert [(tmp_path / "copy" / folder / name).read_text() for name in names] == names
-    assert "needs a new folder" in run_script(tmp_path, "take-copies.sh", *arguments).stderr
+    (tmp_path / "order").unlink()
+    assert run_script(tmp_path, "take-copies.sh", *arguments).returncode == 2
+    assert not (tmp_path / "order").exists(), "nothing may be copied into a used folder"
 
 
 @pytest.mark.parametrize(
@@ -111,11 +115,13 @@ def test_a_night_that_passes_is_silent_and_keeps_no_copy(tmp_path, chat):
 
 
 def test_teams_gets_an_adaptive_card(tmp_path, chat):
-    run_night(tmp_path, f"{chat[0]}\nWEBHOOK_FORMAT=teams", "exit 2")
+    process = run_night(tmp_path, f"{chat[0]}\nWEBHOOK_FORMAT=teams", "exit 2")
     (attachment,) = chat[1][0]["attachments"]
     assert attachment["contentType"] == "application/vnd.microsoft.card.adaptive"
     assert attachment["content"]["type"] == "AdaptiveCard"
-    assert "did not finish" in str(attachment["content"]["body"])
+    lines = [block["inlines"][0]["text"] for block in attachment["content"]["body"]]
+    assert lines == process.stdout.splitlines()
+    assert find_numbers(lines[-1]) == ["2"]
     build_body = runpy.run_path(SCRIPTS / "notify.py")["build_body"]
     for host in ("x.westeurope.logic.azure.com:443", "x.environment.api.powerplatform.com"):
         assert build_body("text", f"https://{host}/workflows")["type"] == "message"
@@ -129,16 +135,18 @@ def test_settings_without_a_folder_to_collect_into_copy_whole_logs(tmp_path, cha
 
 
 def test_a_copy_that_fails_is_reported_and_not_audited(tmp_path, chat):
-    assert run_night(tmp_path, chat[0], "exit 0", tmp_path / "absent").returncode == 4
-    assert "could not be copied" in chat[1][0]
+    audit = f"touch '{tmp_path}/audited'"
+    assert run_night(tmp_path, chat[0], audit, tmp_path / "absent").returncode == 4
+    assert "NO RESULT" in chat[1][0]
+    assert not (tmp_path / "audited").exists()
     assert not list((tmp_path / "copies").iterdir())
 
 
 def test_an_undelivered_message_is_printed_without_the_address_of_the_chat(tmp_path, chat):
     process = run_night(tmp_path, chat[0] + "-secret", "exit 2")
     assert process.returncode == 2
-    assert "did not finish (exit code 2)" in process.stdout
-    assert "not delivered: the chat answered 403" in process.stderr
+    assert find_numbers(process.stdout.splitlines()[-1]) == ["2"]
+    assert "403" in find_numbers(process.stderr)
     assert "secret" not in process.stdout + process.stderr
 
 
@@ -148,7 +156,7 @@ def test_a_whole_night(tmp_path, chat):
     process = run_night(tmp_path, chat[0], None)
     assert process.returncode == 1, process.stderr
     (message,) = chat[1]
-    assert message.startswith("Kafka transaction audit: FAILED\n")
+    assert message.splitlines()[0].endswith(" FAILED")
     assert "hanging_transaction/" in message
     assert Path(message.splitlines()[-1]).is_file()
     assert list((tmp_path / "copies").glob("*/broker-1"))

@@ -303,7 +303,7 @@ def test_a_file_that_is_no_schema_is_refused(tmp_path, name, words):
     ("expectations", "words"),
     [
         ("[", "line 1 column"),
-        ("[]", "at least one"),
+        ("[]", "'expectations'"),
         ('[{"type": "expect_nothing"}]', "expectation 1: .*expect_nothing"),
         ('[{"expectation_type": "expect_column_to_exist"}]', "expectation 1: .*column"),
         ('[{"type": "x", "kwargs": {"column": "group_id", "regex": "a"}}]', "pseudonyms"),

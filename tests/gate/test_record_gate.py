@@ -11,6 +11,7 @@ import pytest
 
 from jobs import cli
 from pipeline import audit
+from pipeline.records.extent import SEVERAL_COPIES
 from pipeline.records.suite import NOT_MEASURED
 from pipeline.report import terminal
 from pipeline.settings.config import load
@@ -267,18 +268,24 @@ def test_high_watermarks_and_running_brokers(spark, tmp_path):
 
 @pytest.mark.full
 @pytest.mark.parametrize(
-    "words", ["several copies", "dump text", "no replication-offset-checkpoint", "lacks a broker"]
+    ("flaw", "names"),
+    [
+        pytest.param("two_copies", SEVERAL_COPIES, id="two_copies"),
+        ("dump", "orders ... .log"),
+        ("no_checkpoint", "replication-offset-checkpoint"),
+        ("missing_broker", "orders ... other"),
+    ],
 )
-def test_inputs_that_cannot_pass(spark, tmp_path, words):
+def test_inputs_that_cannot_pass(spark, tmp_path, flaw, names):
     broker = LogDir(tmp_path / "logs" / "monday")
     broker.segment("orders", 0, [make_batch("ab")])
-    if words == "lacks a broker":
+    if flaw == "missing_broker":
         broker.segment("other", 1, [make_batch("a")])
-    if "checkpoint" not in words:
+    if flaw != "no_checkpoint":
         broker.finish()
-    if words == "several copies":
+    if flaw == "two_copies":
         shutil.copytree(broker.path.parent, tmp_path / "logs" / "tuesday")
-    if words == "dump text":
+    if flaw == "dump":
         shutil.rmtree(broker.path)
         (tmp_path / "logs" / "dump.txt").write_text(
             "Dumping orders-0/00000000000000000000.log\nLog starting offset: 0\n"
@@ -287,7 +294,7 @@ def test_inputs_that_cannot_pass(spark, tmp_path, words):
             "size: 70 magic: 2 compresscodec: none crc: 1 isvalid: true\n"
         )
     result = run_audit(spark, tmp_path, {"unique": "orders"})
-    assert_answer(result.summary, "unique.orders", "unknown", words)
+    assert_answer(result.summary, "unique.orders", "unknown", names)
     assert result.exit_code == 3
 
 

@@ -40,7 +40,7 @@ def write_run(output):
         (["--since", "2026-11-27T02:10Z", "--until", "2026-11-26T02:10Z"], "since ... until"),
         (["--since", "2026-11-27T02:10Z"], "2026-11-26 02:00:02Z"),
         (["--until", "2026-11-25T02:10Z"], "2026-11-26 02:00:00Z"),
-        (["--topics", "payments", "--transactional-id", "payments-1"], "nothing in it belongs to all of them"),
+        (["--topics", "payments", "--transactional-id", "payments-1"], "--topics, --transactional-id: "),
     ],
 )  # fmt: skip
 @pytest.mark.parametrize("job", ["gate", "report"])

@@ -57,7 +57,7 @@ def test_ids_beside_nulls_keep_all_digits():
         (lambda folder: kta.audit(folder / "absent"), "absent"),
         (lambda folder: kta.audit(folder, output=folder / "out"), "--output .* --input"),
         (lambda folder: kta.audit(folder, settings={"gate.severty": "minor"}), "severty"),
-        (kta.open_run, "no completed run"),
+        (lambda folder: kta.open_run(folder / "empty"), "/empty"),
     ],
 )
 def test_wrong_usage(call, message, tmp_path):

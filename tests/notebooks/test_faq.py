@@ -43,7 +43,7 @@ def test_the_answers_are_current(spark: SparkSession, tmp_path: Path, page: Path
 def test_an_unknown_question_and_an_empty_output_are_refused(
     spark: SparkSession, tmp_path: Path
 ) -> None:
-    with pytest.raises(UsageError, match="numbers 1 to"):
+    with pytest.raises(UsageError, match=str(max(sql.read_queries()))):
         sql.run("99", str(tmp_path))
-    with pytest.raises(UsageError, match="no completed run"):
+    with pytest.raises(UsageError, match=tmp_path.name):
         sql.run("1", str(tmp_path))

@@ -100,7 +100,7 @@ def test_a_run_that_is_not_there_is_no_run_without_findings(
             run("compare_nights", OUTPUT=str(output), **parameters)
     with pytest.raises(UsageError, match=NOW):
         run("coordinator_log", OUTPUT=str(output), RUN_ID="mistyped")
-    with pytest.raises(UsageError, match="no two completed runs"):
+    with pytest.raises(UsageError, match=re.escape(str(output))):
         run("compare_nights", OUTPUT=str(output), NOW=BEFORE)
 
 

@@ -210,7 +210,7 @@ def test_two_nights_in_one_redacted_run(
     assert "h-open-legal" not in waiting
     assert cli.run(["show", "h-topic-1@6", "--output", str(output)]) == 0
     text = " ".join(capsys.readouterr().out.split())
-    assert text.index("ABORTED") < text.index("An older one") < text.index("OPEN")
+    assert "2 copies" in text[text.index("ABORTED") : text.index("OPEN")]
     assert "h-notlisted" not in text
     assert cli.run(["show", "h-notlisted", "--output", str(output)]) == 2
     assert "pseudonyms" in capsys.readouterr().err

@@ -22,6 +22,7 @@ from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
 from pipeline.report import screen, terminal
 from pipeline.report.advice import Block, extract_commands, lay_out_advice
+from pipeline.report.figures.pictures import BUSIEST_IDS
 from pipeline.report.files import format_finding_lines, write_json
 from pipeline.report.junit import render_junit
 from pipeline.report.markdown import render_markdown
@@ -130,7 +131,7 @@ def test_tables_of_hostile_ids_make_harmless_plots(tmp_path: Path) -> None:
     assert "<script>alert" not in text
     assert not _CONTROL.search(text)
     assert "Timeline" in text
-    assert "alert(1)" in text.partition("Busiest transactional ids")[2]
+    assert "alert(1)" in text.partition(BUSIEST_IDS)[2]
 
 
 def test_junit_is_read_back() -> None:

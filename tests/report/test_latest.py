@@ -88,6 +88,11 @@ def test_an_unknown_age_is_not_zero(
 
 
 def test_show_says_that_the_first_audit_has_not_finished(tmp_path, capsys):
+    """Only an output in which no audit has started gets the advice to start one."""
+    assert cli.run(["show", "--output", str(tmp_path)]) == 2
+    assert "--input" in capsys.readouterr().err
     unfinished.mark(str(tmp_path))
     assert cli.run(["show", "--output", str(tmp_path)]) == 2
-    assert "has not finished" in " ".join(capsys.readouterr().err.split())
+    printed = capsys.readouterr().err
+    assert str(tmp_path) in printed
+    assert "--input" not in printed

@@ -238,11 +238,10 @@ def test_a_second_copy_of_one_broker_is_no_replica(tmp_path, broker_id, state):
 
 
 def test_offset_commits_are_no_data_of_a_user_topic(tmp_path: Path) -> None:
-    figures = FIGURES._replace(writes=Writes(transactional_topics=[OFFSETS_TOPIC]))
-    exposure = health.check_health(_store(tmp_path, figures=figures), [], Config())[4]
-    assert (exposure.state, exposure.words) == (
-        "unknown", "No transactional data of a user topic was read."
-    )  # fmt: skip
+    for topic, state in ((OFFSETS_TOPIC, "unknown"), ("orders", "good")):
+        figures = FIGURES._replace(writes=Writes(transactional_topics=[topic]))
+        tables = _store(tmp_path / topic, figures=figures)
+        assert health.check_health(tables, [], Config())[4].state == state
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from pipeline.model.text import sanitise
 from pipeline.model.verdict import Verdict
 from pipeline.report.figures.trend_chart import MAX_BARS
 from pipeline.report.page import MAX_OPEN_RUNS, render_page_files
-from pipeline.report.trend import INCOMPLETE, MAY_BE_WRONG
+from pipeline.report.trend import INCOMPLETE, MAY_BE_WRONG, UNKNOWN_SELECTION
 from pipeline.run.finish import finish_run
 from pipeline.run.publish import AuditResult, build_run_row
 from pipeline.settings.config import Config
@@ -87,7 +87,7 @@ def test_the_trend_of_a_released_output_ends_at_the_chosen_run(tmp_path, monkeyp
     assert tuesday.endswith(" 8 0 0 4 0 0 0 0")
     assert monday.endswith(" 8 0 0 4 12 0 0 0")
     assert ": 3 failed." in section
-    assert ("did not record" in monday) == (release == RELEASES[0])
+    assert (UNKNOWN_SELECTION in monday) == (release == RELEASES[0])
 
 
 @pytest.mark.parametrize(

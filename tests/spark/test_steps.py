@@ -24,6 +24,7 @@ from pipeline.model.errors import AuditError
 from pipeline.model.installation import DEFAULT_SAMPLE
 from pipeline.run import handover, run_state
 from pipeline.run.expiry import expire_runs
+from pipeline.run.second_read import KEEP_INPUT
 from pipeline.settings import secret
 from pipeline.settings.config import Config
 from pipeline.storage import stored, unfinished
@@ -314,7 +315,7 @@ def test_maintenance_and_repeated_steps_change_nothing(outputs, replayed):
 def test_logs_that_cannot_be_read_again_are_not_checked(tmp_path, capsys):
     logs, output = write_duplicates(tmp_path / "logs"), tmp_path / "output"
     assert run_step("ingest", output, "--input", logs, *write_settings(tmp_path, DUPLICATES)) == 0
-    assert "Keep the input" in read_message(capsys)
+    assert KEEP_INPUT.format(step="detect") in read_message(capsys)
     assert (run_step("replay", output), run_step("detect", output)) == (0, 1)
     assert list_unread_checks(output) == []
     (segment,) = logs.glob("**/*.log")

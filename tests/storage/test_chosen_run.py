@@ -35,7 +35,7 @@ def test_show_answers_about_the_named_run(tmp_path, capsys):
     output = unpack(tmp_path, "afb2346")
     for run_id in ("monday", "tuesday"):
         assert cli.run(["show", "--output", output, "--run-id", run_id]) == 0
-        assert f"Findings of run {run_id}:" in capsys.readouterr().out
+        assert f" {run_id}: " in capsys.readouterr().out
     finding_id = next(iter(read_statuses(output, "monday")))
     for run_id, status in (("monday", "new"), ("tuesday", "open")):
         assert cli.run(["show", finding_id, "--output", output, "--run-id", run_id]) == 0

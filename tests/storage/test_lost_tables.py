@@ -13,6 +13,7 @@ from pipeline import catalog
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import describe_loss
 from pipeline.report.figures.facts import NO_FIGURES
+from pipeline.storage.store import FailureCause
 from tests.recordings import recording
 from tests.spark.audits import run_audit
 from tests.storage.released import RELEASES, refuse_spark, unpack
@@ -168,4 +169,4 @@ def test_a_missing_or_damaged_file_is_named(spoil, output, capsys):
 def test_a_damaged_commit_is_named(output, capsys):
     commit = max((output / "silver" / "replica" / "_delta_log").glob("*.json"))
     commit.write_bytes(commit.read_bytes()[:40])
-    assert_refused(output, capsys, 4, "silver/replica: a file in _delta_log is damaged")
+    assert_refused(output, capsys, 4, f"silver/replica: {FailureCause.DAMAGED_LOG.value}")

@@ -13,6 +13,8 @@ from pipeline.report.figures.transactions import draw_transactions
 from pipeline.settings.sections import Report
 from schemas.codes import TXN_TOPIC
 
+BUSIEST_IDS = "Busiest transactional ids"
+
 
 def draw_pictures(
     tables: ReportTables, limits: Report, as_of_ms: int | None = None, clock_skew_ms: int = 1_000
@@ -102,7 +104,7 @@ def _draw_epochs(highest: list[Epoch]) -> Picture:
 
 
 def _draw_top_ids(ids: Ids) -> Picture:
-    title = "Busiest transactional ids"
+    title = BUSIEST_IDS
     if not ids.ids:
         return Picture(title, None, "No transaction was read.")
     bars = [(name, count, f"{count:,}") for name, count in ids.busiest]

@@ -7,6 +7,7 @@ import pytest
 
 from pipeline.coverage.completeness import find_gaps
 from pipeline.coverage.doubts import list_unmet_requirements
+from pipeline.coverage.missing_pieces import BEGINS_INSIDE
 from pipeline.detect.extents import describe_detectors
 from tests import builders, harness, log_layout
 from tests.builders import NOW_MS
@@ -298,9 +299,9 @@ def audit_after_mistake(root, mistake):
     ("mistake", "words"),
     [
         (_keep_backup, "backup"),
-        (_lose_checkpoints_and_end, "without recovery-point-offset-checkpoint"),
+        (_lose_checkpoints_and_end, "recovery-point-offset-checkpoint"),
         (_cut_txn_index, ".txnindex"),
-        (_copy_over_another_cluster, "two copies were mixed"),
+        (_copy_over_another_cluster, BEGINS_INSIDE),
     ],
 )
 def test_a_mistake_in_copying_a_healthy_broker_is_named(audit_after_mistake, words):

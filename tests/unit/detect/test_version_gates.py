@@ -10,6 +10,7 @@ import struct
 import pytest
 
 from pipeline.detect.extents import describe_detectors, find_unmet_needs
+from pipeline.model.detector_state import Extent
 from pipeline.settings.config import Config
 from pipeline.silver import broker_versions
 from tests import builders, harness
@@ -241,8 +242,9 @@ def test_races_of_a_time_with_an_unknown_version(audit_of_unknown_version, versi
     has_race = any(finding["code"] == "offset_race" for finding in findings)
     assert has_race == (version == "3.9.0")
     state = by_code["offset_race"]
-    states = {None: "not judged for ", "3.9.0": "judged", "4.0.0": "not attempted: Kafka 4.0.0"}
-    assert state.text.startswith(states[version])
+    assert state.is_judged == (version == "3.9.0")
+    assert (state.extent is Extent.PART) == (version is None)
+    assert version != "4.0.0" or version in state.text
 
 
 @shared_fixture

@@ -8,16 +8,17 @@ from pathlib import Path
 import pytest
 
 from pipeline.coverage.certainty_limits import list_unread
-from pipeline.wire.altered import ONLY_ZEROS
+from pipeline.wire.altered import ONLY_ZEROS, OTHER_TEXT
 from tests import builders
 from tests.recordings import recording
+from tests.texts import has_parts
 from tests.unit.inputs.reading import LOG, list_reasons, plan_inputs, read_input, write_files
 
 ALTERED = {
-    "FTP in text mode": ("became CR LF", lambda data: data.replace(b"\n", b"\r\n")),
-    "FTP to an old Mac": ("became CR)", lambda data: data.replace(b"\n", b"\r")),
+    "FTP in text mode": ("LF ... CR LF", lambda data: data.replace(b"\n", b"\r\n")),
+    "FTP to an old Mac": ("LF ... CR)", lambda data: data.replace(b"\n", b"\r")),
     "saved as text": ("UTF-8 text", lambda data: data.decode("utf-8", "replace").encode()),
-    "Latin-1 to UTF-8": ("from Latin-1", lambda data: data.decode("latin-1").encode()),
+    "Latin-1 to UTF-8": ("Latin-1", lambda data: data.decode("latin-1").encode()),
     "PowerShell": ("UTF-16", lambda data: data.decode("cp437").encode("utf-16")),
     "7 bits": ("7 bits", lambda data: bytes(byte & 0x7F for byte in data)),
     "base64": ("base64 -d", base64.encodebytes),
@@ -25,7 +26,7 @@ ALTERED = {
     "gzip": ("gunzip", gzip.compress),
     "web page": ("HTML", lambda _: b"<!DOCTYPE html><html><body>404 Not Found</body></html>"),
     "Git LFS": ("git lfs pull", lambda _: b"version https://git-lfs.github.com/spec/v1\noid sha256:0\n"),
-    "log of a program": ("not a Kafka log", lambda _: b"[2026-11-27 23:53:22,403] INFO started\n" * 9),
+    "log of a program": (OTHER_TEXT, lambda _: b"[2026-11-27 23:53:22,403] INFO started\n" * 9),
 }  # fmt: skip
 
 
@@ -52,14 +53,14 @@ def test_the_cause_is_named_and_nothing_is_damage(way, logs):
             changed.add(str(log.relative_to(logs)))
     causes = read_causes(logs)
     assert causes.keys() == changed
-    assert all(words in cause for cause in causes.values())
+    assert all(has_parts(cause, words) for cause in causes.values())
 
 
 def test_one_lost_cr_is_found_by_the_checksum(logs):
     (log,) = (log for log in logs.rglob("*.log") if b"\r\n" in log.read_bytes())
     log.write_bytes(log.read_bytes().replace(b"\r\n", b"\n"))
     (cause,) = read_causes(logs).values()
-    assert "CR LF became" in cause
+    assert has_parts(cause, "CR LF ... LF")
 
 
 def test_damage_stays_damage(logs):

@@ -146,7 +146,7 @@ def test_text_columns_must_be_base64(is_base64, tmp_path, rows):
     else:
         assert not audit.states
         assert {row.reason for row in audit.unreadable} == {"io"}
-        assert "export it as binary" in audit.unreadable[0].explanation
+        assert "base64(" in audit.unreadable[0].explanation
 
 
 @pytest.mark.parametrize(
