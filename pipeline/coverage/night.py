@@ -31,7 +31,7 @@ class FullRead(StrEnum):
 
 
 EXPLANATIONS = {
-    FullRead.NO_STATE: "this output has no earlier run with another run id, or that run was not incremental",
+    FullRead.NO_STATE: "there is no earlier incremental run to continue from (one with the same run id does not count)",
     FullRead.OTHER_KEY: "the earlier runs made their pseudonyms with another key. To continue from night to night, "
     "give every run the same AUDIT_REDACT_KEY or redact_key_file",
     FullRead.REQUESTED: "--read-all was given",

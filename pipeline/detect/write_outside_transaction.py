@@ -29,6 +29,7 @@ from pipeline.detect.common.open_transactions import (
 )
 from pipeline.detect.common.rows import (
     UNUSUAL_TXNS,
+    PartitionTxn,
 )
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import (
@@ -43,6 +44,7 @@ from pipeline.model.text import (
     format_value,
 )
 from pipeline.silver.facts import Facts
+from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 
 CODE = "write_outside_transaction"
 CLASSES = (
@@ -75,6 +77,19 @@ FIXED_IN = {
 }
 
 
+def _describe_end(txn: PartitionTxn) -> str:
+    if txn.marker_type not in (CONTROL_ABORT, CONTROL_COMMIT):
+        return (
+            "Such records stay open, or the producer's next marker commits or aborts them together with "
+            "another transaction."
+        )
+    outcome = "committed" if txn.marker_type == CONTROL_COMMIT else "aborted"
+    return (
+        f"The marker at offset {txn.marker_offset} has {outcome} these records. The finding stays for as long as "
+        "they are in the log. When you have dealt with it, you can suppress it."
+    )
+
+
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each partition transaction."""
     for txn in facts.select(UNUSUAL_TXNS):
@@ -89,8 +104,7 @@ def find(facts: Facts) -> Iterator[Finding]:
             f"{txn.first_offset}..{format_value(txn.last_offset)}. At that time, no transaction of this id "
             f"included {txn.name}. {_MEANINGS[txn.outside]}",
             advice=Advice(
-                "Such records stay open, or the producer's next marker commits or aborts them together with "
-                "another transaction.",
+                _describe_end(txn),
                 Step("Check whether the application counts these records as written."),
                 Step(
                     "To prevent this, set transaction.partition.verification.enable=true (Kafka 3.6 or later), and "

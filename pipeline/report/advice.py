@@ -13,7 +13,7 @@ from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise
 
 EARLIER_ADVICE = {
-    "resolved": "This finding is resolved. The earlier advice was",
+    "resolved": "This finding is resolved. Its text describes the earlier state, and this advice no longer applies",
     "not_seen": "This run could not check this finding. The earlier advice was",
 }
 """The heading of the advice for a finding of an earlier run. Its commands must not be run as they are."""

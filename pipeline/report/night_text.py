@@ -16,7 +16,7 @@ def describe_night(night: NightFacts) -> Iterator[str]:
         yield (
             f"The audit continued from run {previous_id} in "
             f"{format_count(night['continued_partitions'], 'partition')}. It read "
-            f"{_count_batches(night)}, and did not read the rest of the logs again."
+            f"{_count_batches(night)}, and skipped those that earlier runs had read."
         )
     for reason, reads in night["full_reads"].items():
         is_everything = not previous_id and len(night["full_reads"]) == 1

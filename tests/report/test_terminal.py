@@ -55,7 +55,8 @@ FAILED: 1 problem caused 2 findings.
 Gate      The check rows failed: 2 rows are missing
 Timeouts  One timed out.
 Waiting   Some wait.
-Changed   Since run r0, 3 findings are new, 0 seen before and 1 resolved.
+Changed   Since run r0, 3 findings are new, 0 seen before and 1 resolved. This
+          includes 1 finding with the severity info.
 Resolved  hanging_transaction/orphan_producer orders-0 offset 20
 
 Unchecked orders-7 is absent
