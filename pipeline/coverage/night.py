@@ -17,6 +17,7 @@ class FullRead(StrEnum):
     REQUESTED = "requested"
     SETTINGS_CHANGED = "settings_changed"
     TABLES_LOST = "tables_lost"
+    NIGHT_REPLACED = "night_replaced"
     KIND_OF_INPUT = "kind_of_input"
     COORDINATOR_RESTARTED = "coordinator_restarted"
     NEW = "new"
@@ -36,7 +37,8 @@ EXPLANATIONS = {
     "give every run the same AUDIT_REDACT_KEY or redact_key_file",
     FullRead.REQUESTED: "--read-all was given",
     FullRead.SETTINGS_CHANGED: "the version of the audit or a setting that affects the findings has changed",
-    FullRead.TABLES_LOST: "the tables of the previous run have lost rows",
+    FullRead.TABLES_LOST: "the tables of the previous run have lost rows, or one of their files is damaged",
+    FullRead.NIGHT_REPLACED: "this run has the same id as an earlier night, so it replaces the rows of that night",
     FullRead.KIND_OF_INPUT: "the input is a dump text or an export, or holds several copies of a broker",
     FullRead.COORDINATOR_RESTARTED: "a partition of __transaction_state had to be read in full, and every partition "
     "depends on it",

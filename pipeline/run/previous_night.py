@@ -13,7 +13,7 @@ from pipeline.model.summary import NightFacts, parse_summary
 from pipeline.model.version import VERSION
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import fits
-from pipeline.storage import store, stored
+from pipeline.storage import parquet, store, stored
 from pipeline.storage.nights import History, TopicPartition, is_intact
 from schemas import bronze, gold, nights
 from schemas.codes import INTERNAL_TOPICS, TXN_TOPIC
@@ -63,6 +63,8 @@ def find_previous_night(
     if not is_intact(config.output, earlier_runs[-1]) or _lacks_files(config.output, previous_id):
         return FullRead.TABLES_LOST
     history = History(config.output, previous_id, ignored=run_id)
+    if history.continues_from(run_id):
+        return FullRead.NIGHT_REPLACED
     doubted = (doubt for doubt in read_doubts(summary) if doubt.kind in _CHECKED_AGAIN)
     again = {key for doubt in doubted for key in doubt.partitions}
     again |= _list_partitions_with_flawed_files(config.output, previous_id)
@@ -79,10 +81,19 @@ def can_continue(plan: Plan) -> bool:
 
 
 def _lacks_files(output: str, run_id: str) -> bool:
-    """A file may be gone although the log of its Delta table lists it."""
-    tables = (*nights.STATE_TABLES, nights.PROGRESS, bronze.ENTRY)
-    files = (file for table in tables for file in stored.list_files(table, output, run_id))
-    return not all(store.exists(file.address) for file in files)
+    """A file may be gone or damaged although the log of its Delta table lists it.
+
+    Spark reads the states without checking their checksums, and one wrong bit in them can cause false alarms.
+    """
+    return not all(
+        check(file.address)
+        for check, tables in (
+            (parquet.is_readable, (*nights.STATE_TABLES, nights.PROGRESS, bronze.SEGMENT)),
+            (store.exists, (bronze.ENTRY,)),
+        )
+        for table in tables
+        for file in stored.list_files(table, output, run_id)
+    )
 
 
 def _list_partitions_with_flawed_files(output: str, run_id: str) -> set[TopicPartition]:

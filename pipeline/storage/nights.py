@@ -124,6 +124,11 @@ class History:
         }
         return limited
 
+    def continues_from(self, run_id: str) -> bool:
+        """Whether the run or one of its earlier nights began where another run ended."""
+        earlier = (log.progress for logs in self.logs.values() for log in logs)
+        return any(row.previous_run_id == run_id for row in (*self.progress.values(), *earlier))
+
     def get_kept_offset(self, key: TopicPartition) -> int:
         """Returns the offset below which the rows of a partition have expired, or 0."""
         return (self.logs[key][-1].progress if self.logs[key] else self.progress[key]).start_offset

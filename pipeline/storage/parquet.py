@@ -37,6 +37,8 @@ GROUP_BATCHES = 2048
 """Arrow batches of a row group: each takes some 20 KB, even with a single row."""
 FILE_ROWS = 1 << 22
 """Rows of a file, to within a row group."""
+_CHECKED_ROWS = 256
+"""`is_readable` holds so many rows at once. One row of a saved state can be large."""
 _MAX_BOUND_LENGTH = 256
 """Longer texts stay out of the statistics, which every reader of the table loads."""
 RUN = "run_id"
@@ -78,7 +80,11 @@ def open_file(address: str, footer: pq.FileMetaData | None = None) -> Iterator[p
         with (
             store.reach(address) as (system, path),
             pq.ParquetFile(
-                path, metadata=footer, filesystem=system, pre_buffer=store.is_remote(address)
+                path,
+                metadata=footer,
+                filesystem=system,
+                pre_buffer=store.is_remote(address),
+                page_checksum_verification=True,
             ) as file,
         ):
             yield file
@@ -89,6 +95,16 @@ def open_file(address: str, footer: pq.FileMetaData | None = None) -> Iterator[p
                 f"{address} cannot be read ({cause}). Restore the file, or run the audit again"
             )
         ) from error
+
+
+def is_readable(address: str) -> bool:
+    """Whether a file exists, can be decoded, and matches the checksums of its pages."""
+    try:
+        with open_file(address) as file:
+            row_count = sum(batch.num_rows for batch in file.iter_batches(_CHECKED_ROWS))
+            return bool(row_count == file.metadata.num_rows)
+    except StorageError:
+        return False
 
 
 def make_writer(table: Table, folder: str, partition: str, function: Function | None) -> Function:
@@ -205,6 +221,7 @@ class _Part:
                 self.schema,
                 self.system,
                 metadata_collector=self.footers,
+                write_page_checksum=True,
                 **_choose_encodings(self.schema),
             )
         rows = derive_columns(pa.Table.from_batches(self.pending), self.kind, self.schema)

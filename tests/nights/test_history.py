@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import random
 import re
 import shutil
 from collections import Counter
 from pathlib import Path
+from unittest import mock
 
+import pyarrow.parquet as pq
 import pytest
 
 import kafka_transaction_audit as kta
@@ -17,12 +20,15 @@ from pipeline.answers.expired_rows import EXPIRED
 from pipeline.answers.id_history import trace_writer
 from pipeline.answers.mentions import Writer
 from pipeline.answers.pasted_answers import answer_text
+from pipeline.coverage.night import FullRead
 from pipeline.model.errors import LostTable
 from pipeline.model.finding import Coordinates
 from pipeline.report.timeline.build import build_timelines
-from pipeline.run import night
+from pipeline.run import night, previous_night
 from pipeline.run.expiry import expire_runs
+from pipeline.run.previous_night import PreviousNight
 from pipeline.run.publish import read_findings
+from pipeline.settings.config import Config
 from pipeline.storage import parquet, stored, tables
 from pipeline.storage.history_rows import HistoryRows
 from schemas import applications, bronze, gold, nights, silver
@@ -275,3 +281,47 @@ def test_one_night_does_not_pass_for_the_history_if_the_progress_is_lost(last_ni
     for ask in (lambda: run.show("orders-0@0"), lambda: run.table("silver.transaction")):
         with pytest.raises(LostTable, match="silver/progress"):
             ask()
+
+
+def choose_start(output: Path, run_id: str) -> PreviousNight | FullRead:
+    """Decides where a further night would begin."""
+    others = [run for run in stored.read_completed_runs(str(output)) if run["run_id"] != run_id]
+    settings_hash = json.loads(others[-1]["summary"])["night"]["settings_hash"]
+    with mock.patch.object(previous_night, "hash_state_settings", return_value=settings_hash):
+        config = Config(output=str(output), incremental=True)
+        return previous_night.find_previous_night(
+            config, mock.Mock(replicas=[], stores=[]), run_id, others
+        )
+
+
+def flip_bit_in_first_page(file: Path) -> None:
+    """The last byte of a column belongs to the content of a page, and not to its header."""
+    column = pq.read_metadata(file).row_group(0).column(0)
+    data = bytearray(file.read_bytes())
+    data[
+        (column.dictionary_page_offset or column.data_page_offset)
+        + column.total_compressed_size
+        - 1
+    ] ^= 1
+    file.write_bytes(data)
+
+
+def cut_in_half(file: Path) -> None:
+    file.write_bytes(file.read_bytes()[: file.stat().st_size // 2])
+
+
+@pytest.mark.parametrize("damage", [flip_bit_in_first_page, cut_in_half])
+@pytest.mark.parametrize(
+    "table", [*nights.STATE_TABLES, nights.PROGRESS], ids=lambda table: table.name
+)
+def test_a_damaged_state_is_not_trusted(last_night, tmp_path, table, damage):
+    output = shutil.copytree(last_night.output, tmp_path / "output")
+    assert isinstance(choose_start(output, "n4"), PreviousNight)
+    damage(Path(stored.list_files(table, str(output), "n3")[0].address))
+    assert choose_start(output, "n4") is FullRead.TABLES_LOST
+
+
+def test_a_run_that_replaces_an_earlier_night_reads_everything(last_night):
+    assert isinstance(choose_start(last_night.output, "n3"), PreviousNight)
+    for run_id in ("n1", "n2"):
+        assert choose_start(last_night.output, run_id) is FullRead.NIGHT_REPLACED
