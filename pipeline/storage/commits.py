@@ -66,6 +66,9 @@ _listings: dict[str, list[DataFile] | None] | None = None
 def remember_listings() -> Iterator[None]:
     """Inside the block a table's log is read once, and again only after a commit of this process."""
     global _listings
+    if _listings is not None:  # An outer block already does that.
+        yield
+        return
     _listings = {}
     try:
         yield

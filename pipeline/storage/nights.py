@@ -12,7 +12,7 @@ from copy import copy
 from typing import Any, NamedTuple
 
 from pipeline.model.summary import parse_summary
-from pipeline.storage import stored
+from pipeline.storage import commits, stored
 from schemas import applications, bronze, nights, silver
 from schemas.table import IS_CARRIED, IS_PROVISIONAL, Table
 
@@ -85,6 +85,7 @@ class History:
         logs: The earlier parts of each partition, newest first.
     """
 
+    @commits.remember_listings()
     def __init__(self, output: str, run_id: str, *, ignored: str | None = None) -> None:
         self.output, self.run_id = output, run_id
         self.progress = read_progress(output, run_id)
