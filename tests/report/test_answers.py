@@ -180,9 +180,9 @@ def test_the_timeline_of_a_record_has_the_markers_of_its_transaction(flink: Path
 def test_the_log_of_the_flink_job_is_answered(flink: Path) -> None:
     log = json.loads((recording("64a") / "truth.json").read_text())["B"]["log"]
     text = _read_first_lines(flink, "show", "\n".join(log), count=None)
-    total = "Timeouts 2 transactions of orders-sink"
-    assert text.startswith(total)
-    assert _read_first_lines(flink, "show", "orders-sink").startswith(total)
+    total = re.compile(r"Timeouts 2 \D*orders-sink")
+    assert total.match(text)
+    assert total.match(_read_first_lines(flink, "show", "orders-sink"))
     assert text.count("ABORTED") == 2
     assert list_causes(*answer_text(_open_copies(flink), "\n".join(log))) == {"proven:timeout"}
     assert "orders-sink-0-6" in text

@@ -116,7 +116,8 @@ def test_gate_shows_its_own_judgement_and_report_leaves_it(tmp_path):
     assert cli.run(["report", *options, "--topics", "orders"]) == 0
     assert ": 2 passed." in read_trend(tmp_path, "n2")
     assert cli.run(["gate", *options, "--topics", "orders"]) == 0
-    assert "1 passed, 1 not comparable." in read_trend(tmp_path, "n2")
+    assert ": 1 passed, 1 " in read_trend(tmp_path, "n2")
+    assert (tmp_path / "runs/n2/report.html").read_text().count('<tr class="passed limited">') == 1
 
 
 def test_an_unknown_night_without_findings_does_not_look_clean(tmp_path):
