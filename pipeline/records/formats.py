@@ -27,7 +27,7 @@ AUTH_VARIABLE = "AUDIT_REGISTRY_AUTH"
 _FRAME_BYTES = 5
 _TIMEOUT_S = 10
 _MAX_UNKNOWN_IDS = 20
-"""A record that only looks framed has a random schema id. After this many unknown ids, a task stops asking."""
+"""A record that only looks framed has an arbitrary schema id. After this many unknown ids, a task stops asking."""
 NOT_JSON = "it is not JSON. For Avro or Protobuf, add an entry to gate.records.formats"
 NOT_AVRO = "it does not match its Avro schema"
 NOT_PROTOBUF = "it does not match its Protobuf schema"

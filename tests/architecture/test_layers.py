@@ -62,7 +62,7 @@ def test_nothing_that_users_run_imports_delta_spark() -> None:
     """`pip install` leaves that package out, because it would replace an older PySpark."""
     files = _modules(*PACKAGES, "kafka_transaction_audit", "notebooks", "docs")
     files += [*ROOT.glob("docs/**/*.md"), *ROOT.glob("notebooks/*.ipynb")]
-    imports = re.compile(r"\b(from|import) delta\b")
+    imports = re.compile(r"\b(from|import) delta\b(?!\.`)")  # SQL names a table as delta.`PATH`.
     assert [file for file in files if imports.search(file.read_text())] == []
 
 
