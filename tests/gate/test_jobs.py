@@ -88,7 +88,7 @@ def test_all_outputs_show_the_same_count(output):
     assert output.read("summary.json")["gate"]["failing"] == 40
     page, notes = output.read("report.html"), output.read("summary.md")
     verdict = describe_verdict(output.read("summary.json"))
-    assert list_numbers(verdict) == "40"
+    assert list_numbers(verdict) == "40 40"
     assert verdict in page
     assert page.count('<details class="finding critical ') == 32
     assert "8 hanging_transaction/orphan_producer" in page
@@ -166,7 +166,7 @@ def test_a_rule_that_lets_a_finding_pass_is_named(output):
 
 def test_show_prints_the_timeline(show):
     printed = show(finding()["finding_id"][:12])
-    assert "> 2026-11-26 02:00:00.000Z  data orders-0 offsets 0 to 0" in printed
+    assert "> 2026-11-26 02:00:00.000Z  data orders-0 offset 0" in printed
     assert "COMMIT marker orders-0 offset 1" in printed
     assert "payments-1: CompleteCommit" in printed
     assert all(len(line) <= 80 or "--start-offset" in line for line in printed.splitlines())
@@ -207,7 +207,7 @@ def test_a_place_without_a_finding_is_not_called_clean(show):
     # The commit's record is in __consumer_offsets, so its finding is not about this offset.
     printed = show("orders-1@0")
     assert printed.startswith("COMMITTED orders-1@0 ")
-    assert "> 2026-11-26 02:00:00.000Z  data orders-1 offsets 0 to 0" in printed
+    assert "> 2026-11-26 02:00:00.000Z  data orders-1 offset 0" in printed
     assert "could_not_judge" in printed.splitlines()[-1]
     assert show("orders-1@99").startswith("UNWRITTEN ")
 
