@@ -193,7 +193,7 @@ def test_an_output_of_the_released_version_is_answered(spark: SparkSession, tmp_
     output = Path(released.unpack(tmp_path))
     assert "ABORTED h-topic-1@6" in _read_first_lines(output, "show", "h-topic-1@6")
     assert "operator" in _read_first_lines(output, "show", "h-topic-1@6", count=None)
-    assert "2026-11-28 00:03:23Z" in _read_first_lines(output, "report")
+    assert "2026-11-28 00:03:23Z" in _read_first_lines(output, "report", count=None)
 
 
 @pytest.mark.full
