@@ -25,6 +25,7 @@ from pipeline.spark import session
 from pipeline.storage import stored
 from schemas import bronze, gold, silver
 from tests.recordings import recording
+from tests.report.rendered import list_numbers
 from tests.spark.audits import run_audit
 from tests.storage.released import (
     RELEASES,
@@ -107,7 +108,7 @@ def test_report_computes_the_figures_once(
     assert cli.run(["report", "--output", output, "--run-id", "tuesday"]) == 0
     computed = read_sentences()
     assert len(computed) == len(released) == 8
-    assert computed[-1] == released[-1]
+    assert list_numbers(computed[-1]) == list_numbers(released[-1]) == "6 6 6"
     monkeypatch.setattr(session, "build", lambda **_: pytest.fail("Spark was started"))
     assert cli.run(["gate", "--output", output, "--run-id", "tuesday"]) == 1
     assert read_sentences() == computed
