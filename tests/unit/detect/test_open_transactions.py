@@ -230,7 +230,7 @@ def backlogs(lso):
 )
 def test_records_and_bytes_that_wait(backlogs, records, size_bytes):
     """Five records, two that the cleaner left of three, a marker, and two records in a later segment."""
-    assert backlogs == {1: (records, size_bytes)}
+    assert backlogs == {1: (records, size_bytes, True)}
 
 
 TOOL = "kafka-transactions.sh --bootstrap-server <host:port>"
