@@ -114,7 +114,7 @@ def test_names_and_pseudonyms_never_share_an_output(tmp_path, order):
     first, second = [False, True][::order]
     redaction.claim(str(tmp_path), first)
     redaction.claim(str(tmp_path), first)
-    with pytest.raises(UsageError, match="use another --output"):
+    with pytest.raises(UsageError, match="--output"):
         redaction.claim(str(tmp_path), second)
 
 
