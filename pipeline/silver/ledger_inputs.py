@@ -97,9 +97,11 @@ class InputReplay:
         return self._is_effective & ~self._has_later(self._is_effective | self._is_tombstone)
 
     def restore(self, state: Iterable[Any]) -> None:
+        # The ledger reads the stored batches of earlier nights, so this replay has no state.
         raise NotImplementedError(_NO_STATE)
 
     def save(self) -> Iterable[Any]:
+        # The ledger reads the stored batches of earlier nights, so this replay has no state.
         raise NotImplementedError(_NO_STATE)
 
     def apply(self, rows: pa.Table) -> Iterable[TableRows]:

@@ -128,9 +128,11 @@ class PartitionReplay:
         )
 
     def restore(self, state: Iterable[Any]) -> None:
+        # An incremental audit uses `NightlyPartitionReplay`, so this replay has no state.
         raise NotImplementedError(_NO_STATE)
 
     def save(self) -> Iterable[Any]:
+        # An incremental audit uses `NightlyPartitionReplay`, so this replay has no state.
         raise NotImplementedError(_NO_STATE)
 
     def apply(self, rows: pa.Table) -> Iterable[TableRows]:
