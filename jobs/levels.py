@@ -9,31 +9,36 @@ from typing import NamedTuple
 
 
 class Level(IntEnum):
-    """How much is installed. Each level includes the ones before it."""
+    """What is installed. `SPARK` and `DEV` include all levels before them, and the others only their bases."""
 
     HELP = 1
-    CLUSTER = 2
-    TABLES = 3
-    GATE = 4
-    SPARK = 5
-    DEV = 6
+    ARROW = 2
+    CLUSTER = 3
+    TABLES = 4
+    GATE = 5
+    SPARK = 6
+    DEV = 7
 
 
 class _Addition(NamedTuple):
-    """The commands that a level makes possible, and the packages that it adds. `setup.cfg` has their versions."""
+    """The commands that a level makes possible, and the packages that it adds to its base.
+
+    `setup.cfg` has the versions of the packages.
+    """
 
     commands: str
+    base: Level | None
     packages: str
 
 
 _WITHOUT_SPARK = {
-    Level.HELP: _Addition("--help --version collect", "click filelock pydantic PyYAML"),
+    Level.HELP: _Addition("--help --version collect", None, "click filelock pydantic PyYAML"),
+    Level.ARROW: _Addition("doctor explain", Level.HELP, "pyarrow numpy google-crc32c rich"),
     Level.CLUSTER: _Addition(
-        "blocked fetch doctor explain",
-        "pyarrow numpy google-crc32c rich kafka-python cryptography javaproperties purejks requests",
+        "blocked fetch", Level.ARROW, "kafka-python cryptography javaproperties purejks requests"
     ),
-    Level.TABLES: _Addition("show report", "deltalake jinja2 junitparser"),
-    Level.GATE: _Addition("gate", "great-expectations pandas"),
+    Level.TABLES: _Addition("show report", Level.ARROW, "deltalake jinja2 junitparser"),
+    Level.GATE: _Addition("gate", Level.TABLES, "great-expectations pandas"),
 }
 SPARK_COMMANDS = ("audit", "ingest", "replay", "detect", "sql", "notebooks", "set-up")
 """The notebooks are among them because Jupyter runs them without the launcher."""
@@ -56,16 +61,21 @@ def find_for_module(module: str) -> Level:
     return next(having, Level.SPARK)
 
 
-def list_commands(level: Level) -> list[str]:
-    """Returns the commands that a level without Spark can start."""
-    return [command for added in _list_additions(level) for command in added.commands.split()]
+def find_included(level: Level) -> set[Level]:
+    """Returns a level and all levels that are installed with it."""
+    if level >= Level.SPARK:
+        return {other for other in Level if other <= level}
+    base = _WITHOUT_SPARK[level].base
+    return {level, *(find_included(base) if base else ())}
+
+
+def list_commands(installed: Iterable[Level]) -> list[str]:
+    """Returns the commands that some levels without Spark make possible."""
+    return [name for level in sorted(installed) for name in _WITHOUT_SPARK[level].commands.split()]
 
 
 def select_requirements(level: Level, requirements: Iterable[str]) -> list[str]:
     """Returns those requirements of `setup.cfg` that a level without Spark installs."""
     by_name = {re.split(r"[^\w-]", line)[0]: line for line in requirements}
-    return [by_name[name] for added in _list_additions(level) for name in added.packages.split()]
-
-
-def _list_additions(level: Level) -> list[_Addition]:
-    return [addition for other, addition in _WITHOUT_SPARK.items() if other <= level]
+    additions = (_WITHOUT_SPARK[included] for included in sorted(find_included(level)))
+    return [by_name[name] for added in additions for name in added.packages.split()]

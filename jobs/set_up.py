@@ -5,7 +5,9 @@ match `setup.cfg` and `constraints.txt`, or does not cover the command. `complet
 install, and is also the command `set-up` of an installed wheel.
 
 A lock of the operating system keeps two set-ups apart. The stamp is written last, so the next start repeats a set-up
-that was interrupted. A later level only adds packages, so the commands of the earlier levels work meanwhile.
+that was interrupted. A set-up only adds packages, so the commands that worked before it work meanwhile.
+
+An environment without Spark has to stay small. So it has no pip, and Python compiles only the modules that it imports.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ import fcntl
 import os
 import subprocess
 import sys
+import tempfile
 from collections.abc import Sequence
 from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
 from pathlib import Path
@@ -79,8 +82,8 @@ def is_partial() -> bool:
     """Whether this process runs in the environment of a clone that has no Spark yet."""
     if Path(sys.prefix).resolve() != VENV.resolve():
         return False
-    level = _read_level()
-    return level is not None and level < Level.SPARK
+    installed = _read_levels()
+    return bool(installed) and Level.SPARK not in installed
 
 
 def extend_and_restart(level: Level) -> None:
@@ -117,24 +120,28 @@ def is_ready(is_dev: bool) -> bool:
 
 
 def _has_reached(level: Level) -> bool:
-    reached = _read_level()
-    return reached is not None and reached >= level
+    return level in _read_levels()
 
 
-def _read_level() -> Level | None:
-    """Returns the level of the last finished set-up, or None if there is none for the present versions."""
+def _read_levels() -> set[Level]:
+    """Returns the levels that finished set-ups have installed with the present versions."""
     # An upgrade may have removed the Python that the environment links to.
     if not STAMP.exists() or not os.access(PYTHON, os.X_OK):
-        return None
-    stamp, checksum = STAMP.read_text().strip(), _compute_checksum()
-    return next((level for level in Level if stamp == _format_stamp(checksum, level)), None)
+        return set()
+    first_line, _, rest = STAMP.read_text().strip().partition("\n")
+    checksum, _, commands = first_line.partition(_ONLY)
+    if checksum != _compute_checksum():
+        return set()
+    if commands:
+        return set(map(levels.find_for_command, commands.split()))
+    return levels.find_included(Level.DEV if rest == "dev" else Level.SPARK)
 
 
-def _format_stamp(checksum: str, level: Level) -> str:
-    """The launcher reads the first line. Below `Level.SPARK`, that line lists the commands that can start."""
-    if level < Level.SPARK:
-        return checksum + _ONLY + " ".join(levels.list_commands(level))
-    return checksum + ("\ndev" if level is Level.DEV else "")
+def _format_stamp(checksum: str, installed: set[Level]) -> str:
+    """The launcher reads the first line. Without Spark, that line lists the commands that can start."""
+    if Level.SPARK not in installed:
+        return checksum + _ONLY + " ".join(levels.list_commands(installed))
+    return checksum + ("\ndev" if Level.DEV in installed else "")
 
 
 def _compute_checksum() -> str:
@@ -155,21 +162,43 @@ def _set_up(level: Level) -> None:
     else:
         _say(f"installing Spark and all Python packages in {VENV}")
         _say("this happens once, and takes a few minutes")
-    if _read_level() is None:
+    installed = _read_levels()
+    if not installed:
         STAMP.unlink(missing_ok=True)
     log = VENV.with_name(".venv.log")
     log.write_bytes(b"")
     if not _is_working():
-        _run("python", [sys.executable, "-m", "venv", "--clear", str(VENV)], log)
-    pip = [str(PYTHON), "-m", "pip", "--quiet", "--disable-pip-version-check", "--no-input"]
-    constraints = ("--constraint", str(ROOT / "constraints.txt"))
-    _run("pip", [*pip, "install", *constraints, *_choose_packages(level)], log)
+        _run("python", [sys.executable, "-m", "venv", "--clear", "--without-pip", str(VENV)], log)
+        installed = set()
     if level >= Level.SPARK:
+        _run("python", [str(PYTHON), "-m", "ensurepip", "--default-pip"], log)
+    _install_packages(level, log)
+    if level >= Level.SPARK:
+        _compile_packages()
         _complete_in_new_process(level)
     written = STAMP.with_suffix(".new")  # A launcher may read the stamp at any time.
-    written.write_text(_format_stamp(_compute_checksum(), level))
+    written.write_text(_format_stamp(_compute_checksum(), installed | levels.find_included(level)))
     written.replace(STAMP)
     _say("ready")
+
+
+def _install_packages(level: Level, log: Path) -> None:
+    """Installs a level with a pip that lives in a temporary environment."""
+    with tempfile.TemporaryDirectory(prefix="audit-pip-") as folder:
+        _run("python", [str(PYTHON), "-m", "venv", folder], log)
+        pip = [str(Path(folder, "bin", "python")), "-m", "pip", "--python", str(PYTHON)]
+        pip += ["--quiet", "--disable-pip-version-check", "--no-input"]
+        options = ("--no-compile", "--constraint", str(ROOT / "constraints.txt"))
+        _run("pip", [*pip, "install", *options, *_choose_packages(level)], log)
+
+
+def _compile_packages() -> None:
+    """Writes the bytecode of all packages, because other users of the clone may have no permission to write it.
+
+    Some packages have files that do not compile and are never imported. Like pip, this ignores them.
+    """
+    command = [str(PYTHON), "-m", "compileall", "-qq", "-j", "0", str(VENV / "lib")]
+    subprocess.run(command, capture_output=True, check=False)
 
 
 def _complete_in_new_process(level: Level) -> None:
@@ -231,7 +260,7 @@ def read_requirements(is_dev: bool) -> list[str]:
 def _is_working() -> bool:
     if not os.access(PYTHON, os.X_OK):
         return False
-    code = "import sys, pip; sys.exit(not (3, 11) <= sys.version_info < (3, 15))"
+    code = "import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))"
     return (
         subprocess.run([str(PYTHON), "-c", code], capture_output=True, check=False).returncode == 0
     )

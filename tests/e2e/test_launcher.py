@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from jobs import set_up
+from jobs import levels, set_up
 from jobs.levels import Level
 from tests.e2e.processes import (
     build_environment,
@@ -66,7 +66,7 @@ def test_only_a_command_that_the_stamp_lacks_starts_the_set_up(
     for name in ("spark-submit.sh", "setup.cfg", "constraints.txt"):
         shutil.copy2(set_up.ROOT / name, tmp_path)
     write_script(tmp_path / ".venv/bin/python", "")
-    stamp = set_up._format_stamp(set_up._compute_checksum(), Level.CLUSTER)
+    stamp = set_up._format_stamp(set_up._compute_checksum(), levels.find_included(Level.CLUSTER))
     (tmp_path / ".venv/ready").write_text(stamp)
     python = write_script(tmp_path / "python", 'echo "$*"')
     done = run_command(tmp_path / "spark-submit.sh", *arguments.split(), PYTHON=str(python))

@@ -33,11 +33,11 @@ set_up.extend_and_restart = lambda level: None
 """
 _USES = {
     Level.HELP: "assert run(['audit', '--help']) == run(['--version']) == 0; import pipeline.collect",
-    Level.CLUSTER: """
-import jobs.blocked, jobs.fetch, pipeline.ingest.redaction, jks, requests
+    Level.ARROW: """
 assert run(['explain', 'zombie_write']) == 0
 assert run(['doctor', '--input', {logs!r}, '--output', {output!r}]) == 0
 """,
+    Level.CLUSTER: "import jobs.blocked, jobs.fetch, pipeline.ingest.redaction, jks, requests",
     Level.TABLES: """
 assert run(['show', 'h-topic-1', '--output', {output!r}]) == 0
 assert run(['report', '--output', {output!r}]) == 0
@@ -64,7 +64,7 @@ def _list_absent_modules(level: Level) -> list[str]:
 
 
 def test_every_command_has_a_level() -> None:
-    named = {*levels.list_commands(Level.GATE), *levels.SPARK_COMMANDS}
+    named = {*levels.list_commands(_USES), *levels.SPARK_COMMANDS}
     assert named == {*cli.cli.commands, "--help", "--version"}
     assert levels.find_for_command("blokced") is Level.HELP
 

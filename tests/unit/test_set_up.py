@@ -18,6 +18,9 @@ from tests.e2e.processes import write_script
 from tests.storage import released
 from tests.texts import has_parts
 
+_MAKE_VENV = """[ "$2" != venv ] || { mkdir "$3/bin"; ln -s "$0" "$3/bin/python"; }"""
+"""What a stand-in for Python does for `-m venv FOLDER`."""
+
 
 def test_an_environment_without_spark_is_reported_in_one_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -44,9 +47,7 @@ def test_java_is_brought_only_where_none_fits(
 
 @pytest.mark.parametrize(("minor", "is_kept"), [(10, False), (11, True), (14, True), (15, False)])
 def test_an_environment_of_an_unfit_python_is_made_anew(tmp_path, monkeypatch, minor, is_kept):
-    program = (
-        f'exec "{sys.executable}" -c "import sys, pip; sys.version_info = (3, {minor}, 0); $2"'
-    )
+    program = f'exec "{sys.executable}" -c "import sys; sys.version_info = (3, {minor}, 0); $2"'
     monkeypatch.setattr(set_up, "PYTHON", write_script(tmp_path / "python", program))
     assert set_up._is_working() == is_kept
 
@@ -92,7 +93,7 @@ def test_a_folder_that_this_user_cannot_write_to_is_named(
 def test_only_the_tests_cannot_do_without_the_delta_jars(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, arguments: list[str], code: int
 ) -> None:
-    python = write_script(tmp_path / "python", '[ "$3" != set-up ]')
+    python = write_script(tmp_path / "python", f'{_MAKE_VENV}; [ "$3" != set-up ]')
     monkeypatch.setattr(set_up, "PYTHON", python)
     monkeypatch.setattr(set_up, "VENV", tmp_path / ".venv")
     monkeypatch.setattr(set_up, "STAMP", tmp_path / "ready")
@@ -102,9 +103,13 @@ def test_only_the_tests_cannot_do_without_the_delta_jars(
 
 @pytest.fixture
 def installs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A file with a line for each call of pip in a stand-in environment. pip fails while the file `offline` exists."""
+    """A file with a line for each call of pip in a stand-in environment. pip fails while the file `offline` exists.
+
+    The file `modules` beside it lists every module that was run.
+    """
     calls = tmp_path / "calls"
-    script = f'[ "$2" = pip ] || exit 0; echo "$*" >> "{calls}"; [ ! -e "{tmp_path}/offline" ]'
+    script = f'{_MAKE_VENV}; [ "$1" != -m ] || echo "$2" >> "{tmp_path}/modules"; '
+    script += f'[ "$2" = pip ] || exit 0; echo "$*" >> "{calls}"; [ ! -e "{tmp_path}/offline" ]'
     for name in ("setup.cfg", "constraints.txt"):
         (tmp_path / name).write_bytes((set_up.ROOT / name).read_bytes())
     monkeypatch.setattr(set_up, "ROOT", tmp_path)
@@ -129,6 +134,29 @@ def test_spark_is_installed_by_the_first_audit_and_never_removed(installs: Path)
         False,
         True,
     )
+
+
+def test_show_and_blocked_install_only_their_own_packages_and_keep_each_other(
+    installs: Path,
+) -> None:
+    for command in ("show", "blocked", "report", "fetch", "explain"):
+        assert set_up.main([f"--for={command}"]) == 0
+    has = [
+        ("deltalake==" in call, "kafka-python==" in call)
+        for call in installs.read_text().splitlines()
+    ]
+    assert has == [(True, False), (False, True)]
+    assert {"show", "blocked"} <= set(set_up.STAMP.read_text().split())
+    assert "gate" not in set_up.STAMP.read_text().split()
+
+
+def test_only_an_environment_with_spark_gets_pip_and_all_bytecode(installs: Path) -> None:
+    modules = installs.with_name("modules")
+    assert set_up.main(["--for=gate"]) == 0
+    assert "--no-compile" in installs.read_text().split()
+    assert {"ensurepip", "compileall"}.isdisjoint(modules.read_text().split())
+    assert set_up.main([]) == 0
+    assert {"ensurepip", "compileall"} <= set(modules.read_text().split())
 
 
 def test_a_failed_set_up_is_repeated_and_earlier_commands_still_work(installs: Path) -> None:
