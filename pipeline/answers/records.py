@@ -33,6 +33,7 @@ from pipeline.answers.transactions import (
 )
 from pipeline.model.advice import CONSOLE_CONSUMER, format_option, make_command
 from pipeline.model.text import format_count
+from pipeline.replay.markers.reasons import Reason
 from pipeline.report.words import Row, name_partition
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, ControlType
@@ -307,11 +308,15 @@ def _describe_transactional(
 ) -> Iterator[Part]:
     place = f"{name_partition(replica)}@{offset}"
     partition_txn = find_partition_txn(copy, batch)
-    if partition_txn is None or _count_missing(
-        copy,
-        replica,
-        batch["last_offset"] + 1,
-        partition_txn["marker_offset"] or replica["log_end_offset"],
+    if (
+        partition_txn is None
+        or partition_txn["reason_code"] == Reason.BROKEN_LOG
+        or _count_missing(
+            copy,
+            replica,
+            batch["last_offset"] + 1,
+            partition_txn["marker_offset"] or replica["log_end_offset"],
+        )
     ):
         text = (
             f"{place} was written in a transaction of producer {batch['producer_id']}. A later part of the log is "

@@ -12,12 +12,13 @@ from pipeline.model.advice import ANY_CLUSTER
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.replay.application import Framework
+from pipeline.replay.markers.reasons import Reason
 from pipeline.report.words import Row, format_utc, name_partition
 from schemas.codes import TWO_PHASE_TIMEOUT_MS, TXN_TOPIC, ControlType
 
 _LISTED = ("open", "past_deadline", "prepare_stuck")
 """With any other judgement, the producer's unfinished transaction may be a different one."""
-_UNDECIDED_CAUSES: tuple[Cause[Row], ...] = (
+_UNDECIDED_CAUSES: tuple[Cause[bool], ...] = (
     Cause(
         "running",
         "The transaction was still running when the logs were copied, or it ended during the copy.",
@@ -25,10 +26,11 @@ _UNDECIDED_CAUSES: tuple[Cause[Row], ...] = (
     Cause("hanging", "The transaction hangs: no coordinator will ever end it."),
     Cause(
         "marker_unreadable",
-        "Its marker is in the damaged part of the log.",
-        condition=lambda replica: decide(refuted=not replica["is_damaged"]),
+        "Its marker is in a part of the log that is damaged or missing.",
+        condition=lambda is_broken: decide(refuted=not is_broken),
     ),
 )
+"""The evidence is whether the log has such a part."""
 
 
 def name_offsets(row: Row) -> str:
@@ -124,7 +126,8 @@ def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
         text = f"Read the finding about {subject} before you act. It says whether an abort is safe:"
         return [NextStep("read_finding", text, question=finding.finding_id[:12])]
     replica = copy.partitions[row["topic"], row["partition"]]
-    return [weigh(f"{subject} has no marker", _UNDECIDED_CAUSES, replica), advise_blocked()]
+    is_broken = replica["is_damaged"] or row["reason_code"] == Reason.BROKEN_LOG
+    return [weigh(f"{subject} has no marker", _UNDECIDED_CAUSES, is_broken), advise_blocked()]
 
 
 def advise_blocked() -> NextStep:

@@ -135,6 +135,9 @@ class PartitionCoverage(NamedTuple):
         seen_ms: The log was probably copied after this time. That is enough for a doubt, but not for a finding.
         unbroken_offset: The files hold every batch from here on, also below the log start.
         state: Its newest producer snapshot, if its history is cut.
+        is_end_lost: The log went on after the last batch that was read, and that part is damaged or missing.
+        open_at_stop: If so, the first offsets of the transactions that were read whole, and that its producer
+            snapshot held open when the whole cluster was stopped.
     """
 
     history_start_offset: int
@@ -153,6 +156,8 @@ class PartitionCoverage(NamedTuple):
     unbroken_offset: int = 0
     state: ProducerState | None = None
     visit: PartitionVisit | None = None
+    is_end_lost: bool = False
+    open_at_stop: frozenset[int] = frozenset()
 
 
 NOT_COPIED = PartitionCoverage(0, NEVER, False, False)

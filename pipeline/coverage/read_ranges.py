@@ -24,7 +24,9 @@ from pipeline.coverage.log_coverage import (
     Tolerances,
     compute_certain_until,
 )
+from pipeline.coverage.lost_ends import find_lost_ends, read_open_at_stop, was_quiet
 from pipeline.coverage.replica_facts import ReplicaFacts, is_unlisted
+from pipeline.coverage.segments import Unreadable
 from pipeline.coverage.visits import add_visits
 from pipeline.inputs.inventory import LogDir, Plan
 from pipeline.settings.config import Config
@@ -100,6 +102,8 @@ def compute_coverage(
     config: Config,
     longest_timeout_ms: int = 0,
     earlier: Sequence[CopyEnds] = (),
+    *,
+    unreadable: Sequence[Unreadable] = (),
 ) -> Coverage:
     """Computes the coverage that rules need before they treat a missing record as evidence.
 
@@ -110,6 +114,7 @@ def compute_coverage(
         longest_timeout_ms: The longest transaction timeout that was granted. The brokers' maximum is at least that
             long, whatever the settings say.
         earlier: Where the logs ended in the copies of earlier runs, newest first.
+        unreadable: The bytes that the ingest could not use.
     """
     tolerances = Tolerances(
         marker_grace_ms=config.marker_grace_ms,
@@ -123,6 +128,11 @@ def compute_coverage(
     coverage = Coverage({}, {}, {}, tolerances)
     earlier_copies = find_earlier_copies(facts, earlier, tolerances.patience_ms)
     outdated = find_outdated_copies(facts, config.copy_started_ms)
+    lost_ends = find_lost_ends(plan, facts, unreadable, config)
+    stopped_last = {log.log_dir for log in facts if log.is_one_instant}
+    open_at_stop = read_open_at_stop(
+        plan, [log for log in facts if log.replica_id in lost_ends and log.log_dir in stopped_last]
+    )
     undated = config.model_copy(update={"copy_started_ms": None})
     for copy in sorted({log_dir.copy for log_dir in plan.log_dirs}):
         log_dirs = {log_dir.path: log_dir for log_dir in plan.log_dirs if log_dir.copy == copy}
@@ -137,9 +147,14 @@ def compute_coverage(
             for partition, until_ms in _find_empty_until(log_dirs, replicas).items()
         }
         coordinators = {}
-        for replica, log in _cover_logs(
+        for replica, whole_log in _cover_logs(
             log_dirs, replicas, current, earlier_copies.get(copy), settings
         ):
+            log = whole_log
+            if replica.replica_id in lost_ends:
+                log = _mark_lost_end(
+                    replica, log, open_at_stop.get(replica.replica_id, frozenset())
+                )
             coverage.partitions[copy, replica.topic, replica.partition] = log
             if replica.topic == TXN_TOPIC:
                 epochs = activities.get(replica.replica_id, {})
@@ -222,6 +237,20 @@ def _cover_logs(
         yield replica, log
 
 
+def _mark_lost_end(
+    replica: ReplicaFacts, log: PartitionCoverage, open_at_stop: frozenset[int]
+) -> PartitionCoverage:
+    """Such a log was read only up to its last batch, whenever it was copied and however its broker stopped."""
+    return log._replace(
+        read_until_ms=NEVER if replica.read_until_ms is None else replica.read_until_ms,
+        is_one_instant=False,
+        is_crash_image=False,
+        copied_ms=NEVER,
+        is_end_lost=True,
+        open_at_stop=open_at_stop if log.is_current else frozenset(),
+    )
+
+
 def _estimate_seen_ms(replica: ReplicaFacts, config: Config, newest_ms: int) -> int:
     """A busy log was copied just after its last batch. A quiet one probably stayed as it is until the copy ended."""
     if config.copy_started_ms is not None:
@@ -237,10 +266,7 @@ def _may_end_early(replica: ReplicaFacts, config: Config) -> bool:
     A checkpoint that is copied later than a log is normally ahead of it. But if the log had been quiet for longer than
     a transaction can last, a lost piece or a file from an earlier copy is more likely.
     """
-    started_ms = config.copy_started_ms
-    last_ms = NEVER if replica.last_timestamp_ms is None else replica.last_timestamp_ms
-    is_quiet = started_ms is not None and last_ms + config.transaction_max_timeout_ms < started_ms
-    return replica.is_end_missing or (replica.may_end_early and is_quiet)
+    return replica.is_end_missing or (replica.may_end_early and was_quiet(replica, config))
 
 
 def _cover_coordinator(

@@ -297,7 +297,9 @@ def _describe_regressed(commit: CommittedOffset) -> Finding:
 def describe_blocked(commit: CommittedOffset, outlook: Outlook | None) -> Finding:
     """Makes the finding about a pending commit and its open transaction, if that is known."""
     judgement = outlook.txn.judgement if outlook else None
-    severity, certainty = rate_open_transaction(judgement)
+    severity, certainty = rate_open_transaction(
+        judgement, outlook.txn.reason_code if outlook else None
+    )
     hangs = f" and will not end by itself ({judgement})" if judgement in HANGING else ""
     deadline = f" {outlook.deadline}" if outlook else ""
     waiting = (outlook.advise_deciding() if outlook else "") or _WAIT

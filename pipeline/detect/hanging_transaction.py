@@ -22,6 +22,11 @@ copy that holds the batches. In a quiet partition, a checkpoint file that names 
 of the copy counts only for a replica that is known to have been in sync. If the first batch was deleted, the audit uses
 the newest producer snapshot and the batches after it, as a broker does.
 
+If a part of the log after the first batch is damaged or missing, that part may hold the marker. The verdict is then
+unknown, unless a later producer snapshot still holds the transaction open. If the end of the log is lost, only the
+snapshot from a clean stop of the whole cluster counts. The high watermark of a running broker may be ahead of a
+complete copy, so it does not show such a loss by itself.
+
 The advice depends on whether the application committed the records. The column `record_outcome` gives the answer:
 * `not_committed`: The coordinator's history has no gap since before the first batch, and every commit that includes the
   partition has its marker.
@@ -75,6 +80,7 @@ from pipeline.model.text import (
     format_count,
     format_value,
 )
+from pipeline.replay.markers.reasons import Reason
 from pipeline.silver import broker_versions
 from pipeline.silver.facts import Facts, group_rows
 
@@ -190,14 +196,18 @@ def _list_undecided(facts: Facts) -> Iterator[Doubt]:
         if txn.judgement in UNDECIDED:
             log = newest[txn.topic, txn.partition]
             if log.copy == txn.copy or log.log_end_offset <= txn.open_offset:
-                by_step[choose_deciding_step(facts, txn)].add(
+                is_broken = txn.reason_code == Reason.BROKEN_LOG
+                by_step[choose_deciding_step(facts, txn), is_broken].add(
                     (txn.topic, txn.partition, txn.open_offset)
                 )
-    for step, places in sorted(by_step.items()):
+    for (step, is_broken), places in sorted(by_step.items()):
         count = format_count(len(places), "open transaction")
-        yield make_hang_doubt(
-            places, f" (the copied coordinator logs do not show {count}). To find out, {step}"
+        why = (
+            f"a damaged or missing part of the log may hold the marker of {count}"
+            if is_broken
+            else f"the copied coordinator logs do not show {count}"
         )
+        yield make_hang_doubt(places, f" ({why}). To find out, {step}")
 
 
 def describe_hanging(hang: Hang) -> Finding:

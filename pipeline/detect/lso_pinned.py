@@ -234,7 +234,7 @@ def _describe_pin(
 ) -> Finding:
     txn = outlook.txn
     replica = facts.replica_by_id[txn.replica_id]
-    severity, certainty = rate_open_transaction(txn.judgement)
+    severity, certainty = rate_open_transaction(txn.judgement, txn.reason_code)
     since_ms = txn.after_ms if txn.first_append_ms is None else txn.first_append_ms
     until_ms = replica.read_until_ms or 0
     log = facts.coverage.partitions[replica.copy, replica.topic, replica.partition]

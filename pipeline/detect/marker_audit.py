@@ -297,7 +297,7 @@ def _describe_missing(marker: TransactionPartition) -> Finding:
         advice=Advice(
             Step(f"Check whether the records of the transaction in {name} are still open."),
             Case(
-                "If they are, this report has a hanging_transaction finding for them. Follow its steps."
+                "If they are, follow the steps of the hanging_transaction or lso_pinned finding for that partition."
             ),
             Case(
                 "If a later marker has ended them with the same outcome, there is nothing to repair."

@@ -245,3 +245,12 @@ def test_connect_tasks_are_recognised_by_their_worker(group: str) -> None:
         f"{group}-jdbc-2 (Connect source)",
         "sink (looks like Flink, a guess)",
     ]
+
+
+@pytest.mark.parametrize(
+    ("offset", "code"), [("", "open:marker_unreadable"), ("@0", "marker_not_read")]
+)
+def test_the_lost_end_of_a_log_may_hold_the_marker(tmp_path: Path, offset: str, code: str) -> None:
+    changes = {"partition_txn": OPEN | {"judgement": "unaccounted", "reason_code": "broken_log"}}
+    result = ask(open_copies(_write(tmp_path, changes), summary(), []), f"orders-0{offset}")
+    assert code in list_codes(result)

@@ -122,8 +122,14 @@ class Outlook(NamedTuple):
         """Returns the advice if the transaction may hang. Otherwise the advice is empty."""
         if not self.step:
             return Advice()
+        is_broken = self.txn.reason_code == Reason.BROKEN_LOG
+        harmless = (
+            "have ended in a part of the log that is damaged or missing"
+            if is_broken
+            else "still be active"
+        )
         return Advice(
-            "Do not abort yet. The transaction may hang, but it may also still be active.",
+            f"Do not abort yet. The transaction may hang, but it may also {harmless}.",
             Step(f"To find out, {self.step}."),
         )
 
@@ -212,7 +218,7 @@ def choose_deciding_step(facts: Facts, txn: PartitionTxn) -> str:
     if (seen := _find_visited(facts, txn)) and seen.doubt:
         return f"{FETCH_AGAIN}: {seen.doubt}"
     if txn.reason_code == Reason.BROKEN_LOG:
-        return "copy the whole folder of the partition and audit again"
+        return f"copy the whole folder of the partition and audit again, or {ASK_CLUSTER}"
     if not coordinator.is_read or coordinator.lacks_segment:
         return "copy every partition of __transaction_state, from all brokers, and audit again"
     if not (coordinator.is_current and log.is_current):
@@ -247,8 +253,10 @@ def explain_deadline(txn: PartitionTxn, timing: Timing | None) -> str:
     return f"The deadline of the transaction {verb} {day} {time}Z, {format_span(timeout_ms)} after it began."
 
 
-def rate_open_transaction(judgement: str | None) -> tuple[str, str]:
+def rate_open_transaction(judgement: str | None, reason: Reason | None = None) -> tuple[str, str]:
     """Gives the severity and the certainty of whatever an open transaction holds up."""
     if judgement == LATE:
         return MAJOR, CONSISTENT_WITH
+    if reason == Reason.BROKEN_LOG:
+        return INFO, CONSISTENT_WITH
     return CRITICAL if judgement in HANGING else INFO, PROVEN

@@ -32,7 +32,7 @@ SENTENCES = {
     Reason.LAST_EPOCH: f"it was begun at the last producer epoch, {MAX_EPOCH}",
     Reason.LISTED_LATER: "a later transaction of its owner lists the partition",
     Reason.DISPUTED: "only some replicas of the partition still hold it open",
-    Reason.BROKEN_LOG: "a later part of the partition, which may hold its marker, is missing",
+    Reason.BROKEN_LOG: "a later part of the partition, which may hold its marker, is damaged or missing",
     Reason.LATE_COPY: "the marker before it was sent again and came late",
     Reason.SKIPPED: "its own marker never came, and the next one of its producer ended its records",
     Reason.ABORTED_BY_HAND: "the coordinator did not send this ABORT, and committed the transaction afterwards",

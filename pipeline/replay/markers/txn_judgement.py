@@ -35,6 +35,8 @@ UNLISTED = ("orphan_producer", "not_in_transaction", "epoch_mismatch")
 """Judgements of a hanging transaction that its coordinator does not list, and so will never end."""
 UNACCOUNTED = "unaccounted"
 """No transaction of the coordinator explains why the records are open, but the copy does not prove that they hang."""
+_NEED_THE_END = (*UNLISTED, "prepare_stuck", "past_deadline", "owner_not_copied_late", UNACCOUNTED)
+"""Judgements that rest on the absence of a marker up to the end of the partition's log."""
 _NOT_FAR_ENOUGH = (
     "no transaction lists it, but it may have begun after the copied coordinator log ends"
 )
@@ -138,6 +140,8 @@ class PartitionTransaction(NamedTuple):
         else:
             result = self._judge_closed(self.marker) if self.marker else self._judge_open()
             result = self._keep_proven_accusations(result)
+        if result.judgement in _NEED_THE_END and self._may_end_in_lost_part():
+            return result._replace(judgement=UNACCOUNTED).with_reason(Reason.BROKEN_LOG)
         if result.judgement in UNLISTED and self._is_listed_later():
             return result.with_reason(Reason.LISTED_LATER)
         is_aborted_by_hand = self.marker is not None and self.marker.alignment == "manual_abort"
@@ -149,6 +153,10 @@ class PartitionTransaction(NamedTuple):
             outcome_basis=decide_outcome(self.describe_records(), has_just_committed=has_signs),
             can_commit=self.owner is not None and self.owner.is_current and not is_stuck,
         )
+
+    def _may_end_in_lost_part(self) -> bool:
+        """Whether its marker may be in a damaged or missing end of the log. An operator can write one at any time."""
+        return self.partition.is_end_lost and self.first_offset not in self.partition.open_at_stop
 
     def _is_listed_later(self) -> bool:
         """Whether the marker of a transaction that is still in progress will end the records."""
@@ -471,7 +479,9 @@ class PartitionTransaction(NamedTuple):
         )
 
     def _is_one_instant(self) -> bool:
-        return self.partition.is_one_instant and self.coordinator.read_until_ms == ALWAYS
+        log = self.partition
+        is_open_at_instant = log.is_one_instant or self.first_offset in log.open_at_stop
+        return is_open_at_instant and self.coordinator.read_until_ms == ALWAYS
 
     def _is_partition_read_beyond(self, event_ms: int) -> bool:
         log = self.partition
